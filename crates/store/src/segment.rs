@@ -15,6 +15,7 @@ use crate::memory::{filling_len, slice_bytes};
 use crate::node::Node;
 use crate::prefetch::prefetch_address;
 use crate::raw::WINDOW_SLOTS;
+use std::ops::{ControlFlow, Range};
 
 /// Slots of a segment before it is split: bounds the work of one split or growth. So many words are a size of which nine fill
 /// a page of the allocator; of a thousand and twenty-four, an eighth of the page would lie idle.
@@ -29,6 +30,8 @@ const SIZES: [usize; 9] = [SEGMENT_SLOTS_MIN, 16, 32, 64, 128, 256, 448, 640, SE
 pub(crate) const SLOT_BYTES: usize = size_of::<Option<Node>>();
 /// Slots by which a split and a walk ask for nodes ahead of reading them.
 const SLOTS_AHEAD: usize = 16;
+/// Slots whose nodes [`Segment::walk`] asks for at once.
+const WALK_SLOTS: usize = 64;
 /// Steps from its home that a node stands in one of ten thousand cases, if homes are random and the segment is full. More say
 /// that nodes arrive in the order of their marks: so many come to one end that only more slots hold them apart.
 const CROWD_STEPS: usize = 32;
@@ -251,6 +254,29 @@ impl Segment {
         self.probe(home).filter(move |node| self.home(node.tag()) == home)
     }
 
+    /// Visits the nodes of these homes in their order, up to the end of the home in which `visit` has had enough. The home after that.
+    pub(crate) fn walk(&self, homes: Range<usize>, mut visit: impl FnMut(&Node) -> ControlFlow<()>) -> usize {
+        let Range { start, mut end } = homes;
+        // Nodes of the last homes may stand in the first slots, whose numbers go on counting then.
+        for at in start..2 * self.slots() {
+            let slot = if at < self.slots() { at } else { at - self.slots() };
+            if (at - start).is_multiple_of(WALK_SLOTS) {
+                let len = end.saturating_sub(at).min(WALK_SLOTS);
+                self.slots[slot..].iter().take(len).flatten().for_each(Node::prefetch);
+            }
+            let node = self.slots[slot].as_ref();
+            let steps = node.map_or(0, |node| self.displacement(node.tag(), slot));
+            let Some(home) = at.checked_sub(steps).filter(|home| *home >= start) else { continue };
+            if home >= end {
+                break;
+            }
+            if node.is_some_and(|node| visit(node).is_break()) {
+                end = home + 1;
+            }
+        }
+        end
+    }
+
     /// The nodes whose tag is that of this mark: one, as a rule.
     #[inline]
     pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &Node> {
@@ -409,6 +435,20 @@ mod tests {
         }
         let by_home: usize = (0..segment.slots()).map(|home| segment.at_home(home).count()).sum();
         assert_eq!(by_home, keys.len());
+        let in_order: Vec<Vec<u8>> = (0..segment.slots())
+            .flat_map(|home| segment.at_home(home))
+            .map(|node| node.key().to_vec())
+            .collect();
+        for (homes, nodes) in [(1, usize::MAX), (7, 3), (usize::MAX, 5), (usize::MAX, usize::MAX)] {
+            let (mut home, mut walked) = (0, Vec::new());
+            while home < segment.slots() {
+                home = segment.walk(home..home.saturating_add(homes).min(segment.slots()), |node| {
+                    walked.push(node.key().to_vec());
+                    if walked.len() % nodes == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                });
+            }
+            assert_eq!(walked, in_order);
+        }
     }
 
     #[test]

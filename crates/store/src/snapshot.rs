@@ -14,6 +14,7 @@ use crate::stretch::{place, place_of};
 use crate::table::POSITIONS;
 use crate::value::{INTEGER_CHARS_MAX, ValueRef};
 use effect::{Effect, Elements, Kind, RecordBuilder};
+use std::ops::{ControlFlow, Range};
 use stdx::hash::{hash64, mix64};
 use stdx::limits::DATABASES;
 use stdx::{Cursor, Part, Wall};
@@ -54,28 +55,37 @@ impl Partition {
                 Some(part) => {
                     Cursor { part: self.copy_large(part, cursor.place.min(to), bytes_max, out), ..cursor }
                 }
-                None => self.copy_home(cursor.place, to, bytes_max, out)?,
+                None => self.copy_homes(cursor.place..to, (bytes_max, end), out)?,
             };
         }
         None
     }
 
-    /// Pushes the keys of the home slot at `from`, but for those whose value is to go in parts: the next cursor has the first of
-    /// those. `None` if nothing is there any more.
-    fn copy_home(&self, from: u64, to: u64, bytes_max: usize, out: &mut RecordBuilder) -> Option<Cursor> {
-        let (db, database, from) = self.database_from(from)?;
-        let (nodes, next) = database.table().home_at(from % POSITIONS);
+    /// Pushes the keys of some home slots at these places: until `out` has `end` bytes, or up to a home with values that are to go in
+    /// parts, of which the next cursor has the first. `None` if nothing is there any more.
+    fn copy_homes(
+        &self,
+        places: Range<u64>,
+        (bytes_max, end): (usize, usize),
+        out: &mut RecordBuilder,
+    ) -> Option<Cursor> {
+        let (db, database, from) = self.database_from(places.start)?;
         let mut large = None;
-        for node in nodes {
+        let next = database.table().walk(from % POSITIONS..places.end.saturating_sub(place(db, 0)), |node| {
             if node.bytes() <= bytes_max {
                 with_effect(db, node, &mut |effect| out.push(&effect));
-                continue;
+            } else {
+                let hash = self.hash(node.key());
+                if (from..places.end).contains(&place_of(db, hash)) && large.is_none_or(|first| hash < first)
+                {
+                    large = Some(hash);
+                }
             }
-            let hash = self.hash(node.key());
-            if (from..to).contains(&place_of(db, hash)) && large.is_none_or(|first| hash < first) {
-                large = Some(hash);
+            match large.is_some() || out.bytes().len() >= end {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
             }
-        }
+        });
         let part = large.map(|hash| Part { db, hash, from: (0, 0) });
         Some(Cursor { place: place(db, next), part })
     }

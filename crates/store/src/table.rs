@@ -11,6 +11,7 @@ use crate::locator::Locator;
 use crate::memory::slice_bytes;
 use crate::node::Node;
 use crate::segment::{MARK_BITS, SEGMENT_SLOTS_MAX, Segment, TAG_BITS, mark_of};
+use std::ops::{ControlFlow, Range};
 use stdx::Random;
 
 /// One past the last position.
@@ -162,6 +163,18 @@ impl Table {
         // All of an empty segment is one step.
         let next = if segment.len() == 0 { range } else { segment.first_of_home(home + 1) };
         (segment.at_home(home), start + next)
+    }
+
+    /// Visits the nodes of the homes that these positions fall into, up to the end of a segment, or of the home in which `visit` has had
+    /// enough. The position after that.
+    pub(crate) fn walk(&self, positions: Range<u64>, visit: impl FnMut(&Node) -> ControlFlow<()>) -> u64 {
+        debug_assert!(positions.start < POSITIONS);
+        let segment = self.segment(positions.start as u32);
+        let range = POSITIONS >> segment.depth();
+        let start = positions.start & !(range - 1);
+        let last = positions.end.clamp(positions.start + 1, start + range) - 1;
+        let homes = segment.home_of(positions.start as u32)..segment.home_of(last as u32) + 1;
+        start + segment.first_of_home(segment.walk(homes, visit))
     }
 
     /// The nodes whose mark may be this one, by the bits of it that the table keeps: one, as a rule.
