@@ -11,7 +11,7 @@ use crate::table::{Command, ReadFn, Run, SessionFn, WriteFn};
 use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;
-use store::{EntryRef, Locator, Partition};
+use store::{Locator, Partition, Wanted};
 
 /// How a command may be run without a context.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,7 +22,7 @@ pub enum Express {
     Get,
     /// By [`set`].
     Set,
-    /// By [`get_one_of_many`] for each of its keys, all words but the first.
+    /// By [`get_many`]: its keys are all words but the first.
     GetMany,
     /// A PING that is answered with PONG, unless the session is a special one.
     Ping,
@@ -65,8 +65,9 @@ impl Command {
 
 /// GET; true if the key was there.
 #[inline(always)]
-pub fn get(store: &mut Partition, client: Client, key: &[u8], at: Locator, reply: &mut Reply<'_>) -> bool {
-    let entry = look_up(store, client, key, at);
+pub fn get(store: &Partition, client: Client, key: &[u8], at: Locator, reply: &mut Reply<'_>) -> bool {
+    let Client { db, touch, now } = client;
+    let entry = if touch { store.get(db, key, at, now) } else { store.peek(db, key, at, now) };
     let found = entry.is_some();
     match entry.and_then(|entry| entry.plain()) {
         Some(bytes) => reply.bulk(bytes),
@@ -75,28 +76,18 @@ pub fn get(store: &mut Partition, client: Client, key: &[u8], at: Locator, reply
     found
 }
 
-/// One value of the reply of MGET; true if the key was there.
+/// The values in the reply of MGET; how many of the keys were there.
 #[inline(always)]
-pub fn get_one_of_many(
-    store: &mut Partition,
-    client: Client,
-    key: &[u8],
-    at: Locator,
-    reply: &mut Reply<'_>,
-) -> bool {
-    let entry = look_up(store, client, key, at);
-    let found = entry.is_some();
-    match entry.and_then(|entry| entry.plain()) {
-        Some(bytes) => reply.bulk(bytes),
-        None => string::many::reply_one_of_many(reply, entry),
-    }
+pub fn get_many<'p>(keys: impl Iterator<Item = Wanted<'p>>, client: Client, reply: &mut Reply<'_>) -> u64 {
+    let mut found = 0;
+    store::get_many(keys, (client.db, client.touch, client.now), |entry| {
+        found += u64::from(entry.is_some());
+        match entry.and_then(|entry| entry.plain()) {
+            Some(bytes) => reply.bulk(bytes),
+            None => string::many::reply_one_of_many(reply, entry),
+        }
+    });
     found
-}
-
-#[inline(always)]
-fn look_up<'s>(store: &'s mut Partition, client: Client, key: &[u8], at: Locator) -> Option<EntryRef<'s>> {
-    let Client { db, touch, now } = client;
-    if touch { store.get(db, key, at, now) } else { store.peek(db, key, at, now) }
 }
 
 /// SET of key and value with nothing else.

@@ -91,6 +91,22 @@ impl Cells {
         }
     }
 
+    /// Locks partitions that are named in any order, and any number of times, unless somebody else has one of them.
+    pub(crate) fn try_lock_each(&self, ids: impl Iterator<Item = PartitionId>) -> Option<LockedEach<'_>> {
+        let mut locked = LockedEach { groups: SmallVec::new(), places: SmallVec::new() };
+        for (group, index) in ids.map(|id| self.place(id)) {
+            let at = match self.groups.get(group)?.try_lock() {
+                Some(guard) => {
+                    locked.groups.push((group, guard));
+                    locked.groups.len() - 1
+                }
+                None => locked.groups.iter().position(|(held, _)| *held == group)?,
+            };
+            locked.places.push((at, index));
+        }
+        Some(locked)
+    }
+
     /// Locks the partitions of `routes`, which are sorted by partition.
     pub(crate) fn lock<'a>(&'a self, routes: &[Route]) -> Option<Locked<'a>> {
         if let [route] = routes {
@@ -143,6 +159,21 @@ pub(crate) type Group<'a> = MutexGuard<'a, Box<[State]>>;
 pub(crate) struct Locked<'a> {
     groups: SmallVec<[(usize, Group<'a>); 1]>,
     cells: &'a Cells,
+}
+
+/// The locks of partitions that were named one by one.
+pub(crate) struct LockedEach<'a> {
+    groups: SmallVec<[(usize, Group<'a>); 32]>,
+    /// For each that was named, which of the groups has it, and where.
+    places: SmallVec<[(usize, usize); 32]>,
+}
+
+impl LockedEach<'_> {
+    /// Their states, as they were named.
+    pub(crate) fn states(&self) -> impl Iterator<Item = &State> {
+        let groups = self.groups.as_slice();
+        self.places.iter().map(|&(at, index)| &groups[at].1[index])
+    }
 }
 
 /// A locked partition.
@@ -267,6 +298,17 @@ mod tests {
             }
             assert!(lock.go(&cells, PartitionId(16)).is_none());
         }
+    }
+
+    #[test]
+    fn partitions_in_any_order_are_locked_unless_one_is_taken() {
+        let (cells, ids) = (Cells::new(8, 7, 2), [5, 1, 5, 7, 1].map(PartitionId));
+        cells.iter().for_each(|cell| cell.state.lock().epoch = Epoch(u64::from(cell.id.0)));
+        let taken = cells.lock(&routes(&[7]));
+        assert!(cells.try_lock_each(ids.into_iter()).is_none());
+        drop(taken);
+        let locked = cells.try_lock_each(ids.into_iter()).expect("nothing has stayed locked");
+        assert_eq!(locked.states().map(|state| state.epoch.0).collect::<Vec<_>>(), [5, 1, 5, 7, 1]);
     }
 
     #[test]

@@ -19,6 +19,7 @@
 //! [`Partition::prefetch_entry`]).
 
 mod access;
+mod batch;
 pub mod bloom;
 mod collection;
 pub mod cuckoo;
@@ -55,6 +56,7 @@ mod varint;
 mod watch;
 
 pub use access::Use;
+pub use batch::{Wanted, get_many};
 pub use entry::EntryRef;
 pub use field_deadlines::DueFields;
 pub use filter::{Added, Filter, FilterKind, FilterMut, Loading, NoFilter};

@@ -17,6 +17,7 @@ use crate::node::Node;
 use crate::table::POSITIONS;
 use crate::watch::Watch;
 use effect::{Effect, Elements, Kind};
+use std::cell::Cell;
 use stdx::hash::{hash64, mix64};
 use stdx::limits::DATABASES;
 use stdx::{Random, Wall};
@@ -32,7 +33,7 @@ const _: () = assert!(size_of::<Partition>() <= 1024, "a node has hundreds of em
 pub struct Partition {
     hash_seed: u64,
     /// State of the random numbers that frequencies need.
-    noise: u64,
+    noise: Cell<u64>,
     /// Where the next search for expired keys begins, so that no database starves.
     expiry_turn: u8,
     databases: [Option<Box<Database>>; DATABASES_LEN],
@@ -45,7 +46,7 @@ impl Partition {
     pub fn new(hash_seed: u64) -> Partition {
         Partition {
             hash_seed,
-            noise: mix64(hash_seed),
+            noise: Cell::new(mix64(hash_seed)),
             expiry_turn: 0,
             databases: [const { None }; DATABASES_LEN],
             garbage: Garbage::default(),
@@ -55,7 +56,7 @@ impl Partition {
 
     /// Has this partition draw other random numbers than those that were made with the same seed.
     pub fn set_number(&mut self, number: u16) {
-        self.noise = mix64(self.noise.wrapping_add(u64::from(number)));
+        self.noise.set(mix64(self.noise.get().wrapping_add(u64::from(number))));
     }
 
     /// The hash of a key that all other methods ask for: computed once per command.
@@ -70,28 +71,33 @@ impl Partition {
 
     /// Looks a key up and counts the use. An expired key is not there.
     #[inline(always)]
-    pub fn get(
-        &mut self,
-        db: u8,
-        key: &[u8],
-        locator: impl Into<Locator>,
-        now: Wall,
-    ) -> Option<EntryRef<'_>> {
+    pub fn get(&self, db: u8, key: &[u8], locator: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {
         let locator = locator.into();
-        let moment = match self.watch {
+        let node = self.database(db).and_then(|database| database.table().find(locator, key));
+        let node = node.filter(|node| !is_expired(node.expire_at(), now));
+        self.note_use(db, locator.hash(), node, now);
+        node.map(|node| EntryRef::new(node, now))
+    }
+
+    /// A key was asked for, and this node found.
+    #[inline(always)]
+    pub(crate) fn note_use(&self, db: u8, hash: u64, node: Option<&Node>, now: Wall) {
+        let moment = match &self.watch {
             None => Moment::plain(seconds_of(now)),
-            Some(_) => self.moment_of_read(db, key, locator, now),
+            Some(watch) => watch.read_at(db, hash, node.is_some(), seconds_of(now)),
         };
-        let database = self.databases.get_mut(usize::from(db))?.as_mut()?;
-        let node = database.find_mut(locator, key)?;
-        if is_expired(node.expire_at(), now) {
-            return None;
+        if let Some(node) = node {
+            // The hash is random enough; the counter makes uses of one key differ.
+            let noise = ((self.next_noise() ^ hash).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32) as u32;
+            node.set_access(node.access().touched(moment, noise));
         }
-        // The hash is random enough; the counter makes uses of one key differ (steps of the golden ratio, as a Weyl sequence).
-        self.noise = self.noise.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let noise = ((self.noise ^ locator.hash()).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32) as u32;
-        node.set_access(node.access().touched(moment, noise));
-        Some(EntryRef::new(node, now))
+    }
+
+    /// Steps of the golden ratio, as a Weyl sequence.
+    #[inline(always)]
+    fn next_noise(&self) -> u64 {
+        self.noise.set(self.noise.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
+        self.noise.get()
     }
 
     /// Looks a key up without a trace. An expired key is not there.
@@ -265,8 +271,7 @@ impl Partition {
 
     /// A random number, from which a command that takes something by chance may begin.
     pub fn draw(&mut self) -> u64 {
-        self.noise = self.noise.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        mix64(self.noise)
+        mix64(self.next_noise())
     }
 
     /// Whether there is something to be freed elsewhere.
@@ -401,19 +406,10 @@ impl Partition {
         self.watch = watch;
     }
 
-    /// What a read of a key notes now; counts it, and tells of it if the key is sampled.
-    #[inline(never)]
-    fn moment_of_read(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) -> Moment {
-        if self.watch.as_ref().is_some_and(|watch| watch.is_sampled(at.hash())) {
-            self.note_read(db, key, at, now);
-        }
-        self.moment(now)
-    }
-
     /// What a use of a key notes now; counts it.
-    fn moment(&mut self, now: Wall) -> Moment {
+    fn moment(&self, now: Wall) -> Moment {
         let seconds = seconds_of(now);
-        self.watch.as_mut().map_or(Moment::plain(seconds), |watch| watch.use_at(seconds))
+        self.watch.as_ref().map_or(Moment::plain(seconds), |watch| watch.use_at(seconds))
     }
 
     #[inline]

@@ -27,6 +27,7 @@ use crate::memory::allocation_bytes;
 use crate::prefetch::prefetch_address;
 use effect::Kind;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
+use std::cell::Cell;
 use std::ptr::{self, NonNull};
 use stdx::Wall;
 
@@ -91,7 +92,7 @@ struct Header {
 /// Parts of a node whose key or value is long.
 #[repr(C)]
 pub(crate) struct Large {
-    header: Header,
+    header: Cell<Header>,
     pub(crate) key: Box<[u8]>,
     pub(crate) value: LargeValue,
     pub(crate) expire_at: Option<Wall>,
@@ -113,18 +114,14 @@ pub(crate) const fn shape_of(kind: Kind) -> u8 {
 const _: () =
     assert!(size_of::<LargeValue>() == size_of::<Vec<u8>>(), "a large string pays nothing for others");
 
-const fn is_send_and_sync<T: Send + Sync>() {}
-const _: () = is_send_and_sync::<Large>();
+const fn is_send<T: Send>() {}
+const _: () = is_send::<Large>();
 
-// SAFETY: a node owns its block alone, and what lies in it is plain bytes, or a `Large`, which is `Send` and `Sync`.
+// SAFETY: a node owns its block alone, and what lies in it is plain bytes, or a `Large`, which is `Send`.
 unsafe impl Send for Node {}
-// SAFETY: as above; nothing changes behind a shared reference.
-unsafe impl Sync for Node {}
 
-// SAFETY: an alias gives no more than a shared reference to a node, which is `Sync`.
+// SAFETY: an alias never leaves the set that owns its node, so both go to another thread together.
 unsafe impl Send for Alias {}
-// SAFETY: as above.
-unsafe impl Sync for Alias {}
 
 impl Alias {
     /// The node, which is still owned by its table (see the type).
@@ -197,7 +194,7 @@ impl Node {
         access: Access,
     ) -> Node {
         let header = Header { access: access.bits(), flags: LARGE | kind & SHAPE, key_len: 0, value_len: 0 };
-        let large = Box::new(Large { header, key: key.into(), value, expire_at });
+        let large = Box::new(Large { header: Cell::new(header), key: key.into(), value, expire_at });
         Node::untagged(NonNull::from(Box::leak(large)).cast())
     }
 
@@ -365,13 +362,14 @@ impl Node {
         Access::from_bits(self.header().access)
     }
 
-    /// Writes only what changes: a line that was merely read need not go back to memory.
+    /// The one thing that readers change, as in a [`Cell`]. It is written even if it stays the same: whether it does, the processor cannot
+    /// foresee.
     #[inline]
-    pub(crate) fn set_access(&mut self, access: Access) {
-        let header = self.header();
-        if header.access != access.bits() {
-            self.set_header(Header { access: access.bits(), ..header });
-        }
+    pub(crate) fn set_access(&self, access: Access) {
+        let header = Header { access: access.bits(), ..self.header() };
+        // SAFETY: as in `header`. No reference to the header of a packed node is ever made, that of a large one is a `Cell`, and no
+        // other thread has the node, which is not `Sync`.
+        unsafe { self.block().cast::<Header>().write_unaligned(header) }
     }
 
     /// Overwrites value and deadline of a packed node in place; `false`, and nothing is changed, if it is large or its

@@ -62,9 +62,13 @@ impl Table {
         self.segments.len() > 1
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(&self, at: Locator, key: &[u8]) -> Option<&Node> {
-        let (index, slot) = self.place(at, key)?;
+        let (index, slot) = at.guess();
+        if let Some(node) = self.at(index, slot, key) {
+            return Some(node);
+        }
+        let (index, slot) = self.search(at.mark(), key)?;
         self.segments[index].node(slot)
     }
 
@@ -72,24 +76,17 @@ impl Table {
     pub(crate) fn find_mut(&mut self, at: Locator, key: &[u8]) -> Option<&mut Node> {
         let (index, slot) = at.guess();
         // Asked for twice, which the compiler sees and the borrow checker does not.
-        if self.is_at(index, slot, key) {
+        if self.at(index, slot, key).is_some() {
             return self.segments.get_mut(index)?.node_mut_if_any(slot);
         }
         let (index, slot) = self.search(at.mark(), key)?;
         self.segments[index].node_mut(slot)
     }
 
+    /// The node of a key, if it stands in this slot of this segment.
     #[inline(always)]
-    fn is_at(&self, index: usize, slot: usize, key: &[u8]) -> bool {
-        let node = self.segments.get(index).and_then(|segment| segment.node_if_any(slot));
-        node.is_some_and(|node| node.has_key(key))
-    }
-
-    /// The segment and the slot of a key: those guessed, if the key stands there.
-    #[inline(always)]
-    fn place(&self, at: Locator, key: &[u8]) -> Option<(usize, usize)> {
-        let (index, slot) = at.guess();
-        if self.is_at(index, slot, key) { Some((index, slot)) } else { self.search(at.mark(), key) }
+    fn at(&self, index: usize, slot: usize, key: &[u8]) -> Option<&Node> {
+        self.segments.get(index)?.node_if_any(slot).filter(|node| node.has_key(key))
     }
 
     #[inline(never)]

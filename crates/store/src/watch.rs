@@ -8,6 +8,7 @@ use crate::locator::Locator;
 use crate::node::Node;
 use crate::segment::SLOT_BYTES;
 use effect::Effect;
+use std::cell::Cell;
 use std::sync::Arc;
 use stdx::limits::DATABASES;
 use stdx::{PartitionId, Random, Wall};
@@ -19,7 +20,7 @@ pub(crate) struct Watch {
     /// The partition's own.
     id: PartitionId,
     /// Uses that were not told yet.
-    uses: u32,
+    uses: Cell<u32>,
 }
 
 impl Watch {
@@ -30,12 +31,21 @@ impl Watch {
 
     /// What a use notes; counts it.
     #[inline]
-    pub(crate) fn use_at(&mut self, seconds: u32) -> Moment {
-        self.uses += 1;
-        if self.uses >= self.pulse.spill() {
-            self.pulse.count(std::mem::take(&mut self.uses));
+    pub(crate) fn use_at(&self, seconds: u32) -> Moment {
+        self.uses.set(self.uses.get() + 1);
+        if self.uses.get() >= self.pulse.spill() {
+            self.pulse.count(self.uses.take());
         }
         self.pulse.moment(seconds)
+    }
+
+    /// The same of a read; tells of it if the key is a sampled one.
+    #[inline(never)]
+    pub(crate) fn read_at(&self, db: u8, hash: u64, exists: bool, seconds: u32) -> Moment {
+        if self.is_sampled(hash) {
+            self.pulse.note(Note::Read(self.token(db, hash), exists));
+        }
+        self.use_at(seconds)
     }
 
     fn token(&self, db: u8, hash: u64) -> Token {
@@ -54,7 +64,7 @@ impl Partition {
     pub fn watch(&mut self, pulse: Option<(Arc<Pulse>, PartitionId)>) {
         (0..DATABASES).for_each(|db| self.note_flush(db));
         let pulse = pulse.filter(|(pulse, _)| pulse.tracked().is_some());
-        self.set_watch(pulse.map(|(pulse, id)| Watch { pulse, id, uses: 0 }));
+        self.set_watch(pulse.map(|(pulse, id)| Watch { pulse, id, uses: Cell::new(0) }));
         let Some(watch) = self.watched() else { return };
         let Some(scope) = watch.pulse.tracked() else { return };
         for db in 0..DATABASES {
@@ -163,16 +173,6 @@ impl Partition {
             && !matches!(effect, Effect::ExpireAt { .. } | Effect::Remove { .. })
         {
             watch.pulse.note(Note::Written(token));
-        }
-    }
-
-    /// Tells that a sampled key was asked for.
-    #[cold]
-    #[inline(never)]
-    pub(crate) fn note_read(&self, db: u8, key: &[u8], at: Locator, now: Wall) {
-        if let Some(watch) = self.watched() {
-            let exists = self.peek(db, key, at, now).is_some();
-            watch.pulse.note(Note::Read(watch.token(db, at.hash()), exists));
         }
     }
 

@@ -16,6 +16,7 @@ use commands::{Command, Express, Run};
 use protocol::{Args as ParsedArgs, Limits as ParseLimits, Parsed, Parser, ProtocolError};
 use protocol::{Shape, ShapedArgs};
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::ops::Range;
 use stdx::PartitionId;
@@ -27,6 +28,8 @@ pub(super) const COMMANDS_MAX: usize = 64;
 const KEYS_MAX: usize = 64;
 /// Most keys of one command that are: those of a larger one are looked for when it runs.
 const KEYS_OF_ONE_MAX: usize = 4_096;
+/// Keys of an MGET from which on it is a batch by itself.
+const BATCH_KEYS_MIN: usize = 8;
 /// Beginnings of commands that are remembered: what one application sends over and over is a handful.
 const SHAPES_MAX: usize = 4;
 
@@ -109,6 +112,14 @@ pub(super) enum Tail {
     },
     /// Something that is not a command.
     Broken(ProtocolError),
+}
+
+impl Step {
+    /// Whether it has so many keys that their misses overlap while it runs, which is less work than warming them up before.
+    #[inline]
+    fn is_a_batch(&self) -> bool {
+        self.express == Express::GetMany && self.spots.len() >= BATCH_KEYS_MIN
+    }
 }
 
 impl Shapes {
@@ -405,7 +416,7 @@ impl Worker {
             prepared += 1;
         }
         ahead.scratch = scratch;
-        self.warm(&mut ahead.spots);
+        self.warm_ahead(&mut ahead);
         self.ahead = Some(ahead);
         prepared
     }
@@ -425,7 +436,7 @@ impl Worker {
         self.look_ahead(ahead, key, connection, (&mut parser, &mut partial), (input, at));
         (connection.parser, connection.parsed) = (parser, partial);
         if ahead.spots.len() > 1 {
-            self.warm(&mut ahead.spots);
+            self.warm_ahead(ahead);
         }
         ahead.seats.pop_front().expect("one connection was looked at")
     }
@@ -450,9 +461,31 @@ impl Worker {
         ahead.parse(key, parser, input, (&limits, most), &placing);
     }
 
+    /// Warms up the keys of all steps but those that [see to it themselves](Step::is_a_batch).
+    fn warm_ahead(&self, Ahead { steps, spots, .. }: &mut Ahead) {
+        let mut from = 0;
+        for step in steps.iter().filter(|step| step.is_a_batch()) {
+            self.warm(&mut spots[from..step.spots.start as usize]);
+            from = step.spots.end as usize;
+        }
+        self.warm(&mut spots[from..]);
+    }
+
+    /// The places of the keys of a step that the lane has not taken, warmed up.
+    pub(super) fn warm_spots<'a>(&self, ahead: &'a Ahead, step: &Step) -> Cow<'a, [Spot]> {
+        let mut spots = Cow::from(ahead.spots(step));
+        if step.is_a_batch() {
+            self.warm(spots.to_mut());
+        }
+        spots
+    }
+
     /// Brings keys closer that this node is going to look up: their places in the tables, then their entries; and notes
     /// where they were seen.
     pub(super) fn warm(&self, spots: &mut [Spot]) {
+        if spots.is_empty() {
+            return;
+        }
         if let Some(states) = self.cells.try_lock_all() {
             let store = |spot: &Spot| -> Option<&Partition> {
                 let state = states.get(usize::from(spot.partition.0)).filter(|_| spot.here)?;

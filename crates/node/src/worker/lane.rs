@@ -392,7 +392,7 @@ impl Lane<'_> {
         let state = self.lock.go(self.cells, spot.partition).filter(|state| state.serves(reign))?;
         let mut reply = Reply::new(out, self.version);
         if express == Express::Get {
-            let hit = express::get(&mut state.store, self.client, key, spot.locator, &mut reply);
+            let hit = express::get(&state.store, self.client, key, spot.locator, &mut reply);
             self.lookups.0 += u64::from(hit);
             self.lookups.1 += u64::from(!hit);
         } else {

@@ -4,9 +4,13 @@
 
 use super::ahead::{Ahead, Step};
 use super::lane::{BRIEF_BYTES_MAX, Closed, Lane};
+use crate::cells::Wandering;
+use crate::partition::State;
 use crate::routing::Routing;
-use commands::express::{self, Express};
+use crate::spot::Spot;
+use commands::express::{self, Client, Express};
 use protocol::Reply;
+use store::Wanted;
 
 impl Lane<'_> {
     /// Runs the GETs that `steps` begin with, as long as what they see is committed and a string or nothing, and says how many.
@@ -30,7 +34,7 @@ impl Lane<'_> {
             let Some(state) = state else { break };
             let start = out.len();
             let mut reply = Reply::new(out, self.version);
-            let hit = express::get(&mut state.store, self.client, key, spot.locator, &mut reply);
+            let hit = express::get(&state.store, self.client, key, spot.locator, &mut reply);
             if out.get(start) == Some(&b'-') {
                 out.truncate(start);
                 break;
@@ -46,7 +50,7 @@ impl Lane<'_> {
         ran
     }
 
-    /// MGET of keys that are all here, under one lock, with nothing uncommitted among them.
+    /// MGET of keys that are all here, with nothing uncommitted among them, if nobody else has one of their locks.
     #[inline(never)]
     pub(super) fn get_many(
         &mut self,
@@ -56,28 +60,51 @@ impl Lane<'_> {
         input: &[u8],
         out: &mut Vec<u8>,
     ) -> Option<Closed> {
-        let (spots, states) = (ahead.spots(step), self.lock.all(self.cells)?);
+        let spots = ahead.spots(step);
+        if !spots.iter().all(|spot| spot.here) {
+            return None;
+        }
         let (words, source) = ahead.parsed(step, input)?;
         let start = out.len();
         let mut reply = Reply::new(out, self.version);
-        reply.array(spots.len());
-        let (mut hits, mut seen) = (0, 0);
-        for (spot, key) in spots.iter().zip(words.from(source, 1)) {
-            let reign = routing.own_reign(spot.partition);
-            let state = states.get_mut(usize::from(spot.partition.0));
-            let Some(state) = state.filter(|state| state.is_open_to_reads(reign)) else { break };
-            let hit = express::get_one_of_many(&mut state.store, self.client, key, spot.locator, &mut reply);
-            hits += u64::from(hit);
-            seen += 1;
-        }
-        if seen < spots.len() {
+        let hits = if let Some(states) = self.lock.all(self.cells) {
+            let states = spots.iter().map_while(|spot| states.get(usize::from(spot.partition.0)));
+            reply_values(routing, self.client, spots, states.zip(words.from(source, 1)), &mut reply)
+        } else {
+            self.lock = Wandering::default();
+            let locked = self.cells.try_lock_each(spots.iter().map(|spot| spot.partition))?;
+            reply_values(routing, self.client, spots, locked.states().zip(words.from(source, 1)), &mut reply)
+        };
+        let Some(hits) = hits else {
             // Nobody has seen what was read so far.
             out.truncate(start);
             return None;
-        }
+        };
         self.lookups.0 += hits;
         self.lookups.1 += spots.len() as u64 - hits;
         self.closing.to_come.answered(false);
         Some(Closed { waits: false, wrote: false, away: false })
     }
+}
+
+/// Answers with the values of keys, each with its spot and the state of its partition, and says how many there were. `None`, with the
+/// reply unfinished, if one of them cannot be read at once.
+#[inline(always)]
+fn reply_values<'p>(
+    routing: &Routing,
+    client: Client,
+    spots: &[Spot],
+    keys: impl Iterator<Item = (&'p State, &'p [u8])>,
+    reply: &mut Reply<'_>,
+) -> Option<u64> {
+    let mut open = 0;
+    let wanted = spots.iter().zip(keys).map_while(|(spot, (state, key))| {
+        state.is_open_to_reads(routing.own_reign(spot.partition)).then(|| {
+            open += 1;
+            Wanted { partition: &state.store, key, hash: spot.locator.hash() }
+        })
+    });
+    reply.array(spots.len());
+    let hits = express::get_many(wanted, client, reply);
+    (open == spots.len()).then_some(hits)
 }

@@ -119,7 +119,8 @@ impl Worker {
             }
             let mut words = ahead::Words::new();
             ahead.words(next, input, &mut words);
-            match self.handle(key, connection, Args::new(&words), step.command, ahead.spots(step)) {
+            let spots = self.warm_spots(ahead, step);
+            match self.handle(key, connection, Args::new(&words), step.command, &spots) {
                 Next::Continue => {
                     (*at, next) = (step.span.end, next + 1);
                     let is_over = || self.is_woken_before(ahead, next) || self.is_turn_over();

@@ -1,0 +1,112 @@
+//! Look-ups of many keys at once, in partitions that do not change meanwhile.
+//!
+//! A look-up is two cache misses in a row, slot and node. Here the misses of a batch overlap, as with
+//! [`Partition::prefetch_place`] and [`Partition::prefetch_entry`]. Between those a partition may change, so each of them, and the
+//! look-up after them, goes all the way from the partition to the slot again. A batch borrows its partitions, and keeps what it has
+//! found from one pass to the next (group prefetching: Chen et al., "Improving Hash Join Performance through Prefetching", 2004).
+
+use crate::entry::{EntryRef, is_expired};
+use crate::node::Node;
+use crate::partition::Partition;
+use crate::segment::{Segment, mark_of};
+use stdx::Wall;
+
+/// Keys whose misses overlap: more than a processor has under way, and few enough for its first cache.
+const BATCH_KEYS_MAX: usize = 32;
+
+/// A key to look up.
+#[derive(Clone, Copy, Debug)]
+pub struct Wanted<'p> {
+    /// Where it belongs.
+    pub partition: &'p Partition,
+    /// Its name.
+    pub key: &'p [u8],
+    /// See [`Partition::hash`].
+    pub hash: u64,
+}
+
+/// Visits the entries of keys of one database in their order, `None` for each that is not there or has expired. With `touch` it is as
+/// [`Partition::get`] of each, without as [`Partition::peek`].
+#[inline(always)]
+pub fn get_many<'p>(
+    mut keys: impl Iterator<Item = Wanted<'p>>,
+    (db, touch, now): (u8, bool, Wall),
+    mut visit: impl FnMut(Option<EntryRef<'p>>),
+) {
+    loop {
+        let mut batch: [Option<Wanted<'p>>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
+        let mut homes: [Option<(&Segment, u32)>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
+        let mut nodes: [Option<&Node>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
+        let mut len = 0;
+        while len < BATCH_KEYS_MAX
+            && let Some(wanted) = keys.next()
+        {
+            let mark = mark_of(wanted.hash);
+            homes[len] = wanted.partition.database(db).map(|database| (database.table().segment(mark), mark));
+            batch[len] = Some(wanted);
+            len += 1;
+        }
+        // Loops that ask for memory do nothing else: the shorter they are, the more addresses are translated at a time.
+        for (segment, mark) in homes[..len].iter().flatten() {
+            segment.prefetch_home(*mark);
+        }
+        for (node, home) in nodes.iter_mut().zip(&homes[..len]) {
+            *node = home.and_then(|(segment, mark)| segment.node_if_any(segment.prefetch_node(mark)?));
+        }
+        for ((wanted, home), node) in batch[..len].iter().flatten().zip(&homes).zip(&nodes) {
+            let node = node.filter(|node| node.has_key(wanted.key)).or_else(|| search(*home, wanted.key));
+            let node = node.filter(|node| !is_expired(node.expire_at(), now));
+            visit(node.map(|node| EntryRef::new(node, now)));
+            // Afterwards: a header that has just been written in part is slow to read as a whole.
+            if touch {
+                wanted.partition.note_use(db, wanted.hash, node, now);
+            }
+        }
+        if len < BATCH_KEYS_MAX {
+            return;
+        }
+    }
+}
+
+/// Looks for a key that is not where its tag was seen first.
+#[inline(never)]
+fn search<'p>(home: Option<(&'p Segment, u32)>, key: &[u8]) -> Option<&'p Node> {
+    let (segment, mark) = home?;
+    segment.node(segment.find(mark, key)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use effect::Effect;
+
+    const BEGIN: Wall = Wall(1_000);
+    const NOW: Wall = Wall(9_000);
+
+    #[test]
+    fn a_batch_finds_and_touches_what_single_look_ups_do() {
+        let count = if cfg!(miri) { 40 } else { 20_000 };
+        let keys: Vec<Vec<u8>> = (0..count).map(|number| format!("key:{number}").into_bytes()).collect();
+        // The last partition has no database at all.
+        let mut partitions = [7, 7, 7].map(Partition::new);
+        for (number, key) in keys.iter().enumerate().filter(|(number, _)| number % 3 < 2 && number % 5 > 0) {
+            let value = &key.repeat(if number % 37 == 1 { 1_000 } else { 1 });
+            let expire_at = (number % 7 == 0).then_some(NOW);
+            let partition = &mut partitions[number % 3];
+            partition.apply(&Effect::SetString { db: 1, key, value, expire_at }, partition.hash(key), BEGIN);
+        }
+        let wanted = keys.iter().zip(partitions.iter().cycle());
+        let wanted = wanted.map(|(key, partition)| Wanted { partition, key, hash: partition.hash(key) });
+        for (len, touch) in [(0, false), (BATCH_KEYS_MAX, false), (count, false), (2 * count, true)] {
+            // Values are still borrowed when their keys are used again.
+            let (wanted, mut found) = (wanted.clone().cycle().take(len), Vec::new());
+            get_many(wanted.clone(), (1, touch, NOW), |entry| found.push(entry.map(|it| (it.plain(), it))));
+            assert_eq!(found.len(), len);
+            for (Wanted { partition, key, hash }, found) in wanted.zip(found) {
+                let expected = partition.peek(1, key, hash, NOW);
+                assert_eq!(found.map(|(value, _)| value), expected.map(|entry| entry.plain()));
+                assert!(found.is_none_or(|(_, entry)| entry.idle_seconds(NOW) == if touch { 0 } else { 8 }));
+            }
+        }
+    }
+}
