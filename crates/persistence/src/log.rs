@@ -15,6 +15,7 @@ use crate::track::{Hold, Track};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use stdx::prefetch::prefetch_address;
 use stdx::{PartitionId, Seq};
 
 /// Bytes that may wait for the flusher before [`Appender::is_congested`] says so. Whoever then still appends is not refused,
@@ -22,6 +23,8 @@ use stdx::{PartitionId, Seq};
 pub const BUFFER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Room that an empty buffer keeps.
 const RETAINED_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// How far behind the last frame the cache lines are that are brought closer for the next ones.
+const AHEAD_BYTES: [usize; 3] = [256, 320, 384];
 
 /// Bytes appended to the log by this process, up to and including some frame.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -167,6 +170,9 @@ impl Buffer {
         self.bytes.reserve(FRAME_HEADER_BYTES + payload.len());
         self.bytes.extend_from_slice(encoded);
         self.bytes.extend_from_slice(payload);
+        // Giving the lock back waits for all stores, and these lines were last used a whole buffer ago.
+        let next = self.bytes.as_ptr_range().end;
+        AHEAD_BYTES.into_iter().for_each(|ahead| prefetch_address(next.wrapping_add(ahead)));
         self.end = end;
         Ok(end)
     }

@@ -12,6 +12,7 @@ pub mod id;
 pub mod key;
 pub mod limits;
 pub mod planted;
+pub mod prefetch;
 pub mod random;
 
 mod carryless;

@@ -42,7 +42,6 @@ mod node;
 mod packed;
 mod partition;
 mod parts;
-mod prefetch;
 mod raw;
 mod segment;
 mod set;

@@ -15,7 +15,7 @@
 //! integer's value is its 8 bytes. The upper half of the flags is the kind of a collection, or zero: a small one is packed like
 //! a string, its value in the form of its kind. What is long lies in a [`Large`], of which an address is all that a slot holds, too.
 //!
-//! The one module of this crate, next to `prefetch`, with `unsafe`: everything that reads or writes through the
+//! `unsafe`: everything that reads or writes through the
 //! pointer is here, behind methods that cannot be misused; of an [`Alias`] alone the owner has to be named that keeps
 //! it right. Run by Miri with all tests of the crate.
 #![allow(unsafe_code)]
@@ -24,12 +24,12 @@ use crate::access::Access;
 use crate::collection::Collection;
 use crate::filter::Filter;
 use crate::memory::allocation_bytes;
-use crate::prefetch::prefetch_address;
 use effect::Kind;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::cell::Cell;
 use std::ptr::{self, NonNull};
 use stdx::Wall;
+use stdx::prefetch::prefetch_address;
 
 /// Most bytes of a packed node's key and value together.
 pub(crate) const PACKED_BYTES_MAX: usize = 4096;

@@ -13,9 +13,9 @@
 
 use crate::memory::{filling_len, slice_bytes};
 use crate::node::Node;
-use crate::prefetch::prefetch_address;
 use crate::raw::WINDOW_SLOTS;
 use std::ops::{ControlFlow, Range};
+use stdx::prefetch::prefetch_address;
 
 /// Slots of a segment before it is split: bounds the work of one split or growth. So many words are a size of which nine fill
 /// a page of the allocator; of a thousand and twenty-four, an eighth of the page would lie idle.

@@ -5,7 +5,7 @@
 //! 32 bits within one 128-bit load. A lane of zero is empty.
 
 use crate::memory::allocation_bytes;
-use crate::prefetch::prefetch;
+use stdx::prefetch::prefetch;
 
 /// Fingerprints of a bucket.
 pub const SLOTS: usize = 4;

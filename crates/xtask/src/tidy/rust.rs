@@ -34,8 +34,8 @@ const UNSAFE_MODULES: &[&str] = &[
     "crates/scripting/src/bridge/native.rs",
     "crates/stdx/src/allocator.rs",
     "crates/stdx/src/carryless.rs",
+    "crates/stdx/src/prefetch.rs",
     "crates/store/src/memory.rs",
-    "crates/store/src/prefetch.rs",
     "crates/store/src/raw.rs",
 ];
 

@@ -6,14 +6,15 @@
 
 /// Brings the cache line of `target` closer. Changes nothing but the time of a later access.
 #[inline(always)]
-pub(crate) fn prefetch<T: ?Sized>(target: &T) {
+pub fn prefetch<T: ?Sized>(target: &T) {
     prefetch_address(std::ptr::from_ref(target).cast());
 }
 
 /// Brings the cache line of an address closer, be it valid or not.
 #[cfg(all(target_arch = "x86_64", not(miri)))]
 #[inline(always)]
-pub(crate) fn prefetch_address(address: *const u8) {
+#[allow(clippy::not_unsafe_ptr_arg_deref, reason = "nothing is read through it")]
+pub fn prefetch_address(address: *const u8) {
     use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
     // SAFETY: PREFETCHT0 neither faults nor reads: an address is a hint (Intel SDM, volume 2, PREFETCHh). SSE is part
     // of every x86-64.
@@ -23,4 +24,4 @@ pub(crate) fn prefetch_address(address: *const u8) {
 /// Brings the cache line of an address closer, be it valid or not.
 #[cfg(not(all(target_arch = "x86_64", not(miri))))]
 #[inline(always)]
-pub(crate) fn prefetch_address(_address: *const u8) {}
+pub fn prefetch_address(_address: *const u8) {}
