@@ -9,7 +9,7 @@
 use crate::target::{Key, Owner, Target};
 use commands::context::{TOUCHED_ALL, Touched};
 use effect::Kind;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use stdx::Wall;
 use store::{Partition, ValueRef};
 
@@ -130,7 +130,10 @@ impl BlockedClients {
     /// Takes those out of the queues who take something that is there: whoever was woken for it has not come.
     pub(crate) fn sweep(&mut self, store: &Partition, now: Wall, woken: &mut Vec<Target>) {
         self.promises.retain_mut(|promise| !std::mem::replace(&mut promise.is_old, true));
-        let places: Vec<Place> = self.queues.keys().copied().collect();
+        // Who was woken a moment ago is still on his way.
+        let promised: HashSet<Place> = self.promises.iter().map(|promise| promise.place).collect();
+        let places: Vec<Place> =
+            self.queues.keys().copied().filter(|place| !promised.contains(place)).collect();
         for place in places {
             self.wake_for(place, store, now, false, woken);
         }
@@ -231,14 +234,14 @@ mod tests {
         blocked.remove(place, client(3, true).target);
         for next in [2, 4] {
             blocked.sweep(&store, NOW, &mut woken);
+            assert!(woken.is_empty(), "the one before may come yet");
+            blocked.sweep(&store, NOW, &mut woken);
             assert_eq!(slots(&mut woken), [next]);
         }
         let may_take = |blocked: &mut BlockedClients, number| {
             blocked.may_take(place, Target { slot: 99, ..client(number, true).target })
         };
-        assert_eq!([5, 4, 5].map(|number| may_take(&mut blocked, number)), [false, true, false]);
-        // The other one has not come for some time.
-        (0..2).for_each(|_| blocked.sweep(&store, NOW, &mut woken));
+        assert_eq!([5, 2, 4].map(|number| may_take(&mut blocked, number)), [false, false, true]);
         assert!(blocked.is_empty() && may_take(&mut blocked, 5));
         blocked.add(place, b"key", client(5, true));
         blocked.add(place, b"key", client(6, false));

@@ -6,10 +6,10 @@
 //! process that was paused in the middle never answers with a value that was overwritten elsewhere meanwhile.
 
 mod noting;
+mod waiting;
 
-use crate::blocked::Client;
 use crate::cells::{Cells, Held, Locked};
-use crate::frame::{Pass, Route};
+use crate::frame::{Pass, Route, Scope};
 use crate::partition::{Door, State};
 use crate::platform::Limits;
 use crate::pubsub::{Outgoing, Published};
@@ -22,7 +22,6 @@ use commands::acl::Refused;
 use commands::error::TOO_MUCH;
 use commands::events::Event;
 use commands::generic::scan;
-use commands::table::Blocking;
 use commands::{Access, Args, Command, Flags, Gather, Placed, ReadCtx, Run, WriteCtx};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -74,8 +73,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) policy: Policy,
     pub(crate) now: Mono,
     pub(crate) wall: Wall,
-    /// Whether a command that may wait for data and finds none says so: where it must not wait.
-    pub(crate) answers_nothing: bool,
+    /// Outside of attempts, a command that may wait for data and finds none says so.
+    pub(crate) scope: Scope,
     /// Who waits for the commit.
     pub(crate) target: Target,
     /// Partitions that have something to send; the caller hands them to their workers.
@@ -117,8 +116,8 @@ impl<'a> Executor<'a> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
         self.admit(routes, &states)?;
-        if matches!(run, Run::Blocking(blocking) if blocking.takes && !self.answers_nothing)
-            && !self.may_take(command, args, &mut states)
+        if let Run::Blocking(blocking) = run
+            && self.is_in_vain((command, blocking), args, &mut states)
         {
             drop(states);
             return Ok(self.finish(locked, Executed::default()));
@@ -168,74 +167,6 @@ impl<'a> Executor<'a> {
         self.one(route, |db, wall, partitions, access| {
             local(&mut WriteCtx::new(db, wall, partitions, &mut [access]), args, gather);
         })
-    }
-
-    /// Has `client` wait for the keys of a command, unless it might find something now: then true.
-    pub(crate) fn await_data(
-        &mut self,
-        command: &Command,
-        blocking: &Blocking,
-        args: Args<'_>,
-        routes: &[Route],
-        client: Client,
-    ) -> Result<bool, Refusal> {
-        let mut locked = self.lock(routes)?;
-        let mut states = locked.states(routes);
-        self.admit(routes, &states)?;
-        let mut accesses: Vec<Access<'_>> =
-            states.iter_mut().map(|(id, state)| access(*id, state, self.notes_events)).collect();
-        let mut context = ReadCtx::new(self.db, self.wall, self.cells.len(), &mut accesses);
-        context.touch = false;
-        let is_ready = (blocking.ready)(&mut context, args);
-        if is_ready && (!blocking.takes || self.may_take(command, args, &mut states)) {
-            return Ok(true);
-        }
-        self.each_key(command, args, &mut states, |state, place, key| state.blocked.add(place, key, client));
-        self.shared.has_blocked.store(true, Ordering::Relaxed);
-        Ok(false)
-    }
-
-    /// Whether an attempt finds something that nobody was woken for: who has come later waits, as he would have if the others had been
-    /// served at once.
-    fn may_take(&self, command: &Command, args: Args<'_>, states: &mut [Held<'_>]) -> bool {
-        if states.iter().all(|(_, state)| state.blocked.is_empty()) {
-            return true;
-        }
-        let mut may_take = false;
-        self.each_key(command, args, states, |state, place, _| {
-            may_take |= state.blocked.may_take(place, self.target);
-        });
-        may_take
-    }
-
-    /// Undoes [`Executor::await_data`].
-    pub(crate) fn cancel_await(
-        &mut self,
-        command: &Command,
-        args: Args<'_>,
-        routes: &[Route],
-        target: Target,
-    ) -> Result<(), Refusal> {
-        let mut locked = self.lock(routes)?;
-        let mut states = locked.states(routes);
-        self.each_key(command, args, &mut states, |state, place, _| state.blocked.remove(place, target));
-        Ok(())
-    }
-
-    fn each_key(
-        &self,
-        command: &Command,
-        args: Args<'_>,
-        states: &mut [Held<'_>],
-        mut visit: impl FnMut(&mut State, (u8, u64), &[u8]),
-    ) {
-        for key in command.awaited().key_positions(args).filter_map(|index| args.get(index)) {
-            let id = PartitionId::of_key(key, self.cells.len());
-            if let Some((_, state)) = states.iter_mut().find(|(held, _)| *held == id) {
-                let hash = state.store.hash(key);
-                visit(state, (self.db, hash), key);
-            }
-        }
     }
 
     /// Whether each of several partitions could run a command now, for one that locks them one after the other and
@@ -401,14 +332,14 @@ impl<'a> Executor<'a> {
             Run::Fanout { local, .. } => self.run((command, local), accesses, placed, args, reply),
             Run::Blocking(blocking) => {
                 // Who does not wait is told of wrong arguments all the same.
-                if self.answers_nothing
+                if !self.scope.is_attempt()
                     && let Err(text) = (blocking.wait)(args)
                 {
                     return reply.error(&text);
                 }
                 let before = reply.len();
                 self.run((command, &blocking.attempt), accesses, placed, args, reply);
-                if reply.len() == before && self.answers_nothing {
+                if reply.len() == before && !self.scope.is_attempt() {
                     (blocking.nothing)(reply, false);
                 }
             }

@@ -266,6 +266,7 @@ pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Rou
         Scope::PassOn => 21,
         Scope::Patient => 22,
         Scope::PatientLimited => 23,
+        Scope::Reattempt => 24,
     };
     out.push(if request.pass.is_some() { scope | WITH_PASS } else { scope });
     out.push(request.db);
@@ -446,6 +447,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         21 => Scope::PassOn,
         22 => Scope::Patient,
         23 => Scope::PatientLimited,
+        24 => Scope::Reattempt,
         _ => return Err(Malformed),
     };
     let db = reader.u8()?;

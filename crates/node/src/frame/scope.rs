@@ -21,6 +21,8 @@ pub(crate) enum Scope {
     Watch,
     /// One attempt of a command that may wait for data: its reply is empty if there is none.
     Attempt,
+    /// The same for a client that has begun to wait: a key that has become one of another kind since has nothing for it, and is no error.
+    Reattempt,
     /// What a command that may wait finds out about one key before its first attempt: see [`commands::table::Beforehand`].
     Beforehand,
     /// Answered with nothing as soon as an attempt of this command may find something. Its last word is not the command's,
@@ -62,6 +64,11 @@ impl Scope {
     pub(crate) fn is_fleeting(self) -> bool {
         matches!(self, Scope::Await | Scope::Cancel | Scope::Follow | Scope::Reserve | Scope::Release)
             || self.is_message()
+    }
+
+    /// Whether its reply is empty if there is no data.
+    pub(crate) fn is_attempt(self) -> bool {
+        matches!(self, Scope::Attempt | Scope::Reattempt)
     }
 
     /// Whether the words of [`crate::script::caller`] stand behind the script's own.

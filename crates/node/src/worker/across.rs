@@ -211,11 +211,16 @@ impl Worker {
             (Step::Take { .. } | Step::Apply { is_first: false, .. }, Some(_)) => (None, IN_DOUBT.to_vec()),
             (Step::Look(transfer), _) if is_nothing(&transfer, &parts[0]) => match request.scope {
                 // An attempt of a command that waits says nothing then.
-                Scope::Attempt => (None, Vec::new()),
+                Scope::Attempt | Scope::Reattempt => (None, Vec::new()),
                 // The type of the destination matters if there is a source, though it has no such element.
                 _ if parts[2] != b":0\r\n" && parts[1].starts_with(b"-") => (None, parts.swap_remove(1)),
                 _ => (None, parts.swap_remove(0)),
             },
+            (Step::Look(_), _)
+                if request.scope == Scope::Reattempt && parts[0].starts_with(b"-WRONGTYPE") =>
+            {
+                (None, Vec::new())
+            }
             (_, Some(failed)) => (None, parts.swap_remove(failed)),
             (Step::Fetch(fetch), None) => match self.fetched(command, &request, fetch, &parts) {
                 Ok(step) => (Some(next(step)), Vec::new()),

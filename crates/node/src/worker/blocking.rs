@@ -35,8 +35,6 @@ use stdx::{Mono, PartitionId};
 
 /// Longest that an await is under way at another node before it is made anew.
 const AWAIT_MAX: Duration = Duration::from_secs(30);
-/// Errors about a key of another kind that are further apart are not about what has woken the client.
-const MISLED_PERIOD: Duration = Duration::from_millis(100);
 /// Deadlines that are kept although their commands were answered.
 const DEADLINES_MIN: usize = 1_024;
 /// The error of a client that CLIENT UNBLOCK ends with one.
@@ -68,8 +66,6 @@ pub(super) struct Blocked {
     state: State,
     /// Set once the waiting is to end, when no attempt is under way.
     end: Option<End>,
-    /// When an attempt last met a key of another kind.
-    misled_at: Option<Mono>,
 }
 
 enum State {
@@ -162,7 +158,6 @@ impl Worker {
             answers: Vec::new(),
             state: State::FindingOut,
             end: None,
-            misled_at: None,
         };
         let key = self.blocked.insert(blocked);
         if let Some(until) = until {
@@ -252,14 +247,6 @@ impl Worker {
     /// An attempt has found something. Whoever takes nothing away (XREAD) gets what there is of all keys.
     fn take_found(&mut self, key: Key, part: usize, reply: Vec<u8>) {
         let Some(blocked) = self.blocked.get_mut(key) else { return };
-        // Whoever has begun to wait goes on when such a key appears; only if there is something to take all the same, and
-        // the command fails at once again, is that its outcome (for BLMOVE the destination is the wrong one then).
-        if reply.starts_with(b"-WRONGTYPE") && blocked.blocking.kind.is_some() && blocked.round > 1 {
-            let last = blocked.misled_at.replace(self.now);
-            if last.is_none_or(|last| self.now.since(last) > MISLED_PERIOD) {
-                return self.attempt_part(key, part + 1);
-            }
-        }
         let is_error = reply.first() == Some(&b'-');
         if !is_error {
             append_elements(&mut blocked.found, reply);
@@ -306,7 +293,7 @@ impl Worker {
         if let Some(end) = blocked.end.or(is_over.then_some(End::Nothing)) {
             return self.answer_nothing(key, end);
         }
-        let is_misled = blocked.misled_at.is_some_and(|at| self.now.since(at) <= MISLED_PERIOD);
+        blocked.request.scope = Scope::Reattempt;
         let (command, blocking, round) = (blocked.command, blocked.blocking, blocked.round);
         let (parts, request, since) = (blocked.parts.clone(), blocked.request.clone(), blocked.since);
         blocked.state = State::Awaiting { forwards: Vec::new(), here: Vec::new() };
@@ -329,11 +316,8 @@ impl Worker {
                     let awaited = self.executor(&meta, target, |executor| {
                         executor.await_data(command, blocking, args, &routes, client)
                     });
-                    match awaited {
-                        Ok(false) => {}
-                        // There is something to take, and it failed: before others take it, it is seen whether it fails again.
-                        Ok(true) if is_misled => return self.deliveries.push_back(wakes(target)),
-                        _ => return self.wake_later(target),
+                    if awaited != Ok(false) {
+                        return self.wake_later(target);
                     }
                     if let Some(State::Awaiting { here, .. }) =
                         self.blocked.get_mut(key).map(|it| &mut it.state)

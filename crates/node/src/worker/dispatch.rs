@@ -188,6 +188,7 @@ impl Worker {
                 | Scope::Watch
                 | Scope::Partitions
                 | Scope::Attempt
+                | Scope::Reattempt
                 | Scope::Beforehand
                 | Scope::Fetch
                 | Scope::Apply
@@ -265,14 +266,18 @@ impl Worker {
                     self.scatter_keys(command, args, meta, (usize::from(group), merge), target)
                 }
                 // Its keys had one primary when it was sent. It has found nothing, and is routed anew.
-                (Scope::Attempt, Run::Blocking(blocking)) if blocking.on_some.is_some() => {
+                (Scope::Attempt | Scope::Reattempt, Run::Blocking(blocking))
+                    if blocking.on_some.is_some() =>
+                {
                     Some(Outcome::Ready)
                 }
                 (Scope::Keys, _) if can_try_each(command) => {
                     Some(self.try_each(command, args, meta, target, out))
                 }
                 (Scope::Keys, Run::Read(_) | Run::Write(_) | Run::Blocking(_))
-                | (Scope::Attempt, Run::Blocking(_)) => self.attempt_across(command, args, meta, target, out),
+                | (Scope::Attempt | Scope::Reattempt, Run::Blocking(_)) => {
+                    self.attempt_across(command, args, meta, target, out)
+                }
                 (Scope::Transaction, _) => self.attempt_reserved(args, meta, target, out),
                 (_, Run::Script(_)) => self.attempt_reserved(args, meta, target, out),
                 _ => Some(refuse(CROSS_SLOT, meta, out)),
@@ -470,7 +475,7 @@ impl Worker {
             touch: meta.touch,
             pass: meta.pass,
             policy: self.limits.eviction,
-            answers_nothing: meta.scope != Scope::Attempt,
+            scope: meta.scope,
             now: self.now,
             wall: self.wall,
             target,

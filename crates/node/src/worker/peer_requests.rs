@@ -289,5 +289,5 @@ impl Worker {
 
 /// Whether a request counts as failed here. Whether an attempt ends the waiting is up to the node that makes it.
 fn has_failed(scope: Scope, reply: &[u8]) -> bool {
-    reply.starts_with(b"-") && scope != Scope::Attempt
+    reply.starts_with(b"-") && !scope.is_attempt()
 }

@@ -79,7 +79,7 @@ impl ReservePlan {
                 command.run.is_everywhere() || command.key_positions(Args::new(words)).next().is_some();
             Request {
                 scope: match scope {
-                    Scope::Attempt => scope,
+                    Scope::Attempt | Scope::Reattempt => scope,
                     _ if *has_caller => Scope::Limited,
                     _ => Scope::Keys,
                 },

@@ -16,6 +16,7 @@ pub(super) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         | Scope::Partitions
         | Scope::Node
         | Scope::Attempt
+        | Scope::Reattempt
         | Scope::Beforehand
         | Scope::Copy => commands::find(args).ok(),
         // Their key is where those have theirs.

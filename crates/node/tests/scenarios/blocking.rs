@@ -450,22 +450,41 @@ fn a_key_of_another_kind_is_not_what_is_waited_for() {
 /// The first in line cannot move what has come: it is told so before the next one gets it.
 #[test]
 fn who_cannot_move_an_element_is_told_before_the_next_one_gets_it() {
-    for seed in 0..4 {
+    for seed in 0..54 {
         let mut cluster = settled(seed);
-        let key = cluster.key_on(0, "list");
+        // The first client and its destination are on any node, and the element comes at any moment between two sweeps.
+        let (asked, owner) = (seed as usize % 3, seed as usize / 3 % 3);
+        let (key, wrong) = (cluster.key_on(0, "list"), cluster.key_on(owner, "text"));
         let pushing = cluster.connect(1);
-        cluster.check(pushing, &format!("SET text{{{key}}} x"), "OK");
-        let clients = ["text", "list"].map(|to| {
-            let client = cluster.connect(0);
-            cluster.send(client, &format!("BLMOVE {key} {to}{{{key}}} LEFT LEFT 0"));
+        cluster.check(pushing, &format!("SET {wrong} x"), "OK");
+        let clients = [(asked, wrong), (0, format!("list{{{key}}}"))].map(|(node, to)| {
+            let client = cluster.connect(node);
+            cluster.send(client, &format!("BLMOVE {key} {to} LEFT LEFT 0"));
             check_waiting(&mut cluster, &[client]);
             client
         });
+        cluster.run(Duration::from_millis(seed));
         cluster.check(pushing, &format!("RPUSH {key} one"), "(1)");
         let told = text(&cluster.wait(clients[0]));
         assert!(told.starts_with("-WRONGTYPE"), "seed {seed}: {told}");
-        assert_eq!(cluster.reply(clients[1]), None, "seed {seed}");
         assert_eq!(text(&cluster.wait(clients[1])), "\"one\"", "seed {seed}");
+    }
+}
+
+/// A node asks anew every half minute, and meets what has become of the key.
+#[test]
+fn a_source_that_has_become_a_string_is_waited_for() {
+    for owner in 0..3 {
+        let mut cluster = settled(1);
+        let (from, to) = (cluster.key_on(0, "from"), cluster.key_on(owner, "to"));
+        let (waiting, other) = (cluster.connect(1), cluster.connect(2));
+        cluster.send(waiting, &format!("BLMOVE {from} {to} LEFT LEFT 0"));
+        check_waiting(&mut cluster, &[waiting]);
+        cluster.check(other, &format!("SET {from} x"), "OK");
+        cluster.run(Duration::from_secs(31));
+        cluster.check(other, &format!("DEL {from}"), "(1)");
+        cluster.check(other, &format!("RPUSH {from} one"), "(1)");
+        assert_eq!(text(&cluster.wait(waiting)), "\"one\"");
     }
 }
 

@@ -1,0 +1,101 @@
+//! Commands that wait for data, under the locks of their partitions: who stands in line, and whose turn it is.
+
+use super::{Executor, Refusal, access};
+use crate::blocked::Client;
+use crate::cells::Held;
+use crate::frame::{Route, Scope};
+use crate::partition::State;
+use crate::target::Target;
+use commands::table::Blocking;
+use commands::{Access, Args, Command, ReadCtx};
+use std::sync::atomic::Ordering;
+use stdx::PartitionId;
+
+impl Executor<'_> {
+    /// Has `client` wait for the keys of a command, unless it might find something now: then true.
+    pub(crate) fn await_data(
+        &mut self,
+        command: &Command,
+        blocking: &Blocking,
+        args: Args<'_>,
+        routes: &[Route],
+        client: Client,
+    ) -> Result<bool, Refusal> {
+        let mut locked = self.lock(routes)?;
+        let mut states = locked.states(routes);
+        self.admit(routes, &states)?;
+        if self.is_ready(blocking, args, &mut states)
+            && (!blocking.takes || self.may_take(command, args, &mut states))
+        {
+            return Ok(true);
+        }
+        self.each_key(command, args, &mut states, |state, place, key| state.blocked.add(place, key, client));
+        self.shared.has_blocked.store(true, Ordering::Relaxed);
+        Ok(false)
+    }
+
+    /// Whether this is an attempt that finds nothing without being run: others come first, or its client is waiting already and
+    /// there is nothing of the kind that it waits for.
+    pub(super) fn is_in_vain(
+        &self,
+        (command, blocking): (&Command, &Blocking),
+        args: Args<'_>,
+        states: &mut [Held<'_>],
+    ) -> bool {
+        if self.scope.is_attempt() && blocking.takes && !self.may_take(command, args, states) {
+            return true;
+        }
+        self.scope == Scope::Reattempt && blocking.kind.is_some() && !self.is_ready(blocking, args, states)
+    }
+
+    fn is_ready(&self, blocking: &Blocking, args: Args<'_>, states: &mut [Held<'_>]) -> bool {
+        let mut accesses: Vec<Access<'_>> =
+            states.iter_mut().map(|(id, state)| access(*id, state, self.notes_events)).collect();
+        let mut context = ReadCtx::new(self.db, self.wall, self.cells.len(), &mut accesses);
+        context.touch = false;
+        (blocking.ready)(&mut context, args)
+    }
+
+    /// Whether an attempt finds something that nobody was woken for: who has come later waits, as he would have if the others had been
+    /// served at once.
+    fn may_take(&self, command: &Command, args: Args<'_>, states: &mut [Held<'_>]) -> bool {
+        if states.iter().all(|(_, state)| state.blocked.is_empty()) {
+            return true;
+        }
+        let mut may_take = false;
+        self.each_key(command, args, states, |state, place, _| {
+            may_take |= state.blocked.may_take(place, self.target);
+        });
+        may_take
+    }
+
+    /// Undoes [`Executor::await_data`].
+    pub(crate) fn cancel_await(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+        routes: &[Route],
+        target: Target,
+    ) -> Result<(), Refusal> {
+        let mut locked = self.lock(routes)?;
+        let mut states = locked.states(routes);
+        self.each_key(command, args, &mut states, |state, place, _| state.blocked.remove(place, target));
+        Ok(())
+    }
+
+    fn each_key(
+        &self,
+        command: &Command,
+        args: Args<'_>,
+        states: &mut [Held<'_>],
+        mut visit: impl FnMut(&mut State, (u8, u64), &[u8]),
+    ) {
+        for key in command.awaited().key_positions(args).filter_map(|index| args.get(index)) {
+            let id = PartitionId::of_key(key, self.cells.len());
+            if let Some((_, state)) = states.iter_mut().find(|(held, _)| *held == id) {
+                let hash = state.store.hash(key);
+                visit(state, (self.db, hash), key);
+            }
+        }
+    }
+}
