@@ -92,6 +92,11 @@ pub fn apply(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     reply.raw(APPLIED);
 }
 
+/// The command whose effects [`apply`] is given, for their keyspace events: it is named in the fifth word.
+pub fn origin(args: Args<'_>) -> Option<&'static Command> {
+    lookup(args.get(4)?)
+}
+
 /// The condition of [`apply`] that a value is still the one that [`fetch`] has answered.
 pub fn digest(fetched: &[u8]) -> [u8; 8] {
     hash64(DIGEST_SEED, fetched).to_le_bytes()

@@ -4,6 +4,10 @@
 //! event of the command ([`name_of`]), `del` behind it if the key is gone with that, and the events that have names of
 //! their own whatever the command: deadlines, expiry, eviction, new keys.
 
+mod before;
+
+pub use before::Before;
+
 use crate::args::Args;
 use crate::table::{Command, Group};
 use effect::{Cause, Effect, StreamChange};
@@ -147,14 +151,6 @@ impl Event {
         Event { db, key: key.to_vec(), name: "keymiss", class: Events::KEY_MISS }
     }
 
-    /// Notes among the events of a command, those from `begin` on, that it has made this key: before all that it did to it, but behind the
-    /// end of what an older one has left.
-    pub fn note_new(db: u8, key: &[u8], events: &mut Vec<Event>, begin: usize) {
-        let is_first = |event: &Event| event.db == db && event.key == key && event.class != Events::EXPIRED;
-        let at = events.iter().skip(begin).position(is_first).map_or(events.len(), |at| begin + at);
-        events.insert(at, Event { db, key: key.to_vec(), name: "new", class: Events::NEW });
-    }
-
     /// Visits the messages that are published for it, as channel and message.
     pub fn messages(&self, events: Events, visit: &mut dyn FnMut(&[u8], &[u8])) {
         if events.0 & self.class == 0 {
@@ -172,12 +168,19 @@ impl Event {
 
 /// The events of a command that has had these effects, encoded.
 pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Vec<Event>) {
-    let (mut last, before): (Option<(u8, &[u8])>, usize) = (None, out.len());
+    let mut last: Option<(u8, &[u8])> = None;
     for effect in effect::decode(effects).flatten() {
         let (db, Some(key)) = (effect.db(), effect.key()) else { continue };
         let is_first = last.replace((db, key)) != Some((db, key));
         let mut push = |name, class| out.push(Event { db, key: key.to_vec(), name, class });
         match effect {
+            // However it is done, an element that moves within one list is pushed and popped.
+            Effect::SpliceList { .. } if rotates(command, args) => {
+                if is_first {
+                    push(name_by_end(command, args, true), Events::LIST);
+                    push(name_by_end(command, args, false), Events::LIST);
+                }
+            }
             Effect::Remove { cause: Cause::Expired, .. } => {
                 push("expired", Events::EXPIRED);
                 last = None;
@@ -202,7 +205,7 @@ pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Ve
             }
             _ => {
                 if let Some((name, class)) = name_of(command, args, &effect)
-                    && is_first
+                    && (is_first || matches!(command.name, "mset" | "msetnx"))
                 {
                     push(name, class);
                     if sets_deadline(command, args, &effect) {
@@ -212,10 +215,11 @@ pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Ve
             }
         }
     }
-    // The value is there under its new name before the old one goes; Redis tells it the other way round.
-    if matches!(command.name, "rename" | "renamenx" | "move") {
-        out[before..].reverse();
-    }
+}
+
+/// Whether it moves an element of a list to the same list.
+fn rotates(command: &Command, args: Args<'_>) -> bool {
+    matches!(command.name, "lmove" | "blmove" | "rpoplpush" | "brpoplpush") && args.at(1) == args.at(2)
 }
 
 /// Whether SET or one of its kin has set a deadline, rather than kept one.
@@ -254,6 +258,7 @@ fn name_of(command: &Command, args: Args<'_>, effect: &Effect<'_>) -> Option<(&'
         "incr" | "decr" | "decrby" => "incrby",
         "setbit" | "bitfield" => "setbit",
         "pfmerge" => "pfadd",
+        "pfdebug" => return None,
         "hmset" | "hsetnx" => "hset",
         _ if expires_fields(command) => match effect {
             Effect::ExpireFields { .. } => "hexpire",
@@ -320,8 +325,7 @@ fn name_by_end(command: &Command, args: Args<'_>, adds: bool) -> &'static str {
     }
 }
 
-/// The event of a change of a stream. Of a consumer that a read or a claim makes there is none, because the change does not
-/// tell whether it is new.
+/// The event of a change of a stream. Whether a consumer is new the change does not tell: see [`Before`].
 fn name_of_change(command: &Command, change: &StreamChange<'_>) -> Option<&'static str> {
     Some(match (change, command.name) {
         (StreamChange::Append { .. }, _) => "xadd",
@@ -331,7 +335,6 @@ fn name_of_change(command: &Command, change: &StreamChange<'_>) -> Option<&'stat
         (StreamChange::PutGroup { .. }, "xgroup|create") => "xgroup-create",
         (StreamChange::PutGroup { .. }, "xgroup|setid") => "xgroup-setid",
         (StreamChange::RemoveGroup { .. }, _) => "xgroup-destroy",
-        (StreamChange::PutConsumer { .. }, "xgroup|createconsumer") => "xgroup-createconsumer",
         (StreamChange::RemoveConsumer { .. }, _) => "xgroup-delconsumer",
         _ => return None,
     })
@@ -387,7 +390,6 @@ mod tests {
         let consumer = StreamChange::PutConsumer { group, consumer: b"c", seen, active: None };
         check("xadd", &[append, StreamChange::Trim { through: last }], &["xadd", "xtrim"]);
         check("xgroup|create", &[put], &["xgroup-create"]);
-        check("xgroup|createconsumer", &[consumer], &["xgroup-createconsumer"]);
         check("xreadgroup", &[put, consumer], &[]);
     }
 

@@ -4,7 +4,7 @@
 //! the [`vocabulary`]. [`runner`] sends it in pipelines to redis-server, to one HyperCache node and to a random node of a
 //! cluster of three, in RESP2 or RESP3. [`compare`] says whether two replies are equal: exactly, or as [`checks`] asks of
 //! commands that answer in any order; [`conversation`] looks into what is random, walks and payloads. At the end of
-//! each program [`state`] compares all that the servers hold. A difference passes only if one of the [`rules`] explains
+//! each program [`state`] compares all that the servers hold, and of some the keyspace [`events`]. A difference passes only if one of the [`rules`] explains
 //! it; [`shrink`] shortens a program that shows another.
 //!
 //! What is not compared: when a key expires to the millisecond, what happens under failures, and commands that the
@@ -13,6 +13,7 @@
 mod checks;
 mod compare;
 mod conversation;
+mod events;
 mod families;
 mod grammar;
 pub(crate) mod link;
@@ -141,6 +142,7 @@ impl Differential {
             "{} programs, {} commands, {} replies and {} keys compared with {}",
             self.programs, counts.commands, counts.compared, counts.keys, self.servers.version
         ));
+        report.note(format!("keyspace events compared in {} programs", counts.with_events));
         for (rule, count) in self.rules.used() {
             report.note(format!("allowed difference {rule}: {count} times"));
         }

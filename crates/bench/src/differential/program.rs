@@ -5,6 +5,7 @@
 //! client: a word too many or too few, an odd number, another case. Between them stand transactions, other databases, and
 //! keys whose time is over.
 
+use super::events;
 use super::families::{APART, EVERYWHERE, FAMILIES, Family, WAITING};
 use super::grammar::expand;
 use super::link::Words;
@@ -38,6 +39,8 @@ pub(super) struct Program {
     pub(super) seed: u64,
     /// 2 or 3.
     pub(super) protocol: u8,
+    /// Whether keyspace events are on, and compared.
+    pub(super) has_events: bool,
     /// The commands in their order.
     pub(super) lines: Vec<Line>,
 }
@@ -67,7 +70,9 @@ pub(super) fn generate(seed: u64, names: &[String]) -> Program {
     while (maker.lines.len() as u64) < length {
         maker.add_next();
     }
-    Program { seed, protocol, lines: maker.lines }
+    let has_events = maker.random.chance(0.25);
+    maker.lines.retain(|line| !has_events || events::are_comparable(line));
+    Program { seed, protocol, has_events, lines: maker.lines }
 }
 
 struct Maker {

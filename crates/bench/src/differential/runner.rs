@@ -46,6 +46,8 @@ pub(super) struct Counts {
     pub(super) compared: u64,
     /// Keys whose contents were compared.
     pub(super) keys: u64,
+    /// Programs whose keyspace events were compared.
+    pub(super) with_events: u64,
     /// Programs not run to their end in one of ours because it could not serve.
     pub(super) interrupted: u64,
 }
@@ -85,11 +87,11 @@ impl Runner<'_> {
     pub(super) fn run(self, program: &Program) -> Result<Option<Difference>> {
         let Runner { redis, ours, rules, counts } = self;
         redis.choose_node(0);
-        prepare(redis, program.protocol)?;
+        prepare(redis, program)?;
         let (mut sides, began) = (Vec::new(), Instant::now());
         for party in ours {
             party.choose_node(program.seed);
-            prepare(party, program.protocol)?;
+            prepare(party, program)?;
             sides.push(Side {
                 party,
                 judge: Judge { began: Some(began), ..Judge::default() },
@@ -97,7 +99,8 @@ impl Runner<'_> {
             });
         }
         let mut run = Run { redis, sides, rules, counts };
-        match run.lines(&program.lines).and_then(|()| run.contents(program.protocol)) {
+        let outcome = run.lines(&program.lines).and_then(|()| run.contents(program.protocol));
+        match outcome.and_then(|()| run.events()) {
             Ok(()) => Ok(None),
             Err(Stop::Fatal(error)) => Err(error),
             Err(Stop::Different(difference)) => {
@@ -111,11 +114,11 @@ impl Runner<'_> {
 }
 
 /// Empties a server and brings its connections to the state of new ones.
-fn prepare(party: &mut Party, protocol: u8) -> Result<()> {
+fn prepare(party: &mut Party, program: &Program) -> Result<()> {
     for connection in 0..CONNECTIONS {
         let link = party.link(connection);
         link.push(&["RESET"]);
-        link.push(&["HELLO", &protocol.to_string()]);
+        link.push(&["HELLO", &program.protocol.to_string()]);
         if connection == 0 {
             link.push(&["FLUSHALL"]);
             link.push(&["FUNCTION", "FLUSH"]);
@@ -128,7 +131,7 @@ fn prepare(party: &mut Party, protocol: u8) -> Result<()> {
             }
         }
     }
-    Ok(())
+    party.listen(program.has_events)
 }
 
 struct Run<'a> {
@@ -199,6 +202,23 @@ impl Run<'_> {
                 let asked = words(&[&found.asked]);
                 let why = "contents after the program".to_owned();
                 return Err(different(side, None, &asked, (&found.theirs, &found.ours), why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares what subscribers have heard, if there are any.
+    fn events(&mut self) -> std::result::Result<(), Stop> {
+        let Some(theirs) = &mut self.redis.listener else { return Ok(()) };
+        theirs.catch_up().map_err(Stop::Fatal)?;
+        self.counts.with_events += 1;
+        for side in self.sides.iter_mut().filter(|side| side.is_alike) {
+            let Some(ours) = &mut side.party.listener else { continue };
+            let found = ours.catch_up().map(|()| theirs.difference(ours));
+            if let Some((channel, events)) = found.map_err(|error| broken(side, None, &[], &error))? {
+                let first = events.iter().flatten().next().map(Value::to_string).unwrap_or_default();
+                let [theirs, ours] = events.map(Value::Array);
+                return Err(different(side, None, &words(&[&first]), (&theirs, &ours), channel));
             }
         }
         Ok(())

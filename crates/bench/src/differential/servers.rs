@@ -1,5 +1,6 @@
 //! The servers of a comparison: redis-server as the reference, one HyperCache node, and a cluster of three.
 
+use super::events::Listener;
 use super::link::Link;
 use crate::Result;
 use crate::cluster::{Cluster, Options, launcher};
@@ -28,11 +29,13 @@ pub(super) struct Party {
     addresses: Vec<SocketAddr>,
     links: Vec<Link>,
     first_node: usize,
+    /// While keyspace events are on.
+    pub(super) listener: Option<Listener>,
 }
 
 impl Party {
     fn new(name: &'static str, addresses: Vec<SocketAddr>) -> Result<Party> {
-        let mut party = Party { name, addresses, links: Vec::new(), first_node: 0 };
+        let mut party = Party { name, addresses, links: Vec::new(), first_node: 0, listener: None };
         party.reconnect()?;
         Ok(party)
     }
@@ -48,6 +51,16 @@ impl Party {
                 self.links.push(Link::connect(*address).map_err(|error| format!("{}: {error}", self.name))?);
             }
         }
+        Ok(())
+    }
+
+    /// Turns keyspace events on, with a subscriber that has heard nothing yet, or off.
+    ///
+    /// # Errors
+    /// Those of the connections.
+    pub(super) fn listen(&mut self, has_events: bool) -> Result<()> {
+        self.listener.take().map_or(Ok(()), Listener::stop)?;
+        self.listener = has_events.then(|| Listener::start(&self.addresses)).transpose()?;
         Ok(())
     }
 

@@ -1,11 +1,12 @@
 //! Commands while somebody wants to know what happens to keys (`notify-keyspace-events`).
 
 use super::Executor;
-use commands::events::{Event, events_of};
+use crate::frame::Scope;
+use commands::across;
+use commands::events::{Before, Event, events_of};
 use commands::table::WriteFn;
 use commands::{Args, Command, ReadCtx, WriteCtx};
 use protocol::Reply;
-use smallvec::SmallVec;
 
 impl Executor<'_> {
     /// Notes the keys that a read has not found.
@@ -24,15 +25,23 @@ impl Executor<'_> {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {
-        let (before, tells_new) = (self.events.len(), self.shared.events().tells_new());
-        let is_missing = |key: &&[u8]| tells_new && context.peek(key).is_none();
-        let missing: SmallVec<[&[u8]; 2]> = keys_of(command, args).filter(is_missing).collect();
+        // A key whose time is over has expired, also where the command would merely overwrite it.
         context.noting_effects(
-            |context| write(context, args, reply),
+            |context| keys_of(command, args).for_each(|key| context.bury_expired(key)),
             |effects| events_of(command, args, effects, self.events),
         );
-        let made = missing.into_iter().filter(|key| context.peek(key).is_some());
-        made.for_each(|key| Event::note_new(self.db, key, self.events, before));
+        let is_part = matches!(self.scope, Scope::Apply | Scope::Complete);
+        let origin = is_part.then(|| across::origin(args)).flatten().unwrap_or(command);
+        let before = Before::of(command, args, context, self.shared.events());
+        let (mut events, start) = (Vec::new(), reply.len());
+        context.noting_effects(
+            |context| write(context, args, reply),
+            |effects| events_of(origin, args, effects, &mut events),
+        );
+        if reply.buffer().get(start) != Some(&b'-') {
+            before.complete(context, &mut events);
+        }
+        self.events.append(&mut events);
     }
 }
 

@@ -167,8 +167,8 @@ impl Worker {
                 .front()
                 .map(|change| {
                     let scope = if *is_first { Scope::Apply } else { Scope::Complete };
-                    let (db, key) = &change.place;
-                    request_in(*db, scope, &[b"APPLY", key, &change.condition, &change.effects])
+                    let ((db, key), origin) = (&change.place, plan.command.name.as_bytes());
+                    request_in(*db, scope, &[b"APPLY", key, &change.condition, &change.effects, origin])
                 })
                 .into_iter()
                 .collect(),

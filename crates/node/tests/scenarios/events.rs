@@ -137,3 +137,18 @@ fn two_keys_and_transactions_have_their_events() {
     cluster.call(client, &format!("SADD {a} 3"));
     assert_eq!(heard(&mut cluster, listener), Vec::<String>::new());
 }
+
+#[test]
+fn a_key_that_is_overwritten_behind_its_deadline_has_expired() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, listener) = (cluster.connect(0), cluster.connect(0));
+    cluster.check(client, "CONFIG SET notify-keyspace-events Ex", "OK");
+    cluster.call(listener, "PSUBSCRIBE *");
+    for owner in (0..3).cycle().take(9) {
+        let key = cluster.key_on(owner, "key");
+        cluster.check(client, &format!("SET {key} old PX 1"), "OK");
+        cluster.run(Duration::from_millis(2));
+        cluster.check(client, &format!("SET {key} new"), "OK");
+        assert_eq!(heard(&mut cluster, listener), [message("expired", &key)]);
+    }
+}

@@ -1,0 +1,79 @@
+//! Events that no effect tells of, because effects say what is and not what was: new keys, new consumers of streams, and an
+//! LTRIM that removes nothing.
+
+use super::{Event, Events};
+use crate::args::Args;
+use crate::context::WriteCtx;
+use crate::table::Command;
+use smallvec::SmallVec;
+use std::collections::HashSet;
+use store::ValueRef;
+
+/// What was there before a command.
+#[derive(Debug, Default)]
+pub struct Before<'a> {
+    /// Its keys that were there, in order; `None` if nobody wants to know of new ones.
+    present: Option<SmallVec<[&'a [u8]; 2]>>,
+    /// Its streams, with the number of their consumers, if it may add one.
+    consumers: SmallVec<[(&'a [u8], usize); 1]>,
+    /// The list that it trims.
+    trimmed: Option<&'a [u8]>,
+}
+
+impl<'a> Before<'a> {
+    /// Looks at the keys of a command that is about to run.
+    pub fn of(command: &Command, args: Args<'a>, ctx: &WriteCtx<'_>, wanted: Events) -> Before<'a> {
+        let mut keys: SmallVec<[&[u8]; 2]> =
+            command.key_positions(args).filter_map(|at| args.get(at)).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        let present = keys.iter().filter(|key| ctx.peek(key).is_some()).copied();
+        let mut before =
+            Before { present: wanted.tells_new().then(|| present.collect()), ..Before::default() };
+        if matches!(command.name, "xreadgroup" | "xclaim" | "xautoclaim" | "xgroup|createconsumer") {
+            before.consumers = keys.iter().map(|key| (*key, consumers_len(ctx, key))).collect();
+        }
+        before.trimmed =
+            keys.first().copied().filter(|key| command.name == "ltrim" && ctx.peek(key).is_some());
+        before
+    }
+
+    /// The command has succeeded: adds these events to those of its effects, and puts them in the order that Redis has.
+    pub fn complete(self, ctx: &WriteCtx<'_>, events: &mut Vec<Event>) {
+        // Effects come partition by partition, and a value is there under its new name before the old one goes.
+        events.sort_by_key(|event| {
+            !matches!(event.name, "expired" | "rename_from" | "move_from" | "srem" | "lpush" | "rpush")
+        });
+        for (key, _) in self.consumers.iter().filter(|(key, len)| consumers_len(ctx, key) > *len) {
+            events.push(Event {
+                db: ctx.db,
+                key: key.to_vec(),
+                name: "xgroup-createconsumer",
+                class: Events::STREAM,
+            });
+        }
+        if let Some(key) = self.trimmed.filter(|_| events.is_empty()) {
+            events.push(Event { db: ctx.db, key: key.to_vec(), name: "ltrim", class: Events::LIST });
+        }
+        let Some(present) = self.present else { return };
+        let mut made = HashSet::new();
+        for event in std::mem::take(events) {
+            // These take away what was there before they put a key in its place.
+            let replaces = matches!(event.name, "rename_to" | "copy_to" | "restore");
+            let was_there = event.db == ctx.db && present.binary_search(&&event.key[..]).is_ok();
+            let is_new = !matches!(event.name, "expired" | "del") && (replaces || !was_there);
+            if is_new && made.insert((event.db, event.key.clone())) {
+                events.push(Event { name: "new", class: Events::NEW, ..event.clone() });
+            }
+            events.push(event);
+        }
+    }
+}
+
+/// Consumers in all groups of a stream.
+fn consumers_len(ctx: &WriteCtx<'_>, key: &[u8]) -> usize {
+    match ctx.peek(key).map(|entry| entry.value()) {
+        Some(ValueRef::Stream(stream)) => stream.groups().map(|(_, group)| group.consumers_len()).sum(),
+        _ => 0,
+    }
+}
