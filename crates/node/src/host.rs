@@ -176,6 +176,7 @@ impl Host for NodeHost<'_> {
                 "the cluster has agreed on the default user: use ACL SETUSER default resetpass >PASSWORD";
             return Err(ConfigError::Refused { name: "requirepass".to_owned(), reason: reason.to_owned() });
         }
+        let mut asked_at = self.shared.events_asked_at.lock();
         self.shared.platform.config_set(pairs)?;
         self.shared.limits_version.fetch_add(1, Ordering::Release);
         if let Some((_, password)) = pairs.iter().find(|(name, _)| *name == "requirepass") {
@@ -183,6 +184,7 @@ impl Host for NodeHost<'_> {
             self.shared.changed();
         }
         if pairs.iter().any(|(name, _)| *name == "notify-keyspace-events") {
+            *asked_at = self.shared.clock.wall_us().max(asked_at.saturating_add(1));
             self.shared.refresh_events();
             self.shared.post(PUBLISHER, Mail::WantEvents);
         }

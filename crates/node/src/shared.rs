@@ -106,6 +106,8 @@ pub struct Shared {
     /// the key has changed.
     pub(crate) events: AtomicU32,
     pub(crate) happened: Mutex<Vec<Event>>,
+    /// When the events that are published were asked for, in microseconds of the wall clock at the node that was asked. Held while they change.
+    pub(crate) events_asked_at: Mutex<u64>,
     /// How often directives were changed while the server runs.
     pub(crate) limits_version: AtomicU64,
     /// Who is told of changes of keys.
@@ -207,6 +209,7 @@ impl Shared {
             is_loading: AtomicBool::new(false),
             events: AtomicU32::new(0),
             happened: Mutex::default(),
+            events_asked_at: Mutex::default(),
             limits_version: AtomicU64::new(0),
             listeners: Listeners::new(config.workers),
             scripts: Mutex::default(),

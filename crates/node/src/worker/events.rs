@@ -5,6 +5,7 @@
 //! to each node in one request. What scripts have published goes in the same way, but from the worker that ran them.
 
 use super::Worker;
+use super::awaited::split_last;
 use super::dispatch::Routes;
 use crate::frame::{Request, Scope, Words};
 use crate::target::{Key, Mail, Owner, Target};
@@ -73,7 +74,12 @@ impl Worker {
 
     /// Tells all other nodes which events are wanted: whoever asked this node asked the cluster.
     pub(super) fn tell_wanted_events(&mut self) {
-        self.tell_nodes(Scope::Wanted, &Words::copy_of(&[self.shared.events().letters().as_bytes()]));
+        let asked_at = self.shared.events_asked_at.lock();
+        // From the configuration itself: a worker that has read the former one may just have taken that over.
+        let letters = self.shared.platform.limits().events.letters();
+        let words = Words::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
+        drop(asked_at);
+        self.tell_nodes(Scope::Wanted, &words);
     }
 
     /// Tells a node that may have been started just now, and does not know what was asked of the others.
@@ -84,10 +90,17 @@ impl Worker {
         }
     }
 
-    /// Another node was told which events are wanted.
+    /// Another node was told which events are wanted. Of wishes that cross on their ways, the later one holds at every node.
     fn take_wanted_events(&mut self, args: Args<'_>) {
-        if args.get(1) == Some(UNLESS_SET) && self.shared.events().is_on() {
+        let (mut asked_at, ours) = (self.shared.events_asked_at.lock(), self.shared.platform.limits().events);
+        if args.get(1) == Some(UNLESS_SET) && ours.is_on() {
             return;
+        }
+        if let Some((at, _)) = split_last(args) {
+            if (at, args.name()) < (*asked_at, ours.letters().as_bytes()) {
+                return;
+            }
+            *asked_at = at;
         }
         if self.shared.platform.config_set(&[(DIRECTIVE, args.name())]).is_err() {
             tracing::warn!("another node wants keyspace events that this one does not know");

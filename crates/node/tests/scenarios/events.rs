@@ -152,3 +152,24 @@ fn a_key_that_is_overwritten_behind_its_deadline_has_expired() {
         assert_eq!(heard(&mut cluster, listener), [message("expired", &key)]);
     }
 }
+
+#[test]
+fn wishes_at_several_nodes_at_once_leave_all_with_the_same() {
+    for seed in 0..8 {
+        let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
+        let clients = [0, 1, 2].map(|node| cluster.connect(node));
+        for (client, letters) in clients.into_iter().zip(["E$", "Eg", "Ex"]) {
+            cluster.send(client, &format!("CONFIG SET notify-keyspace-events {letters}"));
+        }
+        assert_eq!(clients.map(|client| text(&cluster.wait(client))), ["OK"; 3]);
+        cluster.run(Duration::from_millis(30));
+        cluster.call(clients[0], "PSUBSCRIBE *");
+        let told = [0, 1, 2].map(|owner| {
+            let key = cluster.key_on(owner, "key");
+            cluster.check(clients[1], &format!("SET {key} v PX 1"), "OK");
+            cluster.run(Duration::from_millis(120));
+            heard(&mut cluster, clients[0]).concat().replace(&key, "")
+        });
+        assert!(told.iter().all(|one| !one.is_empty() && *one == told[0]), "seed {seed}: {told:?}");
+    }
+}
