@@ -10,6 +10,7 @@ use crate::args::Args;
 use crate::flags::KeyFlags;
 use crate::session::{ChannelKind, Subscriptions};
 use crate::table::Command;
+use smallvec::SmallVec;
 
 /// A command that is not allowed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,7 +31,6 @@ pub fn check_command(user: &User, command: &Command, args: Args<'_>) -> Result<(
     if user.is_unrestricted() { Ok(()) } else { check(user, command, args) }
 }
 
-#[cold]
 fn check(user: &User, command: &Command, args: Args<'_>) -> Result<(), Denial> {
     let (keys, channels) = (keys_of(command, args), channels_of(command, args));
     let mut worst = (Reason::Command, 0);
@@ -77,8 +77,12 @@ fn check_patterns(user: &User, command: &Command, args: Args<'_>) -> Result<(), 
     Ok(())
 }
 
-fn keys_of(command: &Command, args: Args<'_>) -> Vec<KeyUse> {
-    command.keys_with_flags(args).map(|(index, flags)| (index, access_of(command, args, flags))).collect()
+fn keys_of(command: &Command, args: Args<'_>) -> SmallVec<[KeyUse; 4]> {
+    let mut keys = SmallVec::new();
+    command
+        .keys_with_flags(args)
+        .for_each(|(index, flags)| keys.push((index, access_of(command, args, flags))));
+    keys
 }
 
 /// What is done with a key; for some commands that depends on their words.

@@ -10,6 +10,8 @@
 //! The lane never waits for anything and refuses nothing by itself: what is unusual (a partition that is moving or has no
 //! primary, a transaction, a paused or subscribed client) ends the run, and the command takes the ordinary way.
 
+mod admission;
+
 use super::ahead::{Ahead, COMMANDS_MAX, FEW_WORDS, Step, Words};
 use super::away::Away;
 use super::{IN_DOUBT, TRY_AGAIN, Worker};
@@ -22,19 +24,15 @@ use crate::spot::Spot;
 use crate::stats::{Counter, Stats};
 use crate::target::{Delivery, Key, Owner, Target, wakes};
 use commands::express::{self, Client, Express};
-use commands::session::ReplyMode;
 use commands::{Args, Command, Placed, ReadCtx, Run, WriteCtx};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 use stdx::{Epoch, Mono, PartitionId, Wall};
 use store::Garbage;
 
 /// A longer command or reply is the last of its run, so that the clock tells how long it took.
 pub(super) const BRIEF_BYTES_MAX: usize = 16 * 1024;
-/// Whoever wants to see commands that are faster than this wants each of them timed.
-const TIMED_RUN_US: i64 = 1_000;
 
 /// The replies of a run: of most nothing needs to be known but that they are there.
 #[derive(Default)]
@@ -139,12 +137,13 @@ impl Worker {
         input: &[u8],
         steps: Range<usize>,
     ) -> usize {
-        if ahead.step(steps.start).is_some_and(|step| step.express == Express::Ping) {
-            return self.run_pings(connection, ahead, input, steps);
-        }
-        let fits = |step: &Step| step.brief && !ahead.spots(step).is_empty();
-        if !ahead.step(steps.start).is_some_and(fits) || !self.is_lane_open(connection) {
-            return 0;
+        let steps = self.admitted(connection, ahead, input, steps);
+        match ahead.several(steps.clone()).first() {
+            None => return 0,
+            Some(step) if step.express == Express::Ping => {
+                return self.run_pings(connection, ahead, input, steps);
+            }
+            Some(_) => {}
         }
         let direct = connection.is_direct();
         let mut out = if direct { std::mem::take(&mut connection.output) } else { Vec::new() };
@@ -175,9 +174,6 @@ impl Worker {
         input: &[u8],
         steps: Range<usize>,
     ) -> usize {
-        if !self.is_lane_open(connection) {
-            return 0;
-        }
         let stats = self.shared.stats.of(self.index);
         let (mut tally, mut ran) = (Tally::new(stats), 0);
         for step in ahead.several(steps.clone()).iter().take_while(|step| step.express == Express::Ping) {
@@ -279,27 +275,6 @@ impl Worker {
             tally.close(self.now.0 - started.0, lookups, Stats::ran);
             stats.add(Counter::Commands, replies.len as u64);
         }
-    }
-
-    /// Whether this connection's next commands may run as in the common case: nothing is special about it, and nothing
-    /// wants to see each command by itself.
-    fn is_lane_open(&mut self, connection: &Connection) -> bool {
-        let session = &connection.session;
-        let slow_us = self.limits.slowlog_slower_than_us;
-        session.authenticated
-            && session.user.is_unrestricted()
-            && session.users_seen == self.shared.users.generation()
-            && connection.transaction.is_none()
-            && matches!(session.reply_mode, ReplyMode::On)
-            && !session.restricted_by_subscription()
-            && !(0..TIMED_RUN_US).contains(&slow_us)
-            && !self.shared.is_paused.load(Ordering::Acquire)
-            && !self.shared.is_loading.load(Ordering::Acquire)
-            && !self.shared.is_monitored.load(Ordering::Acquire)
-            && !self.wanted_events().is_on()
-            && session.tracking.is_none()
-            && !self.is_out_of_memory()
-            && self.shared.may_serve(self.now)
     }
 
     /// The lease ran out while the commands ran: what was read may be overwritten elsewhere by now, and what was written

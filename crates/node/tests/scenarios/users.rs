@@ -29,7 +29,35 @@ fn a_user_is_on_every_node_when_it_is_confirmed() {
 }
 
 #[test]
-fn a_restricted_user_never_takes_the_fast_lane() {
+fn every_command_of_a_pipeline_is_checked() {
+    for (nodes, copies, workers) in [(1, 1, 1), (1, 1, 2), (3, 2, 1)] {
+        let mut cluster = Cluster::settled(Setup { nodes, copies, workers, ..Setup::default() });
+        let (admin, client) = (cluster.connect(0), cluster.connect(0));
+        cluster.check(admin, "ACL SETUSER alice on nopass ~a* %R~r* %W~w* +get +set +mget", "OK");
+        cluster.check(client, "AUTH alice x", "OK");
+        let allowed = ["SET a1 x", "GET a1", "GET r1", "SET w1 x", "MGET a1 a2 a3 a4 a5 a6 a7 a8 r1"];
+        let denied = [
+            "GET b1",
+            "SET r1 x",
+            "GET w1",
+            "SET w1 x GET",
+            "PING",
+            "DEL a1",
+            "MGET a1 a2 a3 a4 a5 a6 a7 a8 b1",
+        ];
+        let pairs =
+            allowed.iter().flat_map(|first| denied.iter().flat_map(move |second| [first, first, second]));
+        pairs.clone().for_each(|command| cluster.send(client, command));
+        for command in pairs {
+            let reply = text(&cluster.wait(client));
+            assert_eq!(reply.starts_with("-NOPERM"), denied.contains(command), "{command}: {reply}");
+        }
+        cluster.check(admin, "MGET a1 r1", "[\"x\" nil]");
+    }
+}
+
+#[test]
+fn a_right_that_was_withdrawn_is_gone_in_the_fast_lane() {
     let mut cluster = cluster(2);
     let (admin, client) = (cluster.connect(0), cluster.connect(0));
     cluster.check(admin, "ACL SETUSER alice on nopass ~* &* +@all -acl", "OK");
