@@ -76,8 +76,9 @@ const NOTES: &[(Group, &str)] = &[
     (
         Group::Scripting,
         "A script or function runs at the primary of the keys that it declares, in one step, and one at a time on each node. SCRIPT \
-        KILL and FUNCTION KILL end it from any node, over a connection that was open when it began; after 5 seconds it is ended in any \
-        case, or after a minute if it has written by then, because half of its work stays.\n\n\
+        KILL and FUNCTION KILL end it from any node, over a connection that was open when it began. One that takes more than 10 ms is undone \
+        and goes on [beside everything else](design/0012-lua.md#scripts-that-take-long), for a minute at most; killed there, it leaves no trace. Where \
+        that cannot be done it is ended after 5 seconds, or after a minute if it has written by then, because half of its work stays.\n\n\
         It may use keys of several nodes, whether it has declared them or not, and KEYS, SCAN, DBSIZE and their like: when it does, all \
         partitions are reserved for it, so that nobody sees a part of what it does and all others wait \
         ([how](design/0015-transactions-over-nodes.md)). After 5 seconds it is ended even if it has written, and SCRIPT KILL does not end it sooner. \

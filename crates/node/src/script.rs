@@ -6,6 +6,7 @@
 //! `worker::wide_script`.
 
 pub(crate) mod caller;
+mod dry_run;
 mod fiber;
 mod host;
 mod overheard;
@@ -14,6 +15,7 @@ mod running;
 mod spread;
 mod undo;
 
+pub(crate) use dry_run::DryRun;
 pub(crate) use fiber::{Fiber, Step};
 pub(crate) use reached::Reached;
 pub(crate) use running::ScriptTurn;
@@ -216,7 +218,7 @@ pub(crate) struct ScriptCall<'w> {
     pub(crate) is_full: bool,
     /// What it has come to beside everything else.
     pub(crate) thought: Option<&'w Thought>,
-    /// It is given up if it takes long and has not written, to go on so.
+    /// It is given up if it takes long and can be undone, to go on so.
     pub(crate) may_go_aside: bool,
 }
 

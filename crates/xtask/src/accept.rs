@@ -17,7 +17,8 @@ const REDIS_PACKAGES: &[(&str, &str)] =
     &[("redis-server", "/usr/bin/redis-server"), ("util-linux", "/usr/bin/taskset")];
 
 /// Benches by their short names, with the acceptance run that measures each.
-const BENCHES: &[(&str, &str)] = &[("latency", "latency"), ("http", "http"), ("memory", "idle-memory")];
+const BENCHES: &[(&str, &str)] =
+    &[("latency", "latency"), ("http", "http"), ("lua", "lua"), ("memory", "idle-memory")];
 
 /// The runs that look for faults and reward patience.
 const CAMPAIGNS: &[&str] = &[
@@ -95,7 +96,7 @@ fn run_quick(root: &Path, program: &str, arguments: &[String]) -> Result<()> {
 pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) = arguments
         .split_first()
-        .ok_or("which bench: latency, http, memory, peers, hitratio, durability or expiry?")?;
+        .ok_or("which bench: latency, http, lua, memory, peers, hitratio, durability or expiry?")?;
     match name.as_str() {
         "peers" => {
             install_peers(root)?;

@@ -4,7 +4,7 @@ use crate::command::{cargo, output_of, run};
 use crate::{Result, accept, tidy, tools};
 use std::path::Path;
 
-/// The acceptance lines that a test run includes: all but `latency` and `http`, whose figures are ratios of speeds. Those
+/// The acceptance lines that a test run includes: all but `latency`, `http` and `lua`, whose figures are ratios of speeds. Those
 /// are benches; on a machine that does something else as well they would fail for no fault of the change.
 const TEST_LINES: &[&str] = &[
     "form",

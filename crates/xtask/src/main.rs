@@ -34,7 +34,8 @@ usage: cargo xtask COMMAND
   setup                      only install what tests need
   accept [NAME...|all] [--short] [--rounds N] [--operations N] [--seed N]
                              acceptance runs against real processes; all of them without a name
-  bench latency|http|memory  the acceptance runs that are benches
+  bench latency|http|lua|memory
+                             the acceptance runs that are benches
   bench peers [--rounds N] [--workload NAME..] [--peers NAME,..] [--short] [--seconds S]
                              beside Valkey, Redis and memcached; a whole run writes docs/performance.md
   bench hitratio [--short] [--trace NAME..] [--share SHARE..] [--policy NAME..]

@@ -16,6 +16,7 @@ mod isolated;
 mod join_leave;
 mod kill;
 mod latency;
+mod lua;
 mod malformed;
 mod migration;
 mod nemesis;
@@ -86,6 +87,7 @@ pub(crate) const LINES: &[Line] = &[
         run: false_failovers::run,
     },
     Line { name: "latency", what: "cross-node GET beside local GET", run: latency::run },
+    Line { name: "lua", what: "hostile scripts, and the GETs of others meanwhile", run: lua::run },
     Line { name: "idle-memory", what: "resident memory of idle nodes", run: idle_memory::run },
     Line { name: "http", what: "HTTP GET beside RESP GET on one processor", run: http::run },
     Line {

@@ -6,8 +6,8 @@ use node::Limits;
 use std::time::Duration;
 use stdx::Clock;
 
-/// Has its thread for itself, however long it runs: it has asked for a key that it had not declared.
-const ALONE: [&[u8]; 3] = [b"EVAL", b"redis.call('GET', 'k') while true do end", b"0"];
+/// Has its thread for itself, however long it runs: it has published something, which cannot be undone.
+const ALONE: [&[u8]; 3] = [b"EVAL", b"redis.call('PUBLISH', 'c', 'm') while true do end", b"0"];
 
 #[test]
 fn who_comes_during_a_long_script_is_served() {
@@ -60,6 +60,47 @@ fn a_long_script_holds_nobody_up() {
         other.check(&[b"CLIENT", b"KILL", b"ID", id.as_bytes()], b":1\r\n");
         std::thread::sleep(Duration::from_millis(100));
         other.check(&[b"SCRIPT", b"KILL"], b"-NOTBUSY No scripts in execution right now.\r\n");
+    });
+}
+
+#[test]
+fn an_endless_script_that_writes_holds_nobody_up_and_leaves_no_trace() {
+    let scripts: [&[u8]; 3] = [
+        b"redis.call('DEL', KEYS[1]) redis.call('SET', 'new', 'x') while true do end",
+        b"while true do redis.call('INCR', KEYS[1]) end",
+        b"while redis.call('RPOPLPUSH', 'list', 'list') do redis.call('PERSIST', 'n') end",
+    ];
+    on_each(1, Limits::default(), |server| {
+        let (mut busy, mut other) = (server.client(), server.client());
+        other.check(&[b"SET", b"n", b"1", b"EXAT", b"9999999999"], b"+OK\r\n");
+        other.check(&[b"RPUSH", b"list", b"a", b"b", b"c"], b":3\r\n");
+        for script in scripts {
+            busy.send(&[b"EVAL", script, b"1", b"n"]);
+            std::thread::sleep(Duration::from_millis(100));
+            other.check(&[b"GET", b"n"], &bulk(b"1"));
+            other.check(&[b"SCRIPT", b"KILL"], b"+OK\r\n");
+            let reply = busy.line();
+            assert!(reply.starts_with("-ERR Script killed by user with SCRIPT KILL"), "{reply}");
+            other.check(&[b"GET", b"n"], &bulk(b"1"));
+            other.check(&[b"EXPIRETIME", b"n"], b":9999999999\r\n");
+            other.check(&[b"LINDEX", b"list", b"0"], &bulk(b"a"));
+            other.check(&[b"DBSIZE"], b":2\r\n");
+        }
+    });
+}
+
+#[test]
+fn a_long_script_that_ends_has_written_once() {
+    // The first ends only if it reads what it has written; the second has more keys than a dry run takes.
+    const COUNT: &[u8] = b"local n = 1 while redis.call('INCR', KEYS[1]) < 30000 do n = n + 1 end return n";
+    const FILL: &[u8] = b"local n = 0 for i = 1, 30000 do n = n + redis.call('INCR', 'k' .. i) end return n";
+    on_each(1, Limits::default(), |server| {
+        let mut client = server.client();
+        for script in [COUNT, FILL] {
+            client.check(&[b"EVAL", script, b"1", b"n"], b":30000\r\n");
+        }
+        client.check(&[b"GET", b"n"], &bulk(b"30000"));
+        client.check(&[b"DBSIZE"], b":30001\r\n");
     });
 }
 

@@ -5,8 +5,11 @@ use crate::support::Client;
 use std::time::Duration;
 use stdx::Clock;
 
-/// A loop that reads and never ends.
-const ENDLESS: [&str; 4] = ["EVAL", "redis.call('GET', KEYS[1]) while true do end", "1", "key"];
+/// Loops that never end: one reads, one writes.
+const ENDLESS: [[&str; 4]; 2] = [
+    ["EVAL", "redis.call('GET', KEYS[1]) while true do end", "1", "key"],
+    ["EVAL", "while true do redis.call('INCR', KEYS[1]) end", "1", "key"],
+];
 
 fn send(client: &mut Client, commands: &[&[&str]]) {
     let mut bytes = Vec::new();
@@ -19,13 +22,13 @@ fn a_long_script_from_another_node_holds_nobody_up() {
     let nodes = cluster(&["one", "two", "three"], &["--io-threads", "1"]);
     let mut others: Vec<Client> = nodes.iter().map(Process::client).collect();
     others[0].check(&[("SET key 1", "OK"), ("SET other 1", "OK")]);
-    for (node, at) in nodes.iter().zip(0..) {
+    for (node, at, endless) in nodes.iter().zip(0..).flat_map(|(node, at)| ENDLESS.map(|it| (node, at, it))) {
         let mut busy = node.client();
         let id = busy.ask(&["CLIENT", "ID"]);
         // What is sent behind it comes behind it, on its own key and on others.
         let behind: [&[&str]; 4] =
             [&["INCR", "key"], &["INCR", "other"], &["SET", "key", "1"], &["SET", "other", "1"]];
-        send(&mut busy, &[&ENDLESS[..]]);
+        send(&mut busy, &[&endless[..]]);
         send(&mut busy, &behind);
         std::thread::sleep(Duration::from_millis(200));
         let clock = Clock::system();
@@ -41,7 +44,7 @@ fn a_long_script_from_another_node_holds_nobody_up() {
         assert_eq!([(); 4].map(|()| busy.reply()), ["2", "2", "OK", "OK"]);
 
         // Its client is gone, and it ends.
-        send(&mut busy, &[&ENDLESS[..]]);
+        send(&mut busy, &[&endless[..]]);
         std::thread::sleep(Duration::from_millis(200));
         assert_eq!(others[at].ask(&["CLIENT", "KILL", "ID", &id]), "1");
         std::thread::sleep(Duration::from_millis(200));

@@ -2,11 +2,12 @@
 
 use super::caller::Caller;
 use super::spread::may_spread_late;
-use super::undo::Undo;
+use super::undo::{Undo, VALUE_BYTES_ALONE_MAX, VALUE_BYTES_MAX};
 use super::{Ran, Reached, ScriptCall, overheard};
 use crate::execute::{Executor, Refusal, access};
 use crate::host::NodeHost;
 use crate::routing::Routing;
+use crate::target::Owner;
 use crate::worker::ALONE_MAX;
 use commands::acl::{LogContext, Refused as RefusedCommand, User, check_command};
 use commands::generic::sort;
@@ -150,14 +151,14 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         self.ran
     }
 
-    /// Whether it can begin anew beside everything else: nobody has seen anything of it, and it needs no more than the keys that it has declared.
+    /// Whether it can begin anew beside everything else: it can be undone, and nothing that its client has sent behind it would overtake it.
     fn may_go_aside(&self) -> bool {
         let is_noted = || self.executor.shared.scripts.lock().is_alone(Args::new(self.call.words).at(1));
-        self.call.may_go_aside
-            && self.undo.is_some()
-            && !self.has_written
-            && !self.asks_for_others
-            && !is_noted()
+        // Of what another node has sent behind it, only that is turned back which is about the partitions of its declared keys.
+        let may_be_followed =
+            matches!(self.executor.target.owner, Owner::Link(_)) && !self.executor.scope.is_patient();
+        let may_be_overtaken = may_be_followed && self.asks_for_others;
+        self.call.may_go_aside && self.undo.is_some() && !may_be_overtaken && !is_noted()
     }
 
     /// Runs a command of the script (`scriptCall` of Redis); the error is the whole reply.
@@ -337,7 +338,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             self.executor.shared.scripts.lock().note_spreading(Args::new(self.call.words).at(1), is_late);
         }
         if let Some(undo) = self.undo.take() {
-            undo.take_back(self.reached, self.executor.wall);
+            undo.take_back(self.reached, self.executor.cells.len(), self.executor.wall);
             self.executor.events.truncate(self.events_before);
             self.has_written = false;
             self.ran.refusal = Some(refusal);
@@ -350,12 +351,12 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         let Some(mut undo) = self.undo.take() else { return Ok(()) };
         let (count, db) = (self.executor.cells.len(), self.executor.db);
         let mut keys = command.key_positions(args).filter_map(|at| args.get(at));
+        let bytes_max = if self.has_others() { VALUE_BYTES_MAX } else { VALUE_BYTES_ALONE_MAX };
         // These two change a key of another database.
         let is_kept = !matches!(command.name, "copy" | "move")
-            && self.has_others()
             && keys.all(|key| {
                 let id = PartitionId::of_key(key, count);
-                self.reached.one(id).is_some_and(|state| undo.keep(id, state, db, key))
+                self.reached.one(id).is_some_and(|state| undo.keep(state, db, key, bytes_max))
             });
         self.undo = Some(undo);
         if is_kept { Ok(()) } else { self.decide() }

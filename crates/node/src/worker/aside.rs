@@ -1,10 +1,10 @@
 //! Scripts that run for long, beside everything else.
 //!
-//! A script has its partitions and its thread for itself, and most are over within microseconds. One that has run for [`ALONE_MAX`] and has
-//! written nothing is given up and begins anew on a stack of its own, of which a slice runs between two turns of its worker. Nothing is locked
-//! meanwhile: what the keys were that it reads is noted, as by WATCH. If none has changed at its end, its reply counts. If one has, and if the
-//! script turns out to write or to ask for more than the keys that it has declared, it runs once more with everything for
-//! itself; the next time it does so from the beginning.
+//! A script has its partitions and its thread for itself, and most are over within microseconds. One that has run for [`ALONE_MAX`] is undone,
+//! if it can be, and begins anew on a stack of its own, of which a slice runs between two turns of its worker. Nothing is locked
+//! meanwhile: what the keys were that it reads is noted, as by WATCH. If none has changed at its end, its reply counts. From its first
+//! write on, or its first key that it has not declared, it is a [`DryRun`]. After one, or if a key has changed, it runs once more with
+//! everything for itself; the next time it does so from the beginning.
 //!
 //! Its request is held until then, like one whose partition is moving, and so is what its client sends behind it. Where another node has
 //! forwarded it, that must not have sent more of the same client behind it. So the script is given up there, too, and sent again as a
@@ -19,7 +19,7 @@ use crate::execute::{Executed, Executor, Refusal};
 use crate::frame::{Request, Route, Words};
 use crate::partition::WatchToken;
 use crate::script::caller::Caller;
-use crate::script::{Fiber, Reached, Runner, Step, prepare};
+use crate::script::{DryRun, Fiber, Reached, Runner, Step, prepare};
 use crate::shared::Shared;
 use crate::target::{Key, Owner, Target};
 use ::scripting::{Host, Level, Tick};
@@ -33,12 +33,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Wall};
 
-/// How long a script has everything for itself if it does not write.
+/// How long a script has everything for itself if it can be undone.
 pub(crate) const ALONE_MAX: Duration = Duration::from_millis(10);
 /// Longest that it runs beside everything else, where it is in nobody's way.
 pub(super) const ASIDE_MAX: Duration = Duration::from_secs(60);
-/// How long it runs between two turns.
-const SLICE: Duration = Duration::from_micros(20);
+/// Between two turns it runs half as long as the last one took, within these bounds: others wait for it in proportion to what they wait
+/// anyway, and it gets on however busy the worker is.
+const SLICE_MIN: Duration = Duration::from_micros(8);
+const SLICE_MAX: Duration = Duration::from_millis(1);
 /// Most of them at one worker; each takes a stack and an interpreter.
 const ASIDES_MAX: usize = 16;
 
@@ -67,6 +69,8 @@ struct UnderWay {
     routes: SmallVec<[Route; 2]>,
     seen: Seen,
     is_read_only: bool,
+    /// Once it has done more than to read its own partitions.
+    dry_run: Option<DryRun>,
 }
 
 /// What a script stands still for.
@@ -87,7 +91,7 @@ type Seen = HashMap<Vec<u8>, WatchToken>;
 pub(crate) enum Thought {
     /// Its reply, if nothing has changed that it has seen.
     Reply { bytes: Vec<u8>, seen: Seen },
-    /// It was killed, and is answered so.
+    /// It was killed, or its time is over, and is answered so.
     Killed(Vec<u8>),
     /// It has to run alone.
     Undecided,
@@ -193,14 +197,13 @@ impl Worker {
                 is_function: scripted.is_function(),
                 words: Words::copy_of(words),
                 started: self.now,
-                resumed: self.now,
                 shown: None,
                 is_killed: false,
             };
+            host.show();
             let stack = self.own_stack(prepared, meta.version);
             let script = Fiber::new(move |ask| {
                 let (runner, reply) = stack.run(&mut Asking { ask, host: &mut host, is_given_up: false });
-                host.shared.script_turn.end(host.shown);
                 (runner, reply, host.is_killed)
             });
             Some(UnderWay {
@@ -212,6 +215,7 @@ impl Worker {
                 routes: SmallVec::from_slice(routes),
                 seen: Seen::new(),
                 is_read_only,
+                dry_run: None,
             })
         });
         let progress = match begun {
@@ -228,8 +232,10 @@ impl Worker {
         // The next time it is another one's turn.
         let mut aside = self.asides.remove(at);
         let Progress::UnderWay(script) = aside.progress else { return };
+        let last_turn_began = self.turn_began;
         self.begin_turn();
-        aside.progress = self.run_slice(script, aside.target);
+        let slice = (self.now.since(last_turn_began) / 2).clamp(SLICE_MIN, SLICE_MAX);
+        aside.progress = self.run_slice(script, aside.target, self.now + slice);
         if matches!(aside.progress, Progress::Over(_)) {
             self.retry_at = self.now;
         }
@@ -262,22 +268,19 @@ impl Worker {
         }
     }
 
-    fn run_slice(&mut self, mut script: Box<UnderWay>, target: Target) -> Progress {
-        let began = self.now;
-        let clock = self.shared.clock.clone();
+    fn run_slice(&mut self, mut script: Box<UnderWay>, target: Target, until: Mono) -> Progress {
         loop {
             let answer = script.answer.take();
             match script.script.resume(answer) {
-                Step::Asks(Question::Rest) => {
-                    script.answer = Some(Vec::new());
-                    return Progress::UnderWay(script);
-                }
-                Step::Asks(Question::Call(called)) => {
-                    script.answer = self.look(&mut script, target, &called);
+                Step::Asks(question) => {
+                    script.answer = match question {
+                        Question::Call(called) => self.look(&mut script, target, &called),
+                        Question::Rest => Some(Vec::new()),
+                    };
                     if script.answer.is_none() {
                         return Progress::Over(Thought::Undecided);
                     }
-                    if clock.mono().since(began) >= SLICE {
+                    if self.shared.clock.mono() >= until {
                         return Progress::UnderWay(script);
                     }
                 }
@@ -286,6 +289,7 @@ impl Worker {
                     let seen = std::mem::take(&mut script.seen);
                     return Progress::Over(match is_killed {
                         true => Thought::Killed(bytes),
+                        false if script.dry_run.is_some() => Thought::Undecided,
                         false => Thought::Reply { bytes, seen },
                     });
                 }
@@ -293,16 +297,16 @@ impl Worker {
         }
     }
 
-    /// Runs a command that only reads keys of the script's own partitions; `None` if it is another.
+    /// Runs a command of the script; `None` if it has to run alone for that.
     fn look(&mut self, script: &mut UnderWay, target: Target, called: &Called) -> Option<Vec<u8>> {
         let words: SmallVec<[&[u8]; 16]> = called.words.iter().collect();
         let args = Args::new(&words);
         let command = commands::find(args).ok()?;
         let is_allowed = |caller: &Caller| check_command(&caller.user, command, args).is_ok();
-        let is_plain = matches!(command.run, Run::Read(_) | Run::Fanout { .. })
-            && command.flags.has(Flags::READONLY)
-            && !command.flags.has(Flags::NOSCRIPT)
-            && !(script.is_read_only && command.flags.has(Flags::MAY_REPLICATE))
+        let may_write = command.flags.has_any(Flags::WRITE.with(Flags::MAY_REPLICATE));
+        let is_refused = command.flags.has(Flags::NOSCRIPT) || script.is_read_only && may_write;
+        let is_plain = matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. })
+            && !is_refused
             && !command.derives_keys();
         if !is_plain || !script.caller.as_ref().is_none_or(is_allowed) {
             return None;
@@ -314,13 +318,25 @@ impl Worker {
             .map(|key| PartitionId::of_key(key, partitions))
             .collect();
         let is_declared = |id: &PartitionId| script.routes.iter().any(|route| route.partition == *id);
-        if ids.is_empty() || !ids.iter().all(is_declared) {
+        if ids.is_empty() {
             return None;
+        }
+        let (started, mut out) = (self.now, Vec::new());
+        let only_reads = command.flags.has(Flags::READONLY) && !matches!(command.run, Run::Write(_));
+        if script.dry_run.is_some() || !only_reads || !ids.iter().all(is_declared) {
+            let begin = || DryRun::new(self.shared.hash_seed(), script.db, self.wall);
+            let reply = &mut Reply::new(&mut out, called.version);
+            script.dry_run.get_or_insert_with(begin).call(
+                (&self.cells, &self.routing),
+                command,
+                args,
+                reply,
+            )?;
+            return Some(out);
         }
         let mut routes = script.routes.clone();
         routes.retain(|route| ids.contains(&route.partition));
         let meta = Meta { touch: script.touch, ..self.new_meta(script.db, called.version) };
-        let (started, mut out) = (self.now, Vec::new());
         let looked = self.executor(&meta, target, |executor| {
             executor.look(command, args, &routes, &mut script.seen, &mut Reply::new(&mut out, called.version))
         });
@@ -370,8 +386,6 @@ struct Beside {
     is_function: bool,
     words: Words,
     started: Mono,
-    /// When its slice began.
-    resumed: Mono,
     /// By which number others know that it runs.
     shown: Option<u64>,
     is_killed: bool,
@@ -386,6 +400,12 @@ impl Beside {
     }
 }
 
+impl Drop for Beside {
+    fn drop(&mut self) {
+        self.shared.script_turn.end(self.shown);
+    }
+}
+
 struct Asking<'a> {
     /// Has the worker do something; `None` if nobody waits for the script any more.
     ask: &'a dyn Fn(Question) -> Option<Vec<u8>>,
@@ -397,7 +417,6 @@ impl Asking<'_> {
     fn ask(&mut self, question: Question) -> Option<Vec<u8>> {
         let answer = if self.is_given_up { None } else { (self.ask)(question) };
         self.is_given_up = answer.is_none();
-        self.host.resumed = self.host.shared.clock.mono();
         answer
     }
 }
@@ -426,6 +445,7 @@ impl Host for Asking<'_> {
         if self.host.is_killed {
             Tick::Kill
         } else if self.host.shared.clock.mono().since(self.host.started) > ASIDE_MAX {
+            self.host.is_killed = true;
             Tick::TimeOut
         } else if self.ask(Question::Rest).is_none() {
             Tick::Kill
@@ -435,6 +455,7 @@ impl Host for Asking<'_> {
     }
 
     fn is_slow(&mut self) -> bool {
-        self.host.shared.clock.mono().since(self.host.resumed) > SLICE
+        // From one look to the next is as long as the shortest slice.
+        true
     }
 }
