@@ -20,6 +20,8 @@ pub(super) enum Verdict {
 
 /// Clocks that are read in different moments may differ by this much at rest.
 const CLOCKS_APART_MS: u64 = 2;
+/// Words of a ZADD of as many members as Redis keeps in a listpack.
+const SMALL_ZADD_WORDS_MAX: usize = 2 + 2 * 128;
 
 /// What is known while two servers run one program.
 #[derive(Default)]
@@ -28,6 +30,8 @@ pub(super) struct Judge {
     pub(super) began: Option<Instant>,
     /// The commands that wait for EXEC, for each connection.
     pub(super) queued: [Vec<Words>; super::servers::CONNECTIONS],
+    /// A ZADD has named more members than a small sorted set has.
+    pub(super) has_long_zadd: bool,
 }
 
 impl Judge {
@@ -44,6 +48,7 @@ impl Judge {
         ours: &Value,
         rules: &mut Rules,
     ) -> Verdict {
+        self.has_long_zadd |= words.len() > SMALL_ZADD_WORDS_MAX && words[0].eq_ignore_ascii_case(b"ZADD");
         let queued = std::mem::take(&mut self.queued[connection]);
         if *theirs == Value::Simple(b"QUEUED".to_vec()) {
             self.queued[connection] = queued;
@@ -101,6 +106,10 @@ impl Judge {
         ours: &Value,
         rules: &mut Rules,
     ) -> Verdict {
+        if self.has_long_zadd && theirs.bytes() == Some(b"skiplist") && ours.bytes() == Some(b"listpack") {
+            rules.note("sorted-set-sized");
+            return Verdict::Same;
+        }
         let check = check_of(words);
         let same = theirs == ours || self.is_same(check, theirs, ours);
         explained(words, check, theirs, ours, same, rules)

@@ -86,6 +86,7 @@ pub(super) const RULES: &[Rule] = &[
         },
     },
     Rule { name: "transaction-functions", parts: true, explains: by_hand },
+    Rule { name: "sorted-set-sized", parts: false, explains: by_hand },
     Rule { name: "hyperloglog-estimate", parts: false, explains: by_hand },
     Rule {
         name: "expired-keys-counted",
