@@ -414,10 +414,7 @@ impl WriteCtx<'_> {
     pub fn bury_expired(&mut self, key: &[u8]) {
         let db = self.db;
         let (access, at) = self.set.of(key);
-        let store = &*access.store;
-        let buried =
-            store.peek(db, key, at, self.now).is_none() && store.peek(db, key, at, Wall(0)).is_some();
-        if buried {
+        if access.store.is_overdue(db, key, at, self.now) {
             self.emit(Effect::Remove { db, key, cause: Cause::Expired });
         }
     }

@@ -99,6 +99,11 @@ impl Events {
         self.0 & Events::KEY_MISS != 0
     }
 
+    /// Whether somebody wants to know what commands do, and not only of keys that expire or are evicted.
+    pub fn tells_commands(self) -> bool {
+        Events(self.0 & !(Events::EXPIRED | Events::EVICTED)).is_on()
+    }
+
     /// Whether somebody wants to know of keys that were not there before.
     pub fn tells_new(self) -> bool {
         self.0 & Events::NEW != 0

@@ -100,6 +100,12 @@ impl Partition {
         self.noise.get()
     }
 
+    /// Whether the time of a key is over, and it has not been removed yet.
+    pub fn is_overdue(&self, db: u8, key: &[u8], at: Locator, now: Wall) -> bool {
+        let node = self.database(db).and_then(|database| database.table().find(at, key));
+        node.is_some_and(|node| is_expired(node.expire_at(), now))
+    }
+
     /// Looks a key up without a trace. An expired key is not there.
     #[inline]
     pub fn peek(&self, db: u8, key: &[u8], locator: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {

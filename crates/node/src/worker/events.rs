@@ -1,6 +1,6 @@
 //! Keyspace events: from the primary of a key to the subscribers on every node, at most once, in order for each key.
 //!
-//! While events are published, every command that writes takes the ordinary way, one by one, and its effects are encoded even if nobody
+//! While events of commands are published, every command that writes takes the ordinary way, one by one, and its effects are encoded even if nobody
 //! else wants them. One worker of the node publishes them all, so that they stay in order: what has happened by the end of a turn goes
 //! to each node in one request. What scripts have published goes in the same way, but from the worker that ran them.
 

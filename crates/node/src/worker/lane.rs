@@ -110,6 +110,8 @@ pub(super) struct Lane<'w> {
     pub(super) client: Client,
     pub(super) version: Version,
     pub(super) lookups: (u64, u64),
+    /// A write to a key whose time is over raises an event, and takes the ordinary way for that.
+    pub(super) tells_expiry: bool,
     pub(super) closing: Closing<'w>,
 }
 
@@ -218,6 +220,7 @@ impl Worker {
             client: Client { db: connection.session.db, touch: !connection.session.no_touch, now: self.wall },
             version: connection.session.version,
             lookups: (0, 0),
+            tells_expiry: self.shared.events().is_on(),
             closing: Closing {
                 target,
                 to_come: connection.replies_to_come(),
@@ -371,6 +374,10 @@ impl Lane<'_> {
             self.lookups.0 += u64::from(hit);
             self.lookups.1 += u64::from(!hit);
         } else {
+            if self.tells_expiry && state.store.is_overdue(self.client.db, key, spot.locator, self.client.now)
+            {
+                return None;
+            }
             let value = value()?;
             let access = &mut access(spot.partition, state, false);
             express::set(access, self.client, (key, value), spot.locator, &mut reply);
@@ -387,10 +394,13 @@ impl Lane<'_> {
         out: &mut Vec<u8>,
     ) -> Option<Closed> {
         let state = self.lock.go(self.cells, spot.partition).filter(|state| state.serves(reign))?;
+        let (partitions, Client { db, touch, now }) = (self.cells.len(), self.client);
+        if self.tells_expiry && state.store.is_overdue(db, args.at(1), spot.locator, now) {
+            return None;
+        }
         let mut access = [access(spot.partition, state, false)];
         let placed = [Placed { key: args.at(1), locator: spot.locator, access: 0 }];
         let mut reply = Reply::new(out, self.version);
-        let (partitions, Client { db, touch, now }) = (self.cells.len(), self.client);
         // With one key there is nothing to fan out.
         let run = if let Run::Fanout { local, .. } = command.run { *local } else { command.run };
         match run {

@@ -144,11 +144,12 @@ fn a_key_that_is_overwritten_behind_its_deadline_has_expired() {
     let (client, listener) = (cluster.connect(0), cluster.connect(0));
     cluster.check(client, "CONFIG SET notify-keyspace-events Ex", "OK");
     cluster.call(listener, "PSUBSCRIBE *");
-    for owner in (0..3).cycle().take(9) {
+    let writes = [("SET", " new"), ("APPEND", " more"), ("INCR", ""), ("DEL", "")];
+    for (owner, (name, rest)) in (0..3).cycle().zip(writes.repeat(6)) {
         let key = cluster.key_on(owner, "key");
         cluster.check(client, &format!("SET {key} old PX 1"), "OK");
         cluster.run(Duration::from_millis(2));
-        cluster.check(client, &format!("SET {key} new"), "OK");
+        cluster.call(client, &format!("{name} {key}{rest}"));
         assert_eq!(heard(&mut cluster, listener), [message("expired", &key)]);
     }
 }

@@ -25,7 +25,7 @@ impl Worker {
         if !ahead.step(steps.start).is_some_and(|step| fits(ahead, step)) || !self.is_lane_open(connection) {
             return steps.start..steps.start;
         }
-        let (user, has_events) = (&connection.session.user, self.wanted_events().is_on());
+        let (user, has_events) = (&connection.session.user, self.wanted_events().tells_commands());
         if user.is_unrestricted() && !has_events {
             return steps;
         }
@@ -59,7 +59,7 @@ fn fits(ahead: &Ahead, step: &Step) -> bool {
     step.express == Express::Ping || step.brief && !ahead.spots(step).is_empty()
 }
 
-/// The first of `steps` that `user` may not run, or that writes while there are keyspace events; their end if there is none.
+/// The first of `steps` that `user` may not run, or that writes while commands have keyspace events; their end if there is none.
 #[inline(never)]
 fn first_left_out(user: &User, has_events: bool, ahead: &Ahead, input: &[u8], steps: Range<usize>) -> usize {
     let mut words = Words::new();
