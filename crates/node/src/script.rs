@@ -255,6 +255,13 @@ impl Code {
         }
     }
 
+    fn has_open_loop(&self) -> bool {
+        match self {
+            Code::Script(script) => script.has_open_loop(),
+            Code::Function(library, _) => library.has_open_loop(),
+        }
+    }
+
     /// It runs although there is no room for more data, and may add some.
     pub(crate) fn allows_full(&self) -> bool {
         self.flags().is_some_and(|flags| flags.contains(Flags::ALLOW_OOM))
@@ -346,6 +353,7 @@ impl<'a> Executor<'a> {
         let mut host = ScriptHost::new(self, reached, call, prepared.code.name());
         host.is_read_only = prepared.is_read_only;
         host.is_short_of_memory = call.is_full && !prepared.code.allows_full();
+        host.has_open_loop = prepared.code.has_open_loop();
         host.undo = is_alone.then(Undo::default);
         runner.run(&prepared, shared.libraries.current(), &mut host, reply);
         let ran = host.end();

@@ -30,6 +30,7 @@ pub struct Script {
     flags: Option<Flags>,
     /// Where the code begins: at the end of a `#!` line, so that lines keep their numbers.
     code_at: usize,
+    has_open_loop: bool,
 }
 
 impl Script {
@@ -40,7 +41,7 @@ impl Script {
     pub fn new(body: impl Into<Arc<[u8]>>) -> Result<Script, ScriptError> {
         let body = body.into();
         let (flags, code_at) = read_first_line(&body)?;
-        Ok(Script { sha: sha1_hex(&body), body, flags, code_at })
+        Ok(Script { sha: sha1_hex(&body), has_open_loop: has_open_loop(&body), body, flags, code_at })
     }
 
     /// The text as it was given.
@@ -59,10 +60,20 @@ impl Script {
         self.flags
     }
 
+    /// Whether its text has `while` or `repeat`: the loops that become endless by mistake.
+    pub fn has_open_loop(&self) -> bool {
+        self.has_open_loop
+    }
+
     /// What is compiled.
     pub(crate) fn code(&self) -> &[u8] {
         self.body.get(self.code_at..).unwrap_or_default()
     }
+}
+
+/// Comments and strings count as well.
+pub(crate) fn has_open_loop(text: &[u8]) -> bool {
+    ["while", "repeat"].iter().any(|word| memchr::memmem::find(text, word.as_bytes()).is_some())
 }
 
 /// `evalExtractShebangFlags` of Redis.

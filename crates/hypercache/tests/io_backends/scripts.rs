@@ -93,7 +93,7 @@ fn an_endless_script_that_writes_holds_nobody_up_and_leaves_no_trace() {
 fn a_long_script_that_ends_has_written_once() {
     // The first ends only if it reads what it has written; the second has more keys than a dry run takes.
     const COUNT: &[u8] = b"local n = 1 while redis.call('INCR', KEYS[1]) < 30000 do n = n + 1 end return n";
-    const FILL: &[u8] = b"local n = 0 for i = 1, 30000 do n = n + redis.call('INCR', 'k' .. i) end return n";
+    const FILL: &[u8] = b"local n = 0 repeat n = n + redis.call('INCR', 'k' .. n) until n >= 30000 return n";
     on_each(1, Limits::default(), |server| {
         let mut client = server.client();
         for script in [COUNT, FILL] {

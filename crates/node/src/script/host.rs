@@ -54,6 +54,8 @@ pub(super) struct ScriptHost<'h, 'a> {
     pub(super) is_read_only: bool,
     /// There was no room for more data when it began.
     pub(super) is_short_of_memory: bool,
+    /// At a node that is alone only such a script is worth what it costs to be able to undo it.
+    pub(super) has_open_loop: bool,
     /// What it has changed; `None` if something has come of it that cannot be undone.
     pub(super) undo: Option<Undo>,
     /// How many events there were before it.
@@ -136,6 +138,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             shown: None,
             is_read_only: false,
             is_short_of_memory: false,
+            has_open_loop: false,
             undo: None,
             events_before,
             asks_for_others: false,
@@ -354,6 +357,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         let bytes_max = if self.has_others() { VALUE_BYTES_MAX } else { VALUE_BYTES_ALONE_MAX };
         // These two change a key of another database.
         let is_kept = !matches!(command.name, "copy" | "move")
+            && (self.has_open_loop || self.has_others())
             && keys.all(|key| {
                 let id = PartitionId::of_key(key, count);
                 self.reached.one(id).is_some_and(|state| undo.keep(state, db, key, bytes_max))

@@ -10,7 +10,7 @@ use stdx::{PartitionId, Wall};
 /// Most memory of a value that is kept: encoding it must cost no more than running the script.
 pub(super) const VALUE_BYTES_MAX: u64 = 16 * 1024;
 /// The same at a node that is alone, where it is hardly ever needed, and must not be felt.
-pub(super) const VALUE_BYTES_ALONE_MAX: u64 = 512;
+pub(super) const VALUE_BYTES_ALONE_MAX: u64 = 1024;
 /// Most memory of all of them.
 const BYTES_MAX: u64 = 1024 * 1024;
 
