@@ -255,11 +255,9 @@ impl Code {
         }
     }
 
-    fn has_open_loop(&self) -> bool {
-        match self {
-            Code::Script(script) => script.has_open_loop(),
-            Code::Function(library, _) => library.has_open_loop(),
-        }
+    /// Whether it is worth a [`DryRun`], and leaves nothing of one behind: a function may have changed variables of its library.
+    pub(crate) fn may_run_dry(&self) -> bool {
+        matches!(self, Code::Script(script) if script.has_open_loop())
     }
 
     /// It runs although there is no room for more data, and may add some.
@@ -353,7 +351,7 @@ impl<'a> Executor<'a> {
         let mut host = ScriptHost::new(self, reached, call, prepared.code.name());
         host.is_read_only = prepared.is_read_only;
         host.is_short_of_memory = call.is_full && !prepared.code.allows_full();
-        host.has_open_loop = prepared.code.has_open_loop();
+        host.may_run_dry = prepared.code.may_run_dry();
         host.undo = is_alone.then(Undo::default);
         runner.run(&prepared, shared.libraries.current(), &mut host, reply);
         let ran = host.end();

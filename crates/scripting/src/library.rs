@@ -5,7 +5,7 @@ use crate::engine::Engine;
 use crate::error::ScriptError;
 use crate::flags::Flags;
 use crate::host::Host;
-use crate::script::{Sha, has_open_loop, sha1_hex};
+use crate::script::{Sha, sha1_hex};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -29,7 +29,6 @@ pub struct Library {
     /// Where the code begins: at the end of the `#!` line.
     code_at: usize,
     functions: Arc<[FunctionInfo]>,
-    has_open_loop: bool,
 }
 
 impl Library {
@@ -46,19 +45,7 @@ impl Library {
             return Err(ScriptError::new([b"ERR Engine '", engine.as_slice(), b"' not found"].concat()));
         }
         let sha = sha1_hex(source);
-        Ok(Library {
-            name,
-            source: source.into(),
-            sha,
-            code_at,
-            functions: Arc::default(),
-            has_open_loop: has_open_loop(source),
-        })
-    }
-
-    /// Whether its text has `while` or `repeat`: the loops that become endless by mistake.
-    pub fn has_open_loop(&self) -> bool {
-        self.has_open_loop
+        Ok(Library { name, source: source.into(), sha, code_at, functions: Arc::default() })
     }
 
     /// The name of the library.

@@ -41,7 +41,9 @@ impl Script {
     pub fn new(body: impl Into<Arc<[u8]>>) -> Result<Script, ScriptError> {
         let body = body.into();
         let (flags, code_at) = read_first_line(&body)?;
-        Ok(Script { sha: sha1_hex(&body), has_open_loop: has_open_loop(&body), body, flags, code_at })
+        let has_open_loop =
+            ["while", "repeat"].iter().any(|word| memchr::memmem::find(&body, word.as_bytes()).is_some());
+        Ok(Script { sha: sha1_hex(&body), has_open_loop, body, flags, code_at })
     }
 
     /// The text as it was given.
@@ -60,7 +62,7 @@ impl Script {
         self.flags
     }
 
-    /// Whether its text has `while` or `repeat`: the loops that become endless by mistake.
+    /// Whether its text has `while` or `repeat`, be it in a comment: the loops that become endless by mistake.
     pub fn has_open_loop(&self) -> bool {
         self.has_open_loop
     }
@@ -69,11 +71,6 @@ impl Script {
     pub(crate) fn code(&self) -> &[u8] {
         self.body.get(self.code_at..).unwrap_or_default()
     }
-}
-
-/// Comments and strings count as well.
-pub(crate) fn has_open_loop(text: &[u8]) -> bool {
-    ["while", "repeat"].iter().any(|word| memchr::memmem::find(text, word.as_bytes()).is_some())
 }
 
 /// `evalExtractShebangFlags` of Redis.

@@ -44,12 +44,13 @@ fn a_long_script_from_another_node_holds_nobody_up() {
         assert_eq!([(); 4].map(|()| busy.reply()), ["2", "2", "OK", "OK"]);
 
         // Its client is gone, and it ends.
-        send(&mut busy, &[&endless[..]]);
+        send(&mut busy, &[&endless[..], &["INCR", "key"]]);
         std::thread::sleep(Duration::from_millis(200));
         assert_eq!(others[at].ask(&["CLIENT", "KILL", "ID", &id]), "1");
         std::thread::sleep(Duration::from_millis(200));
         let kill = others[0].ask(&["SCRIPT", "KILL"]);
         assert!(kill.starts_with("-NOTBUSY"), "the script of {} goes on: {kill}", node.name);
+        others[0].check(&[("GET key", "1")]);
     }
 }
 
@@ -78,4 +79,41 @@ fn a_long_script_from_another_node_sees_one_moment_and_writes_once() {
         }
         other.check(&[("GET key", "3")]);
     }
+}
+
+/// Lua that takes longer than a script has everything for itself.
+const WORK: &str = "local n = 0 while n < 5e6 do n = n + 1 end";
+
+#[test]
+fn nothing_overtakes_a_long_script_at_keys_that_it_has_not_declared() {
+    let nodes = cluster(&["one", "two", "three"], &["--io-threads", "1"]);
+    let mut written = 0;
+    // Some of these keys have the script's primary, and another partition.
+    for (node, round) in nodes.iter().cycle().zip(0..18) {
+        let script =
+            format!("redis.call('SET', KEYS[1], {round}) {WORK} return redis.call('SET', ARGV[1], 'script')");
+        let (mut client, other) = (node.client(), format!("other{round}"));
+        let probe = format!("return redis.call('SET', ARGV[1], {round})");
+        send(&mut client, &[&["EVAL", &probe, "1", "key", &other], &["GET", "key"]]);
+        if [client.reply(), client.reply()][0] != "OK" {
+            continue;
+        }
+        send(&mut client, &[&["EVAL", &script, "1", "key", &other], &["SET", &other, "client"]]);
+        assert_eq!([client.reply(), client.reply()], ["OK", "OK"]);
+        assert_eq!(client.ask(&["GET", &other]), "client");
+        written += 1;
+    }
+    assert!(written >= 6, "at the primary itself all of them run");
+}
+
+#[test]
+fn a_long_function_that_has_written_is_not_begun_anew() {
+    let nodes = cluster(&["one", "two", "three"], &["--io-threads", "1"]);
+    let body = format!("calls = calls + 1 redis.call('SET', keys[1], calls) {WORK} return calls");
+    let library = format!(
+        "#!lua name=once\nlocal calls = 0 redis.register_function('count', function(keys) {body} end)"
+    );
+    let mut client = nodes[0].client();
+    assert_eq!(client.ask(&["FUNCTION", "LOAD", &library]), "once");
+    client.check(&[("FCALL count 1 key", "1"), ("GET key", "1")]);
 }

@@ -7,7 +7,6 @@ use super::{Ran, Reached, ScriptCall, overheard};
 use crate::execute::{Executor, Refusal, access};
 use crate::host::NodeHost;
 use crate::routing::Routing;
-use crate::target::Owner;
 use crate::worker::ALONE_MAX;
 use commands::acl::{LogContext, Refused as RefusedCommand, User, check_command};
 use commands::generic::sort;
@@ -54,8 +53,8 @@ pub(super) struct ScriptHost<'h, 'a> {
     pub(super) is_read_only: bool,
     /// There was no room for more data when it began.
     pub(super) is_short_of_memory: bool,
-    /// At a node that is alone only such a script is worth what it costs to be able to undo it.
-    pub(super) has_open_loop: bool,
+    /// It may go on beside everything else although it has written; at a node that is alone no other is ever undone.
+    pub(super) may_run_dry: bool,
     /// What it has changed; `None` if something has come of it that cannot be undone.
     pub(super) undo: Option<Undo>,
     /// How many events there were before it.
@@ -138,7 +137,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             shown: None,
             is_read_only: false,
             is_short_of_memory: false,
-            has_open_loop: false,
+            may_run_dry: false,
             undo: None,
             events_before,
             asks_for_others: false,
@@ -154,14 +153,11 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         self.ran
     }
 
-    /// Whether it can begin anew beside everything else: it can be undone, and nothing that its client has sent behind it would overtake it.
+    /// Whether it can begin anew beside everything else: it can be undone, and what it has done so far can be done there.
     fn may_go_aside(&self) -> bool {
         let is_noted = || self.executor.shared.scripts.lock().is_alone(Args::new(self.call.words).at(1));
-        // Of what another node has sent behind it, only that is turned back which is about the partitions of its declared keys.
-        let may_be_followed =
-            matches!(self.executor.target.owner, Owner::Link(_)) && !self.executor.scope.is_patient();
-        let may_be_overtaken = may_be_followed && self.asks_for_others;
-        self.call.may_go_aside && self.undo.is_some() && !may_be_overtaken && !is_noted()
+        let needs_dry_run = self.has_written || self.asks_for_others;
+        self.call.may_go_aside && self.undo.is_some() && (self.may_run_dry || !needs_dry_run) && !is_noted()
     }
 
     /// Runs a command of the script (`scriptCall` of Redis); the error is the whole reply.
@@ -357,7 +353,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         let bytes_max = if self.has_others() { VALUE_BYTES_MAX } else { VALUE_BYTES_ALONE_MAX };
         // These two change a key of another database.
         let is_kept = !matches!(command.name, "copy" | "move")
-            && (self.has_open_loop || self.has_others())
+            && (self.may_run_dry || self.has_others())
             && keys.all(|key| {
                 let id = PartitionId::of_key(key, count);
                 self.reached.one(id).is_some_and(|state| undo.keep(state, db, key, bytes_max))

@@ -3,18 +3,18 @@
 //! A script has its partitions and its thread for itself, and most are over within microseconds. One that has run for [`ALONE_MAX`] is undone,
 //! if it can be, and begins anew on a stack of its own, of which a slice runs between two turns of its worker. Nothing is locked
 //! meanwhile: what the keys were that it reads is noted, as by WATCH. If none has changed at its end, its reply counts. From its first
-//! write on, or its first key that it has not declared, it is a [`DryRun`]. After one, or if a key has changed, it runs once more with
+//! write on, or its first key that it has not declared, it is a [`DryRun`] if it may be one. After that, or if a key has changed, it runs once more with
 //! everything for itself; the next time it does so from the beginning.
 //!
 //! Its request is held until then, like one whose partition is moving, and so is what its client sends behind it. Where another node has
 //! forwarded it, that must not have sent more of the same client behind it. So the script is given up there, too, and sent again as a
 //! patient one, with nothing else of its client under way (`forwards`).
 
-use super::Worker;
 use super::awaited::split_last;
 use super::dispatch::Meta;
 use super::peer_requests::HeldRoutes;
 use super::wide_script::{Called, GIVEN_UP};
+use super::{Held, Worker};
 use crate::execute::{Executed, Executor, Refusal};
 use crate::frame::{Request, Route, Words};
 use crate::partition::WatchToken;
@@ -69,6 +69,7 @@ struct UnderWay {
     routes: SmallVec<[Route; 2]>,
     seen: Seen,
     is_read_only: bool,
+    may_run_dry: bool,
     /// Once it has done more than to read its own partitions.
     dry_run: Option<DryRun>,
 }
@@ -162,13 +163,12 @@ impl Worker {
     /// Ends those that a client has waited for, here or elsewhere: it is gone.
     pub(super) fn forget_long_scripts(&mut self, client: Key) {
         let owner = Owner::Connection(client);
-        let mut held = std::mem::take(&mut self.held);
-        held.retain(|held| {
-            held.target.owner != owner || !(held.request.scope.is_patient() || self.is_aside(held.target))
-        });
-        self.held = held;
+        let is_patient = |held: &Held| held.target.owner == owner && held.request.scope.is_patient();
+        if self.forget_patient(client) || self.has_aside(client) || self.held.iter().any(is_patient) {
+            // What was sent behind a script does not run without it.
+            self.held.retain(|held| held.target.owner != owner);
+        }
         self.forget_asides(owner);
-        self.forget_patient(client);
     }
 
     /// Ends all of a client or a link.
@@ -189,7 +189,7 @@ impl Worker {
         let is_full = self.is_out_of_memory();
         let prepared = prepare(&self.shared, scripted, Args::new(words), is_full);
         let begun = prepared.ok().and_then(|prepared| {
-            let is_read_only = prepared.is_read_only;
+            let (is_read_only, may_run_dry) = (prepared.is_read_only, prepared.code.may_run_dry());
             let mut host = Beside {
                 shared: Arc::clone(&self.shared),
                 user: caller.as_ref().map(|caller| Arc::clone(&caller.user)),
@@ -215,6 +215,7 @@ impl Worker {
                 routes: SmallVec::from_slice(routes),
                 seen: Seen::new(),
                 is_read_only,
+                may_run_dry,
                 dry_run: None,
             })
         });
@@ -324,6 +325,9 @@ impl Worker {
         let (started, mut out) = (self.now, Vec::new());
         let only_reads = command.flags.has(Flags::READONLY) && !matches!(command.run, Run::Write(_));
         if script.dry_run.is_some() || !only_reads || !ids.iter().all(is_declared) {
+            if !script.may_run_dry {
+                return None;
+            }
             let begin = || DryRun::new(self.shared.hash_seed(), script.db, self.wall);
             let reply = &mut Reply::new(&mut out, called.version);
             script.dry_run.get_or_insert_with(begin).call(

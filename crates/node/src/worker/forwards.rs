@@ -83,14 +83,15 @@ impl Worker {
     /// nothing can overtake it, whenever it ends.
     fn be_patient(&mut self, mut forward: Forward) {
         if let Owner::Link(link) = forward.target.owner {
-            return self.refuse_for_link(link, forward.target.slot, &forward.routes, Status::TakesLong);
+            return self.refuse_long_script(link, forward.target.slot);
         }
         forward.request.scope = forward.request.scope.patient();
         self.come_back(forward);
     }
 
-    /// Ends the scripts elsewhere for which this client has waited.
-    pub(super) fn forget_patient(&mut self, client: Key) {
+    /// Ends the scripts elsewhere for which this client has waited; whether there was one.
+    pub(super) fn forget_patient(&mut self, client: Key) -> bool {
+        let mut was_any = false;
         for key in self.forwards.keys() {
             let is_its = |forward: &Forward| {
                 forward.request.scope.is_patient() && forward.target.owner == Owner::Connection(client)
@@ -101,8 +102,10 @@ impl Worker {
                 // In the place of when a client began to wait.
                 forward.request.words.push(&[0; 8]);
                 self.cancel_forward(key, &forward);
+                was_any = true;
             }
         }
+        was_any
     }
 
     /// A script has asked for keys of other nodes, and was undone: it is run over all of them, unless its client has sent more behind it that

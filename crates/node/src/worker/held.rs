@@ -77,6 +77,8 @@ impl Worker {
                         Reply::new(&mut out, request.version).error(&error);
                         Some(Outcome::Ready)
                     }
+                    // A pause may have begun while it ran aside.
+                    None if self.is_aside(target) && self.paused(command, args, None) => None,
                     None => self.attempt(command, args, &meta, target, &mut out),
                 },
                 None => Some(Outcome::Ready),

@@ -156,7 +156,7 @@ impl Worker {
             }
             Err(Refusal::Over) => self.respond(key, id, Status::Done, TRY_AGAIN),
             Err(Refusal::Elsewhere) => self.respond(key, id, Status::Elsewhere, &[]),
-            Err(Refusal::Aside) => self.refuse_for_link(key, id, routes, Status::TakesLong),
+            Err(Refusal::Aside) => self.refuse_long_script(key, id),
             Err(Refusal::Behind | Refusal::NotNow) => return false,
         }
         true
@@ -243,6 +243,12 @@ impl Worker {
     pub(super) fn refuse_for_link(&mut self, link: Key, id: u64, routes: &[Route], status: Status) {
         self.remember_refusal(link, routes);
         self.respond(link, id, status, &[]);
+    }
+
+    /// The same for a script that takes long: it may come to need any partition.
+    pub(super) fn refuse_long_script(&mut self, link: Key, id: u64) {
+        let routes: Vec<Route> = self.routing.all().into_iter().map(|id| self.routing.route(id)).collect();
+        self.refuse_for_link(link, id, &routes, Status::TakesLong);
     }
 
     fn unhold_link(&mut self, key: Key) {

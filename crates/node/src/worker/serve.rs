@@ -297,7 +297,12 @@ impl Worker {
     }
 
     /// Whether CLIENT PAUSE holds this command back, or one that EXEC would run on this connection.
-    fn paused(&self, command: &Command, args: Args<'_>, connection: Option<(Key, &Connection)>) -> bool {
+    pub(super) fn paused(
+        &self,
+        command: &Command,
+        args: Args<'_>,
+        connection: Option<(Key, &Connection)>,
+    ) -> bool {
         if !self.shared.is_paused.load(std::sync::atomic::Ordering::Acquire) {
             return false;
         }
