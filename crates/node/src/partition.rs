@@ -4,6 +4,8 @@
 //! and the registration of the waiting reply are one step. Methods here assume the lock is held.
 
 mod expiry;
+mod gate;
+mod role;
 
 use crate::blocked::BlockedClients;
 use crate::changes::Unheard;
@@ -11,10 +13,9 @@ use crate::copy::{Chunks, Copy, apply_all};
 use crate::journal::{Copying, Kept};
 use crate::target::Target;
 use crate::watches::Watches;
-use cluster::map::{Assignment, Role as MapRole};
 use commands::context::Touched;
 use effect::RecordBuilder;
-use replication::{ChunkSource, Follower, FollowerStage, Log, Message, Primary};
+use replication::{ChunkSource, Follower, FollowerStage, Message, Primary};
 use std::collections::VecDeque;
 use std::num::NonZeroU64;
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq, Wall, planted};
@@ -224,120 +225,6 @@ impl State {
         })
     }
 
-    /// Moves to what the map says. Called for every partition whose epoch has changed. `keep`: where there is no role any
-    /// more, a whole copy is held for when there is one again. A node that `is_alone` in its cluster keeps no backlog: nobody
-    /// could come back for it.
-    pub(crate) fn assign(
-        &mut self,
-        me: NodeId,
-        assignment: &Assignment,
-        (keep, is_alone): (bool, bool),
-        now: Mono,
-    ) -> Aftermath {
-        let mut aftermath = Aftermath::default();
-        let role = assignment.role_of(me);
-        let new_reign = assignment.reign != self.reign;
-        let had_data = self.is_whole().is_some();
-        let begins = assignment.born != self.born;
-        let void = begins && (self.reign != Epoch(0) || self.unowned.is_some());
-        self.epoch = assignment.epoch;
-        self.reign = assignment.reign;
-        self.born = assignment.born;
-        if new_reign || role != self.map_role() {
-            self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut aftermath);
-        } else if role == MapRole::None && !keep {
-            aftermath.garbage = self.drop_unowned();
-            return aftermath;
-        }
-        if let Some(Kept { journal, partition, .. }) = &self.kept {
-            match self.role {
-                Role::None if had_data && self.unowned.is_none() => journal.dropped(*partition),
-                Role::None => {}
-                _ if begins || !had_data || aftermath.garbage.is_some() => {
-                    journal.emptied(*partition, self.born, self.last());
-                }
-                _ => {}
-            }
-        }
-        if let Role::Primary(primary) = &mut self.role {
-            let others: Vec<NodeId> = assignment.in_sync.iter().copied().filter(|node| *node != me).collect();
-            let backlog_bytes = self.kept.as_ref().map_or(0, |kept| kept.backlog_bytes);
-            primary.keep_backlog(if is_alone { 0 } else { backlog_bytes });
-            primary.set_peers(assignment.epoch, &others, &assignment.learners, now);
-            aftermath.pump = primary.has_peers();
-            self.settle(&mut aftermath.released);
-        }
-        if new_reign || self.door == Door::HandingOver {
-            self.door = Door::Open;
-        }
-        aftermath
-    }
-
-    /// What the map calls the role held; an in-sync replica and a learner are both followers here.
-    fn map_role(&self) -> MapRole {
-        match self.role {
-            Role::None => MapRole::None,
-            Role::Primary(_) => MapRole::Primary,
-            Role::Follower { .. } => MapRole::InSync,
-        }
-    }
-
-    fn leave_role(&mut self, next: MapRole, void: bool, to: &Assignment, aftermath: &mut Aftermath) {
-        if let (Role::Follower { follower, primary }, MapRole::InSync | MapRole::Learner) = (&self.role, next)
-            && follower.reign() == to.reign
-            && Some(*primary) == to.primary
-        {
-            return;
-        }
-        let mut had_data = true;
-        let (mut log, mut stage) = match std::mem::replace(&mut self.role, Role::None) {
-            Role::None => {
-                had_data = self.unowned.is_some();
-                (self.unowned.take().map(Log::starting_after).unwrap_or_default(), FollowerStage::Usable)
-            }
-            Role::Primary(primary) => (primary.into_log(), FollowerStage::Usable),
-            Role::Follower { follower, .. } => follower.into_parts(),
-        };
-        aftermath.unconfirmed.extend(self.waiters.drain(..).map(|waiter| (waiter.target, waiter.wrote)));
-        self.blocked.wake_all(&mut aftermath.woken);
-        self.uncommitted.clear();
-        self.awaited.clear();
-        self.copying = None;
-        self.watches = Watches::default();
-        let partial = next == MapRole::Primary && stage == FollowerStage::Syncing;
-        if partial && !void {
-            // The map never gives a partition to a copy that it does not know to be whole.
-            tracing::error!(reign = %to.reign, "became primary with a partial copy, which is dropped");
-        }
-        if void || partial || (next == MapRole::None && stage == FollowerStage::Syncing) {
-            self.store.clear();
-            aftermath.garbage = Some(self.store.take_garbage());
-            (log, stage) = (Log::default(), FollowerStage::Usable);
-        } else if next == MapRole::None && had_data {
-            self.unowned = Some(log.last());
-        }
-        self.role = match next {
-            MapRole::None => Role::None,
-            MapRole::Primary => {
-                let mut primary = Primary::new(to.reign, log);
-                if let Some(kept) = &self.kept
-                    && kept.journal.confirms()
-                    && !planted("acknowledge-before-the-disk")
-                {
-                    primary.require_disk();
-                    kept.awaits();
-                    self.awaited.push_back((kept.journal.position(), primary.last().counter));
-                }
-                note_uncommitted(&primary, &self.store, &mut self.uncommitted);
-                Role::Primary(primary)
-            }
-            MapRole::InSync | MapRole::Learner => Role::Follower {
-                follower: Follower::new(to.reign, log, stage),
-                primary: to.primary.expect("a partition with followers has a primary"),
-            },
-        };
-    }
-
     /// Closes a command that has just run: logs its effects, notes what is uncommitted, bumps watches.
     /// Returns the counter of its record, if it wrote anything.
     #[inline]
@@ -388,106 +275,6 @@ impl State {
         }
         self.touched.clear();
         counter
-    }
-
-    /// Whether everything written is committed.
-    pub(crate) fn is_settled(&self) -> bool {
-        self.uncommitted.is_empty()
-    }
-
-    /// The counter that a reply which saw the key of this hash has to wait for; 0 if nothing uncommitted touches it.
-    #[inline]
-    pub(crate) fn dirty_counter(&self, db: u8, hash: u64) -> u64 {
-        if self.uncommitted.is_empty() || planted("read-uncommitted") {
-            return 0;
-        }
-        self.newest_write(db, hash)
-    }
-
-    fn newest_write(&self, db: u8, hash: u64) -> u64 {
-        let touches =
-            |&(_, d, h): &(u64, u8, u64)| d == db && (h == hash || h == commands::context::TOUCHED_ALL);
-        // Beyond the latest writes a reply waits for all: thousands of reads would else look through thousands of writes each.
-        let mut latest = self.uncommitted.iter().rev().enumerate();
-        let found = latest.find(|(steps, write)| *steps == WRITES_LOOKED_AT_MAX || touches(write));
-        found.map_or(0, |(_, &(counter, ..))| counter)
-    }
-
-    /// The counter that a reply which saw all keys of a database has to wait for; 0 if all of them are committed.
-    pub(crate) fn dirty_counter_of_all(&self, db: u8) -> u64 {
-        self.uncommitted.iter().rev().find(|&&(_, d, _)| d == db).map_or(0, |&(counter, ..)| counter)
-    }
-
-    /// Registers `target` for `counter`; false if that is committed already.
-    pub(crate) fn wait_for(&mut self, counter: u64, target: Target, wrote: bool) -> bool {
-        let Role::Primary(primary) = &self.role else { return false };
-        if counter <= primary.committed() {
-            return false;
-        }
-        let waiter = Waiter { counter, target, wrote };
-        if self.waiters.back().is_none_or(|newest| newest.counter <= counter) {
-            self.waiters.push_back(waiter);
-        } else {
-            // A read of an older write.
-            let at = self.waiters.partition_point(|other| other.counter <= counter);
-            self.waiters.insert(at, waiter);
-        }
-        true
-    }
-
-    /// Takes an answer of a peer; the replies it releases go to `released`.
-    pub(crate) fn peer_says(
-        &mut self,
-        from: NodeId,
-        message: Message<'_>,
-        now: Mono,
-        released: &mut Vec<Target>,
-    ) {
-        if let Role::Primary(primary) = &mut self.role {
-            primary.step(from, message, now);
-            self.settle(released);
-        }
-    }
-
-    /// Stops requiring a learner whose promotion was given up; the replies that releases go to `released`.
-    pub(crate) fn unrequire(&mut self, node: NodeId, released: &mut Vec<Target>) {
-        if let Role::Primary(primary) = &mut self.role {
-            primary.unrequire(node);
-            self.settle(released);
-        }
-    }
-
-    /// The journal is durable up to `position`; the replies that releases go to `released`.
-    pub(crate) fn durable(&mut self, position: u64, released: &mut Vec<Target>) {
-        let mut reached = None;
-        while let Some((_, counter)) = self.awaited.front().filter(|(awaited, _)| *awaited <= position) {
-            reached = Some(*counter);
-            self.awaited.pop_front();
-        }
-        if let (Some(kept), false) = (&self.kept, self.awaited.is_empty()) {
-            kept.awaits();
-        }
-        if let (Some(counter), Role::Primary(primary)) = (reached, &mut self.role) {
-            primary.durable(counter);
-            self.settle(released);
-        }
-    }
-
-    /// Gives up every reply that waits for a commit: whose it is, and whether its command wrote.
-    pub(crate) fn give_up_replies(&mut self) -> impl Iterator<Item = (Target, bool)> {
-        self.waiters.drain(..).map(|waiter| (waiter.target, waiter.wrote))
-    }
-
-    /// Releases what has been committed.
-    pub(crate) fn settle(&mut self, released: &mut Vec<Target>) {
-        let Role::Primary(primary) = &self.role else { return };
-        let committed = primary.committed();
-        while self.waiters.front().is_some_and(|waiter| waiter.counter <= committed) {
-            released.extend(self.waiters.pop_front().map(|waiter| waiter.target));
-        }
-        while self.uncommitted.front().is_some_and(|(counter, ..)| *counter <= committed) {
-            self.uncommitted.pop_front();
-        }
     }
 
     /// Takes a message of another node about this partition and returns the answer, if any.

@@ -13,18 +13,17 @@
 //! time is over) is merely another attempt. While a client is blocked, nothing that comes after it on its connection is run.
 
 mod beforehand;
+mod end;
 
 use super::dispatch::{Meta, Outcome, Routes};
 use super::gather::{append_elements, meta_of};
-use super::{Forward, Worker, unconfirmed};
+use super::{Worker, unconfirmed};
 use crate::blocked::Client;
-use crate::execute::Refusal;
 use crate::frame::{Request, Scope, Words};
 use crate::routing::Destination;
-use crate::target::{Delivery, Key, Owner, Target, wakes};
+use crate::target::{Delivery, Key, Owner, Target};
 use beforehand::{must_find_out, questions_of};
 use commands::across::across;
-use commands::host::Unblock;
 use commands::table::{Blocking, Wait};
 use commands::{Args, Command, Flags};
 use protocol::Reply;
@@ -395,141 +394,6 @@ impl Worker {
             }
             // Of an attempt that has found nothing.
             (_, Delivery::Bytes(_) | Delivery::Released | Delivery::Unconfirmed { .. }) => {}
-        }
-    }
-
-    /// An attempt has found something that waits for commits.
-    pub(super) fn gate_blocked(&mut self, key: Key, reply: Vec<u8>, gates: u32) {
-        if reply.is_empty() {
-            // It has found nothing, and nothing need be confirmed for that.
-            let round = self.blocked.get(key).map_or(0, |blocked| blocked.round);
-            let target = self.target(Owner::Blocked(key), round);
-            return self.deliveries.push_back(wakes(target));
-        }
-        if let Some(blocked) = self.blocked.get_mut(key) {
-            let by = match &mut blocked.state {
-                State::FindingOut => By::Question,
-                State::Attempting(part) => By::Attempt(*part),
-                _ => return,
-            };
-            blocked.state = State::Gated { reply, gates, by };
-        }
-    }
-
-    fn answer_blocked(&mut self, key: Key, reply: Vec<u8>) {
-        let Some(blocked) = self.blocked.remove(key) else { return };
-        if let Owner::Connection(connection) = blocked.target.owner {
-            self.blocked_connections.remove(&connection);
-            self.account_blocked(&blocked, connection, &reply);
-        }
-        self.note_blocked(blocked.target, false);
-        self.deliveries.push_back((blocked.target, Delivery::Bytes(reply)));
-    }
-
-    /// Statistics and slow log of a command that has waited for data and is answered.
-    fn account_blocked(&self, blocked: &Blocked, connection: Key, reply: &[u8]) {
-        let nanos = match blocked.state {
-            State::Awaiting { .. } => 0,
-            _ => self.shared.clock.mono().0 - blocked.began.0,
-        };
-        self.account_late(connection, (blocked.command, &blocked.request.words), nanos, reply);
-    }
-
-    /// The waiting is to end: at once, or after the attempt that is under way, which may find something yet.
-    fn end_blocked(&mut self, key: Key, end: End) {
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
-        match blocked.state {
-            State::Awaiting { .. } => self.answer_nothing(key, end),
-            State::Attempting(_) | State::FindingOut | State::Gated { by: By::Question, .. } => {
-                blocked.end = Some(end);
-            }
-            State::Gated { by: By::Attempt(_), .. } => {}
-        }
-    }
-
-    fn answer_nothing(&mut self, key: Key, end: End) {
-        self.cancel_awaits(key);
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
-        let mut out = Vec::new();
-        let mut reply = Reply::new(&mut out, blocked.request.version);
-        match end {
-            End::Nothing => (blocked.blocking.nothing)(&mut reply, true),
-            End::Error => reply.error(UNBLOCKED),
-        }
-        self.answer_blocked(key, out);
-    }
-
-    /// Leaves every line that the client stands in.
-    fn cancel_awaits(&mut self, key: Key) {
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
-        let State::Awaiting { forwards, here } = &mut blocked.state else { return };
-        let (forwards, here) = (std::mem::take(forwards), std::mem::take(here));
-        let (command, round, parts) = (blocked.command, blocked.round, blocked.parts.clone());
-        let request = blocked.request.clone();
-        let target = self.target(Owner::Blocked(key), round);
-        for words in here.into_iter().filter_map(|part| parts.get(part)) {
-            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
-            let args = Args::new(&list);
-            let meta = meta_of(&request, self.now);
-            let Some(partitions) =
-                self.partitions_of(&command.awaited(), args, &Meta { scope: Scope::Keys, ..meta })
-            else {
-                continue;
-            };
-            let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
-            // What is refused has been woken already, by the end of the reign.
-            let _: Result<(), Refusal> = self
-                .executor(&meta, target, |executor| executor.cancel_await(command, args, &routes, target));
-        }
-        for id in forwards {
-            if let Some(forward) = self.take_forward(id) {
-                self.cancel_forward(id, &forward);
-            }
-        }
-    }
-
-    /// Tells the node that was asked to await something that nobody does any more.
-    pub(super) fn cancel_forward(&mut self, id: Key, forward: &Forward) {
-        let mut request = Request { scope: Scope::Cancel, ..forward.request.clone() };
-        request.words.push(&(u64::from(id.index) << 32 | u64::from(id.generation)).to_le_bytes());
-        // Nobody waits for the answer.
-        let nobody = Target { slot: 0, ..forward.target };
-        self.forward(forward.link, forward.routes.clone(), request, nobody, self.deadline());
-    }
-
-    /// Ends the waiting of those whose time is over.
-    pub(super) fn time_out_blocked(&mut self) {
-        while let Some(&Reverse((until, index, generation))) = self.blocked_until.peek() {
-            if until > self.now {
-                return;
-            }
-            self.blocked_until.pop();
-            self.end_blocked(Key { index, generation }, End::Nothing);
-        }
-    }
-
-    /// The waiting of a connection's command is to end (CLIENT UNBLOCK).
-    pub(super) fn unblock(&mut self, connection: Key, how: Unblock) {
-        if let Some(key) = self.blocked_connections.get(&connection).copied() {
-            self.end_blocked(
-                key,
-                match how {
-                    Unblock::Timeout => End::Nothing,
-                    Unblock::Error => End::Error,
-                },
-            );
-        } else {
-            self.unblock_wait(connection, (how == Unblock::Error).then_some(UNBLOCKED));
-        }
-    }
-
-    /// The connection is gone.
-    pub(super) fn forget_blocked(&mut self, connection: Key) {
-        if let Some(key) = self.blocked_connections.remove(&connection) {
-            self.cancel_awaits(key);
-            if let Some(blocked) = self.blocked.remove(key) {
-                self.note_blocked(blocked.target, false);
-            }
         }
     }
 

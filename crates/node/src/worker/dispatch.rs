@@ -4,18 +4,18 @@
 //! has happened yet, so it is held and tried again when the map, the lease or a link has changed, until its deadline.
 //! That is how clients see neither a fail-over nor a migration unless it takes too long.
 
+mod here;
+
 use super::each::can_try_each;
-use super::{CLUSTER_DOWN, Held, IN_DOUBT, NO_QUORUM, TRY_AGAIN, Worker};
-use crate::execute::{Executed, Executor, Refusal};
+use super::{CLUSTER_DOWN, Held, NO_QUORUM, TRY_AGAIN, Worker};
+use crate::execute::Refusal;
 use crate::frame::{Pass, Request, Route, Scope, Words};
 use crate::routing::Destination;
 use crate::spot::Spot;
 use crate::stats::Counter;
-use crate::target::{Delivery, Owner, Target, wakes};
-use commands::across;
+use crate::target::{Owner, Target};
 use commands::generic::sort;
-use commands::table::Blocking;
-use commands::{Args, Command, Gather, Merge, Run};
+use commands::{Args, Command, Gather, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use stdx::{Mono, PartitionId, Random};
@@ -320,190 +320,6 @@ impl Worker {
             partitions.push(self.any_partition());
         }
         Some(partitions)
-    }
-
-    /// Runs a command on partitions of this node. `Err` if it was not run.
-    pub(super) fn run_here(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        routes: &[Route],
-        target: Target,
-        out: &mut Vec<u8>,
-    ) -> Result<Outcome, Refusal> {
-        let mark = out.len();
-        let executed = match (meta.scope, command.run) {
-            (Scope::Node, Run::Nodes { local, .. }) => {
-                let mut host = self.host(None);
-                local(&mut host, args, &mut Reply::new(out, meta.version));
-                return Ok(Outcome::Ready);
-            }
-            (Scope::Follow, _) if self.follows(args) => {
-                Reply::new(out, meta.version).ok();
-                return Ok(Outcome::Ready);
-            }
-            (Scope::Follow, _) => return Err(Refusal::Behind),
-            (Scope::Copy, _) => {
-                self.answer_from_copies(command, args, meta, target, out);
-                return Ok(Outcome::Ready);
-            }
-            (scope, _) if scope.is_message() => {
-                self.take_message(scope, args);
-                return Ok(Outcome::Ready);
-            }
-            // A number or a key of each: no reason to lock and unlock for every one.
-            (
-                Scope::Partitions,
-                Run::Partitions { local, merge: merge @ (Merge::Sum | Merge::AnyOne), .. },
-            ) => {
-                let mut gather = Gather::new(Random::seeded(self.random.next_u64()));
-                let executed = self.executor(meta, target, |executor| {
-                    executor.partitions(local, args, routes, &mut gather)
-                })?;
-                gather.finish(merge, &mut Reply::new(out, meta.version));
-                executed
-            }
-            (Scope::Partitions, Run::Partitions { local, merge, .. }) => {
-                self.executor(meta, target, |executor| executor.check(routes))?;
-                let mut gather = Gather::new(Random::seeded(self.random.next_u64()));
-                let mut total = Executed::default();
-                for route in routes {
-                    let done = match self.executor(meta, target, |executor| {
-                        executor.partition(local, args, *route, &mut gather)
-                    }) {
-                        Ok(done) => done,
-                        Err(refusal) if !total.wrote && total.gates == 0 => return Err(refusal),
-                        Err(_) => {
-                            // Part of it is done and cannot be undone: the client has to know.
-                            total.lease_lost = true;
-                            break;
-                        }
-                    };
-                    total.lease_lost |= done.lease_lost;
-                    total.wrote |= done.wrote;
-                    total.gates += done.gates;
-                }
-                gather.finish(merge, &mut Reply::new(out, meta.version));
-                total
-            }
-            (Scope::Partitions, Run::Scan) => self.run_scan(args, meta, routes, target, out)?,
-            (Scope::Transaction, _) => self.run_transaction(args, meta, routes, target, out)?,
-            (Scope::Watch, _) => self.run_watch(args, meta, routes, out)?,
-            (Scope::Reserve, _) => return self.run_reserve(args, meta, routes, target, out),
-            (Scope::Release, _) => {
-                if let Some(pass) = meta.pass {
-                    self.forget_reservation(pass);
-                    self.end_reservation(pass);
-                }
-                return Ok(Outcome::Ready);
-            }
-            (Scope::Await, Run::Blocking(blocking)) => {
-                return self.run_await(command, blocking, args, meta, routes, target);
-            }
-            (Scope::Cancel, Run::Script(_)) => {
-                self.cancel_aside(args, target);
-                return Ok(Outcome::Ready);
-            }
-            (Scope::Cancel, _) => {
-                return self.run_cancel(command, args, meta, routes, target);
-            }
-            (Scope::Beforehand, Run::Blocking(Blocking { beforehand: Some(beforehand), .. })) => self
-                .executor(meta, target, |executor| {
-                    let mut reply = Reply::new(out, meta.version);
-                    executor.keys(command, &Run::Read(beforehand.find), (args, &[]), routes, &mut reply)
-                })?,
-            (_, Run::Script(_)) => match self.run_script(command, args, meta, routes, target, out) {
-                Err(Refusal::Elsewhere) => {
-                    out.truncate(mark);
-                    // The node that was asked begins anew: there it comes behind what its client has sent before.
-                    if matches!(target.owner, Owner::Link(_)) {
-                        return Err(Refusal::Elsewhere);
-                    }
-                    let meta = Meta { deadline: self.deadline(), ..*meta };
-                    return self.attempt_reserved(args, &meta, target, out).ok_or(Refusal::NotNow);
-                }
-                ran => ran?,
-            },
-            (Scope::Fetch, _) => self.executor(meta, target, |executor| {
-                let mut reply = Reply::new(out, meta.version);
-                executor.keys(command, &Run::Read(across::fetch), (args, &[]), routes, &mut reply)
-            })?,
-            (Scope::Apply | Scope::Complete, _) => self.executor(meta, target, |executor| {
-                let mut reply = Reply::new(out, meta.version);
-                executor.keys(command, &Run::Write(across::apply), (args, &[]), routes, &mut reply)
-            })?,
-            (_, Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_)) => {
-                let mut reply = Reply::new(out, meta.version);
-                self.executor(meta, target, |executor| {
-                    executor.keys(command, &command.run, (args, meta.spots), routes, &mut reply)
-                })?
-            }
-            _ => return Ok(refuse("ERR this command cannot be sent to another node", meta, out)),
-        };
-        Ok(self.judge(executed, target, mark, out))
-    }
-
-    /// Turns the result of an execution into what happens to its reply.
-    fn judge(&mut self, executed: Executed, target: Target, mark: usize, out: &mut Vec<u8>) -> Outcome {
-        if executed.lease_lost {
-            // Read the value, then the clock, then the lease: what was read may be overwritten elsewhere by now.
-            out.truncate(mark);
-            out.extend_from_slice(if executed.wrote { IN_DOUBT } else { TRY_AGAIN });
-            if executed.gates > 0 {
-                self.deliveries.push_back((target, Delivery::Unconfirmed { wrote: executed.wrote }));
-            }
-        }
-        match executed.gates {
-            0 => Outcome::Ready,
-            gates => Outcome::Gated(gates),
-        }
-    }
-
-    /// Calls `run` with an executor and books what it leaves behind.
-    pub(super) fn executor<T>(
-        &mut self,
-        meta: &Meta<'_>,
-        target: Target,
-        run: impl FnOnce(&mut Executor<'_>) -> T,
-    ) -> T {
-        let (mut lookups, mut woken, mut refused) = ((0, 0), Vec::new(), Vec::new());
-        let mut executor = Executor {
-            shared: &self.shared,
-            cells: &self.cells,
-            db: meta.db,
-            touch: meta.touch,
-            pass: meta.pass,
-            policy: self.limits.eviction,
-            scope: meta.scope,
-            now: self.now,
-            wall: self.wall,
-            target,
-            pump: &mut self.pump,
-            notes_events: self.shared.events().is_on(),
-            events: &mut self.events,
-            engine: &mut self.engine,
-            outgoing: &mut self.outgoing,
-            published: &mut self.published,
-            refused: &mut refused,
-            woken: &mut woken,
-            lookups: &mut lookups,
-            limits: &self.limits,
-            stats: self.shared.stats.of(self.index),
-        };
-        let result = run(&mut executor);
-        let now = executor.now;
-        self.now = now;
-        self.has_woken |= !woken.is_empty();
-        self.deliveries.extend(woken.into_iter().map(wakes));
-        refused.into_iter().for_each(|refused| self.note_refused_script(target, refused));
-        if lookups.0 > 0 {
-            self.stat(Counter::Hits, lookups.0);
-        }
-        if lookups.1 > 0 {
-            self.stat(Counter::Misses, lookups.1);
-        }
-        result
     }
 }
 

@@ -11,10 +11,15 @@
 //! primary, a transaction, a paused or subscribed client) ends the run, and the command takes the ordinary way.
 
 mod admission;
+mod replies;
+mod tally;
 
-use super::ahead::{Ahead, COMMANDS_MAX, FEW_WORDS, Step, Words};
+pub(super) use self::replies::Replies;
+use self::replies::publish;
+pub(super) use self::tally::Tally;
+use super::Worker;
+use super::ahead::{Ahead, FEW_WORDS, Step, Words};
 use super::away::Away;
-use super::{IN_DOUBT, TRY_AGAIN, Worker};
 use crate::cells::{Cells, Wandering};
 use crate::connection::{Connection, RepliesToCome};
 use crate::execute::access;
@@ -22,7 +27,7 @@ use crate::partition::State;
 use crate::routing::Routing;
 use crate::spot::Spot;
 use crate::stats::{Counter, Stats};
-use crate::target::{Delivery, Key, Owner, Target, wakes};
+use crate::target::{Key, Owner, Target, wakes};
 use commands::express::{self, Client, Express};
 use commands::{Args, Command, Placed, ReadCtx, Run, WriteCtx};
 use protocol::{Reply, Version};
@@ -33,65 +38,6 @@ use store::Garbage;
 
 /// A longer command or reply is the last of its run, so that the clock tells how long it took.
 pub(super) const BRIEF_BYTES_MAX: usize = 16 * 1024;
-
-/// The replies of a run: of most nothing needs to be known but that they are there.
-#[derive(Default)]
-pub(super) struct Replies {
-    len: usize,
-    /// By bits, those of commands that wrote.
-    wrote: u64,
-    /// By bits, those that wait for a commit.
-    gated: u64,
-    /// By bits, those of commands that were sent to another node.
-    away: u64,
-    /// Where the first one that waits begins, and each ends from that one on.
-    edges: Vec<usize>,
-}
-
-const _: () = assert!(COMMANDS_MAX <= u64::BITS as usize, "a run has a bit for each of its commands");
-
-impl Replies {
-    fn clear(&mut self) {
-        (self.len, self.wrote, self.gated, self.away) = (0, 0, 0, 0);
-        self.edges.clear();
-    }
-
-    /// One more, from `start` to `end` of the output.
-    #[inline(always)]
-    fn push(&mut self, (start, end): (usize, usize), Closed { waits, wrote, away }: Closed) {
-        self.wrote |= u64::from(wrote) << self.len;
-        self.gated |= u64::from(waits) << self.len;
-        self.away |= u64::from(away) << self.len;
-        self.len += 1;
-        if !self.all_known() {
-            self.note(start, end);
-        }
-    }
-
-    /// Whether none waits for anything, so that nothing needs to be noted of another such.
-    #[inline]
-    fn all_known(&self) -> bool {
-        self.gated | self.away == 0
-    }
-
-    fn note(&mut self, start: usize, end: usize) {
-        if self.edges.is_empty() {
-            self.edges.push(start);
-        }
-        self.edges.push(end);
-    }
-
-    /// Whether the commands, one after the other, wrote, whether their replies wait, and whether they are elsewhere.
-    fn iter(&self) -> impl Iterator<Item = Closed> + use<> {
-        let (wrote, gated, away) = (self.wrote, self.gated, self.away);
-        let is_in = |bits: u64, at: usize| bits >> at & 1 == 1;
-        (0..self.len).map(move |at| Closed {
-            waits: is_in(gated, at),
-            wrote: is_in(wrote, at),
-            away: is_in(away, at),
-        })
-    }
-}
 
 /// What came of a command.
 #[derive(Clone, Copy)]
@@ -280,35 +226,6 @@ impl Worker {
         }
     }
 
-    /// The lease ran out while the commands ran: what was read may be overwritten elsewhere by now, and what was written
-    /// may or may not survive.
-    fn withhold(
-        &mut self,
-        key: Key,
-        mut places: RepliesToCome,
-        base: usize,
-        out: &mut Vec<u8>,
-        replies: &mut Replies,
-    ) {
-        out.truncate(base);
-        replies.edges.clear();
-        for closed in replies.iter() {
-            let slot = places.gated();
-            places.answered(closed.waits || closed.away);
-            let start = out.len();
-            if !closed.away {
-                out.extend_from_slice(if closed.wrote { IN_DOUBT } else { TRY_AGAIN });
-            }
-            if closed.waits || closed.away || !replies.edges.is_empty() {
-                replies.note(start, out.len());
-            }
-            if closed.waits {
-                let target = self.target(Owner::Connection(key), slot);
-                self.deliveries.push_back((target, Delivery::Unconfirmed { wrote: closed.wrote }));
-            }
-        }
-    }
-
     /// Session, slow log and latency events of a run whose last command was the step `last`.
     fn account_run(
         &mut self,
@@ -480,100 +397,5 @@ impl Closing<'_> {
     fn waits_for(&mut self, state: &mut State, counter: u64, wrote: bool) -> bool {
         self.target.slot = self.to_come.gated();
         state.wait_for(counter, self.target, wrote)
-    }
-}
-
-/// Statistics of a run, kept until it is over.
-pub(super) struct Tally<'s> {
-    stats: &'s crate::stats::Stats,
-    /// The command that ran last, how often in a row, and how many of these failed.
-    last: (Option<&'static Command>, u64, u64),
-    /// Those before: which, how often, how many of them failed.
-    runs: SmallVec<[(&'static Command, u64, u64); 4]>,
-}
-
-impl<'s> Tally<'s> {
-    pub(super) fn new(stats: &'s crate::stats::Stats) -> Tally<'s> {
-        Tally { stats, last: (None, 0, 0), runs: SmallVec::new() }
-    }
-
-    /// One more command ran.
-    #[inline(always)]
-    pub(super) fn add(&mut self, command: Option<&'static Command>, failed: bool) {
-        self.add_several(command, 1);
-        self.last.2 += u64::from(failed);
-    }
-
-    /// A command ran so many times more, and did not fail.
-    #[inline(always)]
-    fn add_several(&mut self, command: Option<&'static Command>, count: u64) {
-        if command.map(std::ptr::from_ref) != self.last.0.map(std::ptr::from_ref) {
-            self.turn_to(command);
-        }
-        self.last.1 += count;
-    }
-
-    /// Another command than before comes next, or none.
-    fn turn_to(&mut self, next: Option<&'static Command>) {
-        let (last, count, failed) = std::mem::replace(&mut self.last, (next, 0, 0));
-        let Some(last) = last else { return };
-        match self.runs.iter_mut().find(|(other, ..)| std::ptr::eq(*other, last)) {
-            Some((_, sum, failures)) => (*sum, *failures) = (*sum + count, *failures + failed),
-            None => self.runs.push((last, count, failed)),
-        }
-    }
-
-    /// Every command of a run is said to have taken the same time: the clock was read once. `note` is [`Stats::ran`] or its like.
-    pub(super) fn close(
-        mut self,
-        nanos: u64,
-        (hits, misses): (u64, u64),
-        note: impl Fn(&Stats, usize, u64, u64, u64),
-    ) {
-        self.turn_to(None);
-        let commands: u64 = self.runs.iter().map(|(_, count, _)| count).sum();
-        let each = nanos / commands.max(1);
-        for (command, count, failed) in &self.runs {
-            note(self.stats, command.index(), *count, each, *failed);
-        }
-        if hits > 0 {
-            self.stats.add(Counter::Hits, hits);
-        }
-        if misses > 0 {
-            self.stats.add(Counter::Misses, misses);
-        }
-    }
-}
-
-/// Hands the replies of a run, all that `out` has beyond the connection's output if that is `direct`, to the connection.
-/// Commands were sent on under the map of `version`.
-fn publish(connection: &mut Connection, direct: bool, mut out: Vec<u8>, replies: &Replies, version: u64) {
-    let first_open = (replies.gated | replies.away).trailing_zeros() as usize;
-    if direct && first_open >= replies.len {
-        connection.output = out;
-        return;
-    }
-    // What comes before the first reply that waits belongs together: it is ready, or stands behind what is not.
-    let open_at = replies.edges.first().copied().unwrap_or(out.len());
-    if !direct && open_at > 0 {
-        connection.reply(out.get(..open_at).unwrap_or_default());
-    }
-    let open = replies.iter().skip(first_open);
-    for (closed, (&start, &end)) in open.zip(replies.edges.iter().zip(replies.edges.iter().skip(1))) {
-        let reply = out.get(start..end).unwrap_or_default();
-        if closed.away {
-            if connection.in_flight == 0 {
-                connection.in_flight_version = version;
-            }
-            connection.await_reply(false, false);
-        } else if closed.waits {
-            connection.gate(reply, 1);
-        } else {
-            connection.reply(reply);
-        }
-    }
-    if direct {
-        out.truncate(open_at);
-        connection.output = out;
     }
 }

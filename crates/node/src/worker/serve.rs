@@ -1,21 +1,20 @@
 //! Serving a connection: from bytes to commands to replies in order.
 
+mod admission;
+mod calls;
+
 use super::ahead::{Ahead, Tail};
 use super::connections::changes_record;
 use super::dispatch::{Meta, Outcome};
-use super::scripts::may_write;
-use super::{OUT_OF_MEMORY, Worker, ahead, transaction};
-use crate::connection::{Connection, OPEN_REPLIES_MAX, Queued};
-use crate::frame::{Scope, Words};
+use super::{Worker, ahead, transaction};
+use crate::connection::{Connection, OPEN_REPLIES_MAX};
+use crate::frame::Scope;
 use crate::spot::Spot;
 use crate::stats::Counter;
 use crate::target::{Key, Owner};
-use commands::acl::{LogContext, check_command};
-use commands::host::Pause;
-use commands::server::{debug, monitor};
 use commands::session::{ReplyMode, SessionCtx};
-use commands::table::{SessionFn, lookup};
-use commands::{Args, Command, FindError, Flags, Run, pubsub, transaction as texts};
+use commands::table::SessionFn;
+use commands::{Args, Command, Flags, Run, transaction as texts};
 use protocol::{Limits as ParseLimits, Reply};
 use std::ops::Range;
 use std::time::Duration;
@@ -227,136 +226,6 @@ impl Worker {
         Next::Continue
     }
 
-    /// Finds the command and checks whether this session may run it now.
-    fn admit(
-        &mut self,
-        connection: &mut Connection,
-        args: Args<'_>,
-        command: Option<&'static Command>,
-    ) -> Result<&'static Command, String> {
-        let command = match command {
-            Some(command) => command,
-            None => match commands::find(args) {
-                Ok(command) => command,
-                Err(FindError::Uneven(name)) if connection.transaction.is_some() => {
-                    lookup(name.as_bytes()).expect("it has just been found")
-                }
-                Err(error) => {
-                    if let FindError::Arity(name) | FindError::Uneven(name) = error {
-                        let command = lookup(name.as_bytes()).expect("it has just been found");
-                        self.shared.stats.of(self.index).rejected(command.index());
-                    }
-                    return Err(error.to_string());
-                }
-            },
-        };
-        connection.session.last_command = command.name;
-        let session = &connection.session;
-        let refusal = if !session.authenticated && !command.flags.has(Flags::NO_AUTH) {
-            Some("NOAUTH Authentication required.".to_owned())
-        } else if connection.transaction.is_some() && command.flags.has(Flags::NO_MULTI) {
-            Some(texts::NOT_IN_TRANSACTION.to_owned())
-        } else if let Err(denial) = check_command(&session.user, command, args) {
-            let in_multi = connection.transaction.is_some();
-            let context = if in_multi { LogContext::Multi } else { LogContext::Toplevel };
-            self.note_denial(connection, &denial, context);
-            Some(denial.error(&session.user))
-        } else if session.restricted_by_subscription() && !pubsub::allowed_while_subscribed(command) {
-            Some(pubsub::refused_while_subscribed(command.name))
-        } else if session.monitoring && !monitor::allows(command) {
-            Some(monitor::NO_KEYS.to_owned())
-        } else if self.shared.is_loading.load(std::sync::atomic::Ordering::Acquire)
-            && !command.flags.has(Flags::LOADING)
-        {
-            Some("LOADING Redis is loading the dataset in memory".to_owned())
-        } else if connection.needs_room(command) && self.is_out_of_memory() {
-            Some(OUT_OF_MEMORY.to_owned())
-        } else if command.flags.has(Flags::ADMIN) && !debug::is_allowed(command, self.limits.debug, session) {
-            Some(debug::NOT_ALLOWED.to_owned())
-        } else {
-            None
-        };
-        match refusal {
-            Some(text) => {
-                self.shared.stats.of(self.index).rejected(command.index());
-                Err(text)
-            }
-            None => Ok(command),
-        }
-    }
-
-    fn answer_error(&mut self, connection: &mut Connection, text: &str, mode: ReplyMode) {
-        self.shared.stats.of(self.index).error(text.as_bytes());
-        connection.session.end_caching();
-        if connection.discards(mode) {
-            return;
-        }
-        let mut bytes = Vec::new();
-        Reply::new(&mut bytes, connection.session.version).error(text);
-        connection.reply(&bytes);
-    }
-
-    /// Whether CLIENT PAUSE holds this command back, or one that EXEC would run on this connection.
-    pub(super) fn paused(
-        &self,
-        command: &Command,
-        args: Args<'_>,
-        connection: Option<(Key, &Connection)>,
-    ) -> bool {
-        if !self.shared.is_paused.load(std::sync::atomic::Ordering::Acquire) {
-            return false;
-        }
-        let is_write = |command: &Command, args: Args<'_>| {
-            command.flags.has_any(Flags::WRITE.with(Flags::MAY_REPLICATE))
-                || (may_write(command) && !self.declares_no_writes(command, args))
-        };
-        let is_queued_write =
-            |queued: &Queued| is_write(queued.command, Args::new(&queued.words.iter().collect::<Vec<_>>()));
-        let transaction = connection.and_then(|(_, connection)| connection.transaction.as_ref());
-        let queue = transaction.filter(|_| command.name == "exec");
-        let writes = is_write(command, args)
-            || queue.is_some_and(|transaction| transaction.queue.iter().any(is_queued_write));
-        let mut paused = self.shared.paused.lock();
-        let Some(paused) = paused.as_mut().filter(|paused| paused.until > self.now) else { return false };
-        let holds = (paused.what == Pause::All || writes) && command.name != "client|unpause";
-        if holds && let Some((key, _)) = connection {
-            paused.clients.insert((u16::try_from(self.index).expect("workers are few"), key));
-        }
-        holds
-    }
-
-    fn queue(
-        &mut self,
-        connection: &mut Connection,
-        command: &'static Command,
-        args: Args<'_>,
-        mode: ReplyMode,
-    ) -> Next {
-        let Some(transaction) = &mut connection.transaction else { return Next::Continue };
-        let db = transaction.db;
-        if command.name == "select" {
-            let chosen = args.get(1).and_then(protocol::parse_i64).and_then(|db| u8::try_from(db).ok());
-            transaction.db = chosen.filter(|db| *db < stdx::limits::DATABASES).unwrap_or(db);
-        }
-        let words = Words::copy_of(args.as_slice());
-        transaction.bytes += words.len_bytes();
-        if let Run::Script(scripted) = command.run
-            && scripted.is_by_digest()
-        {
-            // Whoever runs it is sent the script itself.
-            transaction.bytes +=
-                self.shared.scripts.lock().get(args.at(1)).map_or(0, |script| script.body().len());
-        }
-        // As Redis does, which counts them as unread requests.
-        connection.closing |= transaction.bytes > self.limits.query_bytes_max;
-        transaction.queue.push(Queued { command, db, words });
-        connection.session.multi_len = transaction.queue.len();
-        if !connection.discards(mode) {
-            connection.reply(protocol::reply::QUEUED);
-        }
-        Next::Continue
-    }
-
     /// Runs a command of the session; true if it answered with an error.
     pub(super) fn run_session(
         &mut self,
@@ -486,65 +355,6 @@ impl Worker {
         self.sample_command(command, args);
         if matches!(command.run, Run::Session(_) | Run::Connection) && changes_record(command) {
             self.refresh_record(connection);
-        }
-    }
-
-    /// Runs a call from outside the workers.
-    pub(super) fn run_call(&mut self, call: crate::call::Call) {
-        let words: Vec<&[u8]> = call.words.iter().collect();
-        let args = Args::new(&words);
-        let command = match commands::find(args) {
-            Ok(command) => command,
-            Err(error) => {
-                let mut bytes = Vec::new();
-                Reply::new(&mut bytes, call.version).error(&error.to_string());
-                (call.respond)(bytes);
-                return;
-            }
-        };
-        if let Some(user) = &call.user
-            && let Err(text) = self.check_call(user, command, args)
-        {
-            let mut bytes = Vec::new();
-            Reply::new(&mut bytes, call.version).error(&text);
-            (call.respond)(bytes);
-            return;
-        }
-        let is_limited = call.user.as_ref().is_some_and(|user| !user.is_unrestricted());
-        if matches!(command.run, Run::Session(_) | Run::Connection | Run::Container)
-            || is_limited && matches!(command.run, Run::Script(_))
-        {
-            let mut bytes = Vec::new();
-            Reply::new(&mut bytes, call.version).error("ERR this command needs a connection of its own");
-            (call.respond)(bytes);
-            return;
-        }
-        if self.paused(command, args, None) {
-            self.paused_calls.push(call);
-            return;
-        }
-        self.sample_command(command, args);
-        let caller = super::Caller { reply: Vec::new(), gates: 0, respond: call.respond };
-        let key = self.callers.insert(caller);
-        let target = self.target(Owner::Call(key), 0);
-        let meta = self.new_meta(call.db, call.version);
-        let mut out = Vec::new();
-        let started = self.now;
-        let outcome = if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() {
-            Reply::new(&mut out, call.version).error(OUT_OF_MEMORY);
-            Outcome::Ready
-        } else {
-            self.submit(command, args, &meta, target, &mut out)
-        };
-        self.stat(Counter::Commands, 1);
-        self.now = self.shared.clock.mono();
-        let failed = matches!(outcome, Outcome::Ready) && out.first() == Some(&b'-');
-        let nanos = self.now.0 - started.0;
-        self.shared.stats.of(self.index).ran(command.index(), 1, nanos, u64::from(failed));
-        match outcome {
-            Outcome::Ready => self.deliver_to_caller(key, crate::target::Delivery::Bytes(out)),
-            Outcome::Gated(gates) => self.deliver_gated(target, out, gates),
-            Outcome::Elsewhere | Outcome::Held => {}
         }
     }
 }

@@ -8,15 +8,14 @@
 
 pub(super) mod wire;
 
+mod run;
+mod watch;
+
 use super::Worker;
 use super::dispatch::Meta;
 use super::gather::{Gathering, Kind};
-use crate::connection::{Connection, Queued, Watched};
-use crate::execute::{Executed, Executor, Refusal};
-use crate::frame::{Request, Route, Scope, Words};
-use crate::partition::{Door, WatchToken};
-use crate::script::caller::{self, Caller};
-use crate::script::{Reached, ScriptCall};
+use crate::connection::{Connection, Queued};
+use crate::frame::{Request, Scope, Words};
 use crate::target::{Delivery, Key, Owner, Target};
 use commands::acl::{LogContext, check_command};
 use commands::session::ReplyMode;
@@ -25,8 +24,8 @@ use commands::{Args, Command, Run, transaction as texts};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
-use stdx::{Mono, PartitionId};
-use wire::{WireCommand, command_header, decode_transaction, encode_token, encode_watches, split_array};
+use stdx::PartitionId;
+use wire::{command_header, encode_watches, split_array};
 
 /// What EXEC still has to do when its keyed commands have been run.
 pub(super) struct ExecPlan {
@@ -156,93 +155,8 @@ impl Worker {
         Some(result.is_err())
     }
 
-    fn watch(
-        &mut self,
-        key: Key,
-        connection: &mut Connection,
-        args: Args<'_>,
-        mode: ReplyMode,
-    ) -> Option<bool> {
-        let db = connection.session.db;
-        let keys: Vec<(u8, Vec<u8>)> = args.tail(1).iter().map(|word| (db, word.to_vec())).collect();
-        if let Some(tokens) = self.tokens_here(&keys) {
-            let watched = keys.into_iter().zip(tokens).map(|((db, key), token)| Watched { db, key, token });
-            connection.watches.extend(watched);
-            connection.session.watching = connection.watches.len();
-            return self.answer(connection, Ok(()), mode);
-        }
-        let target = self.target(Owner::Connection(key), connection.next_slot());
-        connection.in_flight_version = self.in_flight_version(connection);
-        connection.watches_to_come += 1;
-        let discard = connection.discards(mode);
-        connection.await_reply(false, discard);
-        let parts = keys.len();
-        let words: Vec<Words> = keys.iter().map(|(_, name)| Words::copy_of(&[b"watch", name])).collect();
-        let kind = Kind::Watch { connection: key, keys };
-        let gathering = Gathering::new(target, connection.session.version, kind, parts);
-        let gathering = self.gatherings.insert(gathering);
-        let command = lookup(b"watch").expect("WATCH is in the table");
-        let deadline = self.deadline();
-        for (part, words) in words.into_iter().enumerate() {
-            let request = Request {
-                scope: Scope::Watch,
-                db,
-                version: Version::Resp2,
-                touch: false,
-                partitions: Vec::new(),
-                pass: None,
-                words,
-            };
-            if self.start_part(gathering, part, command, request, deadline) {
-                connection.set_held(target.slot, true);
-            }
-        }
-        Some(false)
-    }
-
     pub(super) fn in_flight_version(&self, connection: &Connection) -> u64 {
         if connection.in_flight == 0 { self.way_version() } else { connection.in_flight_version }
-    }
-
-    /// Tokens of keys all of which have this node as their primary, which may serve them now.
-    fn tokens_here(&self, keys: &[(u8, Vec<u8>)]) -> Option<Vec<WatchToken>> {
-        let count = self.routing.partitions();
-        let token = |(db, key): &(u8, Vec<u8>)| {
-            let id = Some(count).filter(|count| *count > 0).map(|count| PartitionId::of_key(key, count))?;
-            self.routing.own_reign(id)?;
-            self.token_of(*db, key, &self.routing.route(id)).ok()
-        };
-        keys.iter().map(token).collect()
-    }
-
-    /// At the primary: registers a watched key and answers with its token.
-    pub(super) fn run_watch(
-        &mut self,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        routes: &[Route],
-        out: &mut Vec<u8>,
-    ) -> Result<Executed, Refusal> {
-        let [route] = routes else { return Err(Refusal::Stale) };
-        let token = self.token_of(meta.db, args.at(1), route)?;
-        Reply::new(out, Version::Resp2).bulk(&encode_token(&token));
-        Ok(Executed::default())
-    }
-
-    fn token_of(&self, db: u8, key: &[u8], route: &Route) -> Result<WatchToken, Refusal> {
-        let cell = self.cells.get(route.partition).ok_or(Refusal::Behind)?;
-        let mut state = cell.state.lock();
-        if state.reign < route.reign {
-            return Err(Refusal::Behind);
-        }
-        if state.reign > route.reign || state.primary().is_none() {
-            return Err(Refusal::Stale);
-        }
-        if state.door != Door::Open || !self.shared.may_serve(self.now) {
-            self.shared.has_refused.store(true, std::sync::atomic::Ordering::Relaxed);
-            return Err(Refusal::NotNow);
-        }
-        Ok(state.watch(db, key, self.wall))
     }
 
     /// Shows the commands of a transaction to clients that listen to commands.
@@ -370,51 +284,6 @@ impl Worker {
         }
     }
 
-    /// At the primary: checks the watched keys and runs the commands as one.
-    pub(super) fn run_transaction(
-        &mut self,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        routes: &[Route],
-        target: Target,
-        out: &mut Vec<u8>,
-    ) -> Result<Executed, Refusal> {
-        let Some(plan) = decode_transaction(args) else {
-            Reply::new(out, meta.version).error("ERR malformed transaction");
-            return Ok(Executed::default());
-        };
-        // All scripts of a transaction run for the same user.
-        let behind = plan.commands.iter().find(|command| command.has_caller);
-        let caller = behind.map(|command| self.script_callers.read(caller::split(command.words, true).1));
-        let count = self.cells.len();
-        let has_scripts = plan.has_scripts();
-        let is_full = has_scripts && self.is_out_of_memory();
-        self.executor(meta, target, |executor| {
-            let _turn = has_scripts.then(|| executor.wait_for_turn());
-            executor.together(routes, &mut |executor, reached| {
-                let mut reply = Reply::new(out, meta.version);
-                let intact = plan.watches.iter().all(|(db, key, token)| {
-                    let states = reached.some(&[PartitionId::of_key(key, count)]);
-                    states.first().is_some_and(|(_, state)| state.unchanged(*db, key, token, executor.wall))
-                });
-                if !intact {
-                    reply.null_array();
-                    return Vec::new();
-                }
-                reply.array(plan.commands.len());
-                // A script may come to need other partitions.
-                let is_settled = !has_scripts && reached.all().iter().all(|(_, state)| state.is_settled());
-                // Each begins when the one before it has ended.
-                let mut started = executor.shared.clock.mono();
-                let run = |command: &WireCommand<'_>| {
-                    let scripts = (caller.as_ref(), is_full);
-                    run_queued(executor, reached, command, scripts, !is_settled, &mut started, &mut reply)
-                };
-                plan.commands.iter().flat_map(run).collect()
-            })
-        })
-    }
-
     /// A part of a transaction has been answered: first that of all commands on keys, then one after the other.
     pub(super) fn finish_exec(
         &mut self,
@@ -500,54 +369,6 @@ impl Worker {
         }
         bytes
     }
-}
-
-/// Runs a command of a transaction, which begins at `started` and leaves there when it has ended; gives back what
-/// [`Executor::together`] wants to know of it, if it does.
-fn run_queued<'a>(
-    executor: &mut Executor<'a>,
-    reached: &mut Reached<'a>,
-    queued: &WireCommand<'_>,
-    (caller, is_full): (Option<&Caller>, bool),
-    names_keys: bool,
-    started: &mut Mono,
-    reply: &mut Reply<'_>,
-) -> Vec<(u8, Option<Vec<u8>>)> {
-    let db = queued.db;
-    executor.db = db;
-    let (words, _) = caller::split(queued.words, queued.has_caller);
-    let args = Args::new(words);
-    let command = match &queued.command {
-        Ok(command) => *command,
-        Err(error) => {
-            reply.error(&error.to_string());
-            return Vec::new();
-        }
-    };
-    let before = reply.len();
-    if matches!(command.run, Run::Script(_)) {
-        let caller = caller.filter(|_| queued.has_caller);
-        let call = ScriptCall { command, words, caller, is_full, thought: None, may_go_aside: false };
-        let ran = executor.run_script(&call, reached, false, reply);
-        let nanos = executor.count(command, *started, &reply.buffer()[before..]);
-        started.0 += nanos;
-        executor.log_if_slow(command, args, nanos);
-        return ran.databases().map(|db| (db, None)).collect();
-    }
-    executor.run_on_held(command, reached, args, reply);
-    let answered = &reply.buffer()[before..];
-    let nanos = executor.count(command, *started, answered);
-    started.0 += nanos;
-    if let Some(error) = answered.strip_prefix(b"-") {
-        executor.stats.error(error);
-    }
-    executor.log_if_slow(command, args, nanos);
-    if !names_keys {
-        return Vec::new();
-    }
-    let named = command.key_positions(args).filter_map(|index| args.get(index));
-    let others = (command.derives_keys() || command.run.is_everywhere()).then_some((db, None));
-    named.map(|key| (db, Some(key.to_vec()))).chain(others).collect()
 }
 
 pub(super) fn end_transaction(connection: &mut Connection) {

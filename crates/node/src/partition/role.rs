@@ -1,0 +1,124 @@
+//! Changes of role: what becomes of a partition's data, log and waiting replies when the map gives it a new assignment.
+
+use super::{Aftermath, Door, Role, State, note_uncommitted};
+use crate::journal::Kept;
+use crate::watches::Watches;
+use cluster::map::{Assignment, Role as MapRole};
+use replication::{Follower, FollowerStage, Log, Primary};
+use stdx::{Epoch, Mono, NodeId, planted};
+
+impl State {
+    /// Moves to what the map says. Called for every partition whose epoch has changed. `keep`: where there is no role any
+    /// more, a whole copy is held for when there is one again. A node that `is_alone` in its cluster keeps no backlog: nobody
+    /// could come back for it.
+    pub(crate) fn assign(
+        &mut self,
+        me: NodeId,
+        assignment: &Assignment,
+        (keep, is_alone): (bool, bool),
+        now: Mono,
+    ) -> Aftermath {
+        let mut aftermath = Aftermath::default();
+        let role = assignment.role_of(me);
+        let new_reign = assignment.reign != self.reign;
+        let had_data = self.is_whole().is_some();
+        let begins = assignment.born != self.born;
+        let void = begins && (self.reign != Epoch(0) || self.unowned.is_some());
+        self.epoch = assignment.epoch;
+        self.reign = assignment.reign;
+        self.born = assignment.born;
+        if new_reign || role != self.map_role() {
+            self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut aftermath);
+        } else if role == MapRole::None && !keep {
+            aftermath.garbage = self.drop_unowned();
+            return aftermath;
+        }
+        if let Some(Kept { journal, partition, .. }) = &self.kept {
+            match self.role {
+                Role::None if had_data && self.unowned.is_none() => journal.dropped(*partition),
+                Role::None => {}
+                _ if begins || !had_data || aftermath.garbage.is_some() => {
+                    journal.emptied(*partition, self.born, self.last());
+                }
+                _ => {}
+            }
+        }
+        if let Role::Primary(primary) = &mut self.role {
+            let others: Vec<NodeId> = assignment.in_sync.iter().copied().filter(|node| *node != me).collect();
+            let backlog_bytes = self.kept.as_ref().map_or(0, |kept| kept.backlog_bytes);
+            primary.keep_backlog(if is_alone { 0 } else { backlog_bytes });
+            primary.set_peers(assignment.epoch, &others, &assignment.learners, now);
+            aftermath.pump = primary.has_peers();
+            self.settle(&mut aftermath.released);
+        }
+        if new_reign || self.door == Door::HandingOver {
+            self.door = Door::Open;
+        }
+        aftermath
+    }
+
+    /// What the map calls the role held; an in-sync replica and a learner are both followers here.
+    fn map_role(&self) -> MapRole {
+        match self.role {
+            Role::None => MapRole::None,
+            Role::Primary(_) => MapRole::Primary,
+            Role::Follower { .. } => MapRole::InSync,
+        }
+    }
+
+    fn leave_role(&mut self, next: MapRole, void: bool, to: &Assignment, aftermath: &mut Aftermath) {
+        if let (Role::Follower { follower, primary }, MapRole::InSync | MapRole::Learner) = (&self.role, next)
+            && follower.reign() == to.reign
+            && Some(*primary) == to.primary
+        {
+            return;
+        }
+        let mut had_data = true;
+        let (mut log, mut stage) = match std::mem::replace(&mut self.role, Role::None) {
+            Role::None => {
+                had_data = self.unowned.is_some();
+                (self.unowned.take().map(Log::starting_after).unwrap_or_default(), FollowerStage::Usable)
+            }
+            Role::Primary(primary) => (primary.into_log(), FollowerStage::Usable),
+            Role::Follower { follower, .. } => follower.into_parts(),
+        };
+        aftermath.unconfirmed.extend(self.waiters.drain(..).map(|waiter| (waiter.target, waiter.wrote)));
+        self.blocked.wake_all(&mut aftermath.woken);
+        self.uncommitted.clear();
+        self.awaited.clear();
+        self.copying = None;
+        self.watches = Watches::default();
+        let partial = next == MapRole::Primary && stage == FollowerStage::Syncing;
+        if partial && !void {
+            // The map never gives a partition to a copy that it does not know to be whole.
+            tracing::error!(reign = %to.reign, "became primary with a partial copy, which is dropped");
+        }
+        if void || partial || (next == MapRole::None && stage == FollowerStage::Syncing) {
+            self.store.clear();
+            aftermath.garbage = Some(self.store.take_garbage());
+            (log, stage) = (Log::default(), FollowerStage::Usable);
+        } else if next == MapRole::None && had_data {
+            self.unowned = Some(log.last());
+        }
+        self.role = match next {
+            MapRole::None => Role::None,
+            MapRole::Primary => {
+                let mut primary = Primary::new(to.reign, log);
+                if let Some(kept) = &self.kept
+                    && kept.journal.confirms()
+                    && !planted("acknowledge-before-the-disk")
+                {
+                    primary.require_disk();
+                    kept.awaits();
+                    self.awaited.push_back((kept.journal.position(), primary.last().counter));
+                }
+                note_uncommitted(&primary, &self.store, &mut self.uncommitted);
+                Role::Primary(primary)
+            }
+            MapRole::InSync | MapRole::Learner => Role::Follower {
+                follower: Follower::new(to.reign, log, stage),
+                primary: to.primary.expect("a partition with followers has a primary"),
+            },
+        };
+    }
+}

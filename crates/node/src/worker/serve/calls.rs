@@ -1,0 +1,70 @@
+//! Commands of callers inside the process, which have no connection.
+
+use crate::stats::Counter;
+use crate::target::Owner;
+use crate::worker::Caller;
+use crate::worker::dispatch::Outcome;
+use crate::worker::{OUT_OF_MEMORY, Worker};
+use commands::{Args, Flags, Run};
+use protocol::Reply;
+
+impl Worker {
+    /// Runs a call from outside the workers.
+    pub(in crate::worker) fn run_call(&mut self, call: crate::call::Call) {
+        let words: Vec<&[u8]> = call.words.iter().collect();
+        let args = Args::new(&words);
+        let command = match commands::find(args) {
+            Ok(command) => command,
+            Err(error) => {
+                let mut bytes = Vec::new();
+                Reply::new(&mut bytes, call.version).error(&error.to_string());
+                (call.respond)(bytes);
+                return;
+            }
+        };
+        if let Some(user) = &call.user
+            && let Err(text) = self.check_call(user, command, args)
+        {
+            let mut bytes = Vec::new();
+            Reply::new(&mut bytes, call.version).error(&text);
+            (call.respond)(bytes);
+            return;
+        }
+        let is_limited = call.user.as_ref().is_some_and(|user| !user.is_unrestricted());
+        if matches!(command.run, Run::Session(_) | Run::Connection | Run::Container)
+            || is_limited && matches!(command.run, Run::Script(_))
+        {
+            let mut bytes = Vec::new();
+            Reply::new(&mut bytes, call.version).error("ERR this command needs a connection of its own");
+            (call.respond)(bytes);
+            return;
+        }
+        if self.paused(command, args, None) {
+            self.paused_calls.push(call);
+            return;
+        }
+        self.sample_command(command, args);
+        let caller = Caller { reply: Vec::new(), gates: 0, respond: call.respond };
+        let key = self.callers.insert(caller);
+        let target = self.target(Owner::Call(key), 0);
+        let meta = self.new_meta(call.db, call.version);
+        let mut out = Vec::new();
+        let started = self.now;
+        let outcome = if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() {
+            Reply::new(&mut out, call.version).error(OUT_OF_MEMORY);
+            Outcome::Ready
+        } else {
+            self.submit(command, args, &meta, target, &mut out)
+        };
+        self.stat(Counter::Commands, 1);
+        self.now = self.shared.clock.mono();
+        let failed = matches!(outcome, Outcome::Ready) && out.first() == Some(&b'-');
+        let nanos = self.now.0 - started.0;
+        self.shared.stats.of(self.index).ran(command.index(), 1, nanos, u64::from(failed));
+        match outcome {
+            Outcome::Ready => self.deliver_to_caller(key, crate::target::Delivery::Bytes(out)),
+            Outcome::Gated(gates) => self.deliver_gated(target, out, gates),
+            Outcome::Elsewhere | Outcome::Held => {}
+        }
+    }
+}

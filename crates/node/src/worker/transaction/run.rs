@@ -1,0 +1,108 @@
+//! A transaction at the primary of its keys: all queued commands under the same locks.
+
+use super::wire::{WireCommand, decode_transaction};
+use crate::execute::{Executed, Executor, Refusal};
+use crate::frame::Route;
+use crate::script::caller::{self, Caller};
+use crate::script::{Reached, ScriptCall};
+use crate::target::Target;
+use crate::worker::Worker;
+use crate::worker::dispatch::Meta;
+use commands::{Args, Run};
+use protocol::Reply;
+use stdx::{Mono, PartitionId};
+
+impl Worker {
+    /// At the primary: checks the watched keys and runs the commands as one.
+    pub(in crate::worker) fn run_transaction(
+        &mut self,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Result<Executed, Refusal> {
+        let Some(plan) = decode_transaction(args) else {
+            Reply::new(out, meta.version).error("ERR malformed transaction");
+            return Ok(Executed::default());
+        };
+        // All scripts of a transaction run for the same user.
+        let behind = plan.commands.iter().find(|command| command.has_caller);
+        let caller = behind.map(|command| self.script_callers.read(caller::split(command.words, true).1));
+        let count = self.cells.len();
+        let has_scripts = plan.has_scripts();
+        let is_full = has_scripts && self.is_out_of_memory();
+        self.executor(meta, target, |executor| {
+            let _turn = has_scripts.then(|| executor.wait_for_turn());
+            executor.together(routes, &mut |executor, reached| {
+                let mut reply = Reply::new(out, meta.version);
+                let intact = plan.watches.iter().all(|(db, key, token)| {
+                    let states = reached.some(&[PartitionId::of_key(key, count)]);
+                    states.first().is_some_and(|(_, state)| state.unchanged(*db, key, token, executor.wall))
+                });
+                if !intact {
+                    reply.null_array();
+                    return Vec::new();
+                }
+                reply.array(plan.commands.len());
+                // A script may come to need other partitions.
+                let is_settled = !has_scripts && reached.all().iter().all(|(_, state)| state.is_settled());
+                // Each begins when the one before it has ended.
+                let mut started = executor.shared.clock.mono();
+                let run = |command: &WireCommand<'_>| {
+                    let scripts = (caller.as_ref(), is_full);
+                    run_queued(executor, reached, command, scripts, !is_settled, &mut started, &mut reply)
+                };
+                plan.commands.iter().flat_map(run).collect()
+            })
+        })
+    }
+}
+
+/// Runs a command of a transaction, which begins at `started` and leaves there when it has ended; gives back what
+/// [`Executor::together`] wants to know of it, if it does.
+fn run_queued<'a>(
+    executor: &mut Executor<'a>,
+    reached: &mut Reached<'a>,
+    queued: &WireCommand<'_>,
+    (caller, is_full): (Option<&Caller>, bool),
+    names_keys: bool,
+    started: &mut Mono,
+    reply: &mut Reply<'_>,
+) -> Vec<(u8, Option<Vec<u8>>)> {
+    let db = queued.db;
+    executor.db = db;
+    let (words, _) = caller::split(queued.words, queued.has_caller);
+    let args = Args::new(words);
+    let command = match &queued.command {
+        Ok(command) => *command,
+        Err(error) => {
+            reply.error(&error.to_string());
+            return Vec::new();
+        }
+    };
+    let before = reply.len();
+    if matches!(command.run, Run::Script(_)) {
+        let caller = caller.filter(|_| queued.has_caller);
+        let call = ScriptCall { command, words, caller, is_full, thought: None, may_go_aside: false };
+        let ran = executor.run_script(&call, reached, false, reply);
+        let nanos = executor.count(command, *started, &reply.buffer()[before..]);
+        started.0 += nanos;
+        executor.log_if_slow(command, args, nanos);
+        return ran.databases().map(|db| (db, None)).collect();
+    }
+    executor.run_on_held(command, reached, args, reply);
+    let answered = &reply.buffer()[before..];
+    let nanos = executor.count(command, *started, answered);
+    started.0 += nanos;
+    if let Some(error) = answered.strip_prefix(b"-") {
+        executor.stats.error(error);
+    }
+    executor.log_if_slow(command, args, nanos);
+    if !names_keys {
+        return Vec::new();
+    }
+    let named = command.key_positions(args).filter_map(|index| args.get(index));
+    let others = (command.derives_keys() || command.run.is_everywhere()).then_some((db, None));
+    named.map(|key| (db, Some(key.to_vec()))).chain(others).collect()
+}

@@ -1,0 +1,103 @@
+//! WATCH: the primaries of keys give tokens, by which EXEC finds out whether the keys have changed.
+
+use super::wire::encode_token;
+use crate::connection::{Connection, Watched};
+use crate::execute::{Executed, Refusal};
+use crate::frame::{Request, Route, Scope, Words};
+use crate::partition::{Door, WatchToken};
+use crate::target::{Key, Owner};
+use crate::worker::Worker;
+use crate::worker::dispatch::Meta;
+use crate::worker::gather::{Gathering, Kind};
+use commands::Args;
+use commands::session::ReplyMode;
+use commands::table::lookup;
+use protocol::{Reply, Version};
+use stdx::PartitionId;
+
+impl Worker {
+    pub(super) fn watch(
+        &mut self,
+        key: Key,
+        connection: &mut Connection,
+        args: Args<'_>,
+        mode: ReplyMode,
+    ) -> Option<bool> {
+        let db = connection.session.db;
+        let keys: Vec<(u8, Vec<u8>)> = args.tail(1).iter().map(|word| (db, word.to_vec())).collect();
+        if let Some(tokens) = self.tokens_here(&keys) {
+            let watched = keys.into_iter().zip(tokens).map(|((db, key), token)| Watched { db, key, token });
+            connection.watches.extend(watched);
+            connection.session.watching = connection.watches.len();
+            return self.answer(connection, Ok(()), mode);
+        }
+        let target = self.target(Owner::Connection(key), connection.next_slot());
+        connection.in_flight_version = self.in_flight_version(connection);
+        connection.watches_to_come += 1;
+        let discard = connection.discards(mode);
+        connection.await_reply(false, discard);
+        let parts = keys.len();
+        let words: Vec<Words> = keys.iter().map(|(_, name)| Words::copy_of(&[b"watch", name])).collect();
+        let kind = Kind::Watch { connection: key, keys };
+        let gathering = Gathering::new(target, connection.session.version, kind, parts);
+        let gathering = self.gatherings.insert(gathering);
+        let command = lookup(b"watch").expect("WATCH is in the table");
+        let deadline = self.deadline();
+        for (part, words) in words.into_iter().enumerate() {
+            let request = Request {
+                scope: Scope::Watch,
+                db,
+                version: Version::Resp2,
+                touch: false,
+                partitions: Vec::new(),
+                pass: None,
+                words,
+            };
+            if self.start_part(gathering, part, command, request, deadline) {
+                connection.set_held(target.slot, true);
+            }
+        }
+        Some(false)
+    }
+
+    /// Tokens of keys all of which have this node as their primary, which may serve them now.
+    fn tokens_here(&self, keys: &[(u8, Vec<u8>)]) -> Option<Vec<WatchToken>> {
+        let count = self.routing.partitions();
+        let token = |(db, key): &(u8, Vec<u8>)| {
+            let id = Some(count).filter(|count| *count > 0).map(|count| PartitionId::of_key(key, count))?;
+            self.routing.own_reign(id)?;
+            self.token_of(*db, key, &self.routing.route(id)).ok()
+        };
+        keys.iter().map(token).collect()
+    }
+
+    /// At the primary: registers a watched key and answers with its token.
+    pub(in crate::worker) fn run_watch(
+        &mut self,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        out: &mut Vec<u8>,
+    ) -> Result<Executed, Refusal> {
+        let [route] = routes else { return Err(Refusal::Stale) };
+        let token = self.token_of(meta.db, args.at(1), route)?;
+        Reply::new(out, Version::Resp2).bulk(&encode_token(&token));
+        Ok(Executed::default())
+    }
+
+    fn token_of(&self, db: u8, key: &[u8], route: &Route) -> Result<WatchToken, Refusal> {
+        let cell = self.cells.get(route.partition).ok_or(Refusal::Behind)?;
+        let mut state = cell.state.lock();
+        if state.reign < route.reign {
+            return Err(Refusal::Behind);
+        }
+        if state.reign > route.reign || state.primary().is_none() {
+            return Err(Refusal::Stale);
+        }
+        if state.door != Door::Open || !self.shared.may_serve(self.now) {
+            self.shared.has_refused.store(true, std::sync::atomic::Ordering::Relaxed);
+            return Err(Refusal::NotNow);
+        }
+        Ok(state.watch(db, key, self.wall))
+    }
+}

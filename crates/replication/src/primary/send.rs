@@ -1,0 +1,113 @@
+//! What a primary sends to a peer: records from its log, or a copy in chunks.
+
+use super::{ChunkSource, Peer, Primary, Stage, Syncs};
+use crate::difference::{END, Next, salt};
+use crate::log::Log;
+use crate::message::Message;
+use crate::{CHUNKS_IN_FLIGHT_MAX, RECORDS_BYTES_MAX};
+use stdx::{Cursor, Epoch, NodeId};
+
+impl Primary {
+    /// Sends what can be sent. `attach` allows to attach peers again that could not be attached or were lost; new ones
+    /// are attached at once. An Attach is sent once: its answer comes, or the link is lost and [`Primary::detach`] called.
+    /// `send` is false for records that a peer cannot be sent now: they come again with the next call, as long as they are kept.
+    pub fn pump(
+        &mut self,
+        source: &mut dyn ChunkSource,
+        attach: bool,
+        send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
+    ) {
+        let (reign, epoch, committed, last) = (self.reign, self.epoch, self.committed, self.log.last());
+        let syncs = &mut self.syncs;
+        for peer in &mut self.peers {
+            match peer.stage {
+                Stage::Detached if attach || !peer.awaits_retry => {
+                    self.streams += 1;
+                    (peer.stage, peer.stream) = (Stage::Attaching, self.streams);
+                    send(peer.node, Message::Attach { reign, stream: peer.stream, epoch });
+                }
+                Stage::Detached | Stage::Attaching | Stage::Diverged => {}
+                Stage::Streaming => send_records(&self.log, peer, reign, committed, send),
+                Stage::Syncing { begun: true, .. } => {
+                    send_records(&self.log, peer, reign, committed, send);
+                    // A piece is taken of what there is after all records, so it may not overtake any.
+                    if peer.sent == last.counter {
+                        send_copy(peer, reign, source, syncs, send);
+                    }
+                }
+                Stage::Syncing { begun: false, .. } => {
+                    peer.stage = Stage::Syncing {
+                        begun: true,
+                        cursor: Cursor::default(),
+                        in_flight: 0,
+                        sent_all: false,
+                    };
+                    peer.sent = last.counter;
+                    // Whatever it holds, as long as it is in the same order: only what is equal will be left as it is.
+                    let keep = peer.order != 0 && peer.order == source.order();
+                    peer.difference = keep.then(Box::default);
+                    *(if keep { &mut syncs.by_difference } else { &mut syncs.whole }) += 1;
+                    send(peer.node, Message::SyncBegin { reign, stream: peer.stream, at: last, keep });
+                    send_copy(peer, reign, source, syncs, send);
+                }
+            }
+        }
+    }
+}
+
+fn send_records(
+    log: &Log,
+    peer: &mut Peer,
+    reign: Epoch,
+    committed: u64,
+    send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
+) {
+    let last = log.last().counter;
+    while peer.sent < last {
+        let Some((records, newest)) = log.some_after(peer.sent, RECORDS_BYTES_MAX) else {
+            // Further behind than the log is kept.
+            peer.stage = if peer.required { Stage::Diverged } else { Stage::Detached };
+            peer.awaits_retry = true;
+            return;
+        };
+        if !send(peer.node, Message::Records { reign, stream: peer.stream, committed, records }) {
+            return;
+        }
+        peer.sent = newest;
+    }
+}
+
+/// Sends what the peer can take of a copy: pieces of everything, or questions and pieces of what differs.
+fn send_copy(
+    peer: &mut Peer,
+    reign: Epoch,
+    source: &mut dyn ChunkSource,
+    syncs: &mut Syncs,
+    send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
+) {
+    let Peer { node, stream, .. } = *peer;
+    let Stage::Syncing { cursor, in_flight, sent_all, .. } = &mut peer.stage else { return };
+    while !*sent_all && *in_flight < CHUNKS_IN_FLIGHT_MAX {
+        let (replaces, effects, done) = match &mut peer.difference {
+            None => {
+                let (effects, next) = source.chunk(*cursor, END);
+                *cursor = next.unwrap_or_default();
+                (None, effects, next.is_none())
+            }
+            Some(difference) => match difference.next(source, salt(reign, stream)) {
+                Next::Wait => return,
+                Next::Ask { from, spans } => {
+                    syncs.bytes_sent += size_of_val(spans.as_slice()) as u64;
+                    send(node, Message::Compare { reign, stream, from, spans });
+                    continue;
+                }
+                Next::Replace { span, effects } => (Some(span), effects, false),
+                Next::End => (None, Vec::new(), true),
+            },
+        };
+        *in_flight += 1;
+        *sent_all = done;
+        syncs.bytes_sent += effects.len() as u64;
+        send(node, Message::Chunk { reign, stream, replaces, effects: effects.into(), done });
+    }
+}
