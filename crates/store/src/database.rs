@@ -268,13 +268,7 @@ impl Database {
 
     /// The earliest deadline, and the hash of the key that has it.
     pub(crate) fn soonest(&mut self) -> Option<(Wall, u64)> {
-        let mut soonest = None;
-        let keys = Keys { table: &self.table, hash_seed: self.hash_seed };
-        self.deadlines.due(Wall(u64::MAX), 1, keys, &mut |key, hash| {
-            let node = self.table.find(Locator::from(hash), key);
-            soonest = node.and_then(Node::expire_at).map(|at| (at, hash));
-        });
-        soonest
+        self.deadlines.soonest(Keys { table: &self.table, hash_seed: self.hash_seed })
     }
 
     /// Visits keys whose deadline has passed with their hashes, roughly the earliest first, at most `budget`; how many.
@@ -430,6 +424,9 @@ mod tests {
                         set(&mut database, &key, Some(at));
                         model.insert(key, at);
                     }
+                }
+                if step % 101 == 0 {
+                    assert_eq!(database.soonest().map(|(at, _)| at.0), model.values().min().copied());
                 }
                 if step % (steps / 4) == 0 && cfg!(not(miri)) {
                     database.check();

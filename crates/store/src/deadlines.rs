@@ -138,6 +138,18 @@ impl Deadlines {
         visited
     }
 
+    /// The earliest deadline, which is the [bound](Self::bound) from now on, and the hash of the key that has it.
+    pub(crate) fn soonest(&mut self, keys: Keys<'_>) -> Option<(Wall, u64)> {
+        if self.keys == 0 {
+            return None;
+        }
+        self.sort_first(keys);
+        let mark = *self.leaves.get(&FIRST)?.last()?;
+        let (at, hash) = keys.with_mark(mark, FIRST, None).map(|(_, at, hash)| (at, hash)).min()?;
+        self.earliest = at;
+        Some((at, hash))
+    }
+
     fn add(&mut self, ticket: Ticket, keys: Keys<'_>) {
         self.keys += 1;
         self.earliest = self.earliest.min(ticket.0);

@@ -21,6 +21,7 @@
 //! write is never refused in favour of older keys, because Redis's clients expect to read what they wrote), and the sizes
 //! of values under any rule but `gdsf`. Why, and what was measured: `docs/design/0007-eviction.md`.
 
+mod census;
 mod chunks;
 mod dead;
 mod drawn;

@@ -13,6 +13,9 @@ use std::sync::Arc;
 use stdx::limits::DATABASES;
 use stdx::{PartitionId, Random, Wall};
 
+/// Keys of one sample.
+const SAMPLE_KEYS_MAX: usize = 8;
+
 /// The pulse that a partition has to do with.
 #[derive(Debug)]
 pub(crate) struct Watch {
@@ -85,14 +88,7 @@ impl Partition {
     /// What is known of the key that a token leads to; `None` if there is none, or none that the policy may evict.
     pub fn facts(&self, token: Token, now: Wall) -> Option<Facts> {
         let (node, _) = self.database(token.db())?.find_token(token)?;
-        let access = node.access();
-        Some(Facts {
-            bits: access.uses(),
-            frequency: access.frequency(seconds_of(now)),
-            idle_seconds: access.idle_seconds(seconds_of(now)),
-            bytes: u64::from(bytes_of(node)),
-            expires: node.expire_at().is_some(),
-        })
+        Some(facts_of(node, now))
     }
 
     /// Sets the byte of uses of the key that a token leads to.
@@ -122,17 +118,31 @@ impl Partition {
         (0..DATABASES).map(|db| self.len(db)).sum()
     }
 
-    /// The token of any key of any database, each about equally likely. `id` is this partition's.
-    pub fn any_token(&self, id: PartitionId, random: &mut Random) -> Option<Token> {
+    /// Visits `count` keys, eight at most, of one database; none if the partition is empty. Each key of the partition is about equally
+    /// likely, and may come twice. `id` is this partition's.
+    pub fn sample(
+        &self,
+        id: PartitionId,
+        count: usize,
+        random: &mut Random,
+        now: Wall,
+        mut visit: impl FnMut(Token, Facts),
+    ) {
         let mut at = random.below(self.len_all());
-        let db = (0..DATABASES).find(|&db| {
-            let len = self.len(db);
+        let drawn = self.lens().find(|&(_, len, _)| {
             let is_here = at < len;
             at -= at.min(len);
             is_here
-        })?;
-        let node = self.database(db)?.table().random(random, |_| true)?;
-        Some(Token::new(id, db, self.hash(node.key())))
+        });
+        let Some((db, database)) = drawn.and_then(|(db, ..)| Some((db, self.database(db)?))) else { return };
+        // All are asked for before the first is read, so that their cache misses overlap.
+        let mut nodes = [None; SAMPLE_KEYS_MAX];
+        for node in nodes.iter_mut().take(count) {
+            *node = database.table().random(random, |_| true).inspect(|node| node.prefetch());
+        }
+        for node in nodes.into_iter().flatten() {
+            visit(Token::new(id, db, self.hash(node.key())), facts_of(node, now));
+        }
     }
 
     /// The earliest deadline of any database, and the token of the key that has it. `id` is this partition's.
@@ -188,6 +198,17 @@ fn is_in(scope: Scope, node: &Node) -> bool {
     scope == Scope::All || node.expire_at().is_some()
 }
 
+fn facts_of(node: &Node, now: Wall) -> Facts {
+    let access = node.access();
+    Facts {
+        bits: access.uses(),
+        frequency: access.frequency(seconds_of(now)),
+        idle_seconds: access.idle_seconds(seconds_of(now)),
+        bytes: u64::from(bytes_of(node)),
+        expires: node.expire_at().is_some(),
+    }
+}
+
 fn bytes_of(node: &Node) -> u32 {
     let ticket_bytes = if node.expire_at().is_some() { TICKET_BYTES } else { 0 };
     u32::try_from(node.bytes() + SLOT_BYTES + ticket_bytes).unwrap_or(u32::MAX)
@@ -196,7 +217,7 @@ fn bytes_of(node: &Node) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::eviction::{Entries, Evictor, Group, Partitions, Policy};
+    use crate::eviction::{Evictor, Group, Partitions, Policy};
     use effect::Cause;
 
     const NOW: Wall = Wall(1_000_000);
@@ -241,10 +262,8 @@ mod tests {
             partition.apply(&Effect::Remove { db, key, cause: Cause::Deleted }, hash, NOW);
             assert_eq!(partition.key_of(token), None);
         }
-        assert_eq!(
-            (partition.len_all(), partition.any_token(PartitionId(5), &mut Random::seeded(1))),
-            (0, None)
-        );
+        assert_eq!(partition.len_all(), 0);
+        partition.sample(PartitionId(5), 1, &mut Random::seeded(1), NOW, |_, _| panic!("it is empty"));
     }
 
     #[test]
@@ -267,31 +286,30 @@ mod tests {
         for i in 0..10u32 {
             set(&mut several.0[9], 0, &i.to_le_bytes(), None);
         }
-        let mut group = Group::new(&mut several, NOW);
-        let mut random = Random::seeded(8);
+        let mut evictor = Evictor::new(Policy::parse("allkeys-random").expect("a policy"), 8);
         let mut met = [0; 16];
         for _ in 0..10_000 {
-            let token = group.any(&mut random).expect("there are keys");
+            let token = evictor.victim(&mut Group::new(&mut several, NOW)).expect("there are keys");
             met[usize::from(token.partition().0)] += 1;
         }
         assert_eq!(met[3] + met[9], 10_000);
         assert!((30..400).contains(&met[9]), "{}", met[9]);
-        assert_eq!(Group::new(&mut Several(Vec::new()), NOW).any(&mut random), None);
+        assert_eq!(evictor.victim(&mut Group::new(&mut Several(Vec::new()), NOW)), None);
     }
 
     #[test]
     #[cfg_attr(miri, ignore)]
     fn the_soonest_key_is_found_over_partitions_and_databases() {
         let mut several = Several((0..8).map(|_| Partition::new(3)).collect());
-        let mut random = Random::seeded(8);
-        assert_eq!(Group::new(&mut several, NOW).soonest(&mut random), None);
+        let mut evictor = Evictor::new(Policy::parse("volatile-ttl").expect("a policy"), 8);
+        assert_eq!(evictor.victim(&mut Group::new(&mut several, NOW)), None);
         set(&mut several.0[1], 0, b"never", None);
         for i in 0..200u64 {
             let at = Some(Wall(NOW.0 + 1_000 + (i * 37) % 200));
             set(&mut several.0[(i % 8) as usize], (i % 5) as u8, &i.to_le_bytes(), at);
         }
         for expected in 0..200 {
-            let token = Group::new(&mut several, NOW).soonest(&mut random).expect("some are left");
+            let token = evictor.victim(&mut Group::new(&mut several, NOW)).expect("some are left");
             let partition = &mut several.0[usize::from(token.partition().0)];
             let (key, hash) = partition.key_of(token).expect("it is there");
             let key = key.to_vec();
@@ -299,6 +317,6 @@ mod tests {
             assert_eq!(at, Some(Wall(NOW.0 + 1_000 + expected)));
             partition.apply(&Effect::Remove { db: token.db(), key: &key, cause: Cause::Evicted }, hash, NOW);
         }
-        assert_eq!(Group::new(&mut several, NOW).soonest(&mut random), None);
+        assert_eq!(evictor.victim(&mut Group::new(&mut several, NOW)), None);
     }
 }

@@ -3,6 +3,7 @@
 //! Nothing is kept per key when all keys may go: the tables are drawn from. Where only keys with a deadline may, there is
 //! a list of them, eight bytes each, because they can be few among many.
 
+use crate::eviction::census::Census;
 use crate::eviction::dead::Dead;
 use crate::eviction::entries::{Entries, Facts};
 use crate::eviction::policy::Scope;
@@ -22,6 +23,8 @@ const CHUNK: usize = 512;
 #[derive(Debug)]
 pub(crate) struct Drawn {
     list: Option<List>,
+    /// Where there is no list.
+    census: Census,
     /// The best of former draws, the best last.
     pool: Vec<Candidate>,
 }
@@ -49,7 +52,11 @@ struct List {
 
 impl Drawn {
     pub(crate) fn new(scope: Scope) -> Drawn {
-        Drawn { list: (scope == Scope::Volatile).then(List::default), pool: Vec::new() }
+        Drawn {
+            list: (scope == Scope::Volatile).then(List::default),
+            census: Census::default(),
+            pool: Vec::new(),
+        }
     }
 
     /// Tokens, those of removed keys included.
@@ -61,6 +68,7 @@ impl Drawn {
         let chunks = self.list.as_ref().map_or(0, |list| list.chunks.len());
         chunks * (CHUNK * size_of::<Token>() + size_of::<Box<[Token]>>())
             + self.pool.capacity() * size_of::<Candidate>()
+            + self.census.bytes()
     }
 
     pub(crate) fn insert(&mut self, token: Token) {
@@ -81,8 +89,12 @@ impl Drawn {
         dead: &mut Dead,
         random: &mut Random,
     ) -> Option<Token> {
-        let Some(list) = &mut self.list else { return entries.any(random) };
-        let at = list.draw(entries, dead, random)?;
+        let Some(list) = &mut self.list else {
+            let mut drawn = None;
+            self.census.sample(entries, 1, random, |token, _| drawn = Some(token));
+            return drawn;
+        };
+        let (at, _) = list.draw(entries, dead, random)?;
         list.take(at)
     }
 
@@ -93,18 +105,22 @@ impl Drawn {
         dead: &mut Dead,
         random: &mut Random,
     ) -> Option<Token> {
-        for _ in 0..SAMPLES {
-            let drawn = match &mut self.list {
-                None => entries.any(random),
-                Some(list) => list.draw(entries, dead, random).map(|at| list.at(at)),
-            };
-            let Some(token) = drawn.filter(|token| self.pool.iter().all(|known| known.token != *token))
-            else {
-                continue;
-            };
-            self.pool.extend(entries.facts(token).map(|facts| Candidate::new(token, facts)));
+        let mut offer = |token, facts| {
+            if self.pool.iter().all(|known| known.token != token) {
+                let candidate = Candidate::new(token, facts);
+                self.pool.insert(self.pool.partition_point(|known| known.rank > candidate.rank), candidate);
+            }
+        };
+        match &mut self.list {
+            None => self.census.sample(entries, SAMPLES, random, offer),
+            Some(list) => {
+                for _ in 0..SAMPLES {
+                    if let Some((at, facts)) = list.draw(entries, dead, random) {
+                        offer(list.at(at), facts);
+                    }
+                }
+            }
         }
-        self.pool.sort_unstable_by_key(|candidate| std::cmp::Reverse(candidate.rank));
         // Used since it was drawn, and still the best if the rest of the pool is gone.
         let mut passed_over: Option<Candidate> = None;
         while let Some(least) = self.pool.pop() {
@@ -150,15 +166,20 @@ impl List {
         Some(taken)
     }
 
-    /// Where the token of some key lies.
-    fn draw(&mut self, entries: &mut impl Entries, dead: &mut Dead, random: &mut Random) -> Option<usize> {
+    /// Where the token of some key lies, and what is known of the key.
+    fn draw(
+        &mut self,
+        entries: &mut impl Entries,
+        dead: &mut Dead,
+        random: &mut Random,
+    ) -> Option<(usize, Facts)> {
         for _ in 0..DROPS_MAX {
             if self.len == 0 {
                 return None;
             }
             let at = random.below(self.len as u64) as usize;
-            if dead.facts(self.at(at), entries).is_some() {
-                return Some(at);
+            if let Some(facts) = dead.facts(self.at(at), entries) {
+                return Some((at, facts));
             }
             self.take(at);
         }

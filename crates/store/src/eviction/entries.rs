@@ -4,11 +4,6 @@ use crate::Partition;
 use crate::eviction::token::Token;
 use stdx::{PartitionId, Random, Wall};
 
-/// Partitions that are met in search of one with keys.
-const PARTITIONS_TRIED_MAX: u64 = 64;
-/// Partitions whose soonest deadlines are compared.
-const SOONEST_OF: usize = 8;
-
 /// What is known of one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Facts {
@@ -32,11 +27,23 @@ pub trait Entries {
     /// Sets the byte in which uses are counted, of a key that is there.
     fn set_bits(&mut self, token: Token, bits: u8);
 
-    /// Some key, each about equally likely; `None` if there is none.
-    fn any(&mut self, random: &mut Random) -> Option<Token>;
+    /// The time at which they are looked at.
+    fn now(&self) -> Wall;
 
-    /// A key that expires about as soon as any.
-    fn soonest(&mut self, random: &mut Random) -> Option<Token>;
+    /// How many partitions there are, the first being 0. Those from which nothing may be evicted look empty.
+    fn partitions(&self) -> u16;
+
+    /// Keys of a partition.
+    fn keys_in(&mut self, id: PartitionId) -> u64;
+
+    /// Visits a few keys of a partition: see [`Partition::sample`].
+    fn sample(&mut self, id: PartitionId, count: usize, random: &mut Random, visit: impl FnMut(Token, Facts));
+
+    /// A time before which no key of a partition is due; `None` if none has a deadline.
+    fn next_deadline(&mut self, id: PartitionId) -> Option<Wall>;
+
+    /// The key of a partition that expires first, and when.
+    fn soonest(&mut self, id: PartitionId) -> Option<(Wall, Token)>;
 }
 
 /// Partitions behind whatever guards them.
@@ -58,18 +65,12 @@ pub trait Partitions {
 pub struct Group<'a, P> {
     partitions: &'a mut P,
     now: Wall,
-    /// Most keys that a partition was seen to have: small ones are drawn less often in proportion.
-    len_max: u64,
 }
 
 impl<'a, P: Partitions> Group<'a, P> {
     /// The keys of `partitions`; `now` is what idleness is counted to.
     pub fn new(partitions: &'a mut P, now: Wall) -> Group<'a, P> {
-        Group { partitions, now, len_max: 1 }
-    }
-
-    fn draw(&self, random: &mut Random) -> PartitionId {
-        PartitionId(random.below(u64::from(self.partitions.len())) as u16)
+        Group { partitions, now }
     }
 }
 
@@ -83,47 +84,33 @@ impl<P: Partitions> Entries for Group<'_, P> {
         self.partitions.with(token.partition(), |partition| partition.set_bits(token, bits));
     }
 
-    fn any(&mut self, random: &mut Random) -> Option<Token> {
-        let mut fallback = None;
-        for _ in 0..PARTITIONS_TRIED_MAX {
-            let id = self.draw(random);
-            let Some(len) = self.partitions.with(id, |partition| partition.len_all()) else { continue };
-            self.len_max = self.len_max.max(len);
-            if len > 0 {
-                fallback = Some(id);
-            }
-            if random.below(self.len_max) < len {
-                break;
-            }
-        }
-        // Few partitions with keys among many without: the first from somewhere on.
-        let first = fallback.unwrap_or_else(|| self.draw(random)).0;
-        let count = self.partitions.len();
-        (0..count).find_map(|step| {
-            let id = PartitionId(((u32::from(first) + u32::from(step)) % u32::from(count)) as u16);
-            self.partitions.with(id, |partition| partition.any_token(id, random))?
-        })
+    fn now(&self) -> Wall {
+        self.now
     }
 
-    fn soonest(&mut self, random: &mut Random) -> Option<Token> {
-        let count = usize::from(self.partitions.len());
-        let first = self.draw(random).0;
-        let mut soonest: Option<(Wall, Token)> = None;
-        let mut met = 0;
-        for step in 0..count {
-            let id = PartitionId(((usize::from(first) + step) % count) as u16);
-            // No key of a partition is due before this, so most of them need not be asked.
-            let bound = self.partitions.with(id, |partition| partition.next_deadline());
-            let Some(Some(bound)) = bound else { continue };
-            if soonest.is_none_or(|(best, _)| bound < best) {
-                let theirs = self.partitions.with(id, |partition| partition.soonest_token(id));
-                soonest = soonest.into_iter().chain(theirs.flatten()).min_by_key(|(at, _)| *at);
-            }
-            met += 1;
-            if met >= SOONEST_OF {
-                break;
-            }
-        }
-        soonest.map(|(_, token)| token)
+    fn partitions(&self) -> u16 {
+        self.partitions.len()
+    }
+
+    fn keys_in(&mut self, id: PartitionId) -> u64 {
+        self.partitions.with(id, |partition| partition.len_all()).unwrap_or(0)
+    }
+
+    fn sample(
+        &mut self,
+        id: PartitionId,
+        count: usize,
+        random: &mut Random,
+        visit: impl FnMut(Token, Facts),
+    ) {
+        self.partitions.with(id, |partition| partition.sample(id, count, random, self.now, visit));
+    }
+
+    fn next_deadline(&mut self, id: PartitionId) -> Option<Wall> {
+        self.partitions.with(id, |partition| partition.next_deadline())?
+    }
+
+    fn soonest(&mut self, id: PartitionId) -> Option<(Wall, Token)> {
+        self.partitions.with(id, |partition| partition.soonest_token(id))?
     }
 }

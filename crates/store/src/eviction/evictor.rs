@@ -1,5 +1,6 @@
 //! What a node asks for keys to evict.
 
+use crate::eviction::census::Soonest;
 use crate::eviction::dead::Dead;
 use crate::eviction::drawn::Drawn;
 use crate::eviction::entries::Entries;
@@ -40,7 +41,7 @@ pub struct Evictor {
 #[derive(Debug)]
 enum Order {
     None,
-    Soonest,
+    Soonest(Soonest),
     Queues(Box<Queues>),
     Sized(Sized),
     Any(Drawn),
@@ -59,7 +60,7 @@ impl Evictor {
             Policy::Evict(scope, Rule::Lfu) => Order::LeastFrequent(Drawn::new(scope)),
             Policy::Evict(scope, Rule::Random) => Order::Any(Drawn::new(scope)),
             // Without a deadline there is no order of them, whatever the name.
-            Policy::Evict(Scope::All | Scope::Volatile, Rule::Ttl) => Order::Soonest,
+            Policy::Evict(Scope::All | Scope::Volatile, Rule::Ttl) => Order::Soonest(Soonest::default()),
         };
         Evictor {
             policy,
@@ -104,7 +105,7 @@ impl Evictor {
         let (dead, random) = (&mut self.dead, &mut self.random);
         let victim = match &mut self.order {
             Order::None => None,
-            Order::Soonest => entries.soonest(random),
+            Order::Soonest(soonest) => soonest.victim(entries),
             Order::Queues(queues) => queues.victim(entries, dead, &self.pulse),
             Order::Sized(sized) => sized.victim(entries, dead),
             Order::Any(drawn) => drawn.any(entries, dead, random),
@@ -118,7 +119,9 @@ impl Evictor {
 
     /// The victim was not removed: it is one among all again.
     pub fn give_back(&mut self, victim: Token) {
-        if self.has_token_left_out() && self.dead.give_back(victim) {
+        if let Order::Soonest(soonest) = &mut self.order {
+            soonest.pass_over(victim.partition());
+        } else if self.has_token_left_out() && self.dead.give_back(victim) {
             // By size it is worth most now, lest it is the next victim again.
             self.take(Note::Inserted(victim, 0));
         }
@@ -128,7 +131,7 @@ impl Evictor {
     /// that hold none.
     pub fn len(&self) -> u64 {
         match &self.order {
-            Order::None | Order::Soonest => 0,
+            Order::None | Order::Soonest(_) => 0,
             Order::Queues(queues) => queues.len(),
             Order::Sized(sized) => sized.len(),
             Order::Any(drawn) | Order::LeastFrequent(drawn) => drawn.len(),
@@ -148,7 +151,8 @@ impl Evictor {
     /// Memory that it takes, as an allocator would count it.
     pub fn memory_bytes(&self) -> u64 {
         let order = match &self.order {
-            Order::None | Order::Soonest => 0,
+            Order::None => 0,
+            Order::Soonest(soonest) => soonest.bytes(),
             Order::Queues(queues) => queues.bytes(),
             Order::Sized(sized) => sized.bytes(),
             Order::Any(drawn) | Order::LeastFrequent(drawn) => drawn.bytes(),
@@ -164,7 +168,7 @@ impl Evictor {
     /// Whether the token of a victim has left its queue.
     fn has_token_left_out(&self) -> bool {
         match &self.order {
-            Order::None | Order::Soonest | Order::LeastFrequent(_) => false,
+            Order::None | Order::Soonest(_) | Order::LeastFrequent(_) => false,
             Order::Queues(_) | Order::Sized(_) => true,
             Order::Any(drawn) => drawn.has_list(),
         }
@@ -199,7 +203,7 @@ impl Evictor {
 
     fn insert(&mut self, token: Token, bytes: u32) {
         match &mut self.order {
-            Order::None | Order::Soonest => {}
+            Order::None | Order::Soonest(_) => {}
             Order::Queues(queues) => queues.insert(token, &self.pulse),
             Order::Sized(sized) => sized.insert(token, u64::from(bytes)),
             Order::Any(drawn) | Order::LeastFrequent(drawn) => drawn.insert(token),
@@ -225,7 +229,7 @@ impl Evictor {
     fn sweep(&mut self) -> u64 {
         let dead = &mut self.dead;
         let looked = match &mut self.order {
-            Order::None | Order::Soonest => 0,
+            Order::None | Order::Soonest(_) => 0,
             Order::Queues(queues) => queues.sweep(dead),
             Order::Sized(sized) => sized.sweep(dead),
             Order::Any(drawn) | Order::LeastFrequent(drawn) => drawn.sweep(dead),

@@ -4,7 +4,7 @@ use crate::eviction::entries::{Entries, Facts};
 use crate::eviction::token::Token;
 use std::collections::BTreeMap;
 use stdx::hash::mix64;
-use stdx::{PartitionId, Random};
+use stdx::{PartitionId, Random, Wall};
 
 /// Keys by numbers: the byte of uses, and what they take.
 #[derive(Default)]
@@ -45,11 +45,36 @@ impl Entries for Model {
         self.0.get_mut(&token.key()).expect("it is there").1 = bits;
     }
 
-    fn any(&mut self, random: &mut Random) -> Option<Token> {
-        self.at(random.below(self.0.len() as u64))
+    fn now(&self) -> Wall {
+        Wall(0)
     }
 
-    fn soonest(&mut self, _: &mut Random) -> Option<Token> {
-        self.at(0)
+    fn partitions(&self) -> u16 {
+        1
+    }
+
+    fn keys_in(&mut self, _: PartitionId) -> u64 {
+        self.0.len() as u64
+    }
+
+    fn sample(
+        &mut self,
+        _: PartitionId,
+        count: usize,
+        random: &mut Random,
+        mut visit: impl FnMut(Token, Facts),
+    ) {
+        for _ in 0..count {
+            let Some(token) = self.at(random.below(self.0.len() as u64)) else { return };
+            visit(token, self.facts(token).expect("it is there"));
+        }
+    }
+
+    fn next_deadline(&mut self, id: PartitionId) -> Option<Wall> {
+        self.soonest(id).map(|(at, _)| at)
+    }
+
+    fn soonest(&mut self, _: PartitionId) -> Option<(Wall, Token)> {
+        Some((Wall(0), self.at(0)?))
     }
 }

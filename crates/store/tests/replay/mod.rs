@@ -157,7 +157,7 @@ impl Cache {
         })
     }
 
-    fn place(&self, id: u64) -> ([u8; 8], u64, usize) {
+    pub(crate) fn place(&self, id: u64) -> ([u8; 8], u64, usize) {
         let key = mix64(id).to_le_bytes();
         let hash = self.partitions.0[0].hash(&key);
         // As by slots: another hash than that of the table.

@@ -1,0 +1,51 @@
+//! Eviction where a hash tag has put most keys into one partition: where a key lies must not decide whether it stays.
+#![cfg(not(miri))]
+
+mod replay;
+
+use replay::{Cache, START, Unit};
+use stdx::Wall;
+use store::eviction::{Group, Policy, Rule};
+
+const SPREAD: u64 = 1_000;
+const TAGGED: usize = 19_000;
+
+/// Keys below [`SPREAD`] lie anywhere, were used last and often, and expire late. The others are in partition 0.
+fn filled(policy: Policy) -> Cache {
+    let mut cache = Cache::new(policy, 32, Unit::Objects, u64::MAX);
+    let tagged: Vec<u64> = (SPREAD..).filter(|key| cache.place(*key).2 == 0).take(TAGGED).collect();
+    for (key, nth) in tagged.into_iter().chain(0..SPREAD).zip(1..) {
+        cache.set(key, 1, Some(Wall(START.0 + nth)));
+        cache.evictor.digest();
+    }
+    (0..20 * SPREAD).for_each(|nth| assert!(cache.get(nth % SPREAD)));
+    cache
+}
+
+#[test]
+fn keys_beside_a_crowded_partition_are_not_the_first_to_go() {
+    let mut unfair = Vec::new();
+    for policy in Policy::all() {
+        let Policy::Evict(_, rule) = policy else { continue };
+        let mut cache = filled(policy);
+        cache.limit = cache.used * 3 / 4;
+        cache.shrink();
+        assert_eq!(cache.used, cache.limit);
+        let left = (0..SPREAD).filter(|key| cache.get(*key)).count();
+        let expected = if rule == Rule::Random { 700..=800 } else { 990..=1_000 };
+        if !expected.contains(&left) {
+            unfair.push((policy.name(), left));
+        }
+    }
+    assert_eq!(unfair, []);
+}
+
+#[test]
+fn a_partition_that_cannot_evict_holds_up_no_other() {
+    let mut cache = filled(Policy::parse("volatile-ttl").expect("a policy"));
+    for _ in 0..500 {
+        let victim = cache.evictor.victim(&mut Group::new(&mut cache.partitions, START)).expect("keys");
+        if victim.partition().0 == 0 { cache.evictor.give_back(victim) } else { cache.evict(victim) }
+    }
+    assert!(cache.evicted > 450, "{}", cache.evicted);
+}
