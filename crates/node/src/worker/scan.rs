@@ -18,6 +18,8 @@ use stdx::PartitionId;
 
 /// How many of its own partitions a node looks at to tell how many keys the others may have.
 const SAMPLED_MAX: usize = 64;
+/// A partition that lasts for so many steps is looked at by itself: that the last of them finds fewer keys costs less than to plan for others.
+const STEPS_ALONE_MIN: u64 = 4;
 
 /// A step that several primaries take together.
 pub(super) struct ScanPlan {
@@ -87,6 +89,13 @@ impl Worker {
         }
         let (mut lock, mut keys, mut looked_at) = (Wandering::default(), 0, 0);
         let is_own = |id: &PartitionId| self.routing.own_reign(*id).is_some();
+        if is_own(&first)
+            && lock
+                .try_go(&self.cells, first)
+                .is_some_and(|state| state.store.len(db) / STEPS_ALONE_MIN >= wanted as u64)
+        {
+            return vec![first];
+        }
         for id in (0..self.routing.partitions()).map(PartitionId).filter(is_own).take(SAMPLED_MAX) {
             if let Some(state) = lock.try_go(&self.cells, id) {
                 (keys, looked_at) = (keys + state.store.len(db), looked_at + 1);
@@ -95,7 +104,7 @@ impl Worker {
         let enough = (wanted as u64 * looked_at).div_ceil(keys.max(1)).max(1);
         let primary = self.routing.primary(first);
         let alike = all.clone().take_while(|id| self.routing.primary(*id) == primary).count();
-        // More of the same primary cost nothing if they are not needed.
+        // More of the same primary cost little if they are not needed.
         all.take(alike.max(enough as usize)).collect()
     }
 
