@@ -6,7 +6,8 @@
 //! comparing. What it holds was captured piece by piece with the records between them, as in any other copy, and until
 //! its end it says that there is no whole one.
 
-use crate::journal::{Copying, Kept};
+use crate::journal::Kept;
+use crate::live_copy::Copying;
 use effect::{Cause, Effect, RecordBuilder};
 use replication::{Applier, ChunkSource, Span, SpanDigest};
 use stdx::{Cursor, Epoch, Seq, Wall, planted};

@@ -3,18 +3,13 @@
 //! Every change of a partition goes to the journal under the partition's lock, so the journal has them in their order. What
 //! a restart finds of a partition is what came since it was last emptied or copied. A node without a journal keeps nothing.
 
-use crate::partition::State;
 use crate::shared::Shared;
 use crate::target::{Key, Mail};
 use parking_lot::Mutex;
 use replication::Message;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use stdx::{Cursor, Epoch, PartitionId, Seq, Wall, planted};
-
-/// Once so much was written to a partition while it was copied, the copy makes no more pauses: it would not come to an end,
-/// and all of that is kept in memory.
-const WRITTEN_BYTES_MAX: usize = 32 * 1024 * 1024;
+use stdx::{Epoch, PartitionId, Seq, Wall, planted};
 
 /// Takes what has to be kept. Calls are brief and never wait for a disk.
 pub trait Journal: Send + Sync {
@@ -82,22 +77,6 @@ impl Kept {
     pub(crate) fn awaits(&self) {
         self.awaiting.0.lock().push(self.partition);
     }
-}
-
-/// A copy that is being made. It is taken piece by piece while commands run; what they write meanwhile goes between the
-/// pieces, so that all of it, applied in order, is the partition as it was at the end.
-#[derive(Default)]
-pub(crate) struct Copying {
-    pub(crate) written: Vec<u8>,
-}
-
-/// Why there is no copy of a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NoCopy {
-    /// This node holds nothing of it.
-    NotHeld,
-    /// It is being synced from its primary, or changed roles meanwhile: worth another try.
-    NotNow,
 }
 
 impl Shared {
@@ -195,68 +174,5 @@ impl Shared {
         if let Some(cell) = self.cells().get(partition) {
             cell.state.lock().restored(born, at);
         }
-    }
-
-    /// A copy of a partition, made while it is served: pieces of effects that make it when applied in their order. Holds the
-    /// partition's lock for one piece at a time and calls `between` without it after each, for a pause. `at_end` is called
-    /// under the lock in the moment as of which the copy has the partition, with the epoch in which its life began.
-    ///
-    /// # Errors
-    /// When this node has no whole copy itself, or loses it meanwhile.
-    pub fn copy_partition(
-        &self,
-        partition: PartitionId,
-        mut between: impl FnMut(usize),
-        at_end: impl FnOnce(Epoch),
-    ) -> Result<Vec<Vec<u8>>, NoCopy> {
-        let cells = self.cells();
-        let cell = cells.get(partition).ok_or(NoCopy::NotHeld)?;
-        let mut pieces = Vec::new();
-        let (mut cursor, mut written_bytes) = (Cursor::default(), 0);
-        cell.state.lock().begin_copy()?;
-        loop {
-            let mut state = cell.state.lock();
-            let (written, piece, next) = state.copy_on(cursor).ok_or(NoCopy::NotNow)?;
-            let piece_bytes = piece.len();
-            written_bytes += written.len();
-            pieces.extend([written, piece].into_iter().filter(|bytes| !bytes.is_empty()));
-            let Some(next) = next else {
-                at_end(state.end_copy());
-                return Ok(pieces);
-            };
-            drop(state);
-            cursor = next;
-            if written_bytes < WRITTEN_BYTES_MAX {
-                between(piece_bytes);
-            }
-        }
-    }
-}
-
-impl State {
-    /// Starts to note what is written, for a copy.
-    fn begin_copy(&mut self) -> Result<(), NoCopy> {
-        match self.is_whole() {
-            None => Err(NoCopy::NotHeld),
-            Some(false) => Err(NoCopy::NotNow),
-            Some(true) => {
-                self.copying = Some(Copying::default());
-                Ok(())
-            }
-        }
-    }
-
-    /// What was written since the piece before, the next piece, and where the one after it starts, if there is one. `None`
-    /// if the copy was given up.
-    fn copy_on(&mut self, cursor: Cursor) -> Option<(Vec<u8>, Vec<u8>, Option<Cursor>)> {
-        let written = std::mem::take(&mut self.copying.as_mut()?.written);
-        let (piece, next) = self.piece(cursor);
-        Some((written, piece, next))
-    }
-
-    /// The copy is complete: the life it belongs to.
-    fn end_copy(&mut self) -> Epoch {
-        self.copying = None;
-        self.born()
     }
 }

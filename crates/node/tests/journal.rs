@@ -145,7 +145,7 @@ impl Node {
 
 /// All keys of a partition with their values, in an order that does not depend on how they came there.
 fn content(shared: &Shared, partition: PartitionId) -> Vec<String> {
-    let pieces = shared.copy_partition(partition, |_| {}, |_| {}).expect("it is held").concat();
+    let pieces = shared.copy_partition(partition).expect("it is held").concat();
     let mut content: Vec<String> =
         effect::decode(&pieces).map(|effect| format!("{:?}", effect.expect("sound"))).collect();
     content.sort();
@@ -318,13 +318,20 @@ fn a_copy_taken_while_commands_run_is_the_partition_at_its_end() {
     let partition = PartitionId::of_key(b"{t}", 256);
     let shared = Arc::clone(&node.shared);
     let (mut pauses, mut ended) = (0, false);
-    let between = |_: usize| {
+    let (mut live, mut pieces) = (shared.begin_copy(partition).expect("it is held"), Vec::new());
+    while !live.is_complete() {
         pauses += 1;
-        for _ in 0..50 {
+        // One time more is written than a piece holds.
+        for _ in 0..if pauses == 2 { 1_000 } else { 50 } {
             node.run(&[&line(&mut random)]);
         }
-    };
-    let pieces = shared.copy_partition(partition, between, |_| ended = true).expect("it is held");
+        let before = live.written_bytes();
+        let taken = live.take(|| ended = true).expect("it is still held");
+        let (bytes, written) = (taken.concat().len(), live.written_bytes() - before);
+        assert!(ended || bytes >= 2 * written, "the copy falls behind");
+        assert!(bytes < 3 * written + 2 * replication::CHUNK_BYTES, "{bytes} bytes are held at a time");
+        pieces.extend(taken);
+    }
     assert!(pauses > 3 && ended, "{pauses} pauses");
     let copy = Shared::new(
         single::config(1),
@@ -338,7 +345,7 @@ fn a_copy_taken_while_commands_run_is_the_partition_at_its_end() {
     copy.set_journal(Book::new(false));
     copy.apply_map(Arc::new(single::map()));
     same(&content(&copy, partition), &node.content(partition));
-    let nowhere = shared.copy_partition(PartitionId(300), |_| {}, |_| {});
+    let nowhere = shared.copy_partition(PartitionId(300));
     assert_eq!(nowhere, Err(NoCopy::NotHeld));
 }
 

@@ -1,4 +1,4 @@
-//! Files of the first version of the formats, kept for ever: every later version has to read them. How they were written is
+//! Files of each version of the formats, kept for ever: every later version has to read them. How they were written is
 //! below; they are never written again, a new format gets new files beside them.
 
 mod common;
@@ -8,8 +8,11 @@ use persistence::sim::SimDisk;
 use persistence::sim::model::{Model, encode_chunk};
 use std::path::PathBuf;
 
-fn dir() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/format-1")
+/// The one that is written.
+const FORMAT: u8 = 2;
+
+fn dir(format: u8) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/format-{format}"))
 }
 
 /// A log with every kind of frame, and a snapshot with plain and compressed chunks.
@@ -39,8 +42,8 @@ fn written() -> SimDisk {
     disk
 }
 
-fn kept() -> Vec<(String, Vec<u8>)> {
-    let entries = std::fs::read_dir(dir()).expect("the fixtures are part of the sources");
+fn kept(format: u8) -> Vec<(String, Vec<u8>)> {
+    let entries = std::fs::read_dir(dir(format)).expect("the fixtures are part of the sources");
     let mut files: Vec<_> = entries
         .map(|entry| {
             let path = entry.expect("readable").path();
@@ -53,8 +56,12 @@ fn kept() -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn files_of_the_first_format_are_read() {
-    let disk = SimDisk::with_files(&kept());
+fn files_of_every_format_are_read() {
+    (1..=FORMAT).for_each(check);
+}
+
+fn check(format: u8) {
+    let disk = SimDisk::with_files(&kept(format));
     let plan = plan(&disk);
     assert!(plan.damage().is_empty() && plan.tail().is_none(), "{:?}", plan.damage());
     let (model, damaged) = Model::recover(&plan, 1).expect("readable");
@@ -67,22 +74,22 @@ fn files_of_the_first_format_are_read() {
     assert_eq!(model.partitions[&partition(1)].state, b"reign 4");
 }
 
-/// As long as format 1 is written: a change that nobody meant to make.
+/// Finds a change that nobody meant to make.
 #[test]
 fn the_same_calls_still_give_the_same_bytes() {
     // How well a chunk is compressed is not part of the format.
     let ours = |files: Vec<(String, Vec<u8>)>| -> Vec<_> {
         files.into_iter().filter(|(name, _)| !name.ends_with(".snap")).collect()
     };
-    let same = ours(written().files()) == ours(kept());
+    let same = ours(written().files()) == ours(kept(FORMAT));
     assert!(same, "the format has changed: give it a new number, and fixtures of its own");
 }
 
 #[test]
 #[ignore = "writes the fixtures, once"]
 fn write_fixtures() {
-    std::fs::create_dir_all(dir()).expect("room");
+    std::fs::create_dir_all(dir(FORMAT)).expect("room");
     for (name, bytes) in written().files() {
-        std::fs::write(dir().join(name), bytes).expect("room");
+        std::fs::write(dir(FORMAT).join(name), bytes).expect("room");
     }
 }

@@ -49,7 +49,7 @@ fn a_snapshot_frees_the_log_before_it() {
 fn what_was_never_finished_makes_room() {
     let (disk, mut log, _) = begun(OPTIONS);
     let mut writer = log.snapshots.begin().expect("a disk that works");
-    writer.begin_partition(partition(1), b"").expect("held");
+    writer.begin_partition(partition(1), b"").and_then(|()| writer.mark()).expect("held");
     writer.chunk(&[1; 1_000]).expect("room");
     drop((writer, log));
     assert_eq!(names(&disk), ["aof-0000000001.log", "manifest", "snapshot-0000000001.snap"]);
@@ -64,7 +64,7 @@ fn a_large_snapshot_is_synced_as_it_grows() {
     const CHUNK_BYTES: usize = 1024 * 1024;
     let (disk, mut log, _) = begun(Options { compress: false, ..OPTIONS });
     let mut writer = log.snapshots.begin().expect("a disk that works");
-    writer.begin_partition(partition(1), b"").expect("held");
+    writer.begin_partition(partition(1), b"").and_then(|()| writer.mark()).expect("held");
     let before = disk.syncs();
     for _ in 0..40 {
         writer.chunk(&vec![1; CHUNK_BYTES]).expect("room");
@@ -82,7 +82,10 @@ fn records_between_marks_belong_to_the_log() {
     let mut writer = log.snapshots.begin().expect("a disk that works");
     let chunk = persistence::sim::model::encode_chunk(&model.partitions[&partition(1)].items);
     append(&log, 1, 3, &["before the mark"]);
-    assert_eq!(writer.begin_partition(partition(1), b"").expect("held"), seq(1, 4));
+    assert_eq!(
+        writer.begin_partition(partition(1), b"").and_then(|()| writer.mark()).expect("held"),
+        seq(1, 4)
+    );
     append(&log, 1, 4, &["behind the mark"]);
     writer.chunk(&chunk).expect("room");
     writer.end_partition().expect("begun");
@@ -98,8 +101,12 @@ fn a_snapshot_that_would_lose_something_is_refused() {
     let (disk, mut log, _) = begun(OPTIONS);
     let mut writer = log.snapshots.begin().expect("a disk that works");
     assert!(matches!(writer.chunk(b"x"), Err(SnapshotError::Misuse(_))));
-    assert!(matches!(writer.begin_partition(partition(9), b""), Err(SnapshotError::Mark(_))));
-    writer.begin_partition(partition(1), b"").expect("held");
+    writer.begin_partition(partition(9), b"").expect("room");
+    assert!(matches!(writer.mark(), Err(SnapshotError::Mark(_))));
+    assert!(matches!(writer.end_partition(), Err(SnapshotError::Misuse(_))));
+    writer.begin_partition(partition(1), b"").and_then(|()| writer.mark()).expect("held");
+    assert!(matches!(writer.mark(), Err(SnapshotError::Misuse(_))));
+    assert!(matches!(writer.abandon_partition(), Err(SnapshotError::Misuse(_))));
     assert!(matches!(writer.begin_partition(partition(2), b""), Err(SnapshotError::Misuse(_))));
     writer.end_partition().expect("begun");
     let marked = writer.marked();
@@ -115,7 +122,7 @@ fn a_snapshot_that_would_lose_something_is_refused() {
     assert!(matches!(log.snapshots.commit(&mut writer), Err(SnapshotError::Misuse(_))));
     let model = recover(&disk).0;
     let mut writer = log.snapshots.begin().expect("a disk that works");
-    writer.begin_partition(partition(1), b"").expect("held");
+    writer.begin_partition(partition(1), b"").and_then(|()| writer.mark()).expect("held");
     writer.end_partition().expect("begun");
     flush(&mut log);
     let uncovered = log.snapshots.commit(&mut writer);
@@ -133,7 +140,7 @@ fn a_snapshot_that_would_lose_something_is_refused() {
 fn a_number_is_not_used_again_after_a_restart() {
     let (disk, mut log, model) = begun(OPTIONS);
     let mut writer = log.snapshots.begin().expect("a disk that works");
-    writer.begin_partition(partition(1), b"").expect("held");
+    writer.begin_partition(partition(1), b"").and_then(|()| writer.mark()).expect("held");
     flush(&mut log);
     drop(writer);
     // The file is lost, but its mark is in the log.

@@ -133,7 +133,7 @@ impl World {
 
 /// Everything a node has of a partition, in an order that does not depend on how it came there.
 fn content(shared: &Shared, partition: PartitionId) -> Vec<String> {
-    let pieces = match shared.copy_partition(partition, |_| {}, |_| {}) {
+    let pieces = match shared.copy_partition(partition) {
         Ok(pieces) => pieces,
         Err(missing) => return vec![format!("{missing:?}")],
     };

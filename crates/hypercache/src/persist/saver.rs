@@ -2,7 +2,7 @@
 
 use commands::host::SaveError;
 use commands::info::SavingInfo;
-use node::{Ended, NoCopy, Shared};
+use node::{Ended, LiveCopy, NoCopy, Shared};
 use parking_lot::{Condvar, Mutex};
 use persistence::{Failure, Flusher, SnapshotError, SnapshotSummary, SnapshotWriter, Snapshots};
 use std::path::PathBuf;
@@ -25,6 +25,9 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 /// So much of the disk a save leaves to the log, or this part of a small one.
 const FREE_BYTES_MIN: u64 = 64 * 1024 * 1024;
 const FREE_SHARE: u64 = 8;
+/// Once so much was written to a partition while it is saved, the save makes no more pauses in it: one that grows faster than the
+/// rate allows would not come to an end.
+const WRITTEN_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Writes snapshots on a thread of its own.
 pub(crate) struct Saver {
@@ -232,16 +235,7 @@ impl Saver {
         self.partitions_done.store(0, Ordering::Relaxed);
         let mut pace = Pace { directives: Arc::clone(&self.directives), began: self.now(), bytes: 0 };
         for partition in (0..self.shared.map().partitions).map(PartitionId) {
-            if self.desk.lock().stopping {
-                return Err("given up, because the server stops".to_owned());
-            }
-            if self.disk_is_nearly_full() {
-                return Err("the disk is nearly full: what is left is for the log".to_owned());
-            }
-            self.shared.set_apart(true);
-            let saved = self.save_partition(partition, &mut writer, &mut pace);
-            self.shared.set_apart(false);
-            saved?;
+            self.save_partition(partition, &mut writer, &mut pace)?;
             self.partitions_done.fetch_add(1, Ordering::Relaxed);
         }
         // The marks have to be on the disk before the manifest relies on them.
@@ -288,32 +282,71 @@ impl Saver {
         writer: &mut SnapshotWriter,
         pace: &mut Pace,
     ) -> Result<(), String> {
-        let began = self.now();
+        let mut began = self.now();
         loop {
-            let mut begun = Ok(());
-            let at_end = |born| {
-                let state = self.journal.state(born);
-                begun = writer.begin_partition(partition, &state).map(drop);
-            };
-            let copy = self.shared.copy_partition(partition, |bytes| self.pause(pace.due(bytes)), at_end);
-            match copy {
-                Ok(pieces) => {
-                    begun.map_err(|error| error.to_string())?;
-                    for piece in pieces {
-                        writer.chunk(&piece).map_err(|error| error.to_string())?;
+            self.may_go_on()?;
+            match self.shared.begin_copy(partition) {
+                Ok(copy) => {
+                    if self.write_copy(partition, copy, writer, pace)? {
+                        return Ok(());
                     }
-                    return writer.end_partition().map_err(|error| error.to_string());
+                    began = self.now();
                 }
                 Err(NoCopy::NotHeld) => return Ok(()),
-                Err(NoCopy::NotNow) if self.now().since(began) < PARTITION_PATIENCE => {
-                    std::thread::sleep(PARTITION_PAUSE);
-                }
-                Err(NoCopy::NotNow) => {
-                    return Err(format!("partition {partition} has been syncing for {PARTITION_PATIENCE:?}"));
-                }
+                Err(NoCopy::NotNow) => {}
             }
+            if self.now().since(began) >= PARTITION_PATIENCE {
+                return Err(format!("partition {partition} has been syncing for {PARTITION_PATIENCE:?}"));
+            }
+            std::thread::sleep(PARTITION_PAUSE);
         }
     }
+
+    /// Writes the pieces of a copy as they are taken; false if the copy was lost before its end.
+    fn write_copy(
+        &self,
+        partition: PartitionId,
+        mut copy: LiveCopy,
+        writer: &mut SnapshotWriter,
+        pace: &mut Pace,
+    ) -> Result<bool, String> {
+        let text = |error: SnapshotError| error.to_string();
+        writer.begin_partition(partition, &self.journal.state(copy.born())).map_err(text)?;
+        while !copy.is_complete() {
+            self.may_go_on()?;
+            // One string is one piece however long it is, and no key is to be evicted for that.
+            self.shared.set_apart(true);
+            let step = write_pieces(&mut copy, writer);
+            self.shared.set_apart(false);
+            let Some(bytes) = step.map_err(text)? else {
+                return writer.abandon_partition().map(|()| false).map_err(text);
+            };
+            if copy.written_bytes() < WRITTEN_BYTES_MAX {
+                self.pause(pace.due(bytes));
+            }
+        }
+        writer.end_partition().map(|()| true).map_err(text)
+    }
+
+    /// Whether a save may go on, or why not.
+    fn may_go_on(&self) -> Result<(), String> {
+        if self.desk.lock().stopping {
+            return Err("given up, because the server stops".to_owned());
+        }
+        if self.disk_is_nearly_full() {
+            return Err("the disk is nearly full: what is left is for the log".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Writes the next pieces of a copy, and says how many bytes were read from the partition for them; `None` if the copy is lost.
+fn write_pieces(copy: &mut LiveCopy, writer: &mut SnapshotWriter) -> Result<Option<usize>, SnapshotError> {
+    let (mut marked, before) = (Ok(()), copy.written_bytes());
+    let Ok(pieces) = copy.take(|| marked = writer.mark().map(drop)) else { return Ok(None) };
+    marked?;
+    pieces.iter().try_for_each(|piece| writer.chunk(piece))?;
+    Ok(Some(pieces.iter().map(Vec::len).sum::<usize>() - (copy.written_bytes() - before)))
 }
 
 /// Keeps a save from reading faster than `save-bytes-per-second`.

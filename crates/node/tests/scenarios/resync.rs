@@ -169,7 +169,7 @@ impl Scene {
 }
 
 fn content_of(shared: &node::Shared, partition: PartitionId) -> Vec<String> {
-    let pieces = shared.copy_partition(partition, |_| {}, |_| {}).expect("it is held").concat();
+    let pieces = shared.copy_partition(partition).expect("it is held").concat();
     let mut content: Vec<String> =
         effect::decode(&pieces).map(|effect| format!("{:?}", effect.expect("sound"))).collect();
     content.sort();

@@ -294,9 +294,18 @@ impl Work {
         } else {
             let next = self.model.partitions.iter().find(|(partition, _)| !writing.done.contains(partition));
             let Some((&partition, held)) = next else { return self.commit(writing) };
-            let seq = writing.writer.begin_partition(partition, &held.state)?;
-            assert_eq!(seq, held.last, "the log knows where the partition stands");
+            writing.writer.begin_partition(partition, &held.state)?;
             writing.chunks = held.items.chunks(CHUNK_ITEMS).map(encode_chunk).collect();
+            let early = self.random.below(writing.chunks.len() as u64 + 1) as usize;
+            writing.chunks.drain(..early).try_for_each(|chunk| writing.writer.chunk(&chunk))?;
+            if self.random.chance(0.1) {
+                writing.writer.abandon_partition()?;
+                writing.chunks.clear();
+                self.snapshot = Some(writing);
+                return Ok(());
+            }
+            let seq = writing.writer.mark()?;
+            assert_eq!(seq, held.last, "the log knows where the partition stands");
             writing.done.insert(partition);
             writing.is_open = true;
         }

@@ -6,20 +6,45 @@ use stdx::{Epoch, PartitionId, Seq};
 
 /// Bytes before the first frame.
 pub(crate) const SNAPSHOT_HEADER_BYTES: usize = 36;
-/// Names the format and, in the last byte, its version.
-const MAGIC: &[u8; 8] = b"HCSNAP\0\x01";
+/// Names the format.
+const MAGIC: &[u8; 7] = b"HCSNAP\0";
+/// The version that is written; all from 1 on are read.
+pub(crate) const VERSION: u8 = 2;
 /// Bytes of one partition in the table.
 const ENTRY_BYTES: usize = 34;
 
 /// The header of snapshot `number`, whose marks are in `first_segment` and after it.
-pub(crate) fn encode_header(seed: Seed, log_id: u64, number: u64, first_segment: u64) -> Vec<u8> {
+pub(crate) fn encode_header(
+    version: u8,
+    seed: Seed,
+    log_id: u64,
+    number: u64,
+    first_segment: u64,
+) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(SNAPSHOT_HEADER_BYTES);
     bytes.extend(MAGIC);
+    bytes.push(version);
     bytes.extend(log_id.to_le_bytes());
     bytes.extend(number.to_le_bytes());
     bytes.extend(first_segment.to_le_bytes());
     bytes.extend(seed.sum(&bytes).to_le_bytes());
     bytes
+}
+
+/// The payload of the frame that ends a partition.
+pub(crate) fn encode_as_of(seq: Seq) -> Vec<u8> {
+    [seq.epoch.0.to_le_bytes(), seq.counter.to_le_bytes()].concat()
+}
+
+/// As of which sequence a partition is, by the payload of the frame that ends it. In version 1 that is empty, and the frame that has
+/// `begun` it tells.
+pub(crate) fn decode_as_of(payload: &[u8], begun: Seq) -> Option<Seq> {
+    if payload.is_empty() {
+        return Some(begun);
+    }
+    let mut fields = Fields(payload);
+    let seq = Seq { epoch: Epoch(fields.u64()?), counter: fields.u64()? };
+    fields.0.is_empty().then_some(seq)
 }
 
 /// Where a partition is in a snapshot, and as of which sequence.
@@ -48,7 +73,7 @@ impl Table {
         bytes
     }
 
-    /// The table of a snapshot whose partitions fill it from the header up to `end`; `None` if they do not, or one of them is
+    /// The table of a snapshot whose partitions follow each other between the header and `end`; `None` if they do not, or one of them is
     /// there twice.
     pub(crate) fn decode(bytes: &[u8], end: u64) -> Option<Table> {
         let mut fields = Fields(bytes);
@@ -58,7 +83,7 @@ impl Table {
             let partition = PartitionId(fields.u16()?);
             let seq = Seq { epoch: Epoch(fields.u64()?), counter: fields.u64()? };
             let (start, end) = (fields.u64()?, fields.u64()?);
-            if start != at || end <= start {
+            if start < at || end <= start {
                 return None;
             }
             at = end;
@@ -67,7 +92,7 @@ impl Table {
         let mut partitions: Vec<_> = extents.iter().map(|extent| extent.partition).collect();
         partitions.sort();
         partitions.dedup();
-        (at == end && partitions.len() == extents.len()).then_some(Table(extents))
+        (at <= end && partitions.len() == extents.len()).then_some(Table(extents))
     }
 
     /// Where `partition` is.
@@ -81,15 +106,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tables_are_without_gaps_and_repetitions() {
+    fn tables_are_without_overlaps_and_repetitions() {
         let start = SNAPSHOT_HEADER_BYTES as u64;
         let seq = Seq { epoch: Epoch(2), counter: 3 };
         let extent = |partition, start, end| Extent { partition: PartitionId(partition), seq, start, end };
         let decoded = |extents: &[Extent]| Table::decode(&Table(extents.to_vec()).encode(), start + 20);
         let good = [extent(4, start, start + 5), extent(2, start + 5, start + 20)];
         assert_eq!(decoded(&good), Some(Table(good.to_vec())));
-        assert_eq!(decoded(&good[..1]), None, "ends too early");
-        assert_eq!(decoded(&[extent(4, start + 1, start + 20)]), None, "a gap");
+        assert!(decoded(&good[..1]).is_some() && decoded(&good[1..]).is_some(), "one was abandoned");
+        assert_eq!(decoded(&[extent(4, start, start + 6), good[1]]), None, "an overlap");
+        assert_eq!(decoded(&[extent(4, start, start + 21)]), None, "ends too late");
         assert_eq!(decoded(&[extent(2, start, start + 5), good[1]]), None, "twice");
         assert_eq!(Table::decode(&good.map(|extent| Table(vec![extent]).encode()).concat()[1..], 0), None);
         assert_eq!(Table::decode(&[], start), Some(Table::default()));

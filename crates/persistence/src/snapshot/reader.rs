@@ -1,6 +1,6 @@
 //! Reads a snapshot: its table first, then any partition by itself.
 
-use super::format::{Extent, SNAPSHOT_HEADER_BYTES, Table, encode_header};
+use super::format::{Extent, SNAPSHOT_HEADER_BYTES, Table, VERSION, decode_as_of, encode_header};
 use crate::disk::{Disk, ReadFile};
 use crate::error::{Damage, IoError, RecoveryError};
 use crate::fields::Fields;
@@ -8,7 +8,7 @@ use crate::frame::{FRAME_HEADER_BYTES, Kind, Seed};
 use crate::manifest::Entry;
 use crate::names;
 use crate::reader::{FrameReader, Item};
-use stdx::PartitionId;
+use stdx::{PartitionId, Seq};
 
 /// How many times longer than an LZ4 block its contents can be.
 const LZ4_RATIO_MAX: usize = 256;
@@ -56,7 +56,8 @@ impl Snapshot {
         }
         let mut header = [0; SNAPSHOT_HEADER_BYTES];
         file.read_exact_at(0, &mut header).map_err(IoError::of("reading", &name))?;
-        if encode_header(seed, log_id, number, first_segment) != header {
+        if (1..=VERSION).all(|version| encode_header(version, seed, log_id, number, first_segment) != header)
+        {
             return Err(damage(0, "the header is not what the manifest promises of it"));
         }
         match read_table(file, seed, length).map_err(IoError::of("reading", &name))? {
@@ -80,10 +81,11 @@ impl Snapshot {
                     let (partition, seq) = (header.partition, header.seq);
                     begun = Some(Extent { partition, seq, start: offset, end: offset });
                 }
-                Item::Frame { offset, header, .. } if header.kind == Kind::PartitionEnded => {
+                Item::Frame { offset, header, payload, .. } if header.kind == Kind::PartitionEnded => {
                     let end = offset + header.frame_bytes();
                     let whole = begun.take().filter(|begun| begun.partition == header.partition);
-                    table.0.extend(whole.map(|begun| Extent { end, ..begun }));
+                    let seq = whole.and_then(|begun| decode_as_of(payload, begun.seq));
+                    table.0.extend(whole.zip(seq).map(|(begun, seq)| Extent { end, seq, ..begun }));
                 }
                 // Damage between beginning and end is found when the partition is read.
                 _ => {}
@@ -152,7 +154,8 @@ pub(crate) fn first_segment(disk: &dyn Disk, number: u64) -> Result<Option<u64>,
 /// How far a partition was read.
 #[derive(Default)]
 struct Progress {
-    begun: bool,
+    /// The sequence in its first frame, which the chunks repeat.
+    begun: Option<Seq>,
     chunks: u64,
     ended: bool,
 }
@@ -161,22 +164,25 @@ impl Progress {
     fn step<'a>(
         &mut self,
         kind: Kind,
-        (expected, found): (stdx::Seq, stdx::Seq),
+        (expected, found): (Seq, Seq),
         payload: &'a [u8],
         scratch: &'a mut Vec<u8>,
     ) -> Result<Option<SnapshotFrame<'a>>, &'static str> {
         match kind {
-            Kind::PartitionBegun if !self.begun && expected == found => {
-                self.begun = true;
+            Kind::PartitionBegun if self.begun.is_none() => {
+                self.begun = Some(found);
                 Ok(Some(SnapshotFrame::Begun(payload)))
             }
-            Kind::Chunk | Kind::ChunkLz4 if self.begun && !self.ended && expected == found => {
+            Kind::Chunk | Kind::ChunkLz4 if self.begun == Some(found) && !self.ended => {
                 self.chunks += 1;
                 let plain = kind == Kind::Chunk;
                 let effects = if plain { payload } else { decompressed(payload, scratch)? };
                 Ok(Some(SnapshotFrame::Chunk(effects)))
             }
-            Kind::PartitionEnded if self.begun && !self.ended && found.counter == self.chunks => {
+            Kind::PartitionEnded if !self.ended && found.counter == self.chunks => {
+                if self.begun.and_then(|begun| decode_as_of(payload, begun)) != Some(expected) {
+                    return Err("the partition is not as of the sequence that the table names");
+                }
                 self.ended = true;
                 Ok(None)
             }

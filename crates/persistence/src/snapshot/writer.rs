@@ -1,6 +1,6 @@
 //! Writes one snapshot, partition by partition, chunk by chunk.
 
-use super::format::{Extent, SNAPSHOT_HEADER_BYTES, Table, encode_header};
+use super::format::{Extent, SNAPSHOT_HEADER_BYTES, Table, VERSION, encode_as_of, encode_header};
 use crate::disk::{AppendFile, Disk};
 use crate::error::{IoError, SnapshotError};
 use crate::frame::{Header, Kind, Seed, put_frame};
@@ -16,6 +16,8 @@ const SYNC_BYTES: u64 = 8 * 1024 * 1024;
 const COMPRESS_BYTES_MIN: usize = 128;
 /// Most partitions of a snapshot.
 const PARTITIONS_MAX: usize = 1 << 16;
+const NOT_BEGUN: SnapshotError = SnapshotError::Misuse("no partition of the snapshot has begun");
+const NONE_UNMARKED: SnapshotError = SnapshotError::Misuse("no partition of the snapshot awaits its mark");
 
 /// A snapshot being written. Dropped without [`super::Snapshots::commit`] it counts for nothing, and its file goes
 /// when the next one is begun.
@@ -46,7 +48,8 @@ pub struct SnapshotWriter {
 #[derive(Clone, Copy)]
 struct Open {
     partition: PartitionId,
-    seq: Seq,
+    /// Once it is marked.
+    as_of: Option<Seq>,
     start: u64,
     chunks: u64,
 }
@@ -72,7 +75,7 @@ impl SnapshotWriter {
             name,
             file,
             compress,
-            pending: encode_header(seed, log_id, number, first_segment),
+            pending: encode_header(VERSION, seed, log_id, number, first_segment),
             handed: 0,
             synced: 0,
             table: Table::default(),
@@ -83,14 +86,11 @@ impl SnapshotWriter {
         })
     }
 
-    /// Begins a partition that is held: marks this very moment in the log and says as of which sequence the snapshot has
-    /// the partition. To be called under the partition's lock; the chunks may follow at any pace, as long as they are the
-    /// partition as of that sequence, or later than that if applying the records after it once more does no harm. `state` is
-    /// what recovery is to tell about the partition.
+    /// Begins a partition. `state` is what recovery is to tell about it, and has to hold until the [mark](Self::mark).
     ///
     /// # Errors
     /// [`SnapshotError`]; the snapshot is to be dropped then.
-    pub fn begin_partition(&mut self, partition: PartitionId, state: &[u8]) -> Result<Seq, SnapshotError> {
+    pub fn begin_partition(&mut self, partition: PartitionId, state: &[u8]) -> Result<(), SnapshotError> {
         if self.open.is_some() {
             return Err(SnapshotError::Misuse("a partition of the snapshot has not been ended"));
         }
@@ -100,11 +100,30 @@ impl SnapshotWriter {
         if self.table.find(partition).is_some() || self.table.0.len() >= PARTITIONS_MAX {
             return Err(SnapshotError::Misuse("the snapshot has this partition already"));
         }
-        let (position, seq) = self.appender.mark(partition, self.number).map_err(SnapshotError::Mark)?;
-        self.marked = position;
-        self.open = Some(Open { partition, seq, start: self.end(), chunks: 0 });
-        self.put(Kind::PartitionBegun, (partition, seq), state)?;
+        self.open = Some(Open { partition, as_of: None, start: self.end(), chunks: 0 });
+        self.put(Kind::PartitionBegun, (partition, Seq::default()), state)
+    }
+
+    /// Marks this very moment in the log: all chunks of the partition, before and after this call, make it as it is now. Says as of which
+    /// sequence that is. To be called once, under the partition's lock; never waits for the disk.
+    ///
+    /// # Errors
+    /// [`SnapshotError`], as when the partition is not held; the snapshot is to be dropped then.
+    pub fn mark(&mut self) -> Result<Seq, SnapshotError> {
+        let Some(open) = self.open.as_mut().filter(|open| open.as_of.is_none()) else {
+            return Err(NONE_UNMARKED);
+        };
+        let (position, seq) = self.appender.mark(open.partition, self.number).map_err(SnapshotError::Mark)?;
+        (self.marked, open.as_of) = (position, Some(seq));
         Ok(seq)
+    }
+
+    /// Gives the partition up before its mark. What was written of it counts for nothing, and it may be begun again.
+    ///
+    /// # Errors
+    /// [`SnapshotError::Misuse`] after the mark.
+    pub fn abandon_partition(&mut self) -> Result<(), SnapshotError> {
+        self.open.take_if(|open| open.as_of.is_none()).map(drop).ok_or(NONE_UNMARKED)
     }
 
     /// Adds effects of the partition. Hands them to the disk now and then, and syncs them every 8 MiB.
@@ -112,11 +131,9 @@ impl SnapshotWriter {
     /// # Errors
     /// [`SnapshotError`]; the snapshot is to be dropped then.
     pub fn chunk(&mut self, effects: &[u8]) -> Result<(), SnapshotError> {
-        let Some(open) = &mut self.open else {
-            return Err(SnapshotError::Misuse("no partition of the snapshot has begun"));
-        };
+        let Some(open) = &mut self.open else { return Err(NOT_BEGUN) };
         open.chunks += 1;
-        let place = (open.partition, open.seq);
+        let place = (open.partition, Seq::default());
         self.raw_bytes += effects.len() as u64;
         match self.compress.then(|| compressed(effects)).flatten() {
             Some(payload) => self.put(Kind::ChunkLz4, place, &payload),
@@ -129,13 +146,12 @@ impl SnapshotWriter {
     /// # Errors
     /// [`SnapshotError`]; the snapshot is to be dropped then.
     pub fn end_partition(&mut self) -> Result<(), SnapshotError> {
-        let Some(open) = self.open.take() else {
-            return Err(SnapshotError::Misuse("no partition of the snapshot has begun"));
-        };
+        let Some(open) = self.open.take() else { return Err(NOT_BEGUN) };
+        let seq = open.as_of.ok_or(SnapshotError::Misuse("the partition has not been marked"))?;
         let count = Seq { epoch: Epoch(0), counter: open.chunks };
-        self.put(Kind::PartitionEnded, (open.partition, count), &[])?;
+        self.put(Kind::PartitionEnded, (open.partition, count), &encode_as_of(seq))?;
         let end = self.end();
-        self.table.0.push(Extent { partition: open.partition, seq: open.seq, start: open.start, end });
+        self.table.0.push(Extent { partition: open.partition, seq, start: open.start, end });
         Ok(())
     }
 

@@ -61,10 +61,11 @@ pub(crate) fn snapshot(log: &mut Log, model: &Model, partitions: &[u16]) -> pers
     let mut writer = log.snapshots.begin().expect("a disk that works");
     for number in partitions {
         let held = model.partitions.get(&partition(*number)).expect("it is held");
-        writer.begin_partition(partition(*number), &held.state).expect("it is held");
+        writer.begin_partition(partition(*number), &held.state).expect("room");
         for items in held.items.chunks(2) {
             writer.chunk(&encode_chunk(items)).expect("room");
         }
+        writer.mark().expect("it is held");
         writer.end_partition().expect("it was begun");
     }
     flush(log);
