@@ -9,6 +9,7 @@ use crate::shared::Shared;
 use commands::context::Touched;
 use commands::events::Event;
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,12 +21,18 @@ use store::eviction::{Evictor, Group, Partitions, Policy, Scope, Token};
 const EVICTIONS_MAX: usize = 256;
 /// Nearly: by this share of it.
 const EXCESS_SHARE: u64 = 128;
+/// Keys that the evictor is told of at a time, when the policy or a role is new.
+const ENROLLED_KEYS_MAX: usize = 512;
 
 /// The node's evictor.
 pub(crate) struct Eviction {
     evictor: Mutex<Evictor>,
     /// Whether the policy evicts at all.
     is_on: AtomicBool,
+    /// Partitions with keys that the evictor does not know yet. Who holds this waits for no partition.
+    enrolling: Mutex<VecDeque<PartitionId>>,
+    /// Whether there are any.
+    is_enrolling: AtomicBool,
 }
 
 /// How making room went.
@@ -49,7 +56,12 @@ enum Attempt {
 
 impl Eviction {
     pub(crate) fn new() -> Eviction {
-        Eviction { evictor: Mutex::new(Evictor::new(Policy::NoEviction, 0)), is_on: AtomicBool::new(false) }
+        Eviction {
+            evictor: Mutex::new(Evictor::new(Policy::NoEviction, 0)),
+            is_on: AtomicBool::new(false),
+            enrolling: Mutex::default(),
+            is_enrolling: AtomicBool::new(false),
+        }
     }
 }
 
@@ -105,12 +117,17 @@ impl State {
     }
 
     /// Tells the evictor of this partition's keys, or no longer does, by its role.
-    fn tell(&mut self, id: PartitionId, evictor: &Evictor, is_on: bool) {
-        let watched = is_on && matches!(self.role, Role::Primary(_));
+    fn tell(&mut self, id: PartitionId, evictor: &Evictor, eviction: &Eviction) {
+        let watched = evictor.policy() != Policy::NoEviction && matches!(self.role, Role::Primary(_));
         if watched || self.watched {
             self.store.watch(watched.then(|| (Arc::clone(evictor.pulse()), id)));
         }
         self.watched = watched;
+        if !self.store.is_enrolled() {
+            let mut enrolling = eviction.enrolling.lock();
+            enrolling.push_back(id);
+            eviction.is_enrolling.store(true, Ordering::Release);
+        }
     }
 }
 
@@ -120,7 +137,7 @@ impl Shared {
         self.eviction.evictor.lock().policy()
     }
 
-    /// Evicts by `policy` from now on. Takes time in proportion to the keys if it is another than before.
+    /// Evicts by `policy` from now on.
     pub(crate) fn set_eviction_policy(&self, policy: Policy) {
         let mut evictor = self.eviction.evictor.lock();
         if evictor.policy() == policy {
@@ -130,9 +147,7 @@ impl Shared {
         let is_on = policy != Policy::NoEviction;
         self.eviction.is_on.store(is_on, Ordering::Release);
         for cell in self.cells().iter() {
-            cell.state.lock().tell(cell.id, &evictor, is_on);
-            // What was told takes memory until it is taken in.
-            evictor.digest();
+            cell.state.lock().tell(cell.id, &evictor, &self.eviction);
         }
     }
 
@@ -143,9 +158,32 @@ impl Shared {
         if let Some(cell) = self.cells().get(id) {
             let mut state = cell.state.lock();
             if state.watched != (is_on && matches!(state.role, Role::Primary(_))) {
-                state.tell(id, &evictor, is_on);
+                state.tell(id, &evictor, &self.eviction);
             }
         }
+    }
+
+    /// Whether there are keys that the evictor has not been told of.
+    pub(crate) fn is_enrolling(&self) -> bool {
+        self.eviction.is_enrolling.load(Ordering::Acquire)
+    }
+
+    /// Tells the evictor of a few of them. All at once would hold up a failover, and all clients, for a second for every ten million.
+    pub(crate) fn enrol(&self) {
+        let cells = self.cells();
+        let mut enrolling = self.eviction.enrolling.lock();
+        if let Some(cell) = enrolling.pop_front().and_then(|id| cells.get(id)) {
+            let is_done = cell.state.try_lock().is_some_and(|mut state| {
+                state.store.enrol(ENROLLED_KEYS_MAX);
+                state.store.is_enrolled()
+            });
+            if !is_done {
+                enrolling.push_back(cell.id);
+            }
+        }
+        self.eviction.is_enrolling.store(!enrolling.is_empty(), Ordering::Release);
+        drop(enrolling);
+        self.digest_evictions();
     }
 
     /// Lets the evictor take in what partitions told it, if nobody else is at it.
@@ -181,6 +219,11 @@ impl Shared {
         // Most of the time the first keys make room enough, and the time is of no interest.
         let mut until = None;
         loop {
+            // So there are more keys to choose from than go.
+            let is_enrolling = self.is_enrolling();
+            if is_enrolling {
+                self.enrol();
+            }
             let mut count = 0;
             for _ in 0..EVICTIONS_MAX {
                 if self.memory_used() <= limit {
@@ -192,6 +235,7 @@ impl Shared {
                         evicted(pump);
                     }
                     Attempt::NotThisOne => {}
+                    Attempt::NothingLeft if is_enrolling => return Room::Enough,
                     Attempt::NothingLeft => return Room::None,
                 }
             }

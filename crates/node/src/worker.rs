@@ -326,7 +326,7 @@ impl Worker {
 
     /// When `tick` wants to be called next.
     pub fn next_tick(&self) -> Mono {
-        if self.expiry.is_under_way() || self.is_evicting {
+        if self.expiry.is_under_way() || self.is_evicting || self.enrols() {
             return self.now;
         }
         let waits = !self.held.is_empty() || !self.waits.is_empty() || !self.asides.is_empty();
@@ -387,6 +387,9 @@ impl Worker {
         }
         if self.expiry.is_under_way() {
             self.expire_slice();
+        }
+        if self.enrols() {
+            self.shared.enrol();
         }
         if self.is_evicting {
             self.has_room(Duration::ZERO);

@@ -7,8 +7,11 @@ use crate::eviction::{Facts, Note, Pulse, Scope, Token};
 use crate::locator::Locator;
 use crate::node::Node;
 use crate::segment::SLOT_BYTES;
+use crate::stretch::{PLACE_END, place, place_of};
+use crate::table::POSITIONS;
 use effect::Effect;
 use std::cell::Cell;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use stdx::limits::DATABASES;
 use stdx::{PartitionId, Random, Wall};
@@ -24,6 +27,8 @@ pub(crate) struct Watch {
     id: PartitionId,
     /// Uses that were not told yet.
     uses: Cell<u32>,
+    /// The evictor knows of the keys before this place, and of no others.
+    enrolled: Cell<u64>,
 }
 
 impl Watch {
@@ -51,31 +56,65 @@ impl Watch {
         self.use_at(seconds)
     }
 
+    fn inserted(&self, db: u8, hash: u64, node: &Node) {
+        let token = self.token(db, hash).with_tick(node.access().uses() >> 2);
+        self.pulse.note(Note::Inserted(token, bytes_of(node)));
+    }
+
     fn token(&self, db: u8, hash: u64) -> Token {
         Token::new(self.id, db, hash)
     }
 }
 
 impl Partition {
-    /// Tells the evictor of this pulse from now on what comes and goes, beginning with the keys that are there; or, with
-    /// `None`, that they are gone from its view. `id` is this partition's.
+    /// Tells the evictor of this pulse from now on what comes and goes; or, with
+    /// `None`, that all keys are gone from its view. `id` is this partition's.
     ///
     /// Under policies that ask for nothing of the kind it is as with `None`: such a partition pays nothing for them.
     ///
-    /// Takes time in proportion to the keys. Do it when the policy is set and when the partition becomes one whose keys
+    /// Keys that are there already are told by [`Partition::enrol`]. Do it when the policy is set and when the partition becomes one whose keys
     /// may be evicted here, or ceases to be.
     pub fn watch(&mut self, pulse: Option<(Arc<Pulse>, PartitionId)>) {
         (0..DATABASES).for_each(|db| self.note_flush(db));
         let pulse = pulse.filter(|(pulse, _)| pulse.tracked().is_some());
-        self.set_watch(pulse.map(|(pulse, id)| Watch { pulse, id, uses: Cell::new(0) }));
-        let Some(watch) = self.watched() else { return };
-        let Some(scope) = watch.pulse.tracked() else { return };
-        for db in 0..DATABASES {
-            let Some(database) = self.database(db) else { continue };
-            for node in database.table().iter().filter(|node| is_in(scope, node)) {
-                let token = watch.token(db, self.hash(node.key())).with_tick(node.access().uses() >> 2);
-                watch.pulse.note(Note::Inserted(token, bytes_of(node)));
-            }
+        let enrolled = if self.is_empty() { PLACE_END } else { 0 };
+        self.set_watch(pulse.map(|(pulse, id)| Watch {
+            pulse,
+            id,
+            uses: Cell::new(0),
+            enrolled: Cell::new(enrolled),
+        }));
+    }
+
+    /// Whether the evictor has been told of all keys that it wants to know of.
+    pub fn is_enrolled(&self) -> bool {
+        self.watched().is_none_or(|watch| watch.enrolled.get() >= PLACE_END)
+    }
+
+    /// Tells the evictor of the next keys that it does not know yet, about `keys_max` at most. To be called until the partition
+    /// [is enrolled](Partition::is_enrolled); it may change in any way in between.
+    pub fn enrol(&mut self, keys_max: usize) {
+        let Some((watch, scope)) = self.watched().and_then(|watch| Some((watch, watch.pulse.tracked()?)))
+        else {
+            return;
+        };
+        let mut seen = 0;
+        while seen < keys_max {
+            let Some((db, database, from)) = self.database_from(watch.enrolled.get()) else {
+                return watch.enrolled.set(PLACE_END);
+            };
+            let next = database.table().walk(from % POSITIONS..POSITIONS, |node| {
+                let hash = self.hash(node.key());
+                // Homes are others when the table has grown or shrunk: the first may reach back.
+                if place_of(db, hash) >= from && is_in(scope, node) {
+                    watch.inserted(db, hash, node);
+                }
+                seen += 1;
+                if seen < keys_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            });
+            watch.enrolled.set(place(db, next));
+            // Empty segments take time as well.
+            seen += 1;
         }
     }
 
@@ -170,6 +209,9 @@ impl Partition {
         let Some(watch) = self.watched() else { return };
         let db = effect.db();
         let Some(key) = effect.key() else { return self.note_flush(db) };
+        if place_of(db, at.hash()) >= watch.enrolled.get() {
+            return;
+        }
         let after = self.watched_len(db);
         let token = watch.token(db, at.hash());
         if after < before {
@@ -177,8 +219,7 @@ impl Partition {
         } else if after > before {
             let node = self.database(db).and_then(|database| database.table().find(at, key));
             let Some(node) = node else { return };
-            let token = token.with_tick(node.access().uses() >> 2);
-            watch.pulse.note(Note::Inserted(token, bytes_of(node)));
+            watch.inserted(db, at.hash(), node);
         } else if watch.is_sampled(at.hash())
             && !matches!(effect, Effect::ExpireAt { .. } | Effect::Remove { .. })
         {

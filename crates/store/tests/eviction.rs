@@ -243,6 +243,7 @@ fn a_partition_that_is_watched_late_is_known_whole() {
     let other = Evictor::new(policy("allkeys-lru"), 1);
     for (id, partition) in cache.partitions.0.iter_mut().enumerate() {
         partition.watch(Some((Arc::clone(other.pulse()), PartitionId(id as u16))));
+        partition.enrol(usize::MAX);
     }
     cache.evictor = other;
     assert_eq!(live_tokens(&mut cache), 1_000);

@@ -4,8 +4,9 @@
 mod replay;
 
 use replay::{Cache, START, Unit};
-use stdx::Wall;
-use store::eviction::{Group, Policy, Rule};
+use std::sync::Arc;
+use stdx::{PartitionId, Random, Wall};
+use store::eviction::{Evictor, Group, Policy, Rule};
 
 const SPREAD: u64 = 1_000;
 const TAGGED: usize = 19_000;
@@ -48,4 +49,31 @@ fn a_partition_that_cannot_evict_holds_up_no_other() {
         if victim.partition().0 == 0 { cache.evictor.give_back(victim) } else { cache.evict(victim) }
     }
     assert!(cache.evicted > 450, "{}", cache.evicted);
+}
+
+#[test]
+fn every_key_is_enrolled_once_while_the_table_grows_and_shrinks() {
+    for name in ["allkeys-lru", "volatile-s3fifo", "allkeys-gdsf"] {
+        let mut cache = Cache::new(Policy::NoEviction, 1, Unit::Objects, u64::MAX);
+        let (mut random, deadline) = (Random::seeded(4), Some(Wall(START.0 + 1)));
+        (0..2_000).for_each(|key| cache.set(key, 1, deadline));
+        cache.evictor = Evictor::new(Policy::parse(name).expect("a policy"), 1);
+        cache.partitions.0[0].watch(Some((Arc::clone(cache.evictor.pulse()), PartitionId(0))));
+        let mut steps = 0;
+        while !cache.partitions.0[0].is_enrolled() {
+            cache.partitions.0[0].enrol(8);
+            steps += 1;
+            for _ in 0..200 {
+                let key = random.below(8_000);
+                if steps / 100 % 2 == 0 { cache.set(key, 1, deadline) } else { cache.remove(key) }
+            }
+            cache.evictor.digest();
+        }
+        assert!(steps > 200, "{name}: {steps}");
+        assert_eq!(cache.evictor.len() - cache.evictor.dead_len(), cache.used, "{name}");
+        cache.limit = 0;
+        // Dead tokens may end a search.
+        (0..100).for_each(|_| cache.shrink());
+        assert_eq!(cache.keys(), 0, "{name}");
+    }
 }

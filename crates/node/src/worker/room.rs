@@ -18,6 +18,11 @@ impl Worker {
         self.shared.refresh_events();
     }
 
+    /// Whether it has to tell the evictor of keys between its turns. One worker is enough for that.
+    pub(super) fn enrols(&self) -> bool {
+        self.index == 0 && self.shared.is_enrolling()
+    }
+
     /// Whether there is no room for more data, and none could be made by eviction.
     pub(super) fn is_out_of_memory(&mut self) -> bool {
         if self.has_room(EVICTING_MAX) {
