@@ -68,5 +68,7 @@ pub const LOG_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const CHUNK_BYTES: usize = 64 * 1024;
 /// Chunks a primary sends to one peer before it waits for an acknowledgement.
 pub const CHUNKS_IN_FLIGHT_MAX: u32 = 2;
+/// The same while the partition is written faster than those would carry: a copy has to catch up with a queue that grows.
+pub const CHUNKS_IN_PURSUIT_MAX: u32 = 64;
 /// Most bytes of records in one message.
 pub const RECORDS_BYTES_MAX: usize = 1024 * 1024;

@@ -94,6 +94,8 @@ pub struct Peer {
     order: u64,
     /// While it syncs by comparing.
     difference: Option<Box<Difference>>,
+    /// While it syncs: bytes of chunks that are due for the records sent between them.
+    owed_bytes: usize,
 }
 
 /// One partition's primary.
@@ -233,6 +235,7 @@ impl Primary {
                     awaits_retry: false,
                     order: 0,
                     difference: None,
+                    owed_bytes: 0,
                 }),
             }
         }

@@ -4,8 +4,12 @@ use super::{ChunkSource, Peer, Primary, Stage, Syncs};
 use crate::difference::{END, Next, salt};
 use crate::log::Log;
 use crate::message::Message;
-use crate::{CHUNKS_IN_FLIGHT_MAX, RECORDS_BYTES_MAX};
+use crate::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, CHUNKS_IN_PURSUIT_MAX, RECORDS_BYTES_MAX};
 use stdx::{Cursor, Epoch, NodeId};
+
+/// Bytes of chunks that go with each byte of records, and how many may be due: they are taken under the partition's lock.
+const PURSUIT_FACTOR: usize = 2;
+const OWED_BYTES_MAX: usize = PURSUIT_FACTOR * RECORDS_BYTES_MAX;
 
 impl Primary {
     /// Sends what can be sent. `attach` allows to attach peers again that could not be attached or were lost; new ones
@@ -70,10 +74,14 @@ fn send_records(
             peer.awaits_retry = true;
             return;
         };
+        let bytes = records.len_bytes();
         if !send(peer.node, Message::Records { reign, stream: peer.stream, committed, records }) {
             return;
         }
         peer.sent = newest;
+        if matches!(peer.stage, Stage::Syncing { .. }) {
+            peer.owed_bytes = OWED_BYTES_MAX.min(peer.owed_bytes + PURSUIT_FACTOR * bytes);
+        }
     }
 }
 
@@ -87,7 +95,9 @@ fn send_copy(
 ) {
     let Peer { node, stream, .. } = *peer;
     let Stage::Syncing { cursor, in_flight, sent_all, .. } = &mut peer.stage else { return };
-    while !*sent_all && *in_flight < CHUNKS_IN_FLIGHT_MAX {
+    let window =
+        |owed_bytes| if owed_bytes >= CHUNK_BYTES { CHUNKS_IN_PURSUIT_MAX } else { CHUNKS_IN_FLIGHT_MAX };
+    while !*sent_all && *in_flight < window(peer.owed_bytes) {
         let (replaces, effects, done) = match &mut peer.difference {
             None => {
                 let (effects, next) = source.chunk(*cursor, END);
@@ -106,6 +116,7 @@ fn send_copy(
             },
         };
         *in_flight += 1;
+        peer.owed_bytes = peer.owed_bytes.saturating_sub(effects.len());
         *sent_all = done;
         syncs.bytes_sent += effects.len() as u64;
         send(node, Message::Chunk { reign, stream, replaces, effects: effects.into(), done });
