@@ -7,6 +7,7 @@ pub mod config;
 pub mod control;
 pub mod dashboard;
 pub mod demo;
+mod garbage;
 pub mod http;
 mod huge_pages;
 pub mod import;

@@ -2,6 +2,7 @@
 
 use crate::config::{BufferLimit, Directives, redis_names};
 use crate::control::Control;
+use crate::garbage::GarbageThread;
 use crate::io::{self, Backend};
 use crate::logging;
 use crate::memory_limit;
@@ -17,7 +18,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc;
 use std::time::Duration;
 use stdx::NodeId;
 use store::Garbage;
@@ -89,31 +89,11 @@ pub struct ServerPlatform {
     apart_before: AtomicI64,
     memory_at_start: u64,
     /// To the thread that frees what is slow to free.
-    discarded: mpsc::Sender<Garbage>,
+    discarded: GarbageThread,
 }
 
 /// In `apart`: the memory of every thread is counted.
 const NOBODY: usize = usize::MAX;
-
-/// So nice to the workers is the thread that frees large values: they get the processor from it at once, and it gets a
-/// tenth of one that is always busy.
-const GARBAGE_NICENESS: i32 = 10;
-
-/// Starts the thread that frees large values, so that no client waits for it. It ends with the process.
-fn garbage_thread() -> mpsc::Sender<Garbage> {
-    let (sender, receiver) = mpsc::channel::<Garbage>();
-    let freeing = std::thread::Builder::new().name("garbage".into()).spawn(move || {
-        // To Linux every thread is a process of its own here. Where it refuses, clients wait for some of the work.
-        if let Err(error) = rustix::process::setpriority_process(None, GARBAGE_NICENESS) {
-            tracing::debug!(%error, "large values are freed at full priority");
-        }
-        receiver.iter().for_each(drop);
-    });
-    if let Err(error) = freeing {
-        tracing::warn!(%error, "no thread to free large values: clients will wait for that");
-    }
-    sender
-}
 
 /// What the process allocates with.
 #[derive(Clone, Copy, Debug)]
@@ -180,7 +160,7 @@ impl ServerPlatform {
             apart: AtomicUsize::new(NOBODY),
             apart_before: AtomicI64::new(0),
             memory_at_start: (allocator.held_bytes)(),
-            discarded: garbage_thread(),
+            discarded: GarbageThread::start(allocator),
             allocator,
         })
     }
@@ -415,10 +395,15 @@ impl Platform for ServerPlatform {
     }
 
     fn discard(&self, garbage: Garbage) {
-        // Without the thread, which cannot be unless the process is about to end, it is freed here.
-        if let Err(returned) = self.discarded.send(garbage) {
-            drop(returned);
-        }
+        self.discarded.free(garbage);
+    }
+
+    fn discarded_bytes(&self) -> u64 {
+        self.discarded.pending_bytes()
+    }
+
+    fn yield_to_freeing(&self) {
+        GarbageThread::give_way();
     }
 
     fn purge_memory(&self) {

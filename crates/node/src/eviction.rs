@@ -40,6 +40,8 @@ pub(crate) struct Eviction {
 pub(crate) enum Room {
     /// There is room, or as much was made as one command may wait for.
     Enough,
+    /// Much is missing until what has been removed is freed.
+    Soon,
     /// There is none to be made.
     None,
 }
@@ -214,7 +216,7 @@ impl Shared {
         evicted: &mut dyn FnMut(Option<PartitionId>),
     ) -> Room {
         if !self.eviction.is_on.load(Ordering::Acquire) || !self.may_serve(now) {
-            return if self.memory_used() > limit { Room::None } else { Room::Enough };
+            return self.room_at_hand(limit);
         }
         // Most of the time the first keys make room enough, and the time is of no interest.
         let mut until = None;
@@ -226,8 +228,8 @@ impl Shared {
             }
             let mut count = 0;
             for _ in 0..EVICTIONS_MAX {
-                if self.memory_used() <= limit {
-                    return Room::Enough;
+                if let room @ (Room::Enough | Room::Soon) = self.room_at_hand(limit) {
+                    return room;
                 }
                 match self.evict_one(now) {
                     Attempt::Evicted(pump) => {
@@ -245,6 +247,17 @@ impl Shared {
             if is_near || count == 0 || time >= *until.get_or_insert(time + patience) {
                 return Room::Enough;
             }
+        }
+    }
+
+    /// The room that there is without evicting. For what has been removed and is not freed yet nothing is evicted, and nothing refused.
+    fn room_at_hand(&self, limit: u64) -> Room {
+        // In this order: what is freed in between must not be missed by both.
+        let discarded = self.platform.discarded_bytes();
+        match self.memory_used().saturating_sub(limit) {
+            excess if excess > discarded => Room::None,
+            excess if excess > limit / EXCESS_SHARE => Room::Soon,
+            _ => Room::Enough,
         }
     }
 

@@ -71,6 +71,12 @@ pub trait Platform: Send + Sync {
     fn discard(&self, garbage: Garbage) {
         drop(garbage);
     }
+    /// Bytes that were discarded and are not free yet.
+    fn discarded_bytes(&self) -> u64 {
+        0
+    }
+    /// Leaves the processor to whoever frees them, for a moment.
+    fn yield_to_freeing(&self) {}
     /// Gives free memory back to the system.
     fn purge_memory(&self);
     /// What the allocator says of itself, if it says anything.

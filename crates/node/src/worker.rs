@@ -361,7 +361,7 @@ impl Worker {
             self.timeout_at = self.now + TIMEOUT_PERIOD;
             self.refresh_limits();
             self.shared.digest_evictions();
-            self.has_room(Duration::ZERO);
+            self.make_room(Duration::ZERO);
             self.time_out_forwards();
             if self.routing.partitions() == 0 {
                 // Transactions wait for the first map, but not for ever.
@@ -392,7 +392,7 @@ impl Worker {
             self.shared.enrol();
         }
         if self.is_evicting {
-            self.has_room(Duration::ZERO);
+            self.make_room(Duration::ZERO);
         }
         self.end_turn();
     }

@@ -1,5 +1,6 @@
 //! Data on disk, as a user meets it: what comes back after a crash, a shutdown and damage, and what `hypercache check` says.
 
+mod memory;
 mod node;
 #[path = "../support/mod.rs"]
 mod support;

@@ -9,7 +9,8 @@ use std::process::{Child, Command, Output, Stdio};
 pub(crate) struct Node {
     dir: tempfile::TempDir,
     ports: [u16; 3],
-    appendfsync: &'static str,
+    /// Without one it keeps no log.
+    appendfsync: Option<&'static str>,
     /// Gossip port of a member of its cluster.
     join: Option<u16>,
     /// More flags for the next start.
@@ -20,7 +21,12 @@ pub(crate) struct Node {
 impl Node {
     /// A running node with an empty directory.
     pub(crate) fn start(appendfsync: &'static str) -> Node {
-        Node::start_in(appendfsync, None)
+        Node::start_in(Some(appendfsync), None)
+    }
+
+    /// The same with `appendonly no`.
+    pub(crate) fn without_log() -> Node {
+        Node::start_in(None, None)
     }
 
     /// The same in the cluster of another.
@@ -28,7 +34,7 @@ impl Node {
         Node::start_in(other.appendfsync, Some(other.ports[2]))
     }
 
-    fn start_in(appendfsync: &'static str, join: Option<u16>) -> Node {
+    fn start_in(appendfsync: Option<&'static str>, join: Option<u16>) -> Node {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut node = Node { dir, ports: free_ports(), appendfsync, join, flags: &[], child: None };
         node.restart();
@@ -45,7 +51,8 @@ impl Node {
 
     /// Starts the process and waits until it serves.
     pub(crate) fn restart(&mut self) {
-        self.child = Some(self.spawn(self.path(), self.ports, "yes"));
+        let appendonly = if self.appendfsync.is_some() { "yes" } else { "no" };
+        self.child = Some(self.spawn(self.path(), self.ports, appendonly));
         let wait = Wait::begin();
         while self.try_client().is_none_or(|mut client| client.ask(&["GET", "nothing"]) != "(nil)") {
             let ended = self.child.as_mut().expect("spawned above").try_wait().expect("a child of ours");
@@ -89,7 +96,7 @@ impl Node {
         let mut command = program();
         let name = format!("node-{resp}");
         let flags = ["--appendonly", appendonly, "--io-threads", "1", "--node-id", &name];
-        command.arg("server").args(flags).args(["--appendfsync", self.appendfsync]);
+        command.arg("server").args(flags).args(["--appendfsync", self.appendfsync.unwrap_or("no")]);
         command.arg("--dir").arg(self.path()).args(self.flags);
         if let Some(port) = self.join {
             command.arg("--join").arg(format!("127.0.0.1:{port}"));
@@ -125,14 +132,14 @@ impl Node {
         Client::connect(self.ports[0])
     }
 
-    /// A line of INFO persistence.
+    /// A line of INFO.
     pub(crate) fn info(&self, field: &str) -> String {
-        let info = self.client().ask(&["INFO", "persistence"]);
+        let info = self.client().ask(&["INFO"]);
         let line = info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
         line.unwrap_or_else(|| panic!("no {field} in {info}")).to_owned()
     }
 
-    /// Waits until a line of INFO persistence is this.
+    /// Waits until a line of INFO is this.
     pub(crate) fn wait_for(&self, field: &str, value: &str) {
         let wait = Wait::begin();
         while self.info(field) != value {

@@ -25,21 +25,33 @@ impl Worker {
 
     /// Whether there is no room for more data, and none could be made by eviction.
     pub(super) fn is_out_of_memory(&mut self) -> bool {
-        if self.has_room(EVICTING_MAX) {
-            return false;
+        match self.make_room(EVICTING_MAX) {
+            Room::Enough => false,
+            Room::Soon => {
+                // Or writes could outrun the thread that frees.
+                self.shared.platform.yield_to_freeing();
+                false
+            }
+            Room::None => {
+                // Before a client is told so, look whether CONFIG SET has changed limit or policy since the last tick.
+                self.refresh_limits();
+                self.make_room(EVICTING_MAX) == Room::None
+            }
         }
-        // Before a client is told so, look whether CONFIG SET has changed limit or policy since the last tick.
-        self.refresh_limits();
-        !self.has_room(EVICTING_MAX)
+    }
+
+    /// Whether the next few commands may run without a look at which of them need room.
+    pub(super) fn has_room(&mut self) -> bool {
+        self.make_room(EVICTING_MAX) == Room::Enough
     }
 
     /// Makes room by eviction if there is none, for about as long as `patience`. What is still too much then is evicted in the
     /// next turns.
-    pub(super) fn has_room(&mut self, patience: Duration) -> bool {
+    pub(super) fn make_room(&mut self, patience: Duration) -> Room {
         self.is_evicting = false;
         let limit = self.limits.memory_bytes_max;
         if limit == 0 || self.shared.memory_used() <= limit {
-            return true;
+            return Room::Enough;
         }
         let (mut count, pump) = (0, &mut self.pump);
         let room = self.shared.make_room(limit, (self.now, patience), &mut |evicted| {
@@ -48,6 +60,6 @@ impl Worker {
         });
         self.stat(Counter::Evicted, count);
         self.is_evicting = count > 0 && self.shared.memory_used() > limit;
-        room == Room::Enough
+        room
     }
 }

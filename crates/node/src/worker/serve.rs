@@ -249,7 +249,7 @@ impl Worker {
         if command.name == "config|set" {
             // Here at once, elsewhere with the next tick.
             self.refresh_limits();
-            self.has_room(Duration::ZERO);
+            self.make_room(Duration::ZERO);
         }
         let failed = bytes.first() == Some(&b'-');
         if failed {

@@ -48,7 +48,7 @@ impl Worker {
             && !self.shared.is_monitored.load(Ordering::Acquire)
             && !self.wanted_events().tells_misses()
             && session.tracking.is_none()
-            && !self.is_out_of_memory()
+            && self.has_room()
             && self.shared.may_serve(self.now)
     }
 }
