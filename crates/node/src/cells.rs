@@ -11,6 +11,7 @@ use crate::frame::Route;
 use crate::partition::State;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use smallvec::SmallVec;
+use std::time::Duration;
 use stdx::PartitionId;
 
 /// All partitions, in order.
@@ -45,6 +46,14 @@ impl<'a> StateLock<'a> {
     /// long.
     pub(crate) fn try_lock(self) -> Option<MappedMutexGuard<'a, State>> {
         Some(MutexGuard::map(self.group.try_lock()?, |states| &mut states[self.index]))
+    }
+
+    /// The same, but waits for so long.
+    pub(crate) fn try_lock_for(self, patience: Duration) -> Option<MappedMutexGuard<'a, State>> {
+        if patience.is_zero() {
+            return self.try_lock();
+        }
+        Some(MutexGuard::map(self.group.try_lock_for(patience)?, |states| &mut states[self.index]))
     }
 }
 

@@ -146,6 +146,8 @@ pub struct Shared {
     pub(crate) awaiting: Arc<Awaiting>,
     /// The journal's position up to which it is durable.
     pub(crate) durable_up_to: AtomicU64,
+    /// Until when, in monotonic nanoseconds, expiry counts as behind.
+    pub(crate) expiry_behind_until: AtomicU64,
     /// Held while partitions are told of it.
     pub(crate) telling: Mutex<()>,
 }
@@ -226,6 +228,7 @@ impl Shared {
             held_answers: Mutex::new(VecDeque::new()),
             awaiting: Arc::default(),
             durable_up_to: AtomicU64::new(0),
+            expiry_behind_until: AtomicU64::new(0),
             telling: Mutex::new(()),
             started,
             hash_key,

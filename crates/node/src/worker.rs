@@ -371,7 +371,7 @@ impl Worker {
             self.limit_tracked_keys();
             self.end_reservations(None);
             self.sweep_blocked();
-            self.expiry.begin(self.now);
+            self.begin_expiry();
             self.refresh_records();
             self.shared.end_pause(self.now);
         }

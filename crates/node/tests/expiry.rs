@@ -2,9 +2,10 @@
 
 mod single;
 
-use node::{Key, Worker};
+use node::{Key, Shared, Worker};
+use std::sync::Arc;
 use std::time::Duration;
-use stdx::{Clock, Wall};
+use stdx::{Clock, PartitionId, Wall};
 
 const START: Wall = Wall(1_700_000_000_000);
 const KEYS: u64 = 20_000;
@@ -87,4 +88,24 @@ fn a_loop_with_long_turns_keeps_up() {
     // Alive are those of ten turns; a round begins every 50 ms, in which 25 turns' keys become due.
     let held = keys_held(&mut worker, key);
     assert!(held < 1_500 * 60, "{held}");
+}
+
+#[test]
+fn a_worker_that_is_behind_is_helped() {
+    let (clock, platform) = (Clock::manual(START), Arc::new(single::platform::TestPlatform::default()));
+    let shared = Shared::new(single::config(2), clock.clone(), platform, 7);
+    shared.apply_map(Arc::new(single::map()));
+    let own = usize::from(PartitionId::of_key(b"t", 256).0) % 2;
+    let mut other = Worker::new(1 - own, Arc::clone(&shared));
+    let key = other.accept(String::new(), String::new(), 0).expect("there is room");
+    let set = |number| ["SET", &format!("{{t}}{number}"), "v", "PX", "1"].map(str::to_owned).to_vec();
+    ask(&mut other, key, &(0..1_000).map(set).collect::<Vec<_>>());
+    // The owner gets to one slice each time.
+    for (wait_ms, is_helped) in [(500, false), (600, true)] {
+        let mut owner = Worker::new(own, Arc::clone(&shared));
+        clock.advance(Duration::from_millis(wait_ms));
+        owner.tick();
+        (0..20).for_each(|_| other.tick());
+        assert_eq!(keys_held(&mut other, key) == 0, is_helped);
+    }
 }

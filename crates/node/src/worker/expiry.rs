@@ -7,6 +7,9 @@
 //! A slice is measured in keys and not in time, so that the same run removes the same keys in a simulation. It grows with the
 //! time that the rest of the turn has taken: a loop whose turns are long has few of them, and must not fall behind. A round that
 //! has lasted for long is given most of the time.
+//!
+//! All workers may write to one partition, faster than the one whose it is can remove. When a partition has not been clean for as long,
+//! expiry is *behind*, and every worker goes through all partitions.
 
 use super::Worker;
 use crate::cells::Cell;
@@ -14,8 +17,9 @@ use crate::partition::{Door, State};
 use crate::stats::Counter;
 use crate::target::wakes;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use stdx::{Mono, PartitionId};
+use stdx::{Mono, PartitionId, Wall};
 
 /// Keys of a slice, at least: some 50 us.
 const KEYS_MIN: usize = 128;
@@ -28,6 +32,8 @@ const KEYS_PER_US: u64 = 1;
 /// The same in a round that has lasted for [`LONG_ROUND`]: more than half of the time, and more than what writes can add.
 const KEYS_PER_US_LATE: u64 = 4;
 const LONG_ROUND: Duration = Duration::from_secs(1);
+/// Longest wait for a partition. One that is written all the time is seldom free, and has most to expire; one that a script holds is passed over.
+const LOCK_PATIENCE: Duration = Duration::from_millis(1);
 
 /// Where a worker's expiry is.
 #[derive(Default)]
@@ -40,6 +46,10 @@ pub(super) struct Expiry {
     next: usize,
     /// Partitions in a row in which nothing more is due.
     clean: usize,
+    /// Whether expiry was behind when a round was due last.
+    is_behind: bool,
+    /// It has waited for a partition in vain, and waits for none until the next round is due.
+    is_impatient: bool,
 }
 
 impl Expiry {
@@ -48,7 +58,8 @@ impl Expiry {
     }
 
     /// A round begins with the next slice, unless one is under way.
-    pub(super) fn begin(&mut self, now: Mono) {
+    fn begin(&mut self, now: Mono, is_behind: bool) {
+        (self.is_impatient, self.is_behind) = (false, is_behind);
         if self.round_at.is_none() {
             (self.round_at, self.slice_end, self.clean) = (Some(now), now, 0);
         }
@@ -60,7 +71,7 @@ impl Expiry {
 
     /// Keys that the slice which begins now may remove.
     fn budget(&self, now: Mono) -> usize {
-        let is_late = self.round_at.is_some_and(|at| now.since(at) >= LONG_ROUND);
+        let is_late = self.is_behind || self.round_at.is_some_and(|at| now.since(at) >= LONG_ROUND);
         let rate = if is_late { KEYS_PER_US_LATE } else { KEYS_PER_US };
         let others_us = now.as_micros().saturating_sub(self.slice_end.as_micros());
         usize::try_from(others_us.saturating_mul(rate)).unwrap_or(KEYS_MAX).clamp(KEYS_MIN, KEYS_MAX)
@@ -68,9 +79,16 @@ impl Expiry {
 }
 
 impl Worker {
+    /// A round is due.
+    pub(super) fn begin_expiry(&mut self) {
+        let is_behind = self.now.0 < self.shared.expiry_behind_until.load(Ordering::Relaxed);
+        self.expiry.begin(self.now, is_behind);
+    }
+
     /// One slice of the round under way; ends the round if nothing more is due.
     pub(super) fn expire_slice(&mut self) {
-        let (me, workers) = (self.index, self.shared.config.workers);
+        let (me, workers) =
+            if self.expiry.is_behind { (0, 1) } else { (self.index, self.shared.config.workers) };
         let cells = Arc::clone(&self.cells);
         let mine = usize::from(cells.len()).saturating_sub(me).div_ceil(workers);
         let mut budget = self.expiry.budget(self.now);
@@ -91,7 +109,11 @@ impl Worker {
 
     /// Removes keys and fields of one partition that are due, at most so many; how many it were.
     fn expire_in(&mut self, cell: Cell<'_>, keys_max: usize) -> usize {
-        let Some(mut state) = cell.state.try_lock() else { return 0 };
+        let patience = if self.expiry.is_impatient { Duration::ZERO } else { LOCK_PATIENCE };
+        let Some(mut state) = cell.state.try_lock_for(patience) else {
+            self.expiry.is_impatient = true;
+            return 0;
+        };
         if state.primary().is_none() || state.door != Door::Open {
             return 0;
         }
@@ -100,6 +122,10 @@ impl Worker {
         let fields = state.expire_fields(self.wall, self.now, keys_max - removed, notes);
         if removed + fields == 0 {
             return 0;
+        }
+        let is_long_ago = |at: Wall| Duration::from_millis(self.wall.0.saturating_sub(at.0)) >= LONG_ROUND;
+        if removed == keys_max && state.store.next_deadline().is_some_and(is_long_ago) {
+            self.shared.expiry_behind_until.store((self.now + LONG_ROUND).0, Ordering::Relaxed);
         }
         let pump = state.has_peers() && !std::mem::replace(&mut state.pump_queued, true);
         let garbage = state.store.take_garbage();
@@ -129,17 +155,17 @@ mod tests {
         let at = |us: u64| Mono(1_000_000_000 + us * 1_000);
         let mut expiry = Expiry::default();
         assert!(!expiry.is_under_way());
-        expiry.begin(at(0));
+        expiry.begin(at(0), false);
         assert!(expiry.is_under_way());
         assert_eq!(expiry.budget(at(0)), KEYS_MIN);
         assert_eq!(expiry.budget(at(1_000)), 1_000);
         assert_eq!(expiry.budget(at(50_000)), KEYS_MAX);
         expiry.slice_end = at(1_000_000);
-        expiry.begin(at(1_000_100));
+        expiry.begin(at(1_000_100), false);
         assert_eq!(expiry.budget(at(1_000_250)), 1_000, "the round has lasted for a second");
         expiry.end();
         assert!(!expiry.is_under_way());
-        expiry.begin(at(2_000_000));
+        expiry.begin(at(2_000_000), false);
         assert_eq!(expiry.budget(at(2_000_200)), 200);
     }
 }
