@@ -10,7 +10,7 @@ use stdx::PartitionId;
 /// Keys that a client may no longer trust its copies of, or `None`: any.
 pub(crate) type Outdated = Option<Arc<[Vec<u8>]>>;
 
-/// Clients that have read a key.
+/// Clients that have read a key, by their places; some may be gone.
 pub(crate) type Readers = SmallVec<[Key; 2]>;
 type Keys = HashMap<Box<[u8]>, Readers>;
 
@@ -38,9 +38,13 @@ impl Table {
         }
         let keys = &mut self.partitions[index];
         if let Some(readers) = keys.get_mut(key) {
-            if !readers.contains(&reader) {
-                readers.push(reader);
-                self.items += 1;
+            match readers.binary_search_by_key(&reader.index, |other| other.index) {
+                // Whoever had its place before is gone.
+                Ok(at) => readers[at] = reader,
+                Err(at) => {
+                    readers.insert(at, reader);
+                    self.items += 1;
+                }
             }
             return;
         }
@@ -109,6 +113,14 @@ impl Figures {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn readers_that_come_and_go_leave_no_trail() {
+        let mut table = Table::default();
+        (0..100).for_each(|generation| table.remember(PartitionId(0), b"a", Key { index: 4, generation }));
+        assert_eq!(table.forget(PartitionId(0), b"a")[..], [Key { index: 4, generation: 99 }]);
+        assert_eq!(table.len(), (0, 0));
+    }
 
     #[test]
     fn what_is_remembered_is_counted() {

@@ -126,6 +126,9 @@ impl Worker {
         for (prefix, clients) in &self.trackers.prefixes {
             let matching = || keys.range(&prefix[..]..).take_while(|(key, _)| key.starts_with(prefix));
             let all: Arc<[Vec<u8>]> = matching().map(|(key, _)| key.to_vec()).collect();
+            if all.is_empty() {
+                continue;
+            }
             for client in clients {
                 let no_loop = self.trackers.clients.get(client).is_some_and(|tracker| tracker.no_loop);
                 let keys = if no_loop && matching().any(|(_, by)| *by == Some(*client)) {
