@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use stdx::{Epoch, Seq, planted};
 
 /// Room that an empty log keeps: there is one log per partition.
-const RETAINED_BYTES_MAX: usize = 4 * 1024;
+pub(crate) const RETAINED_BYTES_MAX: usize = 4 * 1024;
 
 /// A run of consecutive records: `base` is the sequence just before the first one kept.
 #[derive(Debug, Default)]
@@ -144,7 +144,7 @@ impl Log {
             self.gone += self.head as u64;
             self.bytes.drain(..self.head);
             self.head = 0;
-            // A follower keeps its last record for ever: it must not keep the room of a large one before it.
+            // A follower keeps its last record if that is small: it must not keep the room of a large one before it.
             let needed = self.bytes.len().max(RETAINED_BYTES_MAX);
             if self.bytes.capacity() > 4 * needed {
                 self.bytes.shrink_to(2 * needed);

@@ -3,7 +3,7 @@
 mod send;
 
 use crate::difference::{Difference, Span, SpanDigest};
-use crate::log::Log;
+use crate::log::{Log, RETAINED_BYTES_MAX};
 use crate::message::Message;
 use crate::records::Records;
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq, planted};
@@ -96,6 +96,8 @@ pub struct Peer {
     difference: Option<Box<Difference>>,
     /// While it syncs: bytes of chunks that are due for the records sent between them.
     owed_bytes: usize,
+    /// At most so many bytes of records it keeps because it has not been told that they are committed.
+    kept_bytes: usize,
 }
 
 /// One partition's primary.
@@ -236,6 +238,7 @@ impl Primary {
                     order: 0,
                     difference: None,
                     owed_bytes: 0,
+                    kept_bytes: 0,
                 }),
             }
         }
@@ -435,6 +438,11 @@ impl Primary {
 }
 
 impl Peer {
+    /// Whether it keeps so much that it is worth a message to say that all is `committed`. Else the next records say so, if any come.
+    pub fn awaits_commit(&self, committed: u64) -> bool {
+        self.kept_bytes > RETAINED_BYTES_MAX && committed >= self.sent
+    }
+
     /// Whatever is in flight is gone or of no use; to be attached again at the next retry.
     fn retry_later(&mut self) {
         if self.stage != Stage::Diverged {

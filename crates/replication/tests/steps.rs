@@ -452,3 +452,26 @@ fn records_for_which_there_is_no_room_come_again() {
     assert_eq!(pump(&mut primary, false).len(), 1);
     assert_eq!((primary.peers()[0].sent, pump(&mut primary, false).len()), (2, 0));
 }
+
+#[test]
+fn a_follower_is_told_once_that_it_need_not_keep_a_large_record() {
+    let mut primary = Primary::new(REIGN, Log::default());
+    primary.set_peers(REIGN, &[PEER], &[], NOW);
+    let mut follower = Follower::new(REIGN, Log::default(), FollowerStage::Usable);
+    let mut exchange = |primary: &mut Primary| {
+        let sent = pump(primary, true);
+        let count = sent.len();
+        for answer in
+            sent.into_iter().filter_map(|(_, message)| follower.step(message, &mut Tally::default()))
+        {
+            primary.step(PEER, answer, NOW);
+        }
+        count
+    };
+    exchange(&mut primary);
+    for (bytes, messages) in [(10, [1, 0, 0]), (100_000, [1, 1, 0])] {
+        primary.append(&vec![0; bytes], NOW);
+        assert_eq!([(); 3].map(|()| exchange(&mut primary)), messages);
+    }
+    assert_eq!(follower.into_parts().0.bytes(), 0);
+}

@@ -314,15 +314,15 @@ impl Worker {
         let (me, workers) = (self.index, self.shared.config.workers);
         let cells = Arc::clone(&self.cells);
         for cell in cells.iter().skip(me).step_by(workers) {
-            let wants = |peer: &replication::Peer, last| match peer.stage {
-                // Its link was full.
-                replication::Stage::Streaming => peer.sent < last,
+            let wants = |peer: &replication::Peer, last, committed| match peer.stage {
+                // Its link was full, or it keeps what it need not.
+                replication::Stage::Streaming => peer.sent < last || peer.awaits_commit(committed),
                 stage => stage != replication::Stage::Diverged,
             };
             let is_lagging = cell.state.try_lock().is_some_and(|mut state| {
                 state.primary().is_some_and(|primary| {
                     let last = primary.last().counter;
-                    primary.peers().iter().any(|peer| wants(peer, last))
+                    primary.peers().iter().any(|peer| wants(peer, last, primary.committed()))
                 })
             });
             if is_lagging {

@@ -4,6 +4,7 @@ use super::{ChunkSource, Peer, Primary, Stage, Syncs};
 use crate::difference::{END, Next, salt};
 use crate::log::Log;
 use crate::message::Message;
+use crate::records::Records;
 use crate::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, CHUNKS_IN_PURSUIT_MAX, RECORDS_BYTES_MAX};
 use stdx::{Cursor, Epoch, NodeId};
 
@@ -31,6 +32,12 @@ impl Primary {
                     send(peer.node, Message::Attach { reign, stream: peer.stream, epoch });
                 }
                 Stage::Detached | Stage::Attaching | Stage::Diverged => {}
+                Stage::Streaming if attach && peer.sent == last.counter && peer.awaits_commit(committed) => {
+                    let (stream, records) = (peer.stream, Records::default());
+                    if send(peer.node, Message::Records { reign, stream, committed, records }) {
+                        peer.kept_bytes = 0;
+                    }
+                }
                 Stage::Streaming => send_records(&self.log, peer, reign, committed, send),
                 Stage::Syncing { begun: true, .. } => {
                     send_records(&self.log, peer, reign, committed, send);
@@ -78,6 +85,7 @@ fn send_records(
         if !send(peer.node, Message::Records { reign, stream: peer.stream, committed, records }) {
             return;
         }
+        peer.kept_bytes = if committed >= peer.sent { bytes } else { peer.kept_bytes.saturating_add(bytes) };
         peer.sent = newest;
         if matches!(peer.stage, Stage::Syncing { .. }) {
             peer.owed_bytes = OWED_BYTES_MAX.min(peer.owed_bytes + PURSUIT_FACTOR * bytes);
