@@ -13,6 +13,7 @@ use protocol::{Args as ParsedArgs, Parser};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use stdx::Mono;
+use stdx::limits::QUEUE_KEPT_MAX;
 
 /// Most replies of one connection that may be open at once; parsing stops above it.
 pub(crate) const OPEN_REPLIES_MAX: usize = 16 * 1024;
@@ -168,6 +169,18 @@ impl Connection {
             flush_queued: false,
             corked: None,
             active: false,
+        }
+    }
+
+    /// Gives back what is large and empty.
+    pub(crate) fn trim(&mut self) {
+        for buffer in [&mut self.input, &mut self.output] {
+            if buffer.is_empty() && buffer.capacity() > BUFFER_KEEP_BYTES {
+                *buffer = Vec::new();
+            }
+        }
+        if self.slots.is_empty() {
+            self.slots.shrink_to(QUEUE_KEPT_MAX);
         }
     }
 

@@ -19,6 +19,7 @@ use effect::RecordBuilder;
 use replication::{ChunkSource, Follower, FollowerStage, Message, Primary};
 use std::collections::VecDeque;
 use std::num::NonZeroU64;
+use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq, Wall, planted};
 use store::{Garbage, PLACE_END, Partition};
 
@@ -275,6 +276,7 @@ impl State {
             self.blocked.note(&self.touched);
         }
         self.touched.clear();
+        self.touched.shrink_to(QUEUE_KEPT_MAX);
         counter
     }
 

@@ -6,6 +6,7 @@
 use crate::LOG_BYTES_MAX;
 use crate::records::{Records, put_record};
 use std::collections::VecDeque;
+use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Epoch, Seq, planted};
 
 /// Room that an empty log keeps: there is one log per partition.
@@ -138,6 +139,7 @@ impl Log {
         if self.head == self.bytes.len() {
             self.gone += self.head as u64;
             self.bytes.clear();
+            self.entries.shrink_to(QUEUE_KEPT_MAX);
             self.bytes.shrink_to(RETAINED_BYTES_MAX);
             self.head = 0;
         } else if self.head > self.bytes.len() / 2 && self.head > RETAINED_BYTES_MAX {
@@ -148,6 +150,7 @@ impl Log {
             let needed = self.bytes.len().max(RETAINED_BYTES_MAX);
             if self.bytes.capacity() > 4 * needed {
                 self.bytes.shrink_to(2 * needed);
+                self.entries.shrink_to(QUEUE_KEPT_MAX.max(2 * self.entries.len()));
             }
         }
     }

@@ -1,5 +1,7 @@
 //! Named maxima that more than one crate has to agree on.
 
+/// Places that a queue of a partition or of a connection keeps once it is empty: what a burst has taken would count against `maxmemory` for ever.
+pub const QUEUE_KEPT_MAX: usize = 256;
 /// Databases of a server, as in Redis's default configuration.
 pub const DATABASES: u8 = 16;
 /// Longest key or string value, as Redis's `proto-max-bulk-len` default (512 MiB).

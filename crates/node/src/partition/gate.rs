@@ -3,6 +3,7 @@
 use super::{Role, State, WRITES_LOOKED_AT_MAX, Waiter};
 use crate::target::Target;
 use replication::Message;
+use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Mono, NodeId, planted};
 
 impl State {
@@ -103,6 +104,11 @@ impl State {
         }
         while self.uncommitted.front().is_some_and(|(counter, ..)| *counter <= committed) {
             self.uncommitted.pop_front();
+        }
+        if self.uncommitted.is_empty() {
+            self.uncommitted.shrink_to(QUEUE_KEPT_MAX);
+            self.waiters.shrink_to(QUEUE_KEPT_MAX);
+            self.awaited.shrink_to(QUEUE_KEPT_MAX);
         }
     }
 }

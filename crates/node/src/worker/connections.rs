@@ -4,7 +4,7 @@ mod limits;
 
 use super::dispatch::Outcome;
 use super::{Flush, Worker, unconfirmed};
-use crate::connection::{BUFFER_KEEP_BYTES, Connection, HeldReply};
+use crate::connection::{Connection, HeldReply};
 use crate::pubsub::{Outgoing, Subscriber};
 use crate::shared::ClientRecord;
 use crate::stats::Counter;
@@ -114,11 +114,7 @@ impl Worker {
     /// Gives back large buffers of a connection that is quiet now.
     pub fn trim(&mut self, key: Key) {
         if let Some(Some(connection)) = self.connections.get_mut(key) {
-            for buffer in [&mut connection.input, &mut connection.output] {
-                if buffer.is_empty() && buffer.capacity() > BUFFER_KEEP_BYTES {
-                    *buffer = Vec::new();
-                }
-            }
+            connection.trim();
         }
     }
 
