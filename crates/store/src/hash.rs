@@ -86,9 +86,9 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// Whether there are fields whose time is over and that nobody has removed yet: drawing one that is there may take long.
-    pub fn has_due(&self) -> bool {
-        matches!(self.0, Repr::Expiring(hash, now) if hash.due_len(now) > 0)
+    /// Whether the time of more than a quarter of its fields is over and nobody has removed them yet: drawing one that is there may take long.
+    pub fn has_many_due(&self) -> bool {
+        matches!(self.0, Repr::Expiring(hash, now) if hash.due_len(now) > hash.fields().len() / 4)
     }
 
     /// The value of a field.

@@ -69,7 +69,7 @@ fn several(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
 /// So many fields with their values by chance; a negative count may have one of them several times.
 fn sampled<'h>(hash: HashRef<'h>, count: i64, random: &mut Random) -> Vec<(&'h [u8], &'h [u8])> {
     let sample = Sample::of(count, hash.len());
-    if hash.has_due() {
+    if hash.has_many_due() {
         return sampled_of(&hash.iter().collect::<Vec<_>>(), sample, random);
     }
     match sample {
