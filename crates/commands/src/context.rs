@@ -24,13 +24,19 @@ pub struct Touched {
     pub place: (u8, u64),
     /// Whether those who watch it see a change.
     pub ends_watches: bool,
+    /// Whether those who wait for it have to look again.
+    pub wakes_clients: bool,
 }
 
 impl Touched {
     /// The key of this hash by this effect.
     #[inline(always)]
     pub fn by(effect: &Effect<'_>, hash: u64) -> Touched {
-        Touched { place: (effect.db(), hash), ends_watches: effect.ends_watches() }
+        Touched {
+            place: (effect.db(), hash),
+            ends_watches: effect.ends_watches(),
+            wakes_clients: effect.wakes_clients(),
+        }
     }
 }
 
@@ -71,7 +77,7 @@ impl Access<'_> {
         if self.log {
             self.store.with_key(db, key, at, &mut |effect| self.record.push(&effect));
         }
-        self.touched.push(Touched { place: (db, at.hash()), ends_watches: true });
+        self.touched.push(Touched { place: (db, at.hash()), ends_watches: true, wakes_clients: true });
     }
 }
 

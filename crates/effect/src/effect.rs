@@ -276,6 +276,17 @@ impl<'a> Effect<'a> {
         }
     }
 
+    /// Whether a client that waits for the key may find something new: not if it only says which consumer has what of a stream.
+    #[inline]
+    pub fn wakes_clients(&self) -> bool {
+        use StreamChange::{PutConsumer, PutPending, RemoveConsumer, RemovePending};
+        let Effect::ChangeStream { change, .. } = self else { return true };
+        !matches!(
+            change,
+            PutConsumer { .. } | RemoveConsumer { .. } | PutPending { .. } | RemovePending { .. }
+        )
+    }
+
     /// Whether to Redis it changes a key for those who watch it: not if it only says who reads a stream and how far, and not if it
     /// only removes what nobody could see any longer.
     pub fn ends_watches(&self) -> bool {

@@ -109,7 +109,7 @@ impl BlockedClients {
 
     /// These keys have changed.
     pub(crate) fn note(&mut self, touched: &[Touched]) {
-        for Touched { place, .. } in touched {
+        for Touched { place, .. } in touched.iter().filter(|touched| touched.wakes_clients) {
             if place.1 == TOUCHED_ALL {
                 self.changed.extend(self.queues.keys().filter(|(db, _)| *db == place.0));
             } else if self.queues.contains_key(place) {
@@ -191,7 +191,7 @@ fn kind_of(value: &ValueRef<'_>) -> Option<Kind> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use effect::{Effect, Elements};
+    use effect::{Effect, Elements, StreamChange};
 
     const NOW: Wall = Wall(1);
 
@@ -228,7 +228,11 @@ mod tests {
         blocked.wake(&store, NOW, &mut woken);
         assert!(woken.is_empty(), "nothing has changed");
         put(&mut store, &[b"a", b"b"]);
-        blocked.note(&[(1, 7), place].map(|place| Touched { place, ends_watches: true }));
+        blocked.note(&[(1, 7), place].map(|place| Touched {
+            place,
+            ends_watches: true,
+            wakes_clients: true,
+        }));
         blocked.wake(&store, NOW, &mut woken);
         assert_eq!(slots(&mut woken), [1, 9]);
         blocked.remove(place, client(3, true).target);
@@ -262,7 +266,11 @@ mod tests {
             blocked.add(place, b"key", client);
         }
         blocked.forget_link(0, link);
-        blocked.note(&[Touched { place, ends_watches: true }]);
+        let change = StreamChange::RemoveConsumer { group: b"g", consumer: b"c" };
+        blocked.note(&[Touched::by(&Effect::ChangeStream { db: 0, key: b"key", change }, place.1)]);
+        blocked.wake(&store, NOW, &mut woken);
+        assert!(woken.is_empty(), "consumers are nothing to wait for");
+        blocked.note(&[Touched { place, ends_watches: true, wakes_clients: true }]);
         blocked.wake(&store, NOW, &mut woken);
         assert_eq!(woken, [wants_all.target]);
         blocked.sweep(&store, NOW, &mut woken);

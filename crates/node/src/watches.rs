@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn changes_are_noted_until_many_others_are_watched() {
         let mut watches = Watches::default();
-        let touched = |hash| [Touched { place: (0, hash), ends_watches: true }];
+        let touched = |hash| [Touched { place: (0, hash), ends_watches: true, wakes_clients: true }];
         watches.add((0, 1), 5);
         assert_eq!((watches.changed((0, 1)), watches.changed((1, 1))), (Some(5), None));
         watches.note(&touched(1), 7);

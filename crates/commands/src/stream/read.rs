@@ -57,7 +57,7 @@ const XREAD: Blocking = Blocking {
     kind: Some(Kind::Stream),
 };
 
-/// Whoever waits is woken by every change: an entry that one has taken may be followed by others, and the group may be gone.
+/// Whoever waits is woken by every change of entries or groups: an entry that one has taken may be followed by others, and the group may be gone.
 const XREADGROUP: Blocking = Blocking {
     attempt: Run::Write(xreadgroup),
     wait: |args| wait_of(args, true),
