@@ -9,6 +9,7 @@ use commands::blocking::milliseconds;
 use commands::session::ReplyMode;
 use commands::{Args, Command, transaction as texts};
 use protocol::{Reply, Version};
+use std::cell::OnceCell;
 use std::time::Duration;
 use stdx::Mono;
 
@@ -107,9 +108,9 @@ impl Worker {
         if self.waits.is_empty() {
             return;
         }
-        let now = self.now;
+        let (now, in_sync) = (self.now, OnceCell::new());
         for wait in std::mem::take(&mut self.waits) {
-            let (own, replicas) = self.confirmed(wait.wanted);
+            let (own, replicas) = self.confirmed(wait.wanted, &in_sync);
             let is_enough = match wait.wanted {
                 Wanted::Replicas(wanted) => replicas >= wanted,
                 Wanted::Logs { own: wanted, replicas: others, .. } => own >= wanted && replicas >= others,
@@ -123,7 +124,7 @@ impl Worker {
     }
 
     pub(super) fn reply_wait(&self, wanted: Wanted, reply: &mut Reply<'_>) {
-        let (own, replicas) = self.confirmed(wanted);
+        let (own, replicas) = self.confirmed(wanted, &OnceCell::new());
         if matches!(wanted, Wanted::Logs { .. }) {
             reply.array(2);
             reply.integer(i64::from(own));
@@ -131,9 +132,10 @@ impl Worker {
         reply.integer(replicas);
     }
 
-    /// Whether this node's log is where it is wanted, and how many replicas are.
-    fn confirmed(&self, wanted: Wanted) -> (bool, i64) {
-        let in_sync = || self.shared.replicas_in_sync(|| self.shared.replication_lag());
+    /// Whether this node's log is where it is wanted, and how many replicas are: that takes a look at all partitions, unless it is `known`.
+    fn confirmed(&self, wanted: Wanted, known: &OnceCell<i64>) -> (bool, i64) {
+        let in_sync =
+            || *known.get_or_init(|| self.shared.replicas_in_sync(|| self.shared.replication_lag()));
         match wanted {
             Wanted::Replicas(_) => (false, in_sync()),
             Wanted::Logs { position, .. } => {
