@@ -14,7 +14,7 @@ use crate::snapshot::with_effect;
 use crate::stream::Stream;
 use crate::table::POSITIONS;
 use crate::value::{INTEGER_CHARS_MAX, ValueRef};
-use effect::{Effect, Elements, ElementsBuilder, Kind, RecordBuilder, StreamChange, StreamId};
+use effect::{Delivery, Effect, Elements, ElementsBuilder, Kind, RecordBuilder, StreamChange, StreamId};
 use stdx::Wall;
 
 /// Where a part begins.
@@ -156,7 +156,7 @@ fn copy_list(
     (!is_last).then_some((id, OF_LIST))
 }
 
-/// Entries by their ids; behind the last of them the groups, with all that is pending. In between the stream has its last id, so that
+/// Groups and consumers with the first part; entries, and what is pending, by their ids. In between the stream has its last id, so that
 /// writes add their entries at the end.
 fn copy_stream(
     key: &Key<'_>,
@@ -177,10 +177,11 @@ fn copy_stream(
         |last| StreamChange::SetId { last, added: stream.entries_added(), deleted: stream.max_deleted_id() };
     let start = StreamId { ms, seq };
     push(ids(start.previous().unwrap_or_default()));
-    let (mut bytes, mut next) = (0, None);
-    for entry in stream.range(start, StreamId::MAX) {
+    let before = |next: Option<StreamId>| next.and_then(StreamId::previous).unwrap_or(StreamId::MAX);
+    let (mut bytes, mut next) = (0, stream.end_of_pending(start, bytes_max / size_of::<Delivery>()));
+    for entry in stream.range(start, before(next)) {
         if bytes >= bytes_max.max(1) {
-            next = Some((entry.id().ms, entry.id().seq));
+            next = Some(entry.id());
             break;
         }
         let fields: Vec<&[u8]> = entry.fields().flat_map(|(field, value)| [field, value]).collect();
@@ -189,8 +190,9 @@ fn copy_stream(
         push(StreamChange::Append { id: entry.id(), fields });
     }
     push(ids(stream.last_id()));
-    if next.is_none() {
+    if is_new {
         stream.for_each_group_change(&mut push);
     }
-    next
+    stream.for_each_pending_change(&(start..=before(next)), &mut push);
+    next.map(|id| (id.ms, id.seq))
 }

@@ -1,6 +1,6 @@
 //! Large values are copied in parts while they change: whoever gets the parts with the writes in between has the same in the end.
 
-use effect::{Cause, Effect, Elements, Kind, RecordBuilder, decode};
+use effect::{Cause, Delivery, Effect, Elements, Items, Kind, RecordBuilder, StreamChange, StreamId, decode};
 use stdx::{Cursor, Random, Wall};
 use store::{PLACE_END, Partition, ValueRef};
 
@@ -154,6 +154,18 @@ fn pieces_are_small() {
         let elements = Elements::words(&some);
         apply(&mut partition, &Effect::PutElements { db: 3, key: b"set", kind: Kind::Set, elements });
     }
+    // Entries that were never acknowledged, and have long been trimmed.
+    let pending: Vec<_> =
+        (1..50_000).map(|ms| Delivery { id: StreamId { ms, seq: 0 }, at: NOW, count: 1 }).collect();
+    let (group, last) = (&b"group"[..], StreamId { ms: 60_000, seq: 0 });
+    for change in [
+        StreamChange::Append { id: last, fields: Elements::words(&[b"field", b"value"]) },
+        StreamChange::PutGroup { group, last, read: None },
+        StreamChange::PutPending { group, consumer: b"consumer", deliveries: Items::new(&pending) },
+    ] {
+        apply(&mut partition, &Effect::ChangeStream { db: 1, key: b"stream", change });
+    }
+    assert_eq!(partition.len(1), 1);
     let value = vec![b'x'; 3_000_000];
     apply(&mut partition, &Effect::SetString { db: 0, key: b"string", value: &value, expire_at: None });
     let (mut learner, mut next) = (Partition::new(8), Some(Cursor::default()));

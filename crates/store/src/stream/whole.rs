@@ -12,6 +12,8 @@
 
 use super::Stream;
 use effect::{Delivery, Elements, ElementsBuilder, Items, StreamChange, StreamId};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use stdx::Wall;
 
 /// What is not known, or never was.
@@ -49,23 +51,39 @@ impl Stream {
         }
     }
 
-    /// The groups with their consumers and all that is pending, as the changes that make them.
+    /// The groups with their consumers, without what is pending, as the changes that make them.
     pub(crate) fn for_each_group_change(&self, visit: &mut dyn FnMut(StreamChange<'_>)) {
         for (group, state) in self.groups() {
             visit(StreamChange::PutGroup { group, last: state.last_id(), read: state.entries_read() });
             for (consumer, figures) in state.consumers() {
                 let (seen, active) = (figures.seen(), figures.active());
                 visit(StreamChange::PutConsumer { group, consumer, seen, active });
-                let delivery = |id| {
-                    let pending = state.pending(id)?;
-                    Some(Delivery { id, at: pending.at(), count: pending.count() })
-                };
-                let deliveries: Vec<Delivery> =
-                    figures.pending_range(StreamId::MIN..=StreamId::MAX).filter_map(delivery).collect();
-                if !deliveries.is_empty() {
-                    let deliveries = Items::new(&deliveries);
-                    visit(StreamChange::PutPending { group, consumer, deliveries });
-                }
+            }
+        }
+    }
+
+    /// An id behind `start` before which, from there on, about `count` entries are pending at most; `None` if no more are at all.
+    pub(crate) fn end_of_pending(&self, start: StreamId, count: usize) -> Option<StreamId> {
+        let each = (count / self.groups.len().max(1)).max(1);
+        let ends =
+            self.groups().filter_map(|(_, group)| group.pending_range(start..=StreamId::MAX).nth(each));
+        ends.map(|(id, _)| id).min()
+    }
+
+    /// What is pending of these ids, as the changes that make it so.
+    pub(crate) fn for_each_pending_change(
+        &self,
+        ids: &RangeInclusive<StreamId>,
+        visit: &mut dyn FnMut(StreamChange<'_>),
+    ) {
+        for (group, state) in self.groups() {
+            let mut by_consumer: BTreeMap<&[u8], Vec<Delivery>> = BTreeMap::new();
+            for (id, pending) in state.pending_range(ids.clone()) {
+                let delivery = Delivery { id, at: pending.at(), count: pending.count() };
+                by_consumer.entry(pending.consumer()).or_default().push(delivery);
+            }
+            for (consumer, deliveries) in by_consumer {
+                visit(StreamChange::PutPending { group, consumer, deliveries: Items::new(&deliveries) });
             }
         }
     }
