@@ -2,6 +2,7 @@
 
 mod limits;
 
+pub(super) use self::limits::limit_output;
 use super::dispatch::Outcome;
 use super::{Flush, Worker, unconfirmed};
 use crate::connection::{Connection, HeldReply};
@@ -214,13 +215,7 @@ impl Worker {
             Delivery::Released => connection.release(slot),
             Delivery::Unconfirmed { wrote } => connection.fail(slot, unconfirmed(wrote)),
         }
-        if connection.stalled {
-            self.ready.push(key);
-        }
-        if !connection.outdated.is_empty() {
-            self.tell_due(key);
-        }
-        self.queue_flush(key);
+        self.after_late_reply(key);
     }
 
     /// As a delivery of bytes, for a reply that stands in a link's input.
@@ -228,6 +223,14 @@ impl Worker {
         self.note_late_error(reply);
         let Some(Some(connection)) = self.connections.get_mut(key) else { return };
         connection.fill_from(slot, reply);
+        self.after_late_reply(key);
+    }
+
+    /// A reply that the connection has waited for is in its place.
+    #[inline]
+    fn after_late_reply(&mut self, key: Key) {
+        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        limit_output(connection, &self.limits, self.shared.stats.of(self.index));
         if connection.stalled {
             self.ready.push(key);
         }

@@ -5,6 +5,7 @@ mod calls;
 
 use super::ahead::{Ahead, Tail};
 use super::connections::changes_record;
+use super::connections::limit_output;
 use super::dispatch::{Meta, Outcome};
 use super::{Worker, ahead, transaction};
 use crate::connection::{Connection, OPEN_REPLIES_MAX};
@@ -84,7 +85,7 @@ impl Worker {
         input.drain(..at);
         input.reserve(missing);
         connection.input = input;
-        self.limit_output(&mut connection);
+        limit_output(&mut connection, &self.limits, self.shared.stats.of(self.index));
         if let Some(place) = self.connections.get_mut(key) {
             *place = Some(connection);
         }

@@ -40,6 +40,8 @@ pub(crate) struct Setup {
     pub(crate) redirects: bool,
     /// The slow log takes every command.
     pub(crate) logs_all: bool,
+    /// What a client may leave unread; 0 for no limit.
+    pub(crate) output_bytes_max: usize,
 }
 
 impl Default for Setup {
@@ -56,6 +58,7 @@ impl Default for Setup {
             stale_reads: false,
             redirects: false,
             logs_all: false,
+            output_bytes_max: 0,
         }
     }
 }
@@ -297,7 +300,13 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
     };
     let slowlog_slower_than_us = if setup.logs_all { 0 } else { Limits::default().slowlog_slower_than_us };
     let (stale_reads, redirects) = (setup.stale_reads, setup.redirects);
-    let limits = Limits { stale_reads, redirects, slowlog_slower_than_us, ..Limits::default() };
+    let limits = Limits {
+        stale_reads,
+        redirects,
+        slowlog_slower_than_us,
+        output_bytes_max_normal: setup.output_bytes_max,
+        ..Limits::default()
+    };
     let limits = match setup.limited {
         Some((limited, memory_bytes_max, eviction)) if limited == index => {
             Limits { memory_bytes_max, eviction, ..limits }

@@ -12,6 +12,7 @@ mod events;
 mod filters;
 mod functions;
 mod leases;
+mod limits;
 mod monitor;
 mod near_cache;
 mod order;

@@ -21,6 +21,7 @@ const KEEPS: Setup = Setup {
     stale_reads: false,
     redirects: false,
     logs_all: false,
+    output_bytes_max: 0,
 };
 
 /// A partition with a few thousand keys whose primary is node 0, its replica, and a client.

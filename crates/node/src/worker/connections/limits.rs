@@ -2,7 +2,8 @@
 
 use super::{STRANGER_OUTPUT_BYTES_MAX, TURN_TIME};
 use crate::connection::Connection;
-use crate::stats::Counter;
+use crate::platform::Limits;
+use crate::stats::{Counter, Stats};
 use crate::target::Key;
 use crate::worker::{Flush, Worker};
 
@@ -31,20 +32,6 @@ impl Worker {
     pub(in crate::worker) fn go_on_next_turn(&mut self, place: Flush) {
         if !self.unfinished.contains(&place) {
             self.unfinished.push(place);
-        }
-    }
-
-    /// Cuts off a client that has too much to read.
-    pub(in crate::worker) fn limit_output(&mut self, connection: &mut Connection) {
-        let limit = match self.limits.output_bytes_max_normal {
-            _ if !connection.session.authenticated => STRANGER_OUTPUT_BYTES_MAX,
-            0 => usize::MAX,
-            limit => limit,
-        };
-        if connection.output.len() + connection.leaving > limit {
-            // Replies that are still open must not take the place of those that are gone.
-            (connection.closing, connection.killed) = (true, true);
-            self.stat(Counter::OutputLimitCloses, 1);
         }
     }
 
@@ -83,5 +70,20 @@ impl Worker {
                 self.kill(key);
             }
         }
+    }
+}
+
+/// Cuts off a client that has too much to read.
+#[inline]
+pub(in crate::worker) fn limit_output(connection: &mut Connection, limits: &Limits, stats: &Stats) {
+    let limit = match limits.output_bytes_max_normal {
+        _ if !connection.session.authenticated => STRANGER_OUTPUT_BYTES_MAX,
+        0 => usize::MAX,
+        limit => limit,
+    };
+    if connection.output.len() + connection.leaving > limit && !connection.killed {
+        // Replies that are still open must not take the place of those that are gone.
+        (connection.closing, connection.killed) = (true, true);
+        stats.add(Counter::OutputLimitCloses, 1);
     }
 }

@@ -5,10 +5,11 @@ use crate::execute::{Executed, Executor, Refusal};
 use crate::frame::Route;
 use crate::script::caller::{self, Caller};
 use crate::script::{Reached, ScriptCall};
-use crate::target::Target;
-use crate::worker::Worker;
+use crate::target::{Owner, Target};
 use crate::worker::dispatch::Meta;
-use commands::{Args, Run};
+use crate::worker::{OUT_OF_MEMORY, Worker};
+use commands::transaction::EXEC_REFUSED;
+use commands::{Args, Flags, Run};
 use protocol::Reply;
 use stdx::{Mono, PartitionId};
 
@@ -26,6 +27,16 @@ impl Worker {
             Reply::new(out, meta.version).error("ERR malformed transaction");
             return Ok(Executed::default());
         };
+        // The node that was asked has looked at its own memory only.
+        let needs_room =
+            |queued: &WireCommand<'_>| queued.command.as_ref().is_ok_and(|it| it.flags.has(Flags::DENYOOM));
+        if matches!(target.owner, Owner::Link(_))
+            && plan.commands.iter().any(needs_room)
+            && self.is_out_of_memory()
+        {
+            Reply::new(out, meta.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
+            return Ok(Executed::default());
+        }
         // All scripts of a transaction run for the same user.
         let behind = plan.commands.iter().find(|command| command.has_caller);
         let caller = behind.map(|command| self.script_callers.read(caller::split(command.words, true).1));
