@@ -9,6 +9,7 @@
 //! The idea is Barrett's, for polynomials: Gopal et al., "Fast CRC Computation for Generic Polynomials Using PCLMULQDQ
 //! Instruction", Intel, 2009. `unsafe`, because a processor without the instruction must not meet it.
 #![allow(unsafe_code)]
+#![cfg_attr(any(not(target_arch = "x86_64"), miri), allow(dead_code, reason = "nothing multiplies there"))]
 
 /// Digits of the quotient of x^n by P, as far as they fit: the highest is the one at x^(n - 16).
 const fn quotient(n: u32) -> u128 {

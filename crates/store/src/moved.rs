@@ -69,13 +69,16 @@ mod tests {
 
     #[test]
     fn a_value_has_another_key_and_all_else_stays() {
-        let names: Vec<String> = (0..600).map(|number| format!("name:{number}")).collect();
+        // Long names make a collection large, too.
+        let (count, width) = if cfg!(miri) { (8, 80) } else { (600, 0) };
+        let names: Vec<String> = (0..count).map(|number| format!("name:{number:width$}")).collect();
         let names: Vec<&[u8]> = names.iter().map(String::as_bytes).collect();
         let elements = Elements::words(&names);
         let (db, key, long) = (0, &b"from"[..], vec![b'x'; 9_000]);
         let at = |at| Some(Wall(at));
         let put = |kind| Effect::PutElements { db, key, kind, elements };
-        let expire = Effect::ExpireFields { db, key, at: at(5_000), fields: Elements::words(&names[..40]) };
+        let expire =
+            Effect::ExpireFields { db, key, at: at(5_000), fields: Elements::words(&names[..count / 4]) };
         let list = Effect::SpliceList { db, key, revision: 0, index: 0, removed: 0, elements };
         for effects in [
             &[Effect::SetString { db, key, value: &long, expire_at: at(7_000) }][..],
@@ -120,6 +123,7 @@ mod tests {
 
     /// Under its old key again, a list is no longer the one that was being copied.
     #[test]
+    #[cfg_attr(miri, ignore)]
     fn a_list_that_leaves_and_comes_back_is_copied_anew() {
         let names: Vec<String> = (0..900).map(|number| format!("name:{number}")).collect();
         let names: Vec<&[u8]> = names.iter().map(String::as_bytes).collect();

@@ -175,7 +175,7 @@ mod tests {
         let mut random = Random::seeded(3);
         let partition = filled(if cfg!(miri) { 60 } else { 3_000 });
         let all = whole(&partition);
-        for _ in 0..20 {
+        for _ in 0..if cfg!(miri) { 2 } else { 20 } {
             // Ends that have nothing to do with homes, as those of another table.
             let mut at = 0;
             let (mut digest, mut keys, mut bytes) = ([0u64; 2], 0, 0);

@@ -88,7 +88,7 @@ impl Partition {
 
     /// Whether the evictor has been told of all keys that it wants to know of.
     pub fn is_enrolled(&self) -> bool {
-        self.watched().is_none_or(|watch| watch.enrolled.get() >= PLACE_END)
+        self.watched().is_none_or(|watch| watch.enrolled.get() == PLACE_END)
     }
 
     /// Tells the evictor of the next keys that it does not know yet, about `keys_max` at most. To be called until the partition
@@ -286,7 +286,7 @@ mod tests {
         let mut partition = Partition::new(3);
         let evictor = Evictor::new(Policy::parse("allkeys-lru").expect("a policy"), 1);
         partition.watch(Some((Arc::clone(evictor.pulse()), PartitionId(5))));
-        let keys: Vec<String> = (0..500).map(|i| format!("key:{i}")).collect();
+        let keys: Vec<String> = (0..if cfg!(miri) { 40 } else { 500 }).map(|i| format!("key:{i}")).collect();
         for (db, key) in keys.iter().enumerate().map(|(i, key)| ((i % 3) as u8, key.as_bytes())) {
             let hash = set(&mut partition, db, key, None);
             let token = Token::new(PartitionId(5), db, hash);

@@ -365,7 +365,7 @@ fn a_short_churn_agrees_with_a_map() {
     let mut random = Random::seeded(4);
     let mut partition = Partition::new(7);
     let mut model = Model::default();
-    for step in 0..300u64 {
+    for step in 0..if cfg!(miri) { 100 } else { 300u64 } {
         let number = random.below(24) as u16;
         let key = key_of(number);
         let len = [0, 5, 30, 40, 100, 5_000][random.below(6) as usize];
