@@ -5,7 +5,7 @@ pub const MEMORY_BYTES_MAX: usize = 512 << 20;
 /// Instructions of Lua between two questions to the host, as in Redis.
 pub const TICK_INSTRUCTIONS: u32 = 100_000;
 /// Instructions after which the host is asked whether that has come to take long: one may work on a string of any length.
-pub(crate) const LOOK_INSTRUCTIONS: u32 = 4_000;
+pub(crate) const LOOK_INSTRUCTIONS: u32 = 1_000;
 /// Steps of the pattern matcher between two questions to the host: about the time of as many instructions.
 pub(crate) const TICK_STEPS: u32 = 100_000;
 /// Compiled scripts that an engine remembers; the oldest is forgotten first.
