@@ -33,7 +33,7 @@ pub(crate) fn tidy(root: &Path) -> Result<()> {
             }
             Some("md") => {
                 documents += 1;
-                findings.extend(links::check(&name, &read(path)?, &|target| exists(path, target)));
+                findings.extend(links::check(&name, &read(path)?, &|target| text_at(path, target)));
             }
             _ => {}
         }
@@ -66,6 +66,8 @@ fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn exists(document: &Path, target: &str) -> bool {
-    document.parent().is_some_and(|dir| dir.join(target).exists())
+/// What is there and is no text, as a directory or a picture, has an empty one.
+fn text_at(document: &Path, target: &str) -> Option<String> {
+    let path = document.parent()?.join(target);
+    path.exists().then(|| fs::read_to_string(&path).unwrap_or_default())
 }

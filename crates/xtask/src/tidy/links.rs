@@ -1,8 +1,7 @@
 //! Links of a Markdown document that point into the checkout must point at something.
 
-/// Findings for one document; `exists` answers for a path relative to it.
-pub(crate) fn check(name: &str, text: &str, exists: &dyn Fn(&str) -> bool) -> Vec<String> {
-    let anchors = anchors(text);
+/// Findings for one document; `text_at` gives the text at a path relative to it, if anything is there.
+pub(crate) fn check(name: &str, text: &str, text_at: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
     let mut findings = Vec::new();
     let mut fenced = false;
     for (index, line) in text.lines().enumerate() {
@@ -14,8 +13,13 @@ pub(crate) fn check(name: &str, text: &str, exists: &dyn Fn(&str) -> bool) -> Ve
         }
         for target in targets(line) {
             let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
-            let found =
-                if path.is_empty() { anchors.iter().any(|known| known == anchor) } else { exists(path) };
+            let has_anchor =
+                |text: &str| anchor.is_empty() || anchors(text).iter().any(|known| known == anchor);
+            let found = if path.is_empty() {
+                has_anchor(text)
+            } else {
+                text_at(path).is_some_and(|text| has_anchor(&text))
+            };
             if !is_elsewhere(target) && !found {
                 findings.push(format!("{name}:{}: nothing is at {target}", index + 1));
             }
@@ -59,8 +63,15 @@ mod tests {
     #[test]
     fn dead_links_are_found_and_others_are_not() {
         let text = "# The Title\n[a](b.md) [c](gone.md#x) [d](https://e.org/f) [g](#the-title) [h](#no)\n\
-                    ```\n[i](gone.md)\n```\n";
-        let findings = check("doc.md", text, &|path| path == "b.md");
-        assert_eq!(findings, ["doc.md:2: nothing is at gone.md#x", "doc.md:2: nothing is at #no"]);
+                    ```\n[i](gone.md)\n```\n[j](b.md#b) [k](b.md#no)";
+        let findings = check("doc.md", text, &|path| (path == "b.md").then(|| "## B".to_owned()));
+        assert_eq!(
+            findings,
+            [
+                "doc.md:2: nothing is at gone.md#x",
+                "doc.md:2: nothing is at #no",
+                "doc.md:6: nothing is at b.md#no"
+            ]
+        );
     }
 }
