@@ -68,16 +68,19 @@ impl Worker {
     pub(super) fn unblock_wait(&mut self, connection: Key, error: Option<&str>) {
         if let Some(at) = self.waits.iter().position(|wait| wait.connection == connection) {
             let wait = self.waits.swap_remove(at);
-            self.end_wait(&wait, error);
+            self.end_wait(
+                &wait,
+                error.map_or_else(|| Ok(self.confirmed(wait.wanted, &OnceCell::new())), Err),
+            );
         }
     }
 
-    fn end_wait(&mut self, wait: &Wait, error: Option<&str>) {
+    fn end_wait(&mut self, wait: &Wait, confirmed: Result<(bool, i64), &str>) {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, wait.version);
-        match error {
-            Some(error) => reply.error(error),
-            None => self.reply_wait(wait.wanted, &mut reply),
+        match confirmed {
+            Err(error) => reply.error(error),
+            Ok(confirmed) => reply_confirmed(wait.wanted, confirmed, &mut reply),
         }
         let target = self.target(Owner::Connection(wait.connection), wait.slot);
         self.note_blocked(target, false);
@@ -116,7 +119,7 @@ impl Worker {
                 Wanted::Logs { own: wanted, replicas: others, .. } => own >= wanted && replicas >= others,
             };
             if is_enough || wait.deadline.is_some_and(|deadline| deadline <= now) {
-                self.end_wait(&wait, None);
+                self.end_wait(&wait, Ok((own, replicas)));
             } else {
                 self.waits.push(wait);
             }
@@ -124,12 +127,7 @@ impl Worker {
     }
 
     pub(super) fn reply_wait(&self, wanted: Wanted, reply: &mut Reply<'_>) {
-        let (own, replicas) = self.confirmed(wanted, &OnceCell::new());
-        if matches!(wanted, Wanted::Logs { .. }) {
-            reply.array(2);
-            reply.integer(i64::from(own));
-        }
-        reply.integer(replicas);
+        reply_confirmed(wanted, self.confirmed(wanted, &OnceCell::new()), reply);
     }
 
     /// Whether this node's log is where it is wanted, and how many replicas are: that takes a look at all partitions, unless it is `known`.
@@ -160,4 +158,12 @@ impl Shared {
         let counts = map.assignments.iter().map(|assignment| assignment.in_sync.len() as i64 - 1);
         counts.min().unwrap_or(0).max(0)
     }
+}
+
+fn reply_confirmed(wanted: Wanted, (own, replicas): (bool, i64), reply: &mut Reply<'_>) {
+    if matches!(wanted, Wanted::Logs { .. }) {
+        reply.array(2);
+        reply.integer(i64::from(own));
+    }
+    reply.integer(replicas);
 }
