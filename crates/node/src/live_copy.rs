@@ -8,6 +8,9 @@ use crate::shared::Shared;
 use std::sync::Arc;
 use stdx::{Cursor, Epoch, PartitionId};
 
+/// How much of the rest is taken for what was written meanwhile: more than as much, or a queue that grows would have no end.
+const CATCH_UP_PERCENT: usize = 150;
+
 /// What a partition keeps for a copy that is being made of it.
 #[derive(Default)]
 pub(crate) struct Copying {
@@ -95,7 +98,7 @@ impl LiveCopy {
             let copying = state.copying.as_mut().filter(|_| is_same_life).ok_or(NoCopy::NotNow)?;
             let written = std::mem::take(&mut copying.written);
             let (piece, next) = state.piece(cursor);
-            owed_bytes.get_or_insert(written.len() * 3 / 2);
+            owed_bytes.get_or_insert(written.len() * CATCH_UP_PERCENT / 100);
             taken_bytes += piece.len();
             self.written_bytes += written.len();
             pieces.extend([written, piece].into_iter().filter(|bytes| !bytes.is_empty()));

@@ -18,6 +18,8 @@ use stdx::{Random, Wall};
 const PACKED_FIELDS_MAX: usize = 512;
 /// Fields that are chosen by chance before one is taken in order, where some are due.
 const RANDOM_TRIES_MAX: usize = 20;
+/// While one field in so many is due at most, those tries all but surely meet one that is not.
+const DUE_SHARE: usize = 4;
 
 /// A hash to read.
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +90,7 @@ impl<'a> HashRef<'a> {
 
     /// Whether the time of more than a quarter of its fields is over and nobody has removed them yet: drawing one that is there may take long.
     pub fn has_many_due(&self) -> bool {
-        matches!(self.0, Repr::Expiring(hash, now) if hash.due_len(now) > hash.fields().len() / 4)
+        matches!(self.0, Repr::Expiring(hash, now) if hash.due_len(now) > hash.fields().len() / DUE_SHARE)
     }
 
     /// The value of a field.
