@@ -123,7 +123,6 @@ mod tests {
 
     /// Under its old key again, a list is no longer the one that was being copied.
     #[test]
-    #[cfg_attr(miri, ignore)]
     fn a_list_that_leaves_and_comes_back_is_copied_anew() {
         let names: Vec<String> = (0..900).map(|number| format!("name:{number}")).collect();
         let names: Vec<&[u8]> = names.iter().map(String::as_bytes).collect();
