@@ -368,3 +368,23 @@ fn what_is_too_much_for_a_record_is_refused_before_it_is_done() {
     assert_eq!(last, format!("*5\r\n+OK\r\n+OK\r\n{too_much}{too_much}:1\r\n"));
     assert_eq!(node.run(&["RENAME {k}a {k}b"]), "+OK\r\n");
 }
+
+#[test]
+fn a_copy_is_lost_when_its_partition_begins_anew() {
+    let mut node = Node::start(&Book::new(false), &BTreeMap::new());
+    for key in 0..500 {
+        node.run(&[&format!("SET {{t}}{key} {}", "x".repeat(400))]);
+    }
+    let partition = PartitionId::of_key(b"{t}", 256);
+    let mut copy = node.shared.begin_copy(partition).expect("it is held");
+    copy.take(|| panic!("there is more")).expect("it is still held");
+    let mut map = (*node.shared.map()).clone();
+    map.version.0 += 1;
+    let assignment = &mut map.assignments[usize::from(partition.0)];
+    assignment.epoch.0 += 1;
+    (assignment.reign, assignment.born) = (assignment.epoch, assignment.epoch);
+    node.shared.apply_map(Arc::new(map));
+    assert_eq!(copy.take(|| panic!("a copy of two lives must not be marked")), Err(NoCopy::NotNow));
+    drop(copy);
+    assert_eq!(node.shared.copy_partition(partition), Ok(Vec::new()));
+}
