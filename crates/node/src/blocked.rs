@@ -2,7 +2,7 @@
 //!
 //! A client stands in the queue of each of its keys, in the order in which clients began to wait. When a key changes and
 //! has something to take, the first who takes is woken: it tries again, which changes the key and wakes the next, or stands
-//! in line anew, at its old place, if somebody else was faster. What only reads is woken by every change. The queues live
+//! in line anew, at its old place, if somebody else was faster. What only reads is woken by every change but those of consumers. The queues live
 //! under the partition's lock and do not move with it: when this node is the primary no longer, all are woken and look for
 //! the next one.
 
