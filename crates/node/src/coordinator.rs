@@ -7,13 +7,12 @@
 //! precautions taken for it stay in force (a promoted learner is required, a partition handed over is held), and an
 //! `Assert` is proposed to force the epoch on.
 
-use crate::partition::{Door, State};
+use crate::partition::Door;
 use crate::shared::Shared;
-use cluster::map::{Applied, ClusterMap, Member, PartitionChange, PartitionOp};
+use cluster::map::{Applied, ClusterMap, PartitionChange, PartitionOp};
 use cluster::planner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId, planted};
 
@@ -25,8 +24,6 @@ const HAND_OVER_PERIOD: Duration = Duration::from_millis(20);
 const DRAIN_MAX: Duration = Duration::from_millis(50);
 /// Pause after a hand-over that was given up: its clients were held for nothing, and soon would be again.
 const GIVEN_UP_PERIOD: Duration = Duration::from_millis(500);
-/// A partition does not go back so soon to a process that has handed it over although the ring wants it there: that one is about to stop.
-const KEPT_AT_LEAST: Duration = Duration::from_secs(5);
 /// An in-sync replica that confirms nothing for so long while something is unconfirmed leaves the set.
 const LAG_MAX: Duration = Duration::from_millis(1_500);
 /// How often the map is looked through for promotions and lagging replicas.
@@ -73,10 +70,6 @@ impl Coordinator {
         }
     }
 
-    fn is_stopping(&self) -> bool {
-        self.shared.hands_over_all.load(Ordering::Acquire)
-    }
-
     /// Changes to propose now; empty if there is nothing, or a batch is still outstanding.
     pub fn next(&mut self, now: Mono) -> Vec<PartitionChange> {
         let map = self.shared.map();
@@ -89,7 +82,7 @@ impl Coordinator {
         }
         if now.since(self.looked_at) >= LOOK_PERIOD {
             self.looked_at = now;
-            if !self.is_stopping() {
+            if !self.shared.is_stopping() {
                 self.look(&map, now);
             }
             self.prepare_hand_overs(&map, now);
@@ -179,7 +172,7 @@ impl Coordinator {
 
     fn prepare_hand_overs(&mut self, map: &ClusterMap, now: Mono) {
         let busy = self.pending.values().any(|pending| matches!(pending.op, PartitionOp::HandOver { .. }));
-        let is_stopping = self.is_stopping();
+        let is_stopping = self.shared.is_stopping();
         if !is_stopping && (busy || now < self.hand_over_from) {
             return;
         }
@@ -198,12 +191,15 @@ impl Coordinator {
                 continue;
             }
             let mut state = cell.state.lock();
+            // The ring still wants partitions at a node that has given them up in order to stop.
+            let takes_it = |peer: &replication::Peer| {
+                peer.node == to
+                    && peer.stage == replication::Stage::Streaming
+                    && (is_stopping || !peer.stopping)
+            };
             let is_ready = state.epoch == expected
                 && state.door == Door::Open
-                && (is_stopping || !came_from(&state, map.member(to), now))
-                && state.primary().is_some_and(|primary| {
-                    primary.peers().iter().any(|p| p.node == to && p.stage == replication::Stage::Streaming)
-                });
+                && state.primary().is_some_and(|primary| primary.peers().iter().any(takes_it));
             if is_ready {
                 state.door = if planted("serve-during-a-hand-over") { Door::Open } else { Door::HandingOver };
                 let op = PartitionOp::HandOver { to };
@@ -247,13 +243,6 @@ impl Coordinator {
         self.shared.release(released);
         self.shared.changed();
     }
-}
-
-/// Whether this very process has handed the partition over to this node lately.
-fn came_from(state: &State, to: Option<&Member>, now: Mono) -> bool {
-    state.came.zip(to).is_some_and(|((node, incarnation, at), to)| {
-        (node, incarnation) == (to.node, to.incarnation) && now.since(at) < KEPT_AT_LEAST
-    })
 }
 
 /// An in-sync replica that cannot be continued: it has records of the last reign that this primary never had.

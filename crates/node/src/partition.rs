@@ -86,8 +86,6 @@ pub(crate) struct State {
     /// The last record of a whole copy that is held without a role: restored at the start, or left when the role ended and
     /// likely to be wanted again.
     unowned: Option<Seq>,
-    /// The process that has given this up to this node, by node and incarnation, and when.
-    pub(crate) came: Option<(NodeId, u64, Mono)>,
 }
 
 /// A reply that waits for a commit.
@@ -136,7 +134,6 @@ impl State {
             unheard: None,
             copying: None,
             unowned: None,
-            came: None,
         }
     }
 

@@ -37,6 +37,11 @@ impl Shared {
         self.hands_over_all.store(true, Ordering::Release);
     }
 
+    /// Whether [`Shared::hand_over_all`] has been called.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.hands_over_all.load(Ordering::Acquire)
+    }
+
     /// Begins a `CLIENT PAUSE`, or has the one in force last longer or hold back more.
     pub(crate) fn pause(&self, until: Mono, what: Pause, now: Mono) {
         let mut paused = self.paused.lock();

@@ -87,11 +87,12 @@ pub fn encode(out: &mut Vec<u8>, message: &Message<'_>) {
             }
             put_bytes(out, effects);
         }
-        Message::Position { reign, stream, last, usable, order } => {
+        Message::Position { reign, stream, last, usable, order, stopping } => {
             head(out, POSITION, *reign);
             put_u64(out, *stream);
             put_seq(out, *last);
-            out.push(u8::from(*usable));
+            // Earlier versions take anything but 0 for usable.
+            out.push(if *usable { 1 | u8::from(*stopping) << 1 } else { 0 });
             put_u64(out, *order);
         }
         Message::Differing { reign, stream, reached, spans } => {
@@ -140,8 +141,9 @@ pub fn decode(bytes: &[u8]) -> Result<Message<'_>, CodecError> {
             Message::Chunk { reign, stream, replaces, effects: reader.sized()?.into(), done: bits & 1 != 0 }
         }
         POSITION => {
-            let (last, usable) = (reader.seq()?, reader.u8()? != 0);
-            Message::Position { reign, stream, last, usable, order: reader.u64()? }
+            let (last, bits) = (reader.seq()?, reader.u8()?);
+            let (usable, stopping) = (bits & 1 != 0, bits & 2 != 0);
+            Message::Position { reign, stream, last, usable, order: reader.u64()?, stopping }
         }
         DIFFERING => {
             let reached = reader.u64()?;
@@ -249,7 +251,8 @@ mod tests {
             Message::Compare { reign, stream, from: 1, spans: vec![SpanDigest { to: 7, digest: [8, 9] }; 2] },
             Message::Chunk { reign, stream, replaces: None, effects: b"xyz"[..].into(), done: true },
             Message::Chunk { reign, stream, replaces: Some(span), effects: b"xyz"[..].into(), done: false },
-            Message::Position { reign, stream, last: seq, usable: false, order: 5 },
+            Message::Position { reign, stream, last: seq, usable: false, order: 5, stopping: false },
+            Message::Position { reign, stream, last: seq, usable: true, order: 5, stopping: true },
             Message::Differing { reign, stream, reached: 9, spans: vec![span; 3] },
             Message::Ack { reign, stream, counter: 7, chunks: 2 },
             Message::Fenced { reign },

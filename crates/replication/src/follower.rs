@@ -110,8 +110,8 @@ impl Follower {
     }
 
     fn position(&self, copy: &dyn Applier) -> Message<'static> {
-        let (usable, order) = (self.stage == Stage::Usable, copy.order());
-        Message::Position { reign: self.reign, stream: self.stream, last: self.log.last(), usable, order }
+        let (last, usable, order) = (self.log.last(), self.stage == Stage::Usable, copy.order());
+        Message::Position { reign: self.reign, stream: self.stream, last, usable, order, stopping: false }
     }
 
     /// The stream does not fit the copy: says so once and waits to be attached anew.

@@ -84,6 +84,8 @@ pub enum Message<'a> {
         usable: bool,
         /// As [`crate::Applier::order`]: 0 if there is nothing to compare.
         order: u64,
+        /// Its node is about to stop, and is not to be made primary. Said only of a usable copy.
+        stopping: bool,
     },
     /// Follower: the answer to a Compare.
     Differing {
@@ -137,6 +139,7 @@ impl Message<'_> {
             | Message::Behind { .. } => None,
         }
     }
+
     /// The same message, independent of what it was borrowed from.
     pub fn into_owned(self) -> Message<'static> {
         match self {
@@ -151,8 +154,8 @@ impl Message<'_> {
             Message::Compare { reign, stream, from, spans } => {
                 Message::Compare { reign, stream, from, spans }
             }
-            Message::Position { reign, stream, last, usable, order } => {
-                Message::Position { reign, stream, last, usable, order }
+            Message::Position { reign, stream, last, usable, order, stopping } => {
+                Message::Position { reign, stream, last, usable, order, stopping }
             }
             Message::Differing { reign, stream, reached, spans } => {
                 Message::Differing { reign, stream, reached, spans }

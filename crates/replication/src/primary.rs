@@ -86,6 +86,8 @@ pub struct Peer {
     pub acked: u64,
     /// When it last made progress, or last had nothing to do.
     pub progress_at: Mono,
+    /// Whether its node was about to stop when it was attached.
+    pub stopping: bool,
     /// The stream attached last.
     stream: u64,
     /// The next Attach waits for the retry timer.
@@ -233,6 +235,7 @@ impl Primary {
                     sent: 0,
                     acked: 0,
                     progress_at: now,
+                    stopping: false,
                     stream: 0,
                     awaits_retry: false,
                     order: 0,
@@ -329,10 +332,11 @@ impl Primary {
         let Some(index) = self.peers.iter().position(|peer| peer.node == from) else { return };
         let current = self.peers[index].stream;
         match message {
-            Message::Position { reign: theirs, stream, last, usable, order }
+            Message::Position { reign: theirs, stream, last, usable, order, stopping }
                 if theirs == reign && stream == current =>
             {
                 self.peers[index].order = order;
+                self.peers[index].stopping = stopping;
                 self.position(index, last, usable, now);
             }
             Message::Differing { reign: theirs, stream, reached, spans }

@@ -33,7 +33,7 @@ fn round_trips(growth: u32) -> Option<u32> {
     let (reign, stream) = (REIGN, 1);
     primary.step(
         PEER,
-        Message::Position { reign, stream, last: Seq::default(), usable: false, order: 0 },
+        Message::Position { reign, stream, last: Seq::default(), usable: false, order: 0, stopping: false },
         NOW,
     );
     (1..200).find(|_| {

@@ -93,7 +93,7 @@ fn attach(stream: u64) -> Message<'static> {
 }
 
 fn position(stream: u64, last: Seq, usable: bool) -> Message<'static> {
-    Message::Position { reign: REIGN, stream, last, usable, order: 0 }
+    Message::Position { reign: REIGN, stream, last, usable, order: 0, stopping: false }
 }
 
 fn ack(stream: u64, counter: u64, chunks: u32) -> Message<'static> {
@@ -414,7 +414,11 @@ fn a_copy_in_another_order_is_not_compared() {
         primary.set_peers(REIGN, &[], &[PEER], NOW);
         pump(&mut primary, false);
         let last = seq(4, 3);
-        primary.step(PEER, Message::Position { reign: REIGN, stream: 1, last, usable: true, order }, NOW);
+        primary.step(
+            PEER,
+            Message::Position { reign: REIGN, stream: 1, last, usable: true, order, stopping: false },
+            NOW,
+        );
         let sent = pump(&mut primary, false);
         assert!(matches!(
             &sent[..],
@@ -429,8 +433,14 @@ fn an_answer_to_no_question_makes_the_primary_begin_anew() {
     let mut primary = Primary::new(REIGN, Log::starting_after(seq(5, 9)));
     primary.set_peers(REIGN, &[], &[PEER], NOW);
     pump(&mut primary, false);
-    let position =
-        Message::Position { reign: REIGN, stream: 1, last: seq(4, 3), usable: false, order: ORDER };
+    let position = Message::Position {
+        reign: REIGN,
+        stream: 1,
+        last: seq(4, 3),
+        usable: false,
+        order: ORDER,
+        stopping: false,
+    };
     primary.step(PEER, position, NOW);
     let sent = pump(&mut primary, false);
     assert!(matches!(&sent[..], [(_, Message::SyncBegin { keep: true, .. }), (_, Message::Compare { .. })]));

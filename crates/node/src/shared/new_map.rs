@@ -4,7 +4,7 @@ use super::Shared;
 use crate::partition::Aftermath;
 use crate::routing::Routing;
 use crate::target::{Delivery, Mail, Target};
-use cluster::map::{Assignment, ClusterMap, Member, MemberState};
+use cluster::map::{Assignment, ClusterMap, MemberState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stdx::{NodeId, PartitionId};
@@ -80,11 +80,6 @@ impl Shared {
                 continue;
             }
             let aftermath = state.assign(self.me(), assignment, (keep, is_alone), now);
-            if assignment.primary == Some(self.me())
-                && let Some(member) = given_up_by(before, assignment, cell.id)
-            {
-                state.came = Some((member.node, member.incarnation, now));
-            }
             let pump = aftermath.pump && !std::mem::replace(&mut state.pump_queued, true);
             drop(state);
             self.watch_by_role(cell.id);
@@ -107,13 +102,6 @@ impl Shared {
         }
         aftermath.garbage.into_iter().for_each(|garbage| self.free(garbage));
     }
-}
-
-/// Who was primary before, as the ring wants it, and has handed the partition over: one that has failed does not hold it any more.
-fn given_up_by<'m>(before: &'m ClusterMap, now: &Assignment, id: PartitionId) -> Option<&'m Member> {
-    let primary = before.assignment(id)?.primary.filter(|node| now.primary != Some(*node))?;
-    let is_wanted = before.desired().get(usize::from(id.0))?.first() == Some(&primary);
-    before.member(primary).filter(|_| is_wanted && now.in_sync.contains(&primary))
 }
 
 /// Whether this node, where it has no role in a partition, is likely to get one, so that what it holds is worth keeping: the ring

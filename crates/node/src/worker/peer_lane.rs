@@ -277,7 +277,10 @@ impl Worker {
             if state.store.has_garbage() {
                 garbage.push(state.store.take_garbage());
             }
-            let Some(answer) = answer else { continue };
+            let Some(mut answer) = answer else { continue };
+            if let Message::Position { usable: true, stopping, .. } = &mut answer {
+                *stopping = self.shared.is_stopping();
+            }
             match state.kept.as_ref().map(|kept| &kept.journal).filter(|journal| journal.confirms()) {
                 // What this node confirms has to survive its own restart.
                 Some(journal) => {

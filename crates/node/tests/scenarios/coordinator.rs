@@ -19,8 +19,7 @@ fn displaced() -> (Cluster, String, usize) {
     let key = cluster.key_on(0, "k");
     let replica = cluster.replicas_of(&key)[0];
     cluster.change(&key, PartitionOp::HandOver { to: id(replica) });
-    // Before, it would not go back to where it came from.
-    cluster.run(Duration::from_secs(5));
+    cluster.run(Duration::from_millis(100));
     cluster.control.proposed.clear();
     (cluster, key, replica)
 }
@@ -162,7 +161,7 @@ fn a_node_that_is_about_to_stop_hands_over_everything_and_gets_nothing_back() {
     cluster.control.coordinates = true;
     cluster.nodes[0].shared.hand_over_all();
     let (began, mut written, mut elapsed) = (cluster.now(), 0, Duration::ZERO);
-    while elapsed < Duration::from_millis(1_900) {
+    while elapsed < Duration::from_secs(6) {
         written += 1;
         for (client, key) in clients.iter().zip(&keys) {
             let before = cluster.now();
@@ -174,6 +173,20 @@ fn a_node_that_is_about_to_stop_hands_over_everything_and_gets_nothing_back() {
         let is_primary = cluster.control.map.assignments.iter().any(|held| held.primary == Some(id(0)));
         assert!(!is_primary || elapsed < Duration::from_millis(100), "{elapsed:?}");
     }
+}
+
+/// As when a member returns while a hand-over is on its way that the ring wanted without it.
+#[test]
+fn a_partition_goes_back_at_once_to_a_node_that_stays() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let key = cluster.key_on(0, "k");
+    let replica = cluster.replicas_of(&key)[0];
+    cluster.change(&key, PartitionOp::HandOver { to: id(replica) });
+    cluster.control.coordinates = true;
+    let began = cluster.now();
+    cluster.until_settled();
+    let took = cluster.now().since(began);
+    assert!(took < Duration::from_millis(200), "{took:?}");
 }
 
 #[test]
