@@ -1,7 +1,8 @@
 //! Eviction on a node: the evictor chooses among the keys that this node is primary of, and removals are effects.
 //!
 //! Replicas never evict by themselves: they hear of removals as of any other change (rule 10 of the design). A node counts
-//! all that it holds against its limit, copies of others' partitions too, and makes room among what it may change.
+//! all that it holds against its limit, copies of others' partitions too, and makes room among what it may change. What keeps
+//! those copies from crowding out its own keys is [`crate::allowance`].
 
 use crate::cells::Cells;
 use crate::partition::{Door, Role, State};
@@ -11,7 +12,7 @@ use commands::events::Event;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Wall};
 use store::Partition;
@@ -33,6 +34,8 @@ pub(crate) struct Eviction {
     enrolling: Mutex<VecDeque<PartitionId>>,
     /// Whether there are any.
     is_enrolling: AtomicBool,
+    /// Keys are evicted above so many bytes for the sake of replicas: see [`crate::allowance`].
+    pub(crate) allowed_bytes: AtomicU64,
 }
 
 /// How making room went.
@@ -63,6 +66,7 @@ impl Eviction {
             is_on: AtomicBool::new(false),
             enrolling: Mutex::default(),
             is_enrolling: AtomicBool::new(false),
+            allowed_bytes: AtomicU64::new(u64::MAX),
         }
     }
 }
@@ -202,6 +206,12 @@ impl Shared {
         self.platform.memory_used().unwrap_or_else(|| self.data_bytes())
     }
 
+    /// The same without what has been removed and is not freed yet.
+    pub(crate) fn memory_kept(&self) -> u64 {
+        let discarded = self.platform.discarded_bytes();
+        self.memory_used().saturating_sub(discarded)
+    }
+
     /// What the calling thread allocates counts no longer against `maxmemory`, or does again; see [`crate::Platform::set_apart`].
     pub fn set_apart(&self, is_apart: bool) {
         self.platform.set_apart(is_apart);
@@ -251,7 +261,7 @@ impl Shared {
     }
 
     /// The room that there is without evicting. For what has been removed and is not freed yet nothing is evicted, and nothing refused.
-    fn room_at_hand(&self, limit: u64) -> Room {
+    pub(crate) fn room_at_hand(&self, limit: u64) -> Room {
         // In this order: what is freed in between must not be missed by both.
         let discarded = self.platform.discarded_bytes();
         match self.memory_used().saturating_sub(limit) {

@@ -20,9 +20,9 @@ mod scope;
 
 pub(crate) use self::decode::{decode, decode_brief};
 pub(crate) use self::scope::Scope;
-use crate::changes;
 use crate::words::WordIter;
 pub(crate) use crate::words::Words;
+use crate::{allowance, changes};
 use protocol::Version;
 use smallvec::SmallVec;
 use std::num::NonZeroU64;
@@ -232,6 +232,8 @@ pub(crate) enum Frame<'a> {
     },
     /// About keys that have changed.
     Changes(changes::Message<'a>),
+    /// About the room that a replica has.
+    Allowance(allowance::Message),
 }
 
 /// The bytes are not a frame of this version: the link is closed.

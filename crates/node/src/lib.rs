@@ -14,6 +14,7 @@
 //! Must not know sockets, files or threads: the `hypercache` crate brings those, and so does the simulator.
 
 mod agreed;
+mod allowance;
 mod big_keys;
 mod blocked;
 mod call;

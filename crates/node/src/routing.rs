@@ -2,6 +2,7 @@
 
 use crate::frame::Route;
 use cluster::map::{Assignment, ClusterMap, MemberState};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use stdx::{Epoch, MapVersion, NodeId, PartitionId};
 
@@ -23,6 +24,10 @@ pub(crate) enum Destination {
 pub(crate) struct Routing {
     pub(crate) map: Arc<ClusterMap>,
     pub(crate) me: NodeId,
+    /// Partitions in which this node has a role.
+    pub(crate) held: Vec<PartitionId>,
+    /// Nodes that have, or are getting, copies of partitions that this node is primary of.
+    pub(crate) followers: BTreeSet<NodeId>,
     primaries: Vec<Option<NodeId>>,
     reigns: Vec<Epoch>,
     /// The reign, where this node is primary.
@@ -34,7 +39,10 @@ impl Routing {
         let alive =
             |node: &NodeId| map.members.get(node).is_some_and(|member| member.state != MemberState::Down);
         let own = |a: &Assignment| (a.primary.filter(alive) == Some(me)).then_some(a.reign);
+        let led = map.assignments.iter().filter(|a| a.primary == Some(me));
         Routing {
+            held: map.partitions_of(me).map(|(id, _)| id).collect(),
+            followers: led.flat_map(|a| a.replicas().chain(a.learners.iter().copied())).collect(),
             own: map.assignments.iter().map(own).collect(),
             primaries: map.assignments.iter().map(|a| a.primary.filter(alive)).collect(),
             reigns: map.assignments.iter().map(|a| a.reign).collect(),

@@ -361,6 +361,7 @@ impl Worker {
             self.timeout_at = self.now + TIMEOUT_PERIOD;
             self.refresh_limits();
             self.shared.digest_evictions();
+            self.ask_for_allowance();
             self.make_room(Duration::ZERO);
             self.time_out_forwards();
             if self.routing.partitions() == 0 {

@@ -91,8 +91,7 @@ pub fn encode(out: &mut Vec<u8>, message: &Message<'_>) {
             head(out, POSITION, *reign);
             put_u64(out, *stream);
             put_seq(out, *last);
-            // Earlier versions take anything but 0 for usable.
-            out.push(if *usable { 1 | u8::from(*stopping) << 1 } else { 0 });
+            out.push(u8::from(*usable) | u8::from(*stopping) << 1);
             put_u64(out, *order);
         }
         Message::Differing { reign, stream, reached, spans } => {

@@ -84,7 +84,7 @@ pub enum Message<'a> {
         usable: bool,
         /// As [`crate::Applier::order`]: 0 if there is nothing to compare.
         order: u64,
-        /// Its node is about to stop, and is not to be made primary. Said only of a usable copy.
+        /// Its node is about to stop, and is not to be made primary.
         stopping: bool,
     },
     /// Follower: the answer to a Compare.

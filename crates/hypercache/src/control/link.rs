@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dialer                                                            acceptor
-//!   GET /internal/link, Upgrade: hypercache-link/5
+//!   GET /internal/link, Upgrade: hypercache-link/6
 //!     cluster, from, from incarnation, to, to incarnation, kind,
 //!     encrypted, nonce A, proof = MAC("hello", all of these)  ---->  400, 401, 403, 409 or 426 with a reason, or
 //!                         <----  101: incarnation, nonce B
@@ -47,7 +47,7 @@ pub(super) use encrypt::{Carrier, Encryption};
 
 /// Where links are asked for.
 pub const LINK_PATH: &str = "/internal/link";
-const PROTOCOL: &str = "hypercache-link/5";
+const PROTOCOL: &str = "hypercache-link/6";
 /// Longest a handshake may take, from the first byte sent.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Handshakes in progress at once as acceptor, and as dialer.

@@ -4,8 +4,8 @@ use super::{
     BRIEF_HEADER_BYTES, Brief, FRAME_BYTES_MAX, Frame, KEYS, Malformed, REPLICATION, REQUEST, RESPONSE,
     RequestRef, Route, Scope, Status, WITH_PASS,
 };
-use crate::changes;
 use crate::words::WordIter;
+use crate::{allowance, changes};
 use protocol::Version;
 use smallvec::SmallVec;
 use std::num::NonZeroU64;
@@ -72,6 +72,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
             let partition = PartitionId(reader.u16()?);
             let message = replication::decode(reader.bytes).map_err(|_| Malformed)?;
             Frame::Replication { partition, message }
+        }
+        kind @ (allowance::USES | allowance::MAY_USE) => {
+            Frame::Allowance(allowance::Message::decode(kind, reader.bytes)?)
         }
         kind => Frame::Changes(changes::message(kind, reader.bytes)?),
     };

@@ -23,7 +23,7 @@ use stdx::{NodeId, PartitionId};
 
 /// With more than this waiting to be sent on a link, records for its node wait in the logs of their partitions, which are
 /// bounded.
-const OUTPUT_BYTES_MAX: usize = 32 * 1024 * 1024;
+pub(super) const OUTPUT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// What one worker tells another about waiting replies.
 type Letter = Vec<(Target, Delivery)>;
@@ -67,6 +67,8 @@ pub(super) struct Link {
     pub(super) refusals: u64,
     /// Partitions of requests that were refused although a later one on them could be executed, with the number of the refusal.
     pub(super) refused: HashMap<PartitionId, u64>,
+    /// The memory that this node may use, as the other has said last.
+    pub(super) allowed_bytes: u64,
     pub(super) closing: bool,
     pub(super) flush_queued: bool,
 }
@@ -94,6 +96,7 @@ impl Worker {
             era: 0,
             refusals: 0,
             refused: HashMap::new(),
+            allowed_bytes: u64::MAX,
             closing: false,
             flush_queued: false,
         });
@@ -417,6 +420,10 @@ impl Worker {
                     let taken = run.take_message(partition, message);
                     debug_assert!(taken.is_ok(), "an empty run takes anything");
                 }
+            }
+            Frame::Allowance(message) => {
+                self.handle_run(key, peer, run, released);
+                self.take_allowance(key, message);
             }
             Frame::Changes(changes::Message::Listen(on)) => self.shared.listen(self.listener(Some(key)), on),
             Frame::Changes(changes::Message::Happened(body)) => {

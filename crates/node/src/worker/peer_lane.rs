@@ -278,7 +278,7 @@ impl Worker {
                 garbage.push(state.store.take_garbage());
             }
             let Some(mut answer) = answer else { continue };
-            if let Message::Position { usable: true, stopping, .. } = &mut answer {
+            if let Message::Position { stopping, .. } = &mut answer {
                 *stopping = self.shared.is_stopping();
             }
             match state.kept.as_ref().map(|kept| &kept.journal).filter(|journal| journal.confirms()) {

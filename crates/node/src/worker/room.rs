@@ -1,10 +1,15 @@
 //! Keeping to `maxmemory`: before commands that need room, and between turns.
 
 use super::Worker;
+use super::links::OUTPUT_BYTES_MAX;
+use crate::allowance::Message;
 use crate::eviction::Room;
 use crate::stats::Counter;
+use crate::target::Key;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use stdx::NodeId;
+use store::eviction::Policy;
 
 /// How long a command waits for room while there is much more data than the limit allows.
 const EVICTING_MAX: Duration = Duration::from_millis(5);
@@ -50,16 +55,71 @@ impl Worker {
     pub(super) fn make_room(&mut self, patience: Duration) -> Room {
         self.is_evicting = false;
         let limit = self.limits.memory_bytes_max;
-        if limit == 0 || self.shared.memory_used() <= limit {
+        if limit == 0 {
             return Room::Enough;
         }
+        let aim = limit.min(self.shared.eviction.allowed_bytes.load(Ordering::Relaxed));
+        let used = self.shared.memory_used();
+        if used <= aim {
+            return Room::Enough;
+        }
+        // For the sake of a replica keys are evicted, but no command waits long or is refused.
+        let patience = if used > limit { patience } else { Duration::ZERO };
         let (mut count, pump) = (0, &mut self.pump);
-        let room = self.shared.make_room(limit, (self.now, patience), &mut |evicted| {
+        let room = self.shared.make_room(aim, (self.now, patience), &mut |evicted| {
             count += 1;
             pump.extend(evicted);
         });
         self.stat(Counter::Evicted, count);
-        self.is_evicting = count > 0 && self.shared.memory_used() > limit;
-        room
+        self.is_evicting = count > 0 && self.shared.memory_used() > aim;
+        if room == Room::Enough { room } else { self.shared.room_at_hand(limit) }
+    }
+
+    /// Asks the replicas how much memory this node may use. One worker is enough for that.
+    pub(super) fn ask_for_allowance(&mut self) {
+        if self.index != 0 {
+            return;
+        }
+        let evicts = self.limits.memory_bytes_max > 0 && self.limits.eviction != Policy::NoEviction;
+        let peers: Vec<(NodeId, Key)> = self.peers.iter().map(|(node, key)| (*node, *key)).collect();
+        for (node, key) in peers {
+            let Some(link) = self.links.get_mut(key) else { continue };
+            if !evicts || !self.routing.followers.contains(&node) {
+                link.allowed_bytes = u64::MAX;
+            } else if link.output.len() <= OUTPUT_BYTES_MAX {
+                // On a full link it would overtake records.
+                Message::Uses(self.shared.memory_kept()).encode(&mut link.output);
+                self.queue_link_flush(key);
+            }
+        }
+        self.keep_to_allowance();
+    }
+
+    /// A primary's question about memory, or a replica's answer.
+    pub(super) fn take_allowance(&mut self, key: Key, message: Message) {
+        let Some(link) = self.links.get_mut(key) else { return };
+        match message {
+            Message::Uses(bytes) => {
+                if let Some(allowed) = self.shared.allowance(bytes, &self.limits) {
+                    Message::MayUse(allowed).encode(&mut link.output);
+                }
+            }
+            Message::MayUse(bytes) => {
+                link.allowed_bytes = bytes;
+                self.keep_to_allowance();
+            }
+        }
+    }
+
+    fn keep_to_allowance(&self) {
+        let links = self.peers.values().filter_map(|key| self.links.get(*key));
+        let allowed = match links.map(|link| link.allowed_bytes).min() {
+            Some(least) if least < self.limits.memory_bytes_max => {
+                let Some(floor) = self.shared.memory_at_reserve(&self.limits) else { return };
+                least.max(floor)
+            }
+            _ => u64::MAX,
+        };
+        self.shared.eviction.allowed_bytes.store(allowed, Ordering::Relaxed);
     }
 }

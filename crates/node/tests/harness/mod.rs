@@ -33,8 +33,10 @@ pub(crate) struct Setup {
     pub(crate) forward_timeout: Duration,
     /// Nodes have journals, and after [`Cluster::restart`] what is in them.
     pub(crate) keeps: bool,
-    /// The number of a node, its `maxmemory` and its policy; the others have no limit.
+    /// The number of a node, its `maxmemory` and its policy.
     pub(crate) limited: Option<(usize, u64, Policy)>,
+    /// The `maxmemory` of the others, under the same policy; 0 for no limit.
+    pub(crate) others_limit: u64,
     /// Nodes answer reads from copies while there is no quorum.
     pub(crate) stale_reads: bool,
     pub(crate) redirects: bool,
@@ -55,6 +57,7 @@ impl Default for Setup {
             forward_timeout: Duration::from_secs(2),
             keeps: false,
             limited: None,
+            others_limit: 0,
             stale_reads: false,
             redirects: false,
             logs_all: false,
@@ -311,7 +314,8 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         Some((limited, memory_bytes_max, eviction)) if limited == index => {
             Limits { memory_bytes_max, eviction, ..limits }
         }
-        _ => limits,
+        Some((_, _, eviction)) => Limits { memory_bytes_max: setup.others_limit, eviction, ..limits },
+        None => limits,
     };
     let proposals = Arc::default();
     let platform = platform::TestPlatform {

@@ -13,6 +13,7 @@ mod filters;
 mod functions;
 mod leases;
 mod limits;
+mod memory;
 mod monitor;
 mod near_cache;
 mod order;

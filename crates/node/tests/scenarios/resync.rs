@@ -18,6 +18,7 @@ const KEEPS: Setup = Setup {
     forward_timeout: Duration::from_secs(2),
     keeps: true,
     limited: None,
+    others_limit: 0,
     stale_reads: false,
     redirects: false,
     logs_all: false,

@@ -1,0 +1,71 @@
+//! `maxmemory` on nodes that hold copies of each other's partitions.
+
+use crate::harness::{Cluster, Setup};
+use std::time::Duration;
+use store::eviction::Policy;
+
+const LIMIT: u64 = 400_000;
+
+/// Nodes that all hold everything; the last has only so many percent of the others' memory.
+fn unequal(nodes: u8, percent: u64, policy: &str) -> Cluster {
+    let (copies, nodes) = (nodes, usize::from(nodes));
+    let limited = Some((nodes - 1, LIMIT * percent / 100, Policy::parse(policy).expect("one of ours")));
+    Cluster::settled(Setup { nodes, copies, limited, others_limit: LIMIT, ..Setup::default() })
+}
+
+/// Writes so many keys of 500 bytes through the first node; none may be refused.
+fn write(cluster: &mut Cluster, prefix: &str, keys: usize, options: &str) {
+    let (client, value) = (cluster.connect(0), "v".repeat(500));
+    for number in 0..keys {
+        cluster.check(client, &format!("SET {prefix}{number} {value}{options}"), "OK");
+    }
+    cluster.run(Duration::from_millis(200));
+}
+
+/// Of the keys with a deadline that the last node holds, the percent that are its own.
+fn own_percent(cluster: &Cluster) -> u64 {
+    let own: Vec<u64> = cluster.nodes.iter().map(|node| node.shared.keys_as_primary(0).1).collect();
+    own[own.len() - 1] * 100 / own.iter().sum::<u64>()
+}
+
+#[test]
+fn the_node_with_less_room_keeps_a_part_for_its_own_keys() {
+    for (nodes, percent, least) in [(2, 98, 30), (2, 70, 30), (3, 95, 18)] {
+        let mut cluster = unequal(nodes, percent, "allkeys-lru");
+        write(&mut cluster, "key", 3_000, " EX 1000");
+        assert!(own_percent(&cluster) >= least, "{nodes} nodes, {percent}%: {}", own_percent(&cluster));
+        let used = cluster.nodes[usize::from(nodes) - 1].shared.data_bytes() * 100 / LIMIT;
+        assert!((percent - 5..=percent).contains(&used), "{nodes} nodes: {used}% of {percent}%");
+    }
+}
+
+#[test]
+fn keys_that_may_not_be_evicted_are_no_reserve() {
+    let mut cluster = unequal(2, 97, "volatile-lru");
+    write(&mut cluster, "stays", 400, "");
+    write(&mut cluster, "key", 2_000, " EX 1000");
+    assert!(own_percent(&cluster) >= 25, "{}", own_percent(&cluster));
+}
+
+#[test]
+fn a_crowded_partition_leaves_its_replica_alone() {
+    let mut cluster = unequal(2, 90, "allkeys-lru");
+    let (crowded, quiet) = (cluster.key_on(0, "crowded"), cluster.key_on(1, "quiet"));
+    write(&mut cluster, &format!("{{{quiet}}}"), 50, "");
+    write(&mut cluster, &format!("{{{crowded}}}"), 2_000, "");
+    assert_eq!(cluster.nodes[1].shared.keys_as_primary(0).0, 50);
+    assert!(cluster.nodes[1].shared.data_bytes() <= LIMIT * 90 / 100);
+}
+
+#[test]
+fn a_replica_without_room_does_not_empty_its_primary_nor_limit_it_when_it_is_gone() {
+    let mut cluster = unequal(2, 1, "allkeys-lru");
+    let prefix = format!("{{{}}}", cluster.key_on(0, "tag"));
+    write(&mut cluster, &prefix, 1_000, "");
+    let used = |cluster: &Cluster| cluster.nodes[0].shared.data_bytes() * 100 / LIMIT;
+    assert!((35..40).contains(&used(&cluster)), "{}", used(&cluster));
+    cluster.nodes[1].paused = true;
+    cluster.fail_over(1);
+    write(&mut cluster, &prefix, 1_000, "");
+    assert!(used(&cluster) >= 98, "{}", used(&cluster));
+}
