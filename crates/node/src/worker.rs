@@ -206,6 +206,7 @@ pub struct Worker {
     retry_at: Mono,
     timeout_at: Mono,
     idle_at: Mono,
+    warn_at: Mono,
 }
 
 impl Worker {
@@ -268,6 +269,7 @@ impl Worker {
             retry_at: now,
             timeout_at: now,
             idle_at: now,
+            warn_at: now,
             shared,
         }
     }

@@ -19,6 +19,7 @@ use crate::journal::HeldAnswer;
 use crate::spot::Spot;
 use crate::stats::Stats;
 use crate::target::{Delivery, Key, Owner, Target, wakes};
+use cluster::map::Role;
 use commands::express::{Client, Express};
 use commands::{Args, Command};
 use replication::Message;
@@ -260,6 +261,7 @@ impl Worker {
 
     /// Takes in the messages of a primary, and answers them.
     fn follow<'a>(&mut self, key: Key, messages: impl Iterator<Item = (PartitionId, Message<'a>)>) {
+        let (is_overfull, mut has_declined) = (self.is_overfull(), false);
         let Some(link) = self.links.get_mut(key) else { return };
         let mut garbage: SmallVec<[Garbage; 8]> = SmallVec::new();
         let mut held: SmallVec<[HeldAnswer; 1]> = SmallVec::new();
@@ -278,8 +280,13 @@ impl Worker {
                 garbage.push(state.store.take_garbage());
             }
             let Some(mut answer) = answer else { continue };
-            if let Message::Position { stopping, .. } = &mut answer {
+            if let Message::Position { reign, stream, stopping, .. } = &mut answer {
                 *stopping = self.shared.is_stopping();
+                let role = self.routing.map.role_of(self.routing.me, partition);
+                if is_overfull && role != Role::InSync && state.store.is_empty() {
+                    // The primary asks again.
+                    (answer, has_declined) = (Message::Behind { reign: *reign, stream: *stream }, true);
+                }
             }
             match state.kept.as_ref().map(|kept| &kept.journal).filter(|journal| journal.confirms()) {
                 // What this node confirms has to survive its own restart.
@@ -293,6 +300,9 @@ impl Worker {
         drop(lock);
         garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
         held.into_iter().for_each(|answer| self.shared.hold_answer(answer));
+        if has_declined {
+            self.warn_of_declined_copies();
+        }
     }
 
     /// Brings the keys of records closer, as for the commands of a pipeline: nothing but time depends on it.

@@ -13,6 +13,10 @@ use store::eviction::Policy;
 
 /// How long a command waits for room while there is much more data than the limit allows.
 const EVICTING_MAX: Duration = Duration::from_millis(5);
+/// A node begins no new copy while it is above its limit by this share of it. Some leeway lets it take all of a primary that is just full.
+const OVERFULL_SHARE: u64 = 32;
+/// How often it says so.
+const WARNING_PERIOD: Duration = Duration::from_secs(60);
 
 impl Worker {
     /// Reads the directives that may change while the server runs.
@@ -42,6 +46,22 @@ impl Worker {
                 self.refresh_limits();
                 self.make_room(EVICTING_MAX) == Room::None
             }
+        }
+    }
+
+    /// Whether this node has no room for another copy. Better one copy of a partition than a process that is killed with the last ones.
+    pub(super) fn is_overfull(&self) -> bool {
+        let limit = self.limits.memory_bytes_max;
+        limit > 0 && self.shared.memory_kept().saturating_sub(limit) > limit / OVERFULL_SHARE
+    }
+
+    /// Tells the operator that a copy was not begun for that reason, unless eviction is about to make room.
+    pub(super) fn warn_of_declined_copies(&mut self) {
+        if self.now >= self.warn_at && self.make_room(Duration::ZERO) == Room::None {
+            self.warn_at = self.now + WARNING_PERIOD;
+            tracing::warn!(
+                "no room under maxmemory for more copies: partitions stay with fewer than they should have"
+            );
         }
     }
 

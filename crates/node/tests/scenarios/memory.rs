@@ -69,3 +69,23 @@ fn a_replica_without_room_does_not_empty_its_primary_nor_limit_it_when_it_is_gon
     write(&mut cluster, &prefix, 1_000, "");
     assert!(used(&cluster) >= 98, "{}", used(&cluster));
 }
+
+#[test]
+fn survivors_without_room_make_the_missing_copies_when_there_is_some() {
+    let limited = Some((0, LIMIT, Policy::NoEviction));
+    let mut cluster = Cluster::settled(Setup { partitions: 256, limited, ..Setup::default() });
+    let used = |cluster: &Cluster| cluster.nodes[0].shared.data_bytes() * 100 / LIMIT;
+    let (client, value, mut keys) = (cluster.connect(1), "v".repeat(500), 0);
+    while used(&cluster) < 99 {
+        cluster.check(client, &format!("SET key{keys} {value}"), "OK");
+        keys += 1;
+    }
+    cluster.nodes[2].paused = true;
+    cluster.fail_over(2);
+    (cluster.control.plans, cluster.control.coordinates) = (true, true);
+    cluster.run(Duration::from_millis(500));
+    assert!(used(&cluster) < 115, "all copies would take 150%: {}", used(&cluster));
+    cluster.check(client, "DBSIZE", &format!("({keys})"));
+    cluster.check(client, "FLUSHALL", "OK");
+    cluster.until_settled();
+}
