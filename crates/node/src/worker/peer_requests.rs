@@ -103,7 +103,7 @@ impl Worker {
             // Of a patient client nothing else is under way.
             _ if !request.scope.is_patient() && self.overtakes(key, routes) => Err(Refusal::Stale),
             // The node that was asked has looked at its own memory only.
-            Some(command) if !request.scope.is_decided() && self.denies(command) => {
+            Some(command) if self.denies(command, request) => {
                 Reply::new(&mut out, request.version).error(OUT_OF_MEMORY);
                 Ok(Outcome::Ready)
             }
@@ -162,9 +162,11 @@ impl Worker {
         true
     }
 
-    /// Whether there is no room for what the command may add.
-    fn denies(&mut self, command: &Command) -> bool {
-        command.flags.has(Flags::DENYOOM) && self.is_out_of_memory()
+    /// Whether there is no room for what the command may add, and it is no part of something that has begun.
+    fn denies(&mut self, command: &Command, request: RequestRef<'_>) -> bool {
+        let reservation = request.pass.and_then(|pass| self.reservations.get(&pass));
+        let has_begun = request.scope.is_decided() || reservation.is_some_and(|it| it.is_whole);
+        !has_begun && command.flags.has(Flags::DENYOOM) && self.is_out_of_memory()
     }
 
     fn give_scratch_back(&mut self, key: Key, mut out: Vec<u8>) {

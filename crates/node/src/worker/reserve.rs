@@ -13,12 +13,13 @@ use super::dispatch::{CROSS_SLOT, Meta, Outcome, Routes};
 use super::each::can_try_each;
 use super::gather::{Gathering, Kind};
 use super::transaction::wire::{WireCommand, WirePlan, decode_transaction, encode_token, token_from};
-use super::{IN_DOUBT, TRY_AGAIN, Worker, is_refusal};
+use super::{IN_DOUBT, OUT_OF_MEMORY, TRY_AGAIN, Worker, is_refusal};
 use crate::execute::{Executor, Refusal};
 use crate::frame::{Request, Route, Scope, Status, Words};
 use crate::partition::{Door, WatchToken};
 use crate::routing::Destination;
 use crate::target::{Delivery, Key, Owner, Target};
+use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
@@ -29,6 +30,8 @@ use stdx::{Mono, NodeId, PartitionId};
 
 /// The reply of [`Scope::Reserve`].
 const RESERVED: &[u8] = b"+OK\r\n";
+/// The same of a primary that has no room for more data.
+const RESERVED_FULL: &[u8] = b"+FULL\r\n";
 /// Its reply when a watched key has changed.
 const CHANGED: &[u8] = b"+CHANGED\r\n";
 
@@ -42,6 +45,8 @@ pub(super) struct ReservePlan {
     shares: Vec<Share>,
     /// How many of them are reserved, or have been asked to be.
     asked: usize,
+    /// Whether one of their primaries was out of memory.
+    pub(super) is_full: bool,
     /// Commands that have not been started; `None` until all is reserved.
     left: Option<VecDeque<Request>>,
     /// The replies of the others, in order.
@@ -52,7 +57,7 @@ pub(super) struct ReservePlan {
 struct Share {
     node: NodeId,
     partitions: Vec<PartitionId>,
-    /// The version of the map by which the partitions were divided, and watched keys, each behind its database and token.
+    /// The version of the map by which the partitions were divided, [`Reservation::is_whole`], and watched keys, each behind its database and token.
     words: Words,
 }
 
@@ -62,9 +67,18 @@ pub(super) struct Reservation {
     /// The connection of whoever reserved them.
     owner: Owner,
     until: Mono,
+    /// For a transaction or a script: whether there is room for it is decided before it begins, and none of its commands is refused.
+    pub(super) is_whole: bool,
 }
 
 impl ReservePlan {
+    /// Whether it is a transaction with a command that is refused while memory is full.
+    fn needs_room(&self) -> bool {
+        let words: SmallVec<[&[u8]; 16]> = self.request.words.iter().collect();
+        self.request.scope == Scope::Transaction
+            && decode_transaction(Args::new(&words)).is_some_and(|plan| plan.needs_room())
+    }
+
     /// The commands, as requests that may run on the reserved partitions.
     fn commands(&self) -> VecDeque<Request> {
         let words: SmallVec<[&[u8]; 16]> = self.request.words.iter().collect();
@@ -121,9 +135,11 @@ impl Worker {
         let partitions: Vec<PartitionId> = if wants_all { all.collect() } else { meta.partitions.to_vec() };
         let mut shares: BTreeMap<NodeId, Share> = BTreeMap::new();
         let version = self.routing.version().0.to_le_bytes();
+        let is_whole = [u8::from(meta.scope == Scope::Transaction || plan.has_scripts())];
         for partition in partitions {
             let node = self.routing.primary(partition)?;
-            let new = || Share { node, partitions: Vec::new(), words: Words::copy_of(&[&version]) };
+            let new =
+                || Share { node, partitions: Vec::new(), words: Words::copy_of(&[&version, &is_whole]) };
             shares.entry(node).or_insert_with(new).partitions.push(partition);
         }
         for (db, key, token) in &plan.watches {
@@ -138,6 +154,7 @@ impl Worker {
             pass: NonZeroU64::new(self.random.next_u64()).unwrap_or(NonZeroU64::MIN),
             shares: shares.into_values().collect(),
             asked: 0,
+            is_full: false,
             left: None,
             replies: Vec::new(),
         };
@@ -219,7 +236,9 @@ impl Worker {
             plan.replies.extend(parts);
             return self.run_reserved(plan, target);
         }
-        if parts[0] == RESERVED {
+        let is_full = parts[0] == RESERVED_FULL;
+        plan.is_full |= is_full;
+        if parts[0] == RESERVED || (is_full && !plan.needs_room()) {
             return self.reserve_next(plan, target);
         }
         self.release(&plan);
@@ -227,6 +246,8 @@ impl Worker {
         let mut bytes = Vec::new();
         if parts[0] == CHANGED {
             Reply::new(&mut bytes, request.version).null_array();
+        } else if is_full {
+            Reply::new(&mut bytes, request.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
         } else if self.now < deadline {
             return match target.owner {
                 // Who sent it has it still, and routes it anew.
@@ -272,6 +293,9 @@ impl Worker {
             self.shared.has_refused.store(true, Ordering::Relaxed);
             return Err(Refusal::NotNow);
         }
+        let is_whole = args.get(1) == Some(&[1]);
+        // Before: nothing is evicted from a partition that is reserved.
+        let granted = if is_whole && self.is_out_of_memory() { RESERVED_FULL } else { RESERVED };
         let reserved = self.executor(&meta, target, |executor| executor.reserve(args, routes, pass));
         match reserved {
             Err(Refusal::NotNow) => self.shared.longest_wait.refused(pass, self.now),
@@ -282,9 +306,9 @@ impl Worker {
             let partitions = routes.iter().map(|route| route.partition).collect();
             // Whoever reserves gives up before.
             let until = self.now + self.shared.config.forward_timeout;
-            self.reservations.insert(pass, Reservation { partitions, owner: target.owner, until });
+            self.reservations.insert(pass, Reservation { partitions, owner: target.owner, until, is_whole });
         }
-        out.extend_from_slice(if is_reserved { RESERVED } else { CHANGED });
+        out.extend_from_slice(if is_reserved { granted } else { CHANGED });
         Ok(Outcome::Ready)
     }
 
@@ -325,7 +349,7 @@ impl Executor<'_> {
             return Ok(true);
         }
         self.admit(routes, &states)?;
-        for watched in args.tail(1).chunks_exact(2) {
+        for watched in args.tail(2).chunks_exact(2) {
             let [db, token @ ..] = watched[0] else { return Ok(false) };
             let (id, token): (_, Option<WatchToken>) =
                 (PartitionId::of_key(watched[1], self.cells.len()), token_from(token));

@@ -88,7 +88,7 @@ impl Worker {
         let Run::Script(scripted) = command.run else { return Outcome::Ready };
         let (own, behind) = caller::split(args.as_slice(), meta.scope.has_caller());
         let caller = (!behind.is_empty()).then(|| self.script_callers.read(behind));
-        let is_full = self.is_out_of_memory();
+        let is_full = self.is_any_primary_full(target);
         let begun = prepare(&self.shared, scripted, Args::new(own), is_full).and_then(|prepared| {
             let (is_read_only, allows_full) = (prepared.is_read_only, prepared.code.allows_full());
             let user = caller.as_ref().map(|caller| Arc::clone(&caller.user));
@@ -122,6 +122,12 @@ impl Worker {
                 Outcome::Ready
             }
         }
+    }
+
+    /// Whether a primary was out of memory when it reserved its partitions for the script with this target.
+    fn is_any_primary_full(&self, target: Target) -> bool {
+        let Owner::Gathering(key) = target.owner else { return false };
+        matches!(self.gatherings.get(key), Some(Gathering { kind: Kind::Reserve(plan), .. }) if plan.is_full)
     }
 
     /// What runs the script; it does not run yet.

@@ -23,6 +23,31 @@ fn a_full_primary_refuses_a_transaction_that_needs_room() {
 }
 
 #[test]
+fn what_spans_a_full_primary_and_another_is_done_whole_or_not_at_all() {
+    let limited = Some((0, 100_000, Policy::NoEviction));
+    let mut cluster = Cluster::settled(Setup { limited, ..Setup::default() });
+    let (client, full, other) = (cluster.connect(1), cluster.key_on(0, "full"), cluster.key_on(2, "other"));
+    let transact = |cluster: &mut Cluster, commands: &[String]| {
+        cluster.check(client, "MULTI", "OK");
+        commands.iter().for_each(|command| cluster.check(client, command, "QUEUED"));
+        text(&cluster.call(client, "EXEC"))
+    };
+    let both = [format!("INCR {other}"), format!("RPUSH {full} more")];
+    let fills = [format!("RPUSH {full} {}", "x".repeat(200_000)), both[0].clone(), both[1].clone()];
+    assert_eq!(transact(&mut cluster, &fills), "[(1) (1) (2)]");
+    let refused = transact(&mut cluster, &both);
+    assert!(refused.contains("EXECABORT Transaction discarded because of: OOM"), "{refused}");
+    let script = |first| {
+        format!("EVAL redis.call('{first}',KEYS[1]);return(redis.call('rpush',KEYS[2],1)) 2 {other} {full}")
+    };
+    let refused = text(&cluster.call(client, &script("incr")));
+    assert!(refused.contains("OOM"), "{refused}");
+    assert_eq!(transact(&mut cluster, &[format!("GET {other}"), format!("LLEN {full}")]), "[\"1\" (2)]");
+    // As in Redis, a script that has written goes on.
+    cluster.check(client, &script("del"), "(3)");
+}
+
+#[test]
 fn replies_of_other_nodes_count_against_the_output_limit() {
     let mut cluster = Cluster::settled(Setup { output_bytes_max: 100_000, ..Setup::default() });
     let (client, key) = (cluster.connect(1), cluster.key_on(0, "large"));

@@ -9,7 +9,7 @@ use crate::target::{Owner, Target};
 use crate::worker::dispatch::Meta;
 use crate::worker::{OUT_OF_MEMORY, Worker};
 use commands::transaction::EXEC_REFUSED;
-use commands::{Args, Flags, Run};
+use commands::{Args, Run};
 use protocol::Reply;
 use stdx::{Mono, PartitionId};
 
@@ -28,12 +28,7 @@ impl Worker {
             return Ok(Executed::default());
         };
         // The node that was asked has looked at its own memory only.
-        let needs_room =
-            |queued: &WireCommand<'_>| queued.command.as_ref().is_ok_and(|it| it.flags.has(Flags::DENYOOM));
-        if matches!(target.owner, Owner::Link(_))
-            && plan.commands.iter().any(needs_room)
-            && self.is_out_of_memory()
-        {
+        if matches!(target.owner, Owner::Link(_)) && plan.needs_room() && self.is_out_of_memory() {
             Reply::new(out, meta.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
             return Ok(Executed::default());
         }

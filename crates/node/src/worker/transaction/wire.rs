@@ -3,7 +3,7 @@
 use crate::frame::Words;
 use crate::partition::WatchToken;
 use crate::script::caller;
-use commands::{Args, Command, FindError, Run};
+use commands::{Args, Command, FindError, Flags, Run};
 use stdx::Epoch;
 
 /// A token on the wire: reign, counter, whether the content is known, and its digest.
@@ -50,7 +50,14 @@ pub(super) fn command_header(db: u8, has_caller: bool, words: usize) -> [u8; 10]
 }
 
 impl WirePlan<'_> {
-    pub(super) fn has_scripts(&self) -> bool {
+    /// Whether one of its commands is refused while memory is full.
+    pub(in crate::worker) fn needs_room(&self) -> bool {
+        self.commands
+            .iter()
+            .any(|queued| queued.command.as_ref().is_ok_and(|it| it.flags.has(Flags::DENYOOM)))
+    }
+
+    pub(in crate::worker) fn has_scripts(&self) -> bool {
         let mut found = self.commands.iter().filter_map(|queued| queued.command.as_ref().ok());
         found.any(|command| matches!(command.run, Run::Script(_)))
     }
