@@ -113,6 +113,8 @@ pub(crate) struct Connection {
     pub(crate) parsed: ParsedArgs,
     slots: VecDeque<Slot>,
     first_slot: u64,
+    /// Of the replies in the slots.
+    slot_bytes: usize,
     /// Replies that are not known yet and not held back: forwarded or gathered.
     pub(crate) in_flight: u32,
     /// Map version under which those were routed.
@@ -154,6 +156,7 @@ impl Connection {
             parsed: ParsedArgs::new(),
             slots: VecDeque::new(),
             first_slot: 0,
+            slot_bytes: 0,
             in_flight: 0,
             in_flight_version: 0,
             held: 0,
@@ -239,10 +242,11 @@ impl Connection {
     /// Puts a reply in its place: `reply` was written for the command that has just run.
     pub(crate) fn reply(&mut self, reply: &[u8]) {
         match self.slots.back_mut() {
-            None => self.output.extend_from_slice(reply),
+            None => return self.output.extend_from_slice(reply),
             Some(Slot::Ready(bytes)) => bytes.extend_from_slice(reply),
             Some(_) => self.slots.push_back(Slot::Ready(HeldReply::from_slice(reply))),
         }
+        self.slot_bytes += reply.len();
     }
 
     /// Whether a command, or one that EXEC would run, is refused while memory is full.
@@ -255,16 +259,13 @@ impl Connection {
 
     /// Bytes that wait to be sent, those behind open replies included.
     pub(crate) fn unsent_bytes(&self) -> usize {
-        let held = self.slots.iter().map(|slot| match slot {
-            Slot::Ready(reply) | Slot::Gated { reply, .. } => reply.len(),
-            Slot::Waiting | Slot::Held | Slot::Discarded { .. } => 0,
-        });
-        self.output.len() + self.leaving + held.sum::<usize>()
+        self.output.len() + self.leaving + self.slot_bytes
     }
 
     /// Opens a slot for a reply that is known but has to wait.
     pub(crate) fn gate(&mut self, reply: &[u8], gates: u32) {
         self.slots.push_back(Slot::Gated { reply: HeldReply::from_slice(reply), gates });
+        self.slot_bytes += reply.len();
     }
 
     /// Opens a slot for a reply that is not known yet.
@@ -326,6 +327,7 @@ impl Connection {
             Slot::Discarded { held } => (*held, true),
             Slot::Ready(_) | Slot::Gated { .. } => return,
         };
+        let kept = if discard { 0 } else { reply.len() };
         *slot = if discard {
             Slot::Ready(HeldReply::new())
         } else if gates > 0 {
@@ -333,6 +335,7 @@ impl Connection {
         } else {
             Slot::Ready(reply)
         };
+        self.slot_bytes += kept;
         if was_held {
             self.held -= 1;
         } else {
@@ -368,10 +371,13 @@ impl Connection {
 
     /// The reply of a gated slot can no longer be given.
     pub(crate) fn fail(&mut self, number: u64, error: &[u8]) {
-        if let Some(slot @ Slot::Gated { .. }) = self.slot(number) {
+        if let Some(slot) = self.slot(number)
+            && let Slot::Gated { reply, .. } = slot
+        {
             // Only a discarded reply is empty, and stays so (`CLIENT REPLY OFF`).
-            let discarded = matches!(slot, Slot::Gated { reply, .. } if reply.is_empty());
-            *slot = Slot::Ready(if discarded { HeldReply::new() } else { HeldReply::from_slice(error) });
+            let (dropped, error) = (reply.len(), if reply.is_empty() { &[] } else { error });
+            *slot = Slot::Ready(HeldReply::from_slice(error));
+            self.slot_bytes = self.slot_bytes - dropped + error.len();
         }
         self.advance();
     }
@@ -380,8 +386,10 @@ impl Connection {
     fn advance(&mut self) {
         while let Some(Slot::Ready(bytes)) = self.slots.front() {
             self.output.extend_from_slice(bytes);
+            self.slot_bytes -= bytes.len();
             self.slots.pop_front();
             self.first_slot += 1;
         }
+        debug_assert!(!self.slots.is_empty() || self.slot_bytes == 0);
     }
 }

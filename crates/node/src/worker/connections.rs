@@ -406,7 +406,7 @@ fn buffers_of(connection: &Connection) -> Buffers {
         query: connection.input.len(),
         query_free: connection.input.capacity() - connection.input.len(),
         reply_capacity: connection.output.capacity(),
-        reply: connection.output.len() + connection.leaving,
+        reply: connection.unsent_bytes(),
         multi: connection
             .transaction
             .as_ref()

@@ -2,6 +2,7 @@
 
 use crate::harness::client::text;
 use crate::harness::{Cluster, Setup};
+use std::time::Duration;
 use store::eviction::Policy;
 
 #[test]
@@ -54,4 +55,15 @@ fn replies_of_other_nodes_count_against_the_output_limit() {
     cluster.check(client, &format!("SET {key} {}", "x".repeat(200_000)), "OK");
     cluster.send(client, &format!("GET {key}"));
     cluster.until("the client is cut off", |cluster| cluster.is_closed(client));
+}
+
+#[test]
+fn replies_behind_an_open_one_count_against_the_output_limit() {
+    let mut cluster = Cluster::settled(Setup { output_bytes_max: 100_000, ..Setup::default() });
+    let (client, slow, large) = (cluster.connect(1), cluster.key_on(0, "slow"), cluster.key_on(2, "large"));
+    cluster.check(client, &format!("SET {large} {}", "x".repeat(60_000)), "OK");
+    cluster.net.stall(1, 0, true);
+    [&slow, &large, &large].iter().for_each(|key| cluster.send(client, &format!("GET {key}")));
+    cluster.run(Duration::from_millis(200));
+    assert!(cluster.is_closed(client));
 }

@@ -43,7 +43,7 @@ impl Worker {
                 0 => self.limits.output_soft_normal,
                 _ => self.limits.output_soft_pubsub,
             };
-            if limit.bytes == 0 || connection.output.len() + connection.leaving <= limit.bytes {
+            if limit.bytes == 0 || connection.unsent_bytes() <= limit.bytes {
                 connection.slow_since = None;
                 continue;
             }
@@ -81,7 +81,7 @@ pub(in crate::worker) fn limit_output(connection: &mut Connection, limits: &Limi
         0 => usize::MAX,
         limit => limit,
     };
-    if connection.output.len() + connection.leaving > limit && !connection.killed {
+    if connection.unsent_bytes() > limit && !connection.killed {
         // Replies that are still open must not take the place of those that are gone.
         (connection.closing, connection.killed) = (true, true);
         stats.add(Counter::OutputLimitCloses, 1);
