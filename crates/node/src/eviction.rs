@@ -51,9 +51,13 @@ pub(crate) enum Room {
 
 /// What came of trying to evict a key.
 enum Attempt {
+    /// There is room without it, or will be.
+    Needless(Room),
     /// It is gone; the partition, if it has something to send now.
     Evicted(Option<PartitionId>),
-    /// It could not be, here and now; another may.
+    /// It could not be, here and now, and has lost its place in the order; another may.
+    GivenBack,
+    /// None was found in the time that one choice may take.
     NotThisOne,
     /// There is none that may.
     NothingLeft,
@@ -230,6 +234,7 @@ impl Shared {
         }
         // Most of the time the first keys make room enough, and the time is of no interest.
         let mut until = None;
+        let is_near = || self.memory_used() <= limit + limit / EXCESS_SHARE;
         loop {
             // So there are more keys to choose from than go.
             let is_enrolling = self.is_enrolling();
@@ -238,23 +243,22 @@ impl Shared {
             }
             let mut count = 0;
             for _ in 0..EVICTIONS_MAX {
-                if let room @ (Room::Enough | Room::Soon) = self.room_at_hand(limit) {
-                    return room;
-                }
-                match self.evict_one(now) {
+                match self.evict_one(limit, now) {
+                    Attempt::Needless(room) => return room,
                     Attempt::Evicted(pump) => {
                         count += 1;
                         evicted(pump);
                     }
-                    Attempt::NotThisOne => {}
+                    // While a script has all partitions reserved, trying on would only make the oldest keys the newest.
+                    Attempt::GivenBack if is_near() => return Room::Enough,
+                    Attempt::GivenBack | Attempt::NotThisOne => {}
                     Attempt::NothingLeft if is_enrolling => return Room::Enough,
                     Attempt::NothingLeft => return Room::None,
                 }
             }
             // A new value may be as large as thousands of old ones.
-            let is_near = self.memory_used() <= limit + limit / EXCESS_SHARE;
             let time = self.clock.mono();
-            if is_near || count == 0 || time >= *until.get_or_insert(time + patience) {
+            if is_near() || count == 0 || time >= *until.get_or_insert(time + patience) {
                 return Room::Enough;
             }
         }
@@ -271,9 +275,13 @@ impl Shared {
         }
     }
 
-    fn evict_one(&self, now: Mono) -> Attempt {
-        let (cells, wall) = (self.cells(), self.clock.wall());
+    fn evict_one(&self, limit: u64, now: Mono) -> Attempt {
         let mut evictor = self.eviction.evictor.lock();
+        // Under the lock: another worker may just have evicted something large.
+        if let room @ (Room::Enough | Room::Soon) = self.room_at_hand(limit) {
+            return Attempt::Needless(room);
+        }
+        let (cells, wall) = (self.cells(), self.clock.wall());
         let victim = evictor.victim(&mut Group::new(&mut Evictable(&cells), wall));
         let Some((victim, cell)) = victim.and_then(|victim| Some((victim, cells.get(victim.partition())?)))
         else {
@@ -286,12 +294,12 @@ impl Shared {
         if !state.evict((evictor.policy(), victim), wall, now, notes) {
             drop((state, events));
             evictor.give_back(victim);
-            return Attempt::NotThisOne;
+            return Attempt::GivenBack;
         }
         let queue = state.has_peers() && !std::mem::replace(&mut state.pump_queued, true);
         let garbage = state.store.take_garbage();
-        // What is large is freed where no lock is held.
-        drop((state, evictor, events));
+        drop((state, events));
+        // The next to evict has to find it counted as good as free.
         self.free(garbage);
         Attempt::Evicted(queue.then_some(cell.id))
     }

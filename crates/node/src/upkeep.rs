@@ -84,7 +84,7 @@ impl Shared {
         }
     }
 
-    /// Frees what changes have left behind, here if that is quick. No lock must be held.
+    /// Frees what changes have left behind, here if that is quick. No partition must be locked.
     pub(crate) fn free(&self, garbage: Garbage) {
         if garbage.is_slow_to_free() {
             self.platform.discard(garbage);
