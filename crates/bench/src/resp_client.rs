@@ -69,6 +69,20 @@ impl RespClient {
         self.receive()
     }
 
+    /// A number of a section of INFO.
+    ///
+    /// # Errors
+    /// Those of the connection, and when there is no such number.
+    pub(crate) fn figure(&mut self, section: &str, name: &str) -> crate::Result<u64> {
+        let Reply::Bulk(text) = self.command(&["INFO", section])? else {
+            return Err(format!("INFO {section} is no text").into());
+        };
+        let text = String::from_utf8_lossy(&text).into_owned();
+        let number =
+            text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.trim().parse().ok());
+        number.ok_or_else(|| format!("INFO {section} has no {name}").into())
+    }
+
     /// Writes already encoded commands.
     ///
     /// # Errors

@@ -18,6 +18,7 @@ const TEST_LINES: &[&str] = &[
     "severed",
     "nemesis",
     "join-leave",
+    "full",
     "idle-memory",
     "malformed",
     "differential",

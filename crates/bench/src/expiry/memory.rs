@@ -9,7 +9,7 @@ use super::connection::Connection;
 use crate::Result;
 use crate::peers::servers::{Running, SERVER_PROCESSOR, Target};
 use crate::report::Report;
-use crate::resp_client::{Reply, RespClient, encode};
+use crate::resp_client::{RespClient, encode};
 use mio::{Events, Poll};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -103,17 +103,17 @@ fn measure(target: &Target, policy: &str, duration: Duration, seed: u64) -> Resu
         Ok::<Found, crate::Error>(found)
     })?;
     let mut client = RespClient::connect(server.address, TIMEOUT)?;
-    found.evicted = figure(&mut client, "stats", "evicted_keys")?;
+    found.evicted = client.figure("stats", "evicted_keys")?;
     Ok(found)
 }
 
 /// Looks at the memory in use until it is over.
 fn look(server: &Running, is_beyond_start: bool, is_over: &AtomicBool) -> Result<Found> {
     let mut client = RespClient::connect(server.address, TIMEOUT)?;
-    let startup = if is_beyond_start { figure(&mut client, "memory", "used_memory_startup")? } else { 0 };
+    let startup = if is_beyond_start { client.figure("memory", "used_memory_startup")? } else { 0 };
     let mut found = Found { looks: 0, looks_above: 0, most: 0, resident: 0, commands: 0, evicted: 0 };
     while !is_over.load(Ordering::Relaxed) {
-        let used = figure(&mut client, "memory", "used_memory")?.saturating_sub(startup);
+        let used = client.figure("memory", "used_memory")?.saturating_sub(startup);
         found.looks += 1;
         found.looks_above += u64::from(used > LIMIT_BYTES);
         found.most = found.most.max(used);
@@ -121,17 +121,6 @@ fn look(server: &Running, is_beyond_start: bool, is_over: &AtomicBool) -> Result
         sleep(LOOK_PERIOD);
     }
     Ok(found)
-}
-
-/// A number of a section of INFO.
-fn figure(client: &mut RespClient, section: &str, name: &str) -> Result<u64> {
-    let Reply::Bulk(text) = client.command(&["INFO", section])? else {
-        return Err(format!("INFO {section} is no text").into());
-    };
-    let text = String::from_utf8_lossy(&text).into_owned();
-    let number =
-        text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.trim().parse().ok());
-    number.ok_or_else(|| format!("INFO {section} has no {name}").into())
 }
 
 /// Sends commands for so long; how many were answered.

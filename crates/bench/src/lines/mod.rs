@@ -9,6 +9,7 @@ mod events;
 mod false_failovers;
 mod form;
 mod frameworks;
+mod full;
 mod http;
 mod idle_memory;
 mod import;
@@ -88,6 +89,7 @@ pub(crate) const LINES: &[Line] = &[
     },
     Line { name: "latency", what: "cross-node GET beside local GET", run: latency::run },
     Line { name: "lua", what: "hostile scripts, and the GETs of others meanwhile", run: lua::run },
+    Line { name: "full", what: "a cluster at maxmemory loses a node", run: full::run },
     Line { name: "idle-memory", what: "resident memory of idle nodes", run: idle_memory::run },
     Line { name: "http", what: "HTTP GET beside RESP GET on one processor", run: http::run },
     Line {
