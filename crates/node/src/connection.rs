@@ -16,7 +16,15 @@ use stdx::Mono;
 use stdx::limits::QUEUE_KEPT_MAX;
 
 /// Most replies of one connection that may be open at once; parsing stops above it.
-pub(crate) const OPEN_REPLIES_MAX: usize = 16 * 1024;
+const OPEN_REPLIES_MAX: usize = 16 * 1024;
+/// The same in bytes, of requests or of the replies that are expected. On their way they are copied several times, and keys are evicted
+/// for them on every node that they pass.
+const OPEN_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// What a reply of another node is expected to take at least, and before any has come.
+const REPLY_BYTES_MIN: usize = 1024;
+const FIRST_REPLY_BYTES: usize = 16 * 1024;
+/// Replies over which their size is averaged.
+const REPLIES_AVERAGED: usize = 8;
 /// A buffer that is empty and larger than this is given back.
 pub(crate) const BUFFER_KEEP_BYTES: usize = 64 * 1024;
 
@@ -115,6 +123,10 @@ pub(crate) struct Connection {
     first_slot: u64,
     /// Of the replies in the slots.
     slot_bytes: usize,
+    /// Of the requests that were taken since there was no slot.
+    request_bytes: usize,
+    /// Moving average of the replies that were not known at once.
+    reply_bytes: usize,
     /// Replies that are not known yet and not held back: forwarded or gathered.
     pub(crate) in_flight: u32,
     /// Map version under which those were routed.
@@ -157,6 +169,8 @@ impl Connection {
             slots: VecDeque::new(),
             first_slot: 0,
             slot_bytes: 0,
+            request_bytes: 0,
+            reply_bytes: FIRST_REPLY_BYTES,
             in_flight: 0,
             in_flight_version: 0,
             held: 0,
@@ -199,6 +213,27 @@ impl Connection {
 
     pub(crate) fn open_replies(&self) -> usize {
         self.slots.len()
+    }
+
+    /// Requests of so many bytes have been run or sent on.
+    #[inline]
+    pub(crate) fn took(&mut self, bytes: usize) {
+        if !self.is_direct() {
+            self.request_bytes += bytes;
+        }
+    }
+
+    /// Whether so much is under way that the next command has to wait for replies.
+    #[inline]
+    pub(crate) fn is_saturated(&self) -> bool {
+        !self.is_direct()
+            && (self.slots.len() >= OPEN_REPLIES_MAX
+                || self.request_bytes > OPEN_BYTES_MAX
+                || self.in_flight as usize * self.reply_bytes.max(REPLY_BYTES_MIN) > OPEN_BYTES_MAX)
+    }
+
+    fn note_reply(&mut self, bytes: usize) {
+        self.reply_bytes = (self.reply_bytes * (REPLIES_AVERAGED - 1) + bytes) / REPLIES_AVERAGED;
     }
 
     /// Whether replies are still to come of which the client keeps copies.
@@ -320,6 +355,7 @@ impl Connection {
 
     /// The reply of a slot has become known; with `gates`, it still waits for so many commits.
     pub(crate) fn fill(&mut self, number: u64, reply: HeldReply, gates: u32) {
+        self.note_reply(reply.len());
         let Some(slot) = self.slot(number) else { return };
         let (was_held, discard) = match slot {
             Slot::Waiting => (false, false),
@@ -350,6 +386,7 @@ impl Connection {
             self.slots.pop_front();
             self.first_slot += 1;
             self.in_flight -= 1;
+            self.note_reply(reply.len());
             self.output.extend_from_slice(reply);
             self.advance();
         } else {
@@ -390,6 +427,9 @@ impl Connection {
             self.slots.pop_front();
             self.first_slot += 1;
         }
-        debug_assert!(!self.slots.is_empty() || self.slot_bytes == 0);
+        if self.slots.is_empty() {
+            debug_assert_eq!(self.slot_bytes, 0);
+            self.request_bytes = 0;
+        }
     }
 }

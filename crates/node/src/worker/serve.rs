@@ -8,7 +8,7 @@ use super::connections::changes_record;
 use super::connections::limit_output;
 use super::dispatch::{Meta, Outcome};
 use super::{Worker, ahead, transaction};
-use crate::connection::{Connection, OPEN_REPLIES_MAX};
+use crate::connection::Connection;
 use crate::frame::Scope;
 use crate::spot::Spot;
 use crate::stats::Counter;
@@ -55,6 +55,7 @@ impl Worker {
             };
             at = seat.at;
             let complete = self.run_steps(key, &mut connection, &ahead, &input, seat.steps, &mut at);
+            connection.took(at - seat.at);
             if !complete {
                 // What was parsed and not run is parsed again when its turn comes.
                 connection.parser.reset();
@@ -147,7 +148,7 @@ impl Worker {
     /// Whether the next command has to wait for replies of earlier ones.
     fn must_wait(&self, connection: &Connection) -> bool {
         connection.held > 0
-            || connection.open_replies() >= OPEN_REPLIES_MAX
+            || connection.is_saturated()
             || (connection.in_flight > 0 && connection.in_flight_version != self.way_version())
     }
 

@@ -2,6 +2,7 @@
 
 use crate::harness::client::text;
 use crate::harness::{Cluster, Setup};
+use node::stats::Counter;
 use std::time::Duration;
 use store::eviction::Policy;
 
@@ -66,4 +67,25 @@ fn replies_behind_an_open_one_count_against_the_output_limit() {
     [&slow, &large, &large].iter().for_each(|key| cluster.send(client, &format!("GET {key}")));
     cluster.run(Duration::from_millis(200));
     assert!(cluster.is_closed(client));
+}
+
+#[test]
+fn a_pipeline_has_a_few_megabytes_under_way_to_a_slow_node() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (key, value) = (cluster.key_on(0, "large"), "x".repeat(20_000));
+    for (command, reply) in
+        [(format!("SET {key} {value}"), "OK".to_owned()), (format!("GET {key}"), format!("{value:?}"))]
+    {
+        let client = cluster.connect(1);
+        (0..50).for_each(|_| cluster.check(client, &command, &reply));
+        let forwarded = |cluster: &Cluster| cluster.nodes[1].shared.stats().total(Counter::Forwarded);
+        let before = forwarded(&cluster);
+        cluster.net.stall(1, 0, true);
+        (0..500).for_each(|_| cluster.send(client, &command));
+        cluster.run(Duration::from_millis(300));
+        let sent = forwarded(&cluster) - before;
+        assert!((100..200).contains(&sent), "{sent}");
+        cluster.net.stall(1, 0, false);
+        (0..500).for_each(|_| assert!(text(&cluster.wait(client)) == reply));
+    }
 }
