@@ -45,7 +45,7 @@ pub use disk::{AppendFile, Disk, ReadFile, RealDisk, SyncFile, make_directory};
 pub use error::{AppendError, Damage, Failure, IoError, RecoveryError, SnapshotError};
 pub use flusher::{BackgroundSync, Flusher, SyncPolicy, Synced, Turn};
 pub use frame::{FRAME_HEADER_BYTES, Kind};
-pub use log::{Appender, BUFFER_BYTES_MAX, Position};
+pub use log::{Appender, Position};
 pub use manifest::SNAPSHOTS_KEPT_MAX;
 pub use recovery::{
     Log, Options, Plan, Progress, Recoverable, Recovered, RecoverySink, Share, Tail, make_room,

@@ -18,9 +18,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use stdx::prefetch::prefetch_address;
 use stdx::{PartitionId, Seq};
 
-/// Bytes that may wait for the flusher before [`Appender::is_congested`] says so. Whoever then still appends is not refused,
-/// because the change has happened in memory already; workers stop taking commands instead.
-pub const BUFFER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Room that an empty buffer keeps.
 const RETAINED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How far behind the last frame the cache lines are that are brought closer for the next ones.
@@ -296,14 +293,6 @@ impl Appender {
     /// If the log has failed.
     pub fn waiting_bytes(&self) -> Result<usize, Failure> {
         Ok(self.shared.lock()?.bytes.len() - FRAME_HEADER_BYTES)
-    }
-
-    /// Whether more than [`BUFFER_BYTES_MAX`] wait for the flusher: take no more commands until it has caught up.
-    ///
-    /// # Errors
-    /// If the log has failed.
-    pub fn is_congested(&self) -> Result<bool, Failure> {
-        Ok(self.waiting_bytes()? > BUFFER_BYTES_MAX)
     }
 
     /// Marks the partition for a snapshot: the position of the mark, and the partition's newest sequence.

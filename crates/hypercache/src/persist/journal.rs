@@ -2,7 +2,7 @@
 
 use node::{Journal, Shared};
 use parking_lot::Mutex;
-use persistence::{AppendError, Appender, BUFFER_BYTES_MAX, BackgroundSync, Flusher, Position, SyncPolicy};
+use persistence::{AppendError, Appender, BackgroundSync, Flusher, Position, SyncPolicy};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use stdx::{Epoch, PartitionId, Seq};
 
 use super::state::PartitionState;
+use crate::config::Directives;
 
 /// How long written bytes wait in memory at most, unless every write is awaited: what a crash of the process may lose.
 const WRITE_PERIOD: Duration = Duration::from_millis(5);
@@ -18,6 +19,11 @@ const WRITE_PERIOD: Duration = Duration::from_millis(5);
 const LOOK_PERIOD: Duration = Duration::from_millis(100);
 /// How long a thread waits between looks when the disk does not keep up.
 const CONGESTION_PERIOD: Duration = Duration::from_micros(200);
+/// It waits once so many bytes are not written yet.
+const UNWRITTEN_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// Or this share of `maxmemory`, but not less than the minimum: keys are evicted for the buffers, which take up to four times as much.
+const UNWRITTEN_SHARE: u64 = 32;
+const UNWRITTEN_BYTES_MIN: u64 = 1024 * 1024;
 
 /// Hands the node's effects to the log.
 pub(crate) struct LogJournal {
@@ -27,6 +33,8 @@ pub(crate) struct LogJournal {
     cluster: Mutex<(u64, u16)>,
     /// Records given so far.
     records: AtomicU64,
+    /// Who appends waits while more is unwritten.
+    unwritten_bytes_max: AtomicU64,
     /// The thread that writes, and whether it sleeps until it is called.
     writer: OnceLock<Thread>,
     writer_sleeps: AtomicBool,
@@ -42,6 +50,7 @@ impl LogJournal {
             policy,
             cluster: Mutex::new((0, 0)),
             records: AtomicU64::new(0),
+            unwritten_bytes_max: AtomicU64::new(UNWRITTEN_BYTES_MAX),
             writer: OnceLock::new(),
             writer_sleeps: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
@@ -92,7 +101,12 @@ impl LogJournal {
     /// # Errors
     /// When the log has failed: nothing that was not durable by then ever will be. Or when it has refused a frame: what it
     /// holds is not what was acknowledged.
-    pub(crate) fn write(&self, flusher: &Mutex<Flusher>, shared: &Shared) -> Result<(), String> {
+    pub(crate) fn write(
+        &self,
+        flusher: &Mutex<Flusher>,
+        shared: &Shared,
+        directives: &Directives,
+    ) -> Result<(), String> {
         self.writer.get_or_init(std::thread::current);
         std::thread::scope(|scope| {
             let (to_sync, syncs) = mpsc::channel();
@@ -102,7 +116,7 @@ impl LogJournal {
                     .spawn_scoped(scope, || self.sync(flusher, syncs))
                     .map_err(|error| format!("a thread for the append-only log: {error}"))?;
             }
-            self.write_all(flusher, shared, &to_sync)
+            self.write_all(flusher, shared, directives, &to_sync)
         })
     }
 
@@ -120,6 +134,7 @@ impl LogJournal {
         &self,
         flusher: &Mutex<Flusher>,
         shared: &Shared,
+        directives: &Directives,
         to_sync: &mpsc::Sender<BackgroundSync>,
     ) -> Result<(), String> {
         let text = |failure: persistence::Failure| failure.to_string();
@@ -129,6 +144,11 @@ impl LogJournal {
             if let Some(refused) = self.refused.get() {
                 return Err(refused.clone());
             }
+            let unwritten_bytes_max = match directives.maxmemory() {
+                0 => UNWRITTEN_BYTES_MAX,
+                limit => (limit / UNWRITTEN_SHARE).clamp(UNWRITTEN_BYTES_MIN, UNWRITTEN_BYTES_MAX),
+            };
+            self.unwritten_bytes_max.store(unwritten_bytes_max, Ordering::Relaxed);
             let turn = flusher.lock().turn(self.policy, shared.clock().mono()).map_err(text)?;
             if let Some(sync) = turn.sync {
                 to_sync.send(sync).map_err(|_| "the thread that syncs the append-only log has ended")?;
@@ -167,9 +187,11 @@ impl LogJournal {
             self.call_writer();
         }
         while !self.confirms()
-            && position.0.saturating_sub(self.appender.written().0) > BUFFER_BYTES_MAX as u64
+            && position.0.saturating_sub(self.appender.written().0)
+                > self.unwritten_bytes_max.load(Ordering::Relaxed)
             && self.failure().is_none()
         {
+            self.call_writer();
             std::thread::sleep(CONGESTION_PERIOD);
         }
     }

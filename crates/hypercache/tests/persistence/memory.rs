@@ -51,3 +51,18 @@ fn keys_that_are_older_than_the_policy_are_evicted() {
         ("EXISTS large", "0"),
     ]);
 }
+
+#[test]
+fn a_burst_of_writes_waits_for_the_log_and_evicts_nothing() {
+    for appendfsync in ["everysec", "always"] {
+        let mut node = Node::start(appendfsync);
+        node.kill();
+        node.flags = &["--maxmemory", "48mb", "--maxmemory-policy", "allkeys-lru"];
+        node.restart();
+        let mut client = node.client();
+        let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$100000\r\n{}\r\n", "v".repeat(100_000));
+        (0..2_000).for_each(|_| client.send(set.as_bytes()).expect("it listens"));
+        (0..2_000).for_each(|_| assert_eq!(client.reply(), "OK", "{appendfsync}"));
+        assert_eq!(node.info("evicted_keys"), "0", "{appendfsync}");
+    }
+}
