@@ -286,6 +286,7 @@ impl Platform for ServerPlatform {
             output_soft_pubsub: soft(buffers.pubsub),
             memory_bytes_max: directives.maxmemory(),
             eviction: directives.maxmemory_policy(),
+            copy_delay: Duration::from_secs(directives.maxmemory_copy_delay()),
             idle_seconds_max: directives.timeout(),
             acl_log_len_max: size(directives.acllog_max_len()),
             events: directives.notify_keyspace_events(),

@@ -140,6 +140,8 @@ pub struct Limits {
     pub memory_bytes_max: u64,
     /// What happens there.
     pub eviction: Policy,
+    /// How long a node near that limit waits for a member that is down, before it makes up for its copies.
+    pub copy_delay: Duration,
     /// Idle clients are closed after so many seconds; 0: never.
     pub idle_seconds_max: u64,
     /// Entries of the log of what was refused.
@@ -172,6 +174,7 @@ impl Default for Limits {
             output_soft_pubsub: SoftLimit { bytes: 8 * 1024 * 1024, seconds: 60 },
             memory_bytes_max: 0,
             eviction: Policy::NoEviction,
+            copy_delay: Duration::from_secs(60),
             idle_seconds_max: 0,
             acl_log_len_max: 128,
             events: Events::NONE,

@@ -199,6 +199,8 @@ pub struct Worker {
     expiry: expiry::Expiry,
     /// There is more data than the limit allows, and some of it can be evicted.
     is_evicting: bool,
+    /// Members that were seen to go down and are down still, with the time.
+    fallen: Vec<(NodeId, Mono)>,
     sampler: sampling::Sampler,
     /// Generation of the users when connections were looked at last.
     users_seen: u64,
@@ -263,6 +265,7 @@ impl Worker {
             reservations: HashMap::new(),
             expiry: expiry::Expiry::default(),
             is_evicting: false,
+            fallen: Vec::new(),
             sampler: sampling::Sampler::default(),
             users_seen: 0,
             attach_at: now,
@@ -435,6 +438,7 @@ impl Worker {
             let before = std::mem::replace(&mut self.routing, self.shared.routing());
             self.cells = self.shared.cells();
             self.distrust_moved(&before);
+            self.note_fallen(&before.map);
         }
     }
 

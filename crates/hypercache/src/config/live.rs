@@ -92,6 +92,11 @@ impl Directives {
         }
     }
 
+    /// Seconds that a node near that limit waits for a member that is down.
+    pub fn maxmemory_copy_delay(&self) -> u64 {
+        self.number(const { index_of("maxmemory-copy-delay") })
+    }
+
     /// Whether clients of other machines are refused while the default user has no password.
     pub fn protected_mode(&self) -> bool {
         self.read().value(const { index_of("protected-mode") }) == &Value::Bool(true)

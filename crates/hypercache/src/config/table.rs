@@ -332,6 +332,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "What happens at maxmemory: writes are refused (`noeviction`), or keys go, all of them being candidates or only those with a \
          time to live (`volatile-`), by the policies of Redis and three more: `s3fifo`, `gdsf` (large and seldom used first) and \
          `adaptive` (whichever of LRU and S3-FIFO is better at the time).").live().redis(),
+    Directive::new(Memory, "maxmemory-copy-delay", Kind::Number { min: 0, max: DAY_MS / 1_000 }, "60",
+        "For so long a node that uses more than seven eighths of maxmemory waits for a member that is down before it makes up for the missing \
+         copies: a restart then costs no keys. Until then those partitions have one copy less. 0 never waits.").unit("seconds").live(),
     Directive::new(Memory, "maxmemory-samples", Kind::Number { min: 1, max: 64 }, "5",
         "Keys that Redis's eviction samples. Kept for tools: here nothing depends on it.").live().redis(),
 

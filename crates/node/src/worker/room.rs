@@ -6,6 +6,7 @@ use crate::allowance::Message;
 use crate::eviction::Room;
 use crate::stats::Counter;
 use crate::target::Key;
+use cluster::map::ClusterMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::NodeId;
@@ -15,7 +16,9 @@ use store::eviction::Policy;
 const EVICTING_MAX: Duration = Duration::from_millis(5);
 /// A node begins no new copy while it is above its limit by this share of it. Some leeway lets it take all of a primary that is just full.
 const OVERFULL_SHARE: u64 = 32;
-/// How often it says so.
+/// While a member may come back it begins none unless this share is free: enough for those that are under way.
+const SPARE_SHARE: u64 = 8;
+/// How often it says that there is no room.
 const WARNING_PERIOD: Duration = Duration::from_secs(60);
 
 impl Worker {
@@ -52,7 +55,23 @@ impl Worker {
     /// Whether this node has no room for another copy. Better one copy of a partition than a process that is killed with the last ones.
     pub(super) fn is_overfull(&self) -> bool {
         let limit = self.limits.memory_bytes_max;
-        limit > 0 && self.shared.memory_kept().saturating_sub(limit) > limit / OVERFULL_SHARE
+        if limit == 0 {
+            return false;
+        }
+        let may_come_back = self.fallen.iter().any(|(_, at)| self.now.since(*at) < self.limits.copy_delay);
+        let most = if may_come_back {
+            limit - limit / SPARE_SHARE
+        } else {
+            limit.saturating_add(limit / OVERFULL_SHARE)
+        };
+        self.shared.memory_kept() > most
+    }
+
+    /// Notes who has gone down since the map `before`, and who is back.
+    pub(super) fn note_fallen(&mut self, before: &ClusterMap) {
+        let is_down = |node| self.routing.map.member(node).is_some_and(|member| !member.is_alive());
+        self.fallen.extend(before.partners_of(self.routing.me).map(|member| (member.node, self.now)));
+        self.fallen.retain(|(node, _)| is_down(*node));
     }
 
     /// Tells the operator that a copy was not begun for that reason, unless eviction is about to make room.

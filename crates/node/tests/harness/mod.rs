@@ -21,6 +21,8 @@ use store::eviction::Policy;
 
 /// Longest a test waits, in the cluster's own time, for what has to happen.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+/// Shorter than the default, so that it can be waited out.
+pub(crate) const COPY_DELAY: Duration = Duration::from_millis(500);
 
 /// What a cluster is made of.
 #[derive(Clone, Copy)]
@@ -307,6 +309,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         stale_reads,
         redirects,
         slowlog_slower_than_us,
+        copy_delay: COPY_DELAY,
         output_bytes_max_normal: setup.output_bytes_max,
         ..Limits::default()
     };

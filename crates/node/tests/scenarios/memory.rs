@@ -1,6 +1,6 @@
 //! `maxmemory` on nodes that hold copies of each other's partitions.
 
-use crate::harness::{Cluster, Setup};
+use crate::harness::{COPY_DELAY, Cluster, Setup};
 use std::time::Duration;
 use store::eviction::Policy;
 
@@ -83,9 +83,28 @@ fn survivors_without_room_make_the_missing_copies_when_there_is_some() {
     cluster.nodes[2].paused = true;
     cluster.fail_over(2);
     (cluster.control.plans, cluster.control.coordinates) = (true, true);
-    cluster.run(Duration::from_millis(500));
+    cluster.run(2 * COPY_DELAY);
     assert!(used(&cluster) < 115, "all copies would take 150%: {}", used(&cluster));
     cluster.check(client, "DBSIZE", &format!("({keys})"));
     cluster.check(client, "FLUSHALL", "OK");
     cluster.until_settled();
+}
+
+#[test]
+fn a_full_cache_evicts_for_missing_copies_only_when_their_node_stays_away() {
+    let limited = Some((0, LIMIT, Policy::parse("allkeys-lru").expect("one of ours")));
+    let mut cluster = Cluster::settled(Setup { limited, others_limit: LIMIT, ..Setup::default() });
+    write(&mut cluster, "key", 1_500, "");
+    let keys = |cluster: &Cluster, nodes: usize| -> u64 {
+        cluster.nodes[..nodes].iter().map(|node| node.shared.keys_as_primary(0).0).sum()
+    };
+    let before = keys(&cluster, 3);
+    cluster.nodes[2].paused = true;
+    cluster.fail_over(2);
+    (cluster.control.plans, cluster.control.coordinates) = (true, true);
+    cluster.run(COPY_DELAY * 3 / 4);
+    assert!(keys(&cluster, 2) * 100 >= before * 95, "{} of {before}", keys(&cluster, 2));
+    cluster.until_settled();
+    cluster.run(Duration::from_millis(200));
+    assert!(keys(&cluster, 2) * 100 <= before * 75, "{} of {before}", keys(&cluster, 2));
 }
