@@ -59,8 +59,8 @@ impl Worker {
         }
         // Behind a request that is held, all of its link queue, but for those that others may be held for. Whoever only asks for a
         // reservation holds nobody up yet, and must find what its client did before.
-        let has_pass = request.pass.is_some() && request.scope != Scope::Reserve;
-        let may_go = has_pass || request.scope == Scope::Copy || !self.held_links.contains_key(&key);
+        let may_go =
+            is_granted(request) || request.scope == Scope::Copy || !self.held_links.contains_key(&key);
         if may_go && self.try_for_link(key, &routes, request, target) {
             return;
         }
@@ -100,8 +100,10 @@ impl Worker {
             self.links.get_mut(key).map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
         let started = self.now;
         let result = match find(request.scope, args) {
-            // Of a patient client nothing else is under way.
-            _ if !request.scope.is_patient() && self.overtakes(key, routes) => Err(Refusal::Stale),
+            // Of a patient client nothing else is under way, nor of one whose reservation is granted.
+            _ if !request.scope.is_patient() && !is_granted(request) && self.overtakes(key, routes) => {
+                Err(Refusal::Stale)
+            }
             // The node that was asked has looked at its own memory only.
             Some(command) if self.denies(command, request) => {
                 Reply::new(&mut out, request.version).error(OUT_OF_MEMORY);
@@ -293,6 +295,11 @@ impl Worker {
         };
         self.respond(key, id, Status::Done, &reply);
     }
+}
+
+/// Whether partitions have been reserved for a request.
+fn is_granted(request: RequestRef<'_>) -> bool {
+    request.pass.is_some() && request.scope != Scope::Reserve
 }
 
 /// Whether a request counts as failed here. Whether an attempt ends the waiting is up to the node that makes it.

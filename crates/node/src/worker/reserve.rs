@@ -181,7 +181,8 @@ impl Worker {
     fn reserve_next(&mut self, mut plan: ReservePlan, target: Target) {
         let (version, deadline) = (plan.request.version, plan.deadline);
         let Some(share) = plan.shares.get(plan.asked) else {
-            plan.left = Some(plan.commands());
+            // How long it has waited does not count: it would be given up in the middle.
+            (plan.left, plan.deadline) = (Some(plan.commands()), self.deadline());
             return self.run_reserved(plan, target);
         };
         let request = Request {
@@ -304,8 +305,8 @@ impl Worker {
         let is_reserved = reserved?;
         if is_reserved {
             let partitions = routes.iter().map(|route| route.partition).collect();
-            // Whoever reserves gives up before.
-            let until = self.now + self.shared.config.forward_timeout;
+            // Whoever reserves gives up before: it has that time once for the other reservations and once for its commands.
+            let until = self.now + 2 * self.shared.config.forward_timeout;
             self.reservations.insert(pass, Reservation { partitions, owner: target.owner, until, is_whole });
         }
         out.extend_from_slice(if is_reserved { granted } else { CHANGED });

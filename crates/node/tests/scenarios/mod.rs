@@ -6,6 +6,7 @@ mod blocking;
 mod chaos;
 mod clients;
 mod commit;
+mod contention;
 mod coordinator;
 mod detours;
 mod events;
