@@ -30,6 +30,8 @@ const EVENTS_MAX: usize = 1024;
 const READ_BYTES: usize = 64 * 1024;
 /// Calls of read per connection and turn.
 const READS_PER_TURN_MAX: usize = 16;
+/// What has been sent is removed from a buffer once it is this share of it: moving the rest after every write takes quadratic time.
+const SENT_SHARE: usize = 8;
 
 struct Socket {
     stream: Arc<TcpStream>,
@@ -40,6 +42,8 @@ struct Socket {
     again: bool,
     /// The last write found no room.
     full: bool,
+    /// Bytes at the front of what is being sent that are sent already.
+    gone: usize,
     /// Bytes received in this turn.
     received: usize,
     /// In the list of those to run.
@@ -66,7 +70,13 @@ struct Sealed {
 
 impl Sealed {
     /// Sends what is unsent, then what the worker wants sent. Returns how many bytes have gone, or `None` if the socket has failed.
-    fn write(&mut self, stream: &TcpStream, output: &mut Vec<u8>, is_closing: bool) -> Option<usize> {
+    fn write(
+        &mut self,
+        stream: &TcpStream,
+        output: &mut Vec<u8>,
+        gone: &mut usize,
+        is_closing: bool,
+    ) -> Option<usize> {
         if is_closing && !self.last && output.is_empty() {
             // The worker has thrown the rest away: the client reads too slowly, or was killed.
             self.unsent = Vec::new();
@@ -77,7 +87,7 @@ impl Sealed {
                 self.unsent = self.session.seal(std::mem::take(output));
                 self.last = is_closing;
             }
-            sent += write(stream, &mut self.unsent)?;
+            sent += write(stream, &mut self.unsent, gone)?;
             if !self.unsent.is_empty() {
                 return Some(sent);
             }
@@ -89,9 +99,11 @@ impl Sealed {
     }
 }
 
-/// Sends what the socket takes, and removes it. `None` if the socket has failed.
-fn write(mut stream: &TcpStream, output: &mut Vec<u8>) -> Option<usize> {
-    let mut sent = 0;
+/// Sends what the socket takes from `gone` on, and removes it or counts it there. `None` if the socket has failed.
+fn write(mut stream: &TcpStream, output: &mut Vec<u8>, gone: &mut usize) -> Option<usize> {
+    // The output of a client that is killed has been emptied.
+    let from = std::mem::take(gone).min(output.len());
+    let mut sent = from;
     while sent < output.len() {
         match stream.write(output.get(sent..).unwrap_or_default()) {
             Ok(0) => break,
@@ -106,10 +118,12 @@ fn write(mut stream: &TcpStream, output: &mut Vec<u8>) -> Option<usize> {
     }
     if sent == output.len() {
         output.clear();
-    } else {
+    } else if sent >= output.len() / SENT_SHARE {
         output.drain(..sent);
+    } else {
+        *gone = sent;
     }
-    Some(sent)
+    Some(sent - from)
 }
 
 /// One thread's loop.
@@ -298,6 +312,7 @@ impl Loop {
             ended: false,
             again: false,
             full: false,
+            gone: 0,
             received: 0,
             ready: may_have_sent,
             sealed: session.map(|session| Box::new(sealed(session))),
@@ -384,8 +399,8 @@ impl Loop {
         let Some(output) = self.core.output(place) else { return self.close(index) };
         let before = socket.unsent();
         let written = match &mut socket.sealed {
-            None => write(&socket.stream, output),
-            Some(sealed) => sealed.write(&socket.stream, output, is_closing),
+            None => write(&socket.stream, output, &mut socket.gone),
+            Some(sealed) => sealed.write(&socket.stream, output, &mut socket.gone, is_closing),
         };
         let unsent = socket.unsent();
         let empty = unsent == 0 && output.is_empty();
