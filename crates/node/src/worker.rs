@@ -196,6 +196,7 @@ pub struct Worker {
     active: Vec<Key>,
     /// Partitions that are reserved for transactions, by their passes.
     reservations: HashMap<NonZeroU64, reserve::Reservation>,
+    line: reserve::Line,
     expiry: expiry::Expiry,
     /// There is more data than the limit allows, and some of it can be evicted.
     is_evicting: bool,
@@ -263,6 +264,7 @@ impl Worker {
             waits: Vec::new(),
             active: Vec::new(),
             reservations: HashMap::new(),
+            line: reserve::Line::default(),
             expiry: expiry::Expiry::default(),
             is_evicting: false,
             fallen: Vec::new(),

@@ -7,7 +7,7 @@
 
 use super::Worker;
 use super::dispatch::{CROSS_SLOT, Meta, Outcome};
-use super::gather::{Gathering, Kind};
+use super::gather::{Gathering, Kind, meta_of};
 use super::{IN_DOUBT, TRY_AGAIN};
 use crate::frame::{Request, Scope, Words};
 use crate::target::{Delivery, Target};
@@ -43,6 +43,8 @@ enum Step {
     Fetch(Fetch),
     /// A change is being made, others follow; then this is the reply.
     Apply { left: VecDeque<Change>, reply: Vec<u8>, is_first: bool },
+    /// Whether the source of a command that may wait has anything: idle consumers ask again and again, and need no reservation for that.
+    Peek,
     /// Which element is to be moved, and whether the destination takes it.
     Look(Transfer),
     /// It is being added; then it is taken, and this is the reply.
@@ -131,9 +133,10 @@ impl Worker {
                     Reply::new(out, meta.version).error(error);
                     return Some(Outcome::Ready);
                 }
-                let partitions = self.partitions_of(command, args, meta)?;
-                let meta = Meta { partitions: &partitions, ..*meta };
-                return self.attempt_reserved(args, &meta, target, out);
+                if meta.scope != Scope::Attempt {
+                    return self.reserve_across(command, args, meta, target, out);
+                }
+                Step::Peek
             }
             Some(Across::Transfer) => match transfer_of(command, args) {
                 Ok(transfer) => Step::Look(transfer),
@@ -148,6 +151,30 @@ impl Worker {
         let outcome = self.start_across(plan, target);
         // What follows on the connection must find the change, which is made after the first step.
         Some(if how.is_some() { Outcome::Held } else { outcome })
+    }
+
+    /// Has the partitions of its keys reserved; then it comes again, with the pass.
+    fn reserve_across(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        let partitions = self.partitions_of(command, args, meta)?;
+        self.attempt_reserved(args, &Meta { partitions: &partitions, ..*meta }, target, out)
+    }
+
+    /// The source is not empty, or could not be seen.
+    fn go_on_after_peek(&mut self, plan: &AcrossPlan, target: Target) {
+        let words: SmallVec<[&[u8]; 16]> = plan.request.words.iter().collect();
+        let (meta, mut out) = (meta_of(&plan.request, plan.deadline), Vec::new());
+        match self.reserve_across(plan.command, Args::new(&words), &meta, target, &mut out) {
+            None => self.hold(Request::clone(&plan.request), target, plan.deadline),
+            Some(Outcome::Ready) => self.deliveries.push_back((target, Delivery::Bytes(out))),
+            Some(_) => {}
+        }
     }
 
     /// Sends the requests of a step.
@@ -172,6 +199,10 @@ impl Worker {
                 })
                 .into_iter()
                 .collect(),
+            Step::Peek => {
+                let source = plan.request.words.iter().nth(1).unwrap_or_default();
+                vec![Request { partitions: Vec::new(), ..request(Scope::Keys, &[b"LLEN", source]) }]
+            }
             Step::Look(transfer) => {
                 let count: &[u8] = if transfer.element.is_some() { b"SCARD" } else { b"LLEN" };
                 // Changes nothing, but is refused where there is no room.
@@ -207,6 +238,8 @@ impl Worker {
         let AcrossPlan { command, request, deadline, tries, step } = plan;
         let next = |step| AcrossPlan { command, request: Arc::clone(&request), deadline, tries, step };
         let (plan, reply) = match (step, failed) {
+            (Step::Peek, _) if parts[0] == b":0\r\n" => (None, Vec::new()),
+            (Step::Peek, _) => return self.go_on_after_peek(&next(Step::Peek), target),
             // The element is where it was to go, and may be where it was as well.
             (Step::Take { .. } | Step::Apply { is_first: false, .. }, Some(_)) => (None, IN_DOUBT.to_vec()),
             (Step::Look(transfer), _) if is_nothing(&transfer, &parts[0]) => match request.scope {

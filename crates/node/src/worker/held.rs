@@ -46,6 +46,14 @@ impl Worker {
         root
     }
 
+    /// Whether an earlier command of the same connection is held.
+    pub(super) fn is_behind_held(&self, target: Target) -> bool {
+        let own = self.root(target);
+        let mut others = self.held.iter().map(|held| self.root(held.target));
+        matches!(own.owner, Owner::Connection(_))
+            && others.any(|other| other.owner == own.owner && other.slot < own.slot)
+    }
+
     /// Whether nothing of a connection is under way. A command that came back waits for later ones that were sent
     /// after it: they come back too, and then all go on in their order.
     fn is_quiet(&self, owner: Owner) -> bool {

@@ -9,6 +9,9 @@
 //! There is no way back from a failure in the middle: where a primary fails, some commands are done and others are not, and the client is told
 //! `INDOUBT`. If it is the node that was asked, its reservations end by themselves.
 
+mod line;
+
+pub(super) use self::line::Line;
 use super::dispatch::{CROSS_SLOT, Meta, Outcome, Routes};
 use super::each::can_try_each;
 use super::gather::{Gathering, Kind};
@@ -158,7 +161,8 @@ impl Worker {
             left: None,
             replies: Vec::new(),
         };
-        self.reserve_next(plan, target);
+        self.line.join(plan, target, self.routing.partitions());
+        self.begin_waiting();
         // What follows on the connection must find what the transaction does.
         Some(Outcome::Held)
     }
@@ -176,6 +180,18 @@ impl Worker {
     /// for each other.
     pub(super) fn is_outdated(&self, args: Args<'_>) -> bool {
         args.name() != self.routing.version().0.to_le_bytes()
+    }
+
+    /// Begins the transactions whose turn it is.
+    fn begin_waiting(&mut self) {
+        while let Some((plan, target)) = self.line.begin() {
+            if self.now < plan.deadline {
+                self.reserve_next(plan, target);
+            } else {
+                self.line.end(&plan);
+                self.deliveries.push_back((target, Delivery::Bytes(TRY_AGAIN.to_vec())));
+            }
+        }
     }
 
     fn reserve_next(&mut self, mut plan: ReservePlan, target: Target) {
@@ -239,7 +255,9 @@ impl Worker {
         }
         let is_full = parts[0] == RESERVED_FULL;
         plan.is_full |= is_full;
-        if parts[0] == RESERVED || (is_full && !plan.needs_room()) {
+        let is_granted = parts[0] == RESERVED || (is_full && !plan.needs_room());
+        // What its client sent before may have been given back meanwhile, and comes first.
+        if is_granted && !self.is_behind_held(target) {
             return self.reserve_next(plan, target);
         }
         self.release(&plan);
@@ -247,7 +265,7 @@ impl Worker {
         let mut bytes = Vec::new();
         if parts[0] == CHANGED {
             Reply::new(&mut bytes, request.version).null_array();
-        } else if is_full {
+        } else if is_full && !is_granted {
             Reply::new(&mut bytes, request.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
         } else if self.now < deadline {
             return match target.owner {
@@ -257,11 +275,12 @@ impl Worker {
             };
         } else {
             // Of a reservation that was not granted in time nothing comes back.
-            bytes.extend_from_slice(if parts[0].is_empty() { TRY_AGAIN } else { &parts[0] });
+            bytes.extend_from_slice(if parts[0].starts_with(b"-") { &parts[0] } else { TRY_AGAIN });
         }
         self.deliveries.push_back((target, Delivery::Bytes(bytes)));
     }
 
+    /// A transaction is under way no longer, however far it has come.
     fn release(&mut self, plan: &ReservePlan) {
         for share in plan.shares.iter().take(plan.asked) {
             if share.node == self.routing.me {
@@ -277,6 +296,8 @@ impl Worker {
                 self.forward(way, Routes::new(), request, self.nobody(), self.deadline());
             }
         }
+        self.line.end(plan);
+        self.begin_waiting();
     }
 
     /// At a primary: reserves partitions, or finds that a watched key has changed.

@@ -1,6 +1,6 @@
 //! More clients want partitions of several nodes reserved than can be served in time.
 
-use crate::harness::client::text;
+use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
 use std::time::Duration;
 
@@ -20,4 +20,61 @@ fn a_script_that_has_waited_long_is_done_whole_or_not_at_all() {
     for key in &keys {
         cluster.check(clients[0], &format!("GET {key}"), &format!("\"{}\"", 20 * done));
     }
+}
+
+fn transact(cluster: &mut Cluster, client: ClientId, keys: [&str; 2]) {
+    cluster.send(client, "MULTI");
+    keys.iter().for_each(|key| cluster.send(client, &format!("INCR {key}")));
+    cluster.send(client, "EXEC");
+}
+
+fn outcome(cluster: &mut Cluster, client: ClientId) -> String {
+    ["OK", "QUEUED", "QUEUED"].iter().for_each(|reply| assert_eq!(text(&cluster.wait(client)), *reply));
+    text(&cluster.wait(client))
+}
+
+#[test]
+fn transactions_that_wait_for_each_other_do_not_hold_up_their_link() {
+    let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
+    let (first, second) = (cluster.key_on(0, "k"), cluster.key_on(1, "k"));
+    let clients: Vec<_> = (0..50).map(|_| cluster.connect(2)).collect();
+    clients.iter().for_each(|client| transact(&mut cluster, *client, [&first, &second]));
+    cluster.run(Duration::from_millis(10));
+    let reader = cluster.connect(2);
+    let seen: u32 =
+        text(&cluster.call(reader, &format!("GET {first}"))).trim_matches('"').parse().expect("a count");
+    assert!(seen < 10, "the reader came behind {seen} transactions");
+    clients.iter().for_each(|client| assert!(outcome(&mut cluster, *client).starts_with('[')));
+}
+
+/// The SET is given back after half of `forward_timeout`; the transaction's turn comes at about that moment.
+#[test]
+fn a_transaction_does_not_overtake_what_was_given_back_while_it_waited() {
+    let setup =
+        Setup { workers: 1, copies: 1, forward_timeout: Duration::from_millis(200), ..Setup::default() };
+    let mut cluster = Cluster::settled(setup);
+    let (first, second) = (cluster.key_on(0, "k"), cluster.key_on(1, "k"));
+    let (slow, client) = (cluster.connect(2), cluster.connect(2));
+    for stalled_ms in 90..115 {
+        cluster.net.stall(2, 1, true);
+        transact(&mut cluster, slow, [&first, &second]);
+        cluster.run(Duration::from_millis(10));
+        cluster.send(client, &format!("SET {first} 100"));
+        transact(&mut cluster, client, [&first, &second]);
+        cluster.run(Duration::from_millis(stalled_ms));
+        cluster.net.stall(2, 1, false);
+        assert_eq!(text(&cluster.wait(client)), "OK");
+        let replies = [slow, client].map(|client| outcome(&mut cluster, client));
+        assert!(replies[1].starts_with("[(101)"), "{stalled_ms} ms: {replies:?}");
+    }
+}
+
+#[test]
+fn an_idle_consumer_asks_nothing_of_the_node_of_its_destination() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, queue, taken) = (cluster.connect(2), cluster.key_on(0, "queue"), cluster.key_on(1, "taken"));
+    cluster.net.stall(2, 1, true);
+    let began = cluster.now();
+    cluster.check(client, &format!("BLMOVE {queue} {taken} LEFT LEFT 0.05"), "nil");
+    assert!(cluster.now().since(began) < Duration::from_millis(100));
 }
