@@ -175,6 +175,8 @@ pub struct MemoryInfo {
     pub maxmemory: u64,
     /// What happens at the limit.
     pub maxmemory_policy: String,
+    /// Whether keys are being moved together.
+    pub is_defragmenting: bool,
     /// Values waiting to be freed in the background.
     pub lazyfree_pending: u64,
     /// Scripts that are known by their digests.
@@ -233,6 +235,8 @@ pub struct StatsInfo {
     pub expired_keys: u64,
     /// Keys evicted.
     pub evicted_keys: u64,
+    /// Keys moved to another place in memory.
+    pub defragmented_keys: u64,
     /// Clients closed to free memory.
     pub evicted_clients: u64,
     /// Reads that found their key.

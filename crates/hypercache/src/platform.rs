@@ -13,7 +13,7 @@ use cluster::MapCommand;
 use commands::acl::Users;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
-use node::{Ended, Limits, Platform, ProposalAnswer, ProposalOutcome, SoftLimit, Unread};
+use node::{Ended, Fragmentation, Limits, Platform, ProposalAnswer, ProposalOutcome, SoftLimit, Unread};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::OnceLock;
@@ -405,6 +405,12 @@ impl Platform for ServerPlatform {
 
     fn yield_to_freeing(&self) {
         GarbageThread::give_way();
+    }
+
+    fn fragmentation(&self) -> Option<Fragmentation> {
+        let used = (self.allocator.held_bytes)();
+        let threshold_bytes = self.directives.defrag_threshold(used)?;
+        Some(Fragmentation { bytes: resident_bytes().saturating_sub(used), threshold_bytes })
     }
 
     fn purge_memory(&self) {

@@ -57,7 +57,7 @@ pub use coordinator::Coordinator;
 pub use journal::Journal;
 pub use lease::Lease;
 pub use live_copy::{LiveCopy, NoCopy};
-pub use platform::{Ended, Limits, Platform, SoftLimit, Unread};
+pub use platform::{Ended, Fragmentation, Limits, Platform, SoftLimit, Unread};
 pub use shared::{NodeConfig, Place, Shared, Waker};
 pub use target::Key;
 pub use words::Words;

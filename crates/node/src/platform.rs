@@ -77,6 +77,10 @@ pub trait Platform: Send + Sync {
     }
     /// Leaves the processor to whoever frees them, for a moment.
     fn yield_to_freeing(&self) {}
+    /// How much memory lies idle; `None` if nothing is to be done about that.
+    fn fragmentation(&self) -> Option<Fragmentation> {
+        None
+    }
     /// Gives free memory back to the system.
     fn purge_memory(&self);
     /// What the allocator says of itself, if it says anything.
@@ -100,6 +104,15 @@ pub struct Unread<'a> {
     pub connection: Option<Key>,
     /// The first bytes.
     pub bytes: &'a [u8],
+}
+
+/// Memory that is resident and not allocated.
+#[derive(Clone, Copy, Debug)]
+pub struct Fragmentation {
+    /// So much.
+    pub bytes: u64,
+    /// So much is worth moving all keys for.
+    pub threshold_bytes: u64,
 }
 
 /// More bytes than these may wait for a client only for so many seconds; 0 bytes: no limit.

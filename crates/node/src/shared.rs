@@ -19,6 +19,7 @@ use crate::script::{ScriptTurn, Scripts};
 use crate::stats::{AllStats, Counter};
 use crate::target::{Delivery, Key, Mail, Target};
 use crate::users::UserState;
+use crate::worker::Defrag;
 use cluster::map::ClusterMap;
 use commands::acl::Users;
 use commands::events::Event;
@@ -140,6 +141,7 @@ pub struct Shared {
     next_client: AtomicU64,
     mailboxes: Vec<Mailbox>,
     pub(crate) eviction: Eviction,
+    pub(crate) defrag: Mutex<Defrag>,
     pub(crate) journal: RwLock<Option<Arc<dyn Journal>>>,
     /// Answers to primaries that wait for the disk, in the order of their positions.
     pub(crate) held_answers: Mutex<VecDeque<HeldAnswer>>,
@@ -224,6 +226,7 @@ impl Shared {
             has_refused: AtomicBool::new(false),
             longest_wait: LongestWait::default(),
             eviction: Eviction::new(),
+            defrag: Mutex::default(),
             journal: RwLock::new(None),
             held_answers: Mutex::new(VecDeque::new()),
             awaiting: Arc::default(),

@@ -39,6 +39,8 @@ pub enum Counter {
     Expired,
     /// Keys removed to make room.
     Evicted,
+    /// Keys moved to another place in memory.
+    Defragmented,
     /// Commands sent on to another node.
     Forwarded,
     /// Commands held back for a while: no lease, no primary, a hand-over.

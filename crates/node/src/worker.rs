@@ -22,6 +22,7 @@ mod away;
 mod blocking;
 pub(crate) mod connections;
 mod copies;
+mod defrag;
 mod deliver;
 mod detours;
 mod dispatch;
@@ -77,6 +78,7 @@ use std::time::Duration;
 use stdx::{Mono, NodeId, PartitionId, Random, Wall};
 
 pub(crate) use aside::{ALONE_MAX, Thought};
+pub(crate) use defrag::Defrag;
 pub(crate) use events::PUBLISHER;
 pub use links::{LinkPeer, WantedLink};
 
@@ -210,6 +212,7 @@ pub struct Worker {
     timeout_at: Mono,
     idle_at: Mono,
     warn_at: Mono,
+    defrag_at: Mono,
 }
 
 impl Worker {
@@ -275,6 +278,7 @@ impl Worker {
             timeout_at: now,
             idle_at: now,
             warn_at: now,
+            defrag_at: now,
             shared,
         }
     }
@@ -343,6 +347,7 @@ impl Worker {
         } else {
             self.retry_at.min(self.timeout_at)
         };
+        next = next.min(self.defrag_at);
         if let Some(Reverse((until, ..))) = self.blocked_until.peek() {
             next = next.min(*until);
         }
@@ -395,6 +400,9 @@ impl Worker {
         }
         if self.expiry.is_under_way() {
             self.expire_slice();
+        }
+        if self.now >= self.defrag_at {
+            self.defragment();
         }
         if self.enrols() {
             self.shared.enrol();

@@ -96,6 +96,11 @@ impl Database {
         &self.table
     }
 
+    /// For what changes neither keys nor deadlines nor sizes.
+    pub(crate) fn table_mut(&mut self) -> &mut Table {
+        &mut self.table
+    }
+
     pub(crate) fn deadlines(&self) -> &Deadlines {
         &self.deadlines
     }

@@ -25,6 +25,7 @@ mod collection;
 pub mod cuckoo;
 mod database;
 mod deadlines;
+mod defrag;
 mod entry;
 pub mod eviction;
 mod field_deadlines;
@@ -56,6 +57,7 @@ mod watch;
 
 pub use access::Use;
 pub use batch::{Wanted, get_many};
+pub use defrag::DefragCursor;
 pub use entry::EntryRef;
 pub use field_deadlines::DueFields;
 pub use filter::{Added, Filter, FilterKind, FilterMut, Loading, NoFilter};

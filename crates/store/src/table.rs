@@ -174,6 +174,11 @@ impl Table {
         start + segment.first_of_home(segment.walk(homes, visit))
     }
 
+    /// The segment of this number, for what leaves its nodes in their slots.
+    pub(crate) fn nth_segment_mut(&mut self, number: usize) -> Option<&mut Segment> {
+        self.segments.get_mut(number)
+    }
+
     /// The nodes whose mark may be this one, by the bits of it that the table keeps: one, as a rule.
     pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &Node> {
         self.segment(mark).with_tag_of(mark)

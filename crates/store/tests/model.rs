@@ -380,6 +380,12 @@ fn a_short_churn_agrees_with_a_map() {
         apply(&mut partition, &change.effect(&key));
         model.apply(&change.effect(&key));
     }
+    let (bytes, mut next, mut moved) = (partition.memory_bytes(), Some(store::DefragCursor::default()), 0);
+    while let Some(at) = next {
+        let (keys, behind) = partition.defragment(at, 4_096);
+        (moved, next) = (moved + keys, behind);
+    }
+    assert_eq!((moved, partition.memory_bytes()), (model.0.len() as u64, bytes));
     check(&mut partition, &model);
     let mut found = BTreeSet::new();
     partition.expired(NOW, usize::MAX, &mut |db, key, _| assert!(found.insert((db, key.to_vec()))));

@@ -1,7 +1,7 @@
 //! INFO: the facts of a node as the text that clients, exporters and dashboards parse.
 //!
 //! The order of sections and the names of fields are Redis 7.2's. Fields of mechanisms that do not exist here (forks,
-//! Lua memory, defragmentation) are printed with the value Redis has when they are idle, because readers such as
+//! Lua memory) are printed with the value Redis has when they are idle, because readers such as
 //! redis_exporter take their absence for an error. What only HyperCache has stands in a section of its own.
 
 use crate::args::Args;
@@ -257,7 +257,7 @@ fn memory(out: &mut Text, data: &InfoData) {
     out.field("mem_cluster_links", 0);
     out.field("mem_aof_buffer", memory.aof_buffer);
     out.field("mem_allocator", &data.server.mem_allocator);
-    out.field("active_defrag_running", 0);
+    out.field("active_defrag_running", u8::from(memory.is_defragmenting));
     out.field("lazyfree_pending_objects", memory.lazyfree_pending);
     out.field("lazyfreed_objects", 0);
 }
@@ -291,7 +291,9 @@ fn stats(out: &mut Text, data: &InfoData) {
     out.field("pubsub_patterns", stats.pubsub_patterns);
     out.field("pubsubshard_channels", stats.pubsub_shard_channels);
     out.zeros(&["latest_fork_usec", "total_forks", "migrate_cached_sockets", "slave_expires_tracked_keys"]);
-    out.zeros(&["active_defrag_hits", "active_defrag_misses", "active_defrag_key_hits"]);
+    out.field("active_defrag_hits", stats.defragmented_keys);
+    out.field("active_defrag_misses", 0);
+    out.field("active_defrag_key_hits", stats.defragmented_keys);
     out.zeros(&["active_defrag_key_misses", "total_active_defrag_time", "current_active_defrag_time"]);
     out.field("tracking_total_keys", stats.tracking.keys);
     out.field("tracking_total_items", stats.tracking.items);

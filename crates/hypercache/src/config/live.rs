@@ -97,6 +97,13 @@ impl Directives {
         self.number(const { index_of("maxmemory-copy-delay") })
     }
 
+    /// Resident bytes beyond so many used ones from which keys are moved together; `None` if they never are.
+    pub fn defrag_threshold(&self, used_bytes: u64) -> Option<u64> {
+        let share = used_bytes / 100 * self.number(const { index_of("active-defrag-threshold-lower") });
+        let bytes = self.number(const { index_of("active-defrag-ignore-bytes") });
+        (self.number(const { index_of("activedefrag") }) != 0).then_some(bytes.max(share))
+    }
+
     /// Whether clients of other machines are refused while the default user has no password.
     pub fn protected_mode(&self) -> bool {
         self.read().value(const { index_of("protected-mode") }) == &Value::Bool(true)

@@ -42,7 +42,6 @@ const FIXED: &[(&str, &str)] = &[
     ("zset-max-ziplist-entries", "128"),
     ("zset-max-ziplist-value", "64"),
     // Large values are freed by a thread of their own; how the frequency of use is counted.
-    ("activedefrag", "no"),
     ("lazyfree-lazy-eviction", "yes"),
     ("lazyfree-lazy-expire", "yes"),
     ("lazyfree-lazy-server-del", "yes"),

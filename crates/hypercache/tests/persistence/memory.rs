@@ -1,7 +1,7 @@
 //! The limit of memory in a real process: its allocator counts, and another thread frees.
 
 use super::node::Node;
-use super::support::Client;
+use super::support::{Client, Wait};
 
 /// A node without a log, whose buffers come and go, with a set of some 10 MB.
 fn with_large_set() -> (Node, Client) {
@@ -65,4 +65,27 @@ fn a_burst_of_writes_waits_for_the_log_and_evicts_nothing() {
         (0..2_000).for_each(|_| assert_eq!(client.reply(), "OK", "{appendfsync}"));
         assert_eq!(node.info("evicted_keys"), "0", "{appendfsync}");
     }
+}
+
+#[test]
+fn scattered_keys_are_moved_together() {
+    let (node, mut client) = with_large_set();
+    let each = |client: &mut Client, body: &str| {
+        for first in (0..100_000).step_by(10_000) {
+            let script = format!("for i = {first}, {first} + 9999 do {body} end return 1");
+            assert_eq!(client.ask(&["EVAL", &script, "0"]), "1");
+        }
+    };
+    each(&mut client, "redis.call('set', i, string.rep('v', 1000) .. i)");
+    each(&mut client, "if i % 20 > 0 then redis.call('del', i) end");
+    let resident = || node.info("used_memory_rss").parse::<u64>().expect("a number");
+    let before = resident();
+    client.check(&[("CONFIG SET active-defrag-ignore-bytes 10mb activedefrag yes", "OK")]);
+    let wait = Wait::begin();
+    while resident() > before - 60_000_000 || node.info("active_defrag_running") != "0" {
+        assert!(wait.goes_on(), "{before} bytes resident before, {} now", resident());
+    }
+    assert!(node.info("active_defrag_key_hits").parse::<u64>().expect("a number") > 5_000);
+    each(&mut client, "assert(redis.call('get', i) == (i % 20 == 0 and string.rep('v', 1000) .. i))");
+    client.check(&[("SCARD large", "200000")]);
 }

@@ -28,6 +28,7 @@ impl Shared {
         info.server.tcp_port = self.config.resp_port;
         info.server.io_threads_active = self.config.workers > 1;
         info.memory.dataset = figures.data_bytes;
+        info.memory.is_defragmenting = self.defrag.lock().is_under_way();
         info.memory.scripts = self.scripts.lock().len() as u64;
         let (libraries, functions) = self.libraries.current().counts();
         (info.memory.libraries, info.memory.functions) = (libraries as u64, functions as u64);
@@ -72,6 +73,7 @@ impl Shared {
         stats.keyspace_hits = total(Counter::Hits);
         stats.keyspace_misses = total(Counter::Misses);
         stats.expired_keys = total(Counter::Expired);
+        stats.defragmented_keys = total(Counter::Defragmented);
         stats.evicted_keys = total(Counter::Evicted);
         stats.error_replies = total(Counter::Errors);
         stats.acl_access_denied_auth = total(Counter::DeniedAuthentications);

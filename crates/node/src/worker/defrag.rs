@@ -1,0 +1,69 @@
+//! When keys are moved together (`activedefrag`): in passes over all partitions, of which the workers take short steps between their turns.
+//!
+//! Workers do it, and no thread of its own, because an allocator gives each thread its own pages: only they can fill the gaps in theirs.
+
+use super::Worker;
+use crate::platform::Fragmentation;
+use crate::stats::Counter;
+use std::time::Duration;
+use stdx::{Mono, PartitionId};
+use store::DefragCursor;
+
+/// How often fragmentation is looked at.
+const LOOK_PERIOD: Duration = Duration::from_secs(1);
+/// Work of one step, as [`store::Partition::defragment`] counts it, and the pause behind it: some 0.1 ms of every millisecond.
+const STEP_BYTES: usize = 512 * 1024;
+const STEP_PAUSE: Duration = Duration::from_millis(1);
+
+/// Where a node's defragmentation is.
+#[derive(Default)]
+pub(crate) struct Defrag {
+    /// Of the pass under way.
+    next: Option<(PartitionId, DefragCursor)>,
+    /// The least fragmentation since the last pass began, in bytes: what passes do not help against.
+    stubborn_bytes: u64,
+    /// When the last pass has ended.
+    ended: Mono,
+}
+
+impl Defrag {
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.next.is_some()
+    }
+
+    /// Begins a pass if there is something new to gain.
+    fn look(&mut self, Fragmentation { bytes, threshold_bytes }: Fragmentation) {
+        self.stubborn_bytes = self.stubborn_bytes.min(bytes);
+        if bytes - self.stubborn_bytes >= threshold_bytes {
+            (self.next, self.stubborn_bytes) = (Some((PartitionId(0), DefragCursor::default())), bytes);
+        }
+    }
+}
+
+impl Worker {
+    /// Takes a step of the pass under way, or looks whether one is due.
+    pub(super) fn defragment(&mut self) {
+        self.defrag_at = self.now + STEP_PAUSE;
+        let Some(mut defrag) = self.shared.defrag.try_lock() else { return };
+        let fragmentation = self.shared.platform.fragmentation();
+        let Some((id, at)) = defrag.next.take().filter(|_| fragmentation.is_some()) else {
+            self.defrag_at = self.now + LOOK_PERIOD;
+            let has_just_ended = defrag.stubborn_bytes > 0 && self.now.since(defrag.ended) <= 2 * LOOK_PERIOD;
+            fragmentation.into_iter().for_each(|fragmentation| defrag.look(fragmentation));
+            drop(defrag);
+            if has_just_ended {
+                // Pages of this thread that others have emptied.
+                self.shared.platform.purge_memory();
+            }
+            return;
+        };
+        let Some(cell) = self.cells.get(id) else {
+            defrag.ended = self.now;
+            return;
+        };
+        let (keys, next) =
+            cell.state.try_lock().map_or((0, Some(at)), |mut state| state.store.defragment(at, STEP_BYTES));
+        defrag.next = Some(next.map_or((PartitionId(id.0 + 1), DefragCursor::default()), |at| (id, at)));
+        self.stat(Counter::Defragmented, keys);
+    }
+}

@@ -1,0 +1,66 @@
+//! Defragmentation: every key is given new memory, and its former memory is freed.
+//!
+//! An allocator serves one size from each of its pages, and a single key that stays keeps a page from all other sizes. It also fills one
+//! page before it takes the next. So keys that are allocated anew come to lie together, and the pages that they leave become free, without
+//! anybody knowing which those are. Left where they are: the elements of large collections, filters, and tables.
+
+use crate::Partition;
+use crate::node::Node;
+use crate::raw::LargeValue;
+use stdx::allocator::CLASSED_BYTES_MAX;
+use stdx::limits::DATABASES;
+
+/// Looking at a slot takes about as long as copying so many bytes.
+const SLOT_COST_BYTES: usize = 512;
+
+/// How far a partition is defragmented. Keys that change their slots meanwhile may be left out, or moved twice.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct DefragCursor {
+    db: u8,
+    segment: usize,
+    slot: usize,
+}
+
+impl Partition {
+    /// Moves keys from `at` on, for about as long as copying `bytes` takes. Nothing that a reader or an evictor sees changes. Returns how many
+    /// it were, and where to go on unless that was all.
+    pub fn defragment(&mut self, mut at: DefragCursor, bytes: usize) -> (u64, Option<DefragCursor>) {
+        let (mut keys, mut cost) = (0, 0);
+        while at.db < DATABASES && cost < bytes {
+            cost += SLOT_COST_BYTES;
+            let database = self.database_mut_if_any(at.db);
+            at = match database.and_then(|database| database.table_mut().nth_segment_mut(at.segment)) {
+                None => DefragCursor { db: at.db + 1, segment: 0, slot: 0 },
+                Some(segment) if at.slot >= segment.slots() => {
+                    DefragCursor { segment: at.segment + 1, slot: 0, ..at }
+                }
+                Some(segment) => {
+                    if let Some(node) = segment.node_mut(at.slot) {
+                        (keys, cost) = (keys + 1, cost + relocate(node));
+                    }
+                    DefragCursor { slot: at.slot + 1, ..at }
+                }
+            };
+        }
+        (keys, (at.db < DATABASES).then_some(at))
+    }
+}
+
+/// Gives a node new blocks of the same sizes; the bytes that were copied.
+fn relocate(node: &mut Node) -> usize {
+    let (kind, expire_at, access) = (node.kind(), node.expire_at(), node.access());
+    let Some(large) = node.as_large_mut() else {
+        return node.replace(Node::packed(node.key(), kind, node.stored(), expire_at, access)).bytes();
+    };
+    let (value, copied) = match std::mem::replace(&mut large.value, LargeValue::Bytes(Vec::new())) {
+        // What is longer has pages of its own.
+        LargeValue::Bytes(former) if former.capacity() <= CLASSED_BYTES_MAX => {
+            let mut bytes = Vec::with_capacity(former.capacity());
+            bytes.extend_from_slice(&former);
+            (LargeValue::Bytes(bytes), former.len())
+        }
+        other => (other, 0),
+    };
+    node.replace(Node::large(node.key(), kind, value, expire_at, access));
+    copied + node.key().len()
+}
