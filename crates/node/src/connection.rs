@@ -133,6 +133,8 @@ pub(crate) struct Connection {
     pub(crate) in_flight_version: u64,
     /// Commands held back.
     pub(crate) held: u32,
+    /// The slot of one that has come back and takes several steps now: those that have come back behind it wait for its reply.
+    pub(crate) barrier: Option<u64>,
     /// WATCH commands whose tokens are still to come.
     pub(crate) watches_to_come: u32,
     pub(crate) transaction: Option<Transaction>,
@@ -174,6 +176,7 @@ impl Connection {
             in_flight: 0,
             in_flight_version: 0,
             held: 0,
+            barrier: None,
             watches_to_come: 0,
             transaction: None,
             watches: Vec::new(),
@@ -320,6 +323,11 @@ impl Connection {
     fn slot(&mut self, number: u64) -> Option<&mut Slot> {
         let index = usize::try_from(number.checked_sub(self.first_slot)?).ok()?;
         self.slots.get_mut(index)
+    }
+
+    /// Whether the command with this reply is behind a [`Connection::barrier`] that still stands.
+    pub(crate) fn is_barred(&self, number: u64) -> bool {
+        self.barrier.is_some_and(|barrier| (self.first_slot..number).contains(&barrier))
     }
 
     /// Whether no command came behind the one with this reply.

@@ -17,8 +17,9 @@ impl Worker {
         let mut may_go: HashMap<Owner, bool> = HashMap::new();
         for _ in 0..self.held.len() {
             let Some(held) = self.held.pop_front() else { break };
-            let owner = self.root(held.target).owner;
-            let goes = *may_go.entry(owner).or_insert_with(|| self.is_quiet(owner));
+            let Target { owner, slot, .. } = self.root(held.target);
+            let goes =
+                *may_go.entry(owner).or_insert_with(|| self.is_quiet(owner)) && !self.is_barred(owner, slot);
             if !goes && held.deadline > self.now {
                 self.held.push_back(held);
                 continue;
@@ -48,10 +49,16 @@ impl Worker {
 
     /// Whether an earlier command of the same connection is held.
     pub(super) fn is_behind_held(&self, target: Target) -> bool {
-        let own = self.root(target);
+        let own = self.client_of(self.root(target));
         let mut others = self.held.iter().map(|held| self.root(held.target));
         matches!(own.owner, Owner::Connection(_))
             && others.any(|other| other.owner == own.owner && other.slot < own.slot)
+    }
+
+    /// Whether an earlier command of a connection has come to take several steps, and is not answered yet.
+    fn is_barred(&self, owner: Owner, slot: u64) -> bool {
+        let Owner::Connection(key) = owner else { return false };
+        matches!(self.connections.get(key), Some(Some(connection)) if connection.is_barred(slot))
     }
 
     /// Whether nothing of a connection is under way. A command that came back waits for later ones that were sent
@@ -106,7 +113,13 @@ impl Worker {
                 self.wake_connection(target);
             }
             // Split by now, and a part of it waits: its place in the connection stays held until all parts are done.
-            Some(Outcome::Held) => {}
+            Some(Outcome::Held) => {
+                if let Target { owner: Owner::Connection(key), slot, .. } = self.root(target)
+                    && let Some(Some(connection)) = self.connections.get_mut(key)
+                {
+                    connection.barrier = Some(slot);
+                }
+            }
             Some(Outcome::Elsewhere) => {
                 let version = self.way_version();
                 if let Owner::Connection(key) = target.owner

@@ -1,7 +1,8 @@
 //! More clients want partitions of several nodes reserved than can be served in time.
 
 use crate::harness::client::{ClientId, text};
-use crate::harness::{Cluster, Setup};
+use crate::harness::{Cluster, Setup, id};
+use cluster::map::PartitionOp;
 use std::time::Duration;
 
 #[test]
@@ -77,4 +78,21 @@ fn an_idle_consumer_asks_nothing_of_the_node_of_its_destination() {
     let began = cluster.now();
     cluster.check(client, &format!("BLMOVE {queue} {taken} LEFT LEFT 0.05"), "nil");
     assert!(cluster.now().since(began) < Duration::from_millis(100));
+}
+
+#[test]
+fn a_move_whose_keys_part_on_its_way_is_not_overtaken() {
+    let mut cluster = Cluster::settled(Setup { workers: 1, copies: 3, ..Setup::default() });
+    let (client, from) = (cluster.connect(2), cluster.key_on(0, "from"));
+    let mut others = (0..).map(|number| cluster.key_on(0, &format!("to{number}:")));
+    let to = others.find(|key| cluster.partition_of(key) != cluster.partition_of(&from)).expect("endless");
+    cluster.check(client, &format!("RPUSH {from} job"), "(1)");
+    cluster.net.stall(2, 0, true);
+    cluster.send(client, &format!("LMOVE {from} {to} LEFT LEFT"));
+    cluster.send(client, &format!("DEL {from}"));
+    cluster.run(Duration::from_millis(10));
+    cluster.change(&from, PartitionOp::HandOver { to: id(1) });
+    cluster.run(Duration::from_millis(50));
+    cluster.net.stall(2, 0, false);
+    assert_eq!([(); 2].map(|()| text(&cluster.wait(client))), ["\"job\"", "(0)"]);
 }

@@ -139,6 +139,12 @@ impl Worker {
         }
     }
 
+    /// Who gets the reply in the end, if `target` is an attempt of a command that may wait.
+    pub(in crate::worker) fn client_of(&self, target: Target) -> Target {
+        let Owner::Blocked(key) = target.owner else { return target };
+        self.blocked.get(key).map_or(target, |blocked| blocked.target)
+    }
+
     /// The connection is gone.
     pub(in crate::worker) fn forget_blocked(&mut self, connection: Key) {
         if let Some(key) = self.blocked_connections.remove(&connection) {
