@@ -15,7 +15,8 @@ use store::eviction::{Policy, Scope};
 
 /// Kinds of frames, beside those of [`crate::frame`].
 pub(crate) const USES: u8 = 6;
-pub(crate) const MAY_USE: u8 = 7;
+const MAY_USE: u8 = 7;
+pub(crate) const WANTS_TO_STOP: u8 = 8;
 /// The reserve, in percent of what a node's own keys would have if all partitions that it holds were equally large.
 const RESERVE_PERCENT: u64 = 75;
 /// A replica that is down to its reserve wants this share of its limit free, for its own keys to grow into.
@@ -30,6 +31,8 @@ pub(crate) enum Message {
     Uses(u64),
     /// Replica: then you may use so much.
     MayUse(u64),
+    /// Primary: I hold last copies and want to stop, so wait for nobody to come back.
+    WantsToStop,
 }
 
 impl Message {
@@ -38,16 +41,22 @@ impl Message {
         let (kind, bytes) = match self {
             Message::Uses(bytes) => (USES, bytes),
             Message::MayUse(bytes) => (MAY_USE, bytes),
+            Message::WantsToStop => (WANTS_TO_STOP, 0),
         };
         let start = frame::begin(out, kind);
         out.extend_from_slice(&bytes.to_le_bytes());
         frame::end(out, start);
     }
 
-    /// Reads the body of a frame of one of the two kinds.
+    /// Reads the body of a frame of one of these kinds.
     pub(crate) fn decode(kind: u8, body: &[u8]) -> Result<Message, Malformed> {
         let bytes = u64::from_le_bytes(body.try_into().map_err(|_| Malformed)?);
-        Ok(if kind == USES { Message::Uses(bytes) } else { Message::MayUse(bytes) })
+        match kind {
+            USES => Ok(Message::Uses(bytes)),
+            MAY_USE => Ok(Message::MayUse(bytes)),
+            WANTS_TO_STOP => Ok(Message::WantsToStop),
+            _ => Err(Malformed),
+        }
     }
 }
 

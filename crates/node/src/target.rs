@@ -131,6 +131,10 @@ pub(crate) enum Mail {
     Kill(Key),
     /// Tell the other nodes which keyspace events are wanted.
     WantEvents,
+    /// Tell them that this node wants to stop, and waits for them to take its last copies.
+    AskForCopies,
+    /// Another node has said so.
+    TakeCopies,
     /// End the waiting of a connection's command.
     Unblock(Key, commands::host::Unblock),
     /// A proposal to change users or libraries was answered.

@@ -1,7 +1,7 @@
 //! What all workers share beside partitions: which events are wanted, and where garbage goes.
 
 use crate::shared::{Paused, Shared};
-use crate::target::Key;
+use crate::target::{Key, Mail};
 use commands::events::{Event, Events};
 use commands::host::Pause;
 use std::collections::HashSet;
@@ -30,6 +30,11 @@ impl Shared {
         if !events.is_empty() {
             self.happened.lock().append(events);
         }
+    }
+
+    /// Has full nodes take copies without waiting for a member that is down, for this one wants to stop and has the last.
+    pub fn ask_for_copies(&self) {
+        self.post(0, Mail::AskForCopies);
     }
 
     /// From now on the node's [`crate::Coordinator`] hands over everything that another node has too, for this one is about to stop.

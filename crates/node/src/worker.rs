@@ -434,6 +434,8 @@ impl Worker {
                 Mail::Kill(key) => self.kill(key),
                 Mail::Unblock(key, how) => self.unblock(key, how),
                 Mail::WantEvents => self.tell_wanted_events(),
+                Mail::AskForCopies => self.ask_for_copies(),
+                Mail::TakeCopies => self.fallen.clear(),
                 Mail::Call(call) => self.run_call(call),
                 Mail::Agreed(answered) => self.answered(*answered),
                 Mail::Forget(node) => self.drop_links_to(node),

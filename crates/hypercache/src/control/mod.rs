@@ -385,6 +385,9 @@ impl Control {
             if !std::mem::replace(&mut is_told, true) {
                 core.events.info("stops once others have the partitions that only this node holds");
             }
+            if is_alone {
+                core.plane.ask_for_copies();
+            }
             tokio::time::sleep(LAST_COPIES_PERIOD).await;
         }
     }

@@ -37,6 +37,8 @@ pub trait Plane: Send + Sync + 'static {
     fn next_changes(&self, now: Mono) -> Vec<PartitionChange>;
     /// The outcome of that batch; `Err` if it is not known.
     fn resolved(&self, result: Result<Applied, ()>);
+    /// Has full nodes take the last copies of this one without delay.
+    fn ask_for_copies(&self);
     /// From now on [`Plane::next_changes`] hands over all that another node has too: this one is about to stop.
     fn hand_over_all(&self);
     /// Counters for the statistics.
@@ -144,6 +146,10 @@ impl Plane for NodePlane {
 
     fn resolved(&self, result: Result<Applied, ()>) {
         self.coordinator.lock().resolved(result);
+    }
+
+    fn ask_for_copies(&self) {
+        self.shared.ask_for_copies();
     }
 
     fn hand_over_all(&self) {

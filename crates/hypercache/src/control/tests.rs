@@ -100,6 +100,8 @@ impl Plane for Idle {
         self.state.lock().outstanding = false;
     }
 
+    fn ask_for_copies(&self) {}
+
     fn hand_over_all(&self) {
         self.state.lock().is_stopping = true;
     }

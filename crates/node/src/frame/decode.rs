@@ -73,7 +73,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
             let message = replication::decode(reader.bytes).map_err(|_| Malformed)?;
             Frame::Replication { partition, message }
         }
-        kind @ (allowance::USES | allowance::MAY_USE) => {
+        kind @ allowance::USES..=allowance::WANTS_TO_STOP => {
             Frame::Allowance(allowance::Message::decode(kind, reader.bytes)?)
         }
         kind => Frame::Changes(changes::message(kind, reader.bytes)?),

@@ -5,7 +5,7 @@ use super::links::OUTPUT_BYTES_MAX;
 use crate::allowance::Message;
 use crate::eviction::Room;
 use crate::stats::Counter;
-use crate::target::Key;
+use crate::target::{Key, Mail};
 use cluster::map::ClusterMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -134,7 +134,18 @@ impl Worker {
         self.keep_to_allowance();
     }
 
-    /// A primary's question about memory, or a replica's answer.
+    /// Tells those who are to get copies from this node that it wants to stop.
+    pub(super) fn ask_for_copies(&mut self) {
+        let keys: Vec<Key> = self.routing.followers.iter().filter_map(|node| self.link_to(*node)).collect();
+        for key in keys {
+            if let Some(link) = self.links.get_mut(key) {
+                Message::WantsToStop.encode(&mut link.output);
+            }
+            self.queue_link_flush(key);
+        }
+    }
+
+    /// What another node says about memory.
     pub(super) fn take_allowance(&mut self, key: Key, message: Message) {
         let Some(link) = self.links.get_mut(key) else { return };
         match message {
@@ -142,6 +153,9 @@ impl Worker {
                 if let Some(allowed) = self.shared.allowance(bytes, &self.limits) {
                     Message::MayUse(allowed).encode(&mut link.output);
                 }
+            }
+            Message::WantsToStop => {
+                (0..self.shared.config.workers).for_each(|worker| self.shared.post(worker, Mail::TakeCopies));
             }
             Message::MayUse(bytes) => {
                 link.allowed_bytes = bytes;

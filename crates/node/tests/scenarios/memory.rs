@@ -1,6 +1,6 @@
 //! `maxmemory` on nodes that hold copies of each other's partitions.
 
-use crate::harness::{COPY_DELAY, Cluster, Setup};
+use crate::harness::{COPY_DELAY, Cluster, Setup, id};
 use std::time::Duration;
 use store::eviction::Policy;
 
@@ -90,21 +90,40 @@ fn survivors_without_room_make_the_missing_copies_when_there_is_some() {
     cluster.until_settled();
 }
 
-#[test]
-fn a_full_cache_evicts_for_missing_copies_only_when_their_node_stays_away() {
+/// Keys of which the first so many nodes are primary.
+fn keys(cluster: &Cluster, nodes: usize) -> u64 {
+    cluster.nodes[..nodes].iter().map(|node| node.shared.keys_as_primary(0).0).sum()
+}
+
+/// A full cache of three nodes whose last has just been failed over, and the keys that it had before.
+fn bereft() -> (Cluster, u64) {
     let limited = Some((0, LIMIT, Policy::parse("allkeys-lru").expect("one of ours")));
     let mut cluster = Cluster::settled(Setup { limited, others_limit: LIMIT, ..Setup::default() });
     write(&mut cluster, "key", 1_500, "");
-    let keys = |cluster: &Cluster, nodes: usize| -> u64 {
-        cluster.nodes[..nodes].iter().map(|node| node.shared.keys_as_primary(0).0).sum()
-    };
     let before = keys(&cluster, 3);
     cluster.nodes[2].paused = true;
     cluster.fail_over(2);
     (cluster.control.plans, cluster.control.coordinates) = (true, true);
+    (cluster, before)
+}
+
+#[test]
+fn a_full_cache_evicts_for_missing_copies_only_when_their_node_stays_away() {
+    let (mut cluster, before) = bereft();
     cluster.run(COPY_DELAY * 3 / 4);
     assert!(keys(&cluster, 2) * 100 >= before * 95, "{} of {before}", keys(&cluster, 2));
     cluster.until_settled();
     cluster.run(Duration::from_millis(200));
     assert!(keys(&cluster, 2) * 100 <= before * 75, "{} of {before}", keys(&cluster, 2));
+}
+
+#[test]
+fn last_copies_of_a_node_that_wants_to_stop_are_taken_without_delay() {
+    let (mut cluster, _) = bereft();
+    let has_last = |cluster: &Cluster| cluster.control.map.assignments.iter().any(|it| it.in_sync == [id(0)]);
+    cluster.run(COPY_DELAY / 4);
+    assert!(has_last(&cluster));
+    cluster.nodes[0].shared.ask_for_copies();
+    cluster.run(COPY_DELAY / 2);
+    assert!(!has_last(&cluster));
 }
