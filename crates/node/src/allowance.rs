@@ -67,7 +67,13 @@ impl Shared {
         if limit == 0 {
             return Some(u64::MAX);
         }
-        let needed = self.memory_at_reserve(limits)?.min(self.memory_kept());
+        let mut needed = self.memory_at_reserve(limits)?.min(self.memory_kept());
+        // What it has kept from before a restart gets no smaller, whatever a primary evicts.
+        let cells = self.cells();
+        for id in &self.routing().awaited {
+            needed = needed
+                .saturating_sub(cells.get(*id)?.state.try_lock_for(LOCK_PATIENCE)?.store.memory_bytes());
+        }
         Some(uses.saturating_add(limit - limit / HEADROOM_SHARE).saturating_sub(needed))
     }
 

@@ -1,7 +1,7 @@
 //! The routing table: for every partition who its primary is, flattened from the cluster map for the hot path.
 
 use crate::frame::Route;
-use cluster::map::{Assignment, ClusterMap, MemberState};
+use cluster::map::{Assignment, ClusterMap, MemberState, Role};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use stdx::{Epoch, MapVersion, NodeId, PartitionId};
@@ -26,6 +26,8 @@ pub(crate) struct Routing {
     pub(crate) me: NodeId,
     /// Partitions in which this node has a role.
     pub(crate) held: Vec<PartitionId>,
+    /// Those in which it has none yet, although the ring wants it there.
+    pub(crate) awaited: Vec<PartitionId>,
     /// Nodes that have, or are getting, copies of partitions that this node is primary of.
     pub(crate) followers: BTreeSet<NodeId>,
     primaries: Vec<Option<NodeId>>,
@@ -40,7 +42,10 @@ impl Routing {
             |node: &NodeId| map.members.get(node).is_some_and(|member| member.state != MemberState::Down);
         let own = |a: &Assignment| (a.primary.filter(alive) == Some(me)).then_some(a.reign);
         let led = map.assignments.iter().filter(|a| a.primary == Some(me));
+        let desired = map.desired();
+        let wanted = map.iter().zip(desired.iter()).filter(|(_, owners)| owners.contains(&me));
         Routing {
+            awaited: wanted.filter_map(|((id, a), _)| (a.role_of(me) == Role::None).then_some(id)).collect(),
             held: map.partitions_of(me).map(|(id, _)| id).collect(),
             followers: led.flat_map(|a| a.replicas().chain(a.learners.iter().copied())).collect(),
             own: map.assignments.iter().map(own).collect(),

@@ -31,6 +31,7 @@ const READ_BYTES: usize = 64 * 1024;
 /// Calls of read per connection and turn.
 const READS_PER_TURN_MAX: usize = 16;
 /// What has been sent is removed from a buffer once it is this share of it: moving the rest after every write takes quadratic time.
+/// Until then it counts against the limits of output, as the memory that it is.
 const SENT_SHARE: usize = 8;
 
 struct Socket {

@@ -1,6 +1,8 @@
 //! `maxmemory` on nodes that hold copies of each other's partitions.
 
 use crate::harness::{COPY_DELAY, Cluster, Setup, id};
+use cluster::map::MapCommand;
+use cluster::planner::{self, PlanLimits};
 use std::time::Duration;
 use store::eviction::Policy;
 
@@ -126,4 +128,16 @@ fn last_copies_of_a_node_that_wants_to_stop_are_taken_without_delay() {
     cluster.nodes[0].shared.ask_for_copies();
     cluster.run(COPY_DELAY / 2);
     assert!(!has_last(&cluster));
+}
+
+#[test]
+fn nobody_evicts_for_what_a_returning_node_has_kept() {
+    let (mut cluster, before) = bereft();
+    (cluster.nodes[2].paused, cluster.control.plans, cluster.control.coordinates) = (false, false, false);
+    cluster.take_back(2);
+    // It catches up slowly: with one partition so far.
+    let one = planner::plan(&cluster.control.map, PlanLimits { learners_per_node_max: 1, changes_max: 1 });
+    cluster.commit(&MapCommand::Changes(one));
+    cluster.run(Duration::from_secs(2));
+    assert!(keys(&cluster, 2) * 100 >= before * 98, "{} of {before}", keys(&cluster, 2));
 }
