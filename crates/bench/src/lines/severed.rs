@@ -1,6 +1,7 @@
-//! Two nodes that do not reach each other, while the third reaches both: nobody fails, and clients of either get at the keys of the other.
+//! Two nodes that do not reach each other, while the third reaches both: clients of either get at all keys. In every other round one
+//! of the two is the Raft leader, and the other is failed over.
 //!
-//! A client at each of the two goes on writing keys that the other is primary of. What they lose meanwhile is looked for by `nemesis`, which
+//! A client at each of the two goes on writing keys that the other is primary of, and as many others. What they lose meanwhile is looked for by `nemesis`, which
 //! has this fault among others; here it is how soon every write succeeds again, and that it stays so.
 
 use crate::Result;
@@ -30,14 +31,18 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 }
 
 fn play(context: &Context, network: &Network) -> Result<Report> {
-    let rounds = context.rounds(10, 1);
+    let rounds = context.rounds(10, 2);
     let mut options = Options::nodes(NODES).flag("--allow-insecure-bind", "yes");
     options.hosts = network.nodes();
     let cluster = Cluster::formed(&context.binary, &options)?;
     let mut random = Random::seeded(context.seed);
     let (mut served_again, mut written) = (Vec::new(), 0);
-    for _ in 0..rounds {
-        let one = random.below(NODES as u64) as usize;
+    for round in 0..rounds {
+        let leader = cluster.nodes[0].status()?.leader.ok_or("nobody leads")?;
+        let leader =
+            cluster.nodes.iter().position(|node| node.address.name == leader).ok_or("a stranger leads")?;
+        let behind_leader = if round % 2 == 0 { 2 * random.below(2) as usize } else { 1 };
+        let one = (leader + behind_leader) % NODES;
         for seen in play_round(&cluster, network, [one, (one + 1) % NODES])? {
             served_again.push(seen.served_again);
             written += seen.written;
@@ -64,8 +69,11 @@ struct Seen {
 fn play_round(cluster: &Cluster, network: &Network, ends: [usize; 2]) -> Result<Vec<Seen>> {
     let nodes = cluster.addresses();
     let [one, other] = ends;
-    let keys_of = |at: usize, primary: usize| keys_by_primary(&nodes[at], &nodes[primary].name, KEYS);
-    let clients = [(&nodes[one], keys_of(one, other)?.there), (&nodes[other], keys_of(other, one)?.there)];
+    let keys_of = |at: usize, primary: usize| {
+        keys_by_primary(&nodes[at], &nodes[primary].name, KEYS)
+            .map(|keys| [keys.there, keys.elsewhere].concat())
+    };
+    let clients = [(&nodes[one], keys_of(one, other)?), (&nodes[other], keys_of(other, one)?)];
     thread::scope(|scope| {
         let end = Instant::now() + BEFORE + CUT;
         let writers: Vec<_> =

@@ -40,10 +40,11 @@ mod status;
 mod strangers;
 #[cfg(test)]
 mod tests;
+mod transport;
 
 use bytes::Bytes;
 use cluster::gossip::{Config as GossipConfig, Identity, Stats as GossipStats, Timing};
-use cluster::raft::{RaftConfig, RaftHandle, RaftNode, RaftStatus, RaftTransport, StartError};
+use cluster::raft::{RaftConfig, RaftHandle, RaftStatus, StartError};
 use cluster::{MapCommand, Member, MemberState, planner};
 use commands::acl::Users;
 use commands::host::NodeHealth;
@@ -68,7 +69,8 @@ use core::{Core, Parts, Settings};
 use events::EventBus;
 use link::{Encryption, Greeted, Greeting, Kind, Link, Links, Target};
 use plane::NodePlane;
-use rpc::{Answer, Peers, Request};
+use rpc::Peers;
+use transport::Transport;
 
 pub use copied::refuse_copy;
 pub use disk::{Disk, DiskError};
@@ -84,8 +86,6 @@ const LAST_COPIES_PATIENCE: Duration = Duration::from_secs(5);
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
 const HAND_OVER_PERIOD: Duration = Duration::from_millis(2);
 const LAST_COPIES_PERIOD: Duration = Duration::from_millis(20);
-/// Longest a Raft request may take; the group's own limits are shorter.
-const RAFT_PATIENCE: Duration = Duration::from_secs(5);
 /// Commands waiting for the gossip task.
 const GOSSIP_COMMANDS_MAX: usize = 4;
 /// Data links being opened at once.
@@ -206,9 +206,9 @@ impl Control {
             Encryption::new(config.tls_cluster),
         ));
         let peers = Peers::new(Arc::clone(&links), clock.clone());
-        let transport = Arc::new(Transport { peers: peers.clone(), gossip: view.clone() });
+        let transport = Transport::new(me.node, peers.clone(), view.clone());
         let log = Arc::new(disk.raft_log());
-        let raft = RaftHandle::start(raft_config(config, me.node, &clock), log, transport).await;
+        let raft = RaftHandle::start(raft_config(config, me.node, &clock), log, Arc::clone(&transport)).await;
         let core = Core::new(Parts {
             settings: Settings::from(config),
             raft: raft.map_err(ControlError::Raft)?,
@@ -222,6 +222,7 @@ impl Control {
             events,
             exit,
         });
+        transport.follow(&core.raft);
         core.tasks.spawn(runner.run(commands));
         spawn_tasks(&core, knows_others, link_requests);
         if config.reset_users {
@@ -486,32 +487,6 @@ fn raft_config(config: &Config, node: NodeId, clock: &Clock) -> RaftConfig {
         election_min: config.raft_election_min,
         election_max: config.raft_election_max,
         ..RaftConfig::new(node, clock.clone())
-    }
-}
-
-/// Carries the Raft group's requests over control links.
-struct Transport {
-    peers: Peers,
-    gossip: gossip::View,
-}
-
-impl RaftTransport for Transport {
-    fn call(
-        &self,
-        to: u64,
-        node: &RaftNode,
-        request: Vec<u8>,
-    ) -> impl Future<Output = io::Result<Vec<u8>>> + Send {
-        let to = NodeId(to);
-        let http = self.gossip.http(to).unwrap_or(node.http);
-        let target = Target { node: to, incarnation: 0, http };
-        let asked = self.peers.ask(target, &Request::Raft(request), RAFT_PATIENCE);
-        async move {
-            match asked.await? {
-                Answer::Raft(answer) => Ok(answer),
-                other => Err(io::Error::other(format!("unexpected answer to a raft request: {other:?}"))),
-            }
-        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Requests that only the leader can answer: answered here if this node leads, else carried to whoever does.
 //!
-//! A node that does not lead never passes a request on; it names the leader, and the asker goes there. So a request takes
+//! A node that does not lead never passes such a request on; it names the leader, and the asker goes there. So a request takes
 //! no hidden paths, and the leader knows from the link who asks.
 
 use cluster::raft::ProposeError;
@@ -26,6 +26,7 @@ impl Core {
     pub(super) async fn serve(self: &Arc<Self>, asker: Asker, request: Request) -> Answer {
         match request {
             Request::Raft(bytes) => Answer::Raft(self.raft.serve(&bytes).await),
+            Request::PassOn { to, message } => self.pass_on(to, message).await,
             Request::Probe if self.is_stuck() => Answer::Refused("a worker of this node is stuck".to_owned()),
             Request::Probe => Answer::Here,
             Request::Stats => Answer::Stats(self.board.own()),

@@ -43,6 +43,8 @@ pub(super) enum Request {
     /// For the Raft group there.
     #[serde(skip)]
     Raft(Vec<u8>),
+    /// For the Raft group at another member, which the asking node may not reach.
+    PassOn { to: NodeId, message: Vec<u8> },
     /// To the leader: admit the asking node, which describes itself so.
     Register(Box<Member>),
     /// To the leader: renew the asking node's lease.

@@ -83,8 +83,9 @@ impl Control {
             Identity::new(node, 0, name, http, http, http)
         });
         let view = gossip::View::fixed(known.collect());
-        let transport = Arc::new(Transport { peers: peers.clone(), gossip: view.clone() });
-        let raft = RaftHandle::start(raft_config(config, me.node, &clock), raft_log, transport).await;
+        let transport = Transport::new(me.node, peers.clone(), view.clone());
+        let raft =
+            RaftHandle::start(raft_config(config, me.node, &clock), raft_log, Arc::clone(&transport)).await;
         let (gossip_commands, mut commands) = mpsc::channel(GOSSIP_COMMANDS_MAX);
         let core = Core::new(Parts {
             settings: Settings {
@@ -103,6 +104,7 @@ impl Control {
             plane,
             exit: surroundings.exit,
         });
+        transport.follow(&core.raft);
         core.tasks.spawn(async move {
             while let Some(gossip::Command::Leave(spread)) = commands.recv().await {
                 // Nobody hears a farewell here; whoever asked may have stopped waiting.

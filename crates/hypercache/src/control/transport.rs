@@ -1,0 +1,86 @@
+//! Raft's messages on their way over control links.
+//!
+//! A member that reaches everybody but the leader gets no lease and is failed over. Its clients stay, and it sends their commands to whom its
+//! map names. So what is meant for a member that is down, although gossip hears of it, goes by a third node as well. Raft does not mind
+//! a message that arrives twice.
+
+use super::core::Core;
+use super::gossip;
+use super::link::Target;
+use super::rpc::{Answer, Peers, Request};
+use cluster::ClusterMap;
+use cluster::raft::{RaftHandle, RaftNode, RaftTransport};
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use stdx::NodeId;
+use tokio::sync::watch;
+
+/// Longest a request may take; none of the limits of Raft itself is longer.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The way from this node's Raft group to the others.
+pub(super) struct Transport {
+    me: NodeId,
+    peers: Peers,
+    gossip: gossip::View,
+    /// Once the group runs.
+    map: OnceLock<watch::Receiver<Arc<ClusterMap>>>,
+    /// Detours so far: the others take turns.
+    detours: AtomicUsize,
+}
+
+impl Transport {
+    pub(super) fn new(me: NodeId, peers: Peers, gossip: gossip::View) -> Arc<Transport> {
+        Arc::new(Transport { me, peers, gossip, map: OnceLock::new(), detours: AtomicUsize::new(0) })
+    }
+
+    /// From now on it knows who is down.
+    pub(super) fn follow(&self, raft: &RaftHandle) {
+        self.map.get_or_init(|| raft.watch());
+    }
+
+    /// Who is to pass a message on to this node, if anybody.
+    fn third_for(&self, to: NodeId) -> Option<Target> {
+        let map = Arc::clone(&self.map.get()?.borrow());
+        map.member(to).filter(|member| !member.is_alive())?;
+        let mut others = self.gossip.reachable();
+        others.iter().find(|(node, _)| *node == to)?;
+        others.retain(|(node, _)| *node != self.me && map.is_alive(*node));
+        let (node, http) = others[self.detours.fetch_add(1, Ordering::Relaxed).checked_rem(others.len())?];
+        Some(Target { node, incarnation: 0, http })
+    }
+
+    async fn ask(&self, target: Target, request: Request) -> io::Result<Vec<u8>> {
+        match self.peers.ask(target, &request, PATIENCE).await? {
+            Answer::Raft(bytes) => Ok(bytes),
+            other => Err(io::Error::other(format!("no answer of Raft: {other:?}"))),
+        }
+    }
+}
+
+impl RaftTransport for Transport {
+    async fn call(&self, to: u64, node: &RaftNode, message: Vec<u8>) -> io::Result<Vec<u8>> {
+        let to = NodeId(to);
+        let target = Target { node: to, incarnation: 0, http: self.gossip.http(to).unwrap_or(node.http) };
+        let Some(third) = self.third_for(to) else { return self.ask(target, Request::Raft(message)).await };
+        tokio::select! {
+            biased;
+            Ok(answer) = self.ask(target, Request::Raft(message.clone())) => Ok(answer),
+            Ok(answer) = self.ask(third, Request::PassOn { to, message }) => Ok(answer),
+            else => Err(io::ErrorKind::HostUnreachable.into()),
+        }
+    }
+}
+
+impl Core {
+    /// Carries a message of Raft to a member, and its answer back.
+    pub(super) async fn pass_on(&self, to: NodeId, message: Vec<u8>) -> Answer {
+        let Some(http) = self.raft.map().member(to).map(|member| member.http) else {
+            return Answer::Refused("no such member".to_owned());
+        };
+        let answer = self.peers.ask(self.target_of(to, http), &Request::Raft(message), PATIENCE).await;
+        answer.unwrap_or_else(|error| Answer::Refused(error.to_string()))
+    }
+}
