@@ -86,6 +86,11 @@ impl Worker {
         Some(link)
     }
 
+    /// The link to a node is gone: the wait for it begins now, not with the first request of each worker.
+    pub(super) fn miss_link(&mut self, node: NodeId) {
+        self.detours.entry(node).or_insert(Detour { missed: self.now, over: None });
+    }
+
     /// The node is linked again.
     pub(super) fn end_detour(&mut self, node: NodeId) {
         if self.detours.remove(&node).is_some_and(|detour| detour.over.is_some()) {

@@ -251,6 +251,7 @@ impl Worker {
         self.end_reservations(Some(key));
         if link.peer.outbound && self.peers.get(&link.peer.node) == Some(&key) {
             self.peers.remove(&link.peer.node);
+            self.miss_link(link.peer.node);
             self.distrust_node(link.peer.node);
             let (me, workers) = (self.index, self.shared.config.workers);
             for cell in self.cells.iter().skip(me).step_by(workers) {
