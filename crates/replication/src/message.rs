@@ -114,7 +114,7 @@ pub enum Message<'a> {
         /// Reign of the sender.
         reign: Epoch,
     },
-    /// Follower: I have not seen your reign yet; mine is this.
+    /// Follower: ask again, for I have not seen your reign yet or have no room for a copy; mine is this.
     Behind {
         /// Reign of the sender.
         reign: Epoch,

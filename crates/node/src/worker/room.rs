@@ -58,13 +58,17 @@ impl Worker {
         if limit == 0 {
             return false;
         }
-        let may_come_back = self.fallen.iter().any(|(_, at)| self.now.since(*at) < self.limits.copy_delay);
-        let most = if may_come_back {
+        let most = if self.awaits_member() {
             limit - limit / SPARE_SHARE
         } else {
             limit.saturating_add(limit / OVERFULL_SHARE)
         };
         self.shared.memory_kept() > most
+    }
+
+    /// Whether a member has gone down within `maxmemory-copy-delay`, and is not back.
+    fn awaits_member(&self) -> bool {
+        self.fallen.iter().any(|(_, at)| self.now.since(*at) < self.limits.copy_delay)
     }
 
     /// Notes who has gone down since the map `before`, and who is back.
@@ -74,11 +78,13 @@ impl Worker {
         self.fallen.retain(|(node, _)| is_down(*node));
     }
 
-    /// Tells the operator that a copy was not begun for that reason, unless eviction is about to make room.
+    /// Tells the operator that a copy was not begun for want of room, unless eviction is about to make room.
     pub(super) fn warn_of_declined_copies(&mut self) {
-        if self.now >= self.warn_at && self.make_room(Duration::ZERO) == Room::None {
+        let awaits_member = self.awaits_member();
+        if self.now >= self.warn_at && (awaits_member || self.make_room(Duration::ZERO) == Room::None) {
             self.warn_at = self.now + WARNING_PERIOD;
             tracing::warn!(
+                within_maxmemory_copy_delay = awaits_member,
                 "no room under maxmemory for more copies: partitions stay with fewer than they should have"
             );
         }
