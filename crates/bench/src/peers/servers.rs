@@ -29,6 +29,10 @@ const VALKEY_PROGRAM: &str = ".tools/valkey/bin/valkey-server";
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
+/// A server is at rest once it has taken no more than [`REST_CPU_MAX`] of a processor's time in so long.
+const REST: Duration = Duration::from_secs(3);
+const REST_CPU_MAX: Duration = Duration::from_millis(150);
+const REST_TIMEOUT: Duration = Duration::from_secs(120);
 /// Linux gives processor times in units of USER_HZ, which is 100 for programs whatever the kernel ticks at.
 const TICKS_PER_SECOND: u64 = 100;
 /// More than the idle connections that are measured.
@@ -332,6 +336,23 @@ impl Running {
             }
         }
         Ok(())
+    }
+
+    /// Waits until the server has done what it has to do after it was filled: allocators tidy up, and huge pages are made. In a virtual
+    /// machine the latter can take half a minute for a gigabyte.
+    ///
+    /// # Errors
+    /// When it goes on working with nobody asking it for anything.
+    pub(super) fn come_to_rest(&self, name: &str) -> Result<()> {
+        let started = Instant::now();
+        while started.elapsed() < REST_TIMEOUT {
+            let before = cpu_of(self.pid())?;
+            sleep(REST);
+            if cpu_of(self.pid())? - before <= REST_CPU_MAX {
+                return Ok(());
+            }
+        }
+        Err(format!("{name} is still at work {REST_TIMEOUT:?} after it was filled").into())
     }
 
     /// Stops the process until it is to go on: it then takes no processor time at all.

@@ -6,15 +6,12 @@ use super::servers::{Running, SERVER_PROCESSOR, Target, VALKEY};
 use super::workloads::{DATASETS, Dataset, LATENCY, Workload};
 use super::{Settings, main_target, progress};
 use crate::Result;
-use std::thread::sleep;
 use std::time::Duration;
 
 const CONNECTIONS: &str = "50";
 /// Turns that every server has at a workload in each round, one after the other: a neighbour on the same hardware slows a processor down for
 /// seconds or minutes, and has to meet all servers alike.
 const TURNS: usize = 4;
-/// What a server may have to do once it is filled, it does before it is measured: allocators tidy up, and huge pages are made.
-const REST: Duration = Duration::from_secs(3);
 /// Share of Valkey's saturation rate at which latency is compared.
 const RATE_SHARE: f64 = 0.7;
 /// A reply that takes this long is worth a note: something stood still.
@@ -67,7 +64,7 @@ fn filled<'a>(settings: &Settings, targets: &'a [Target], dataset: &Dataset) -> 
         let server = Running::start(target, SERVER_PROCESSOR, 1)?;
         Generator::new(&settings.binary, &server).fill(keys, dataset.value_bytes, None)?;
         server.expect_keys(keys, target.name)?;
-        sleep(REST);
+        server.come_to_rest(target.name)?;
         server.pause()?;
         servers.push(Filled { target, server, keys });
     }
