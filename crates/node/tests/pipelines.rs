@@ -139,6 +139,33 @@ fn replies_do_not_depend_on_what_arrives_together() {
 }
 
 #[test]
+fn clients_with_one_command_each_are_answered_as_one_client_with_all() {
+    const CLIENTS: usize = 12;
+    let program = program(&mut Random::seeded(7));
+    for workers in [1, 2] {
+        let (mut worker, first) = client(workers);
+        let mut connections = vec![first];
+        connections.extend((1..CLIENTS).flat_map(|_| worker.accept(String::new(), String::new(), 0)));
+        let mut answered = Vec::new();
+        for commands in program.chunks(CLIENTS) {
+            worker.begin_turn();
+            for (&key, command) in connections.iter().zip(commands) {
+                worker.input(key).expect("open").extend_from_slice(command);
+            }
+            let mut waiting = &connections[..commands.len()];
+            while !waiting.is_empty() {
+                let (prepared, rest) = waiting.split_at(worker.prepare(waiting));
+                prepared.iter().for_each(|&key| worker.process(key));
+                waiting = rest;
+            }
+            worker.end_turn();
+            connections.iter().for_each(|&key| answered.append(worker.output(key).expect("open")));
+        }
+        assert!(answered == replies(workers, &program.concat(), || 1 << 20), "{workers} workers");
+    }
+}
+
+#[test]
 fn a_guess_that_became_wrong_is_only_a_guess() {
     // Warmed up together, and moved about by what runs in between.
     let mut input = Vec::new();
