@@ -160,8 +160,8 @@ async fn watch(core: &Arc<Core>) {
                 is_cut_off = true;
                 core.plane.set_cut_off(true);
                 core.events.error(
-                    "the quorum is lost or out of reach: this node refuses all commands (CLUSTERDOWN), or answers only reads \
-                     from copies that may be stale, as cluster-on-quorum-loss says",
+                    "the quorum is lost or out of reach: this node refuses (CLUSTERDOWN) what it cannot send to a primary \
+                     with a lease, or answers reads from copies that may be stale, as cluster-on-quorum-loss says",
                 );
             }
             (Some(false), true) => {
