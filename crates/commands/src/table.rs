@@ -157,6 +157,8 @@ pub struct Blocking {
     pub beforehand: Option<Beforehand>,
     /// Whether an attempt takes what it finds, so that one element serves one client only.
     pub takes: bool,
+    /// The name of the consumer group that it reads for: an entry serves one client of each group.
+    pub group: Option<GroupFn>,
     /// What it waits for: a key of another kind that appears meanwhile is none of its business. `None` if it has to know of that as well.
     pub kind: Option<Kind>,
 }
@@ -175,6 +177,9 @@ pub struct Beforehand {
 
 /// See [`Blocking::on_some`].
 pub type OnSomeFn = fn(Args<'_>, &[usize]) -> Vec<Vec<u8>>;
+
+/// See [`Blocking::group`].
+pub type GroupFn = fn(Args<'_>) -> &[u8];
 
 /// How long a command may wait for data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,19 +2,24 @@
 //!
 //! A client stands in the queue of each of its keys, in the order in which clients began to wait. When a key changes and
 //! has something to take, the first who takes is woken: it tries again, which changes the key and wakes the next, or stands
-//! in line anew, at its old place, if somebody else was faster. What only reads is woken by every change but those of consumers. The queues live
-//! under the partition's lock and do not move with it: when this node is the primary no longer, all are woken and look for
-//! the next one.
+//! in line anew, at its old place, if somebody else was faster. The consumers of a stream take turns in the same way, in each group by
+//! themselves. What only reads is woken by every change but those of consumers. The queues live under the partition's lock and do not
+//! move with it: when this node is the primary no longer, all are woken and look for the next one.
 
 use crate::target::{Key, Owner, Target};
+use commands::Args;
 use commands::context::{TOUCHED_ALL, Touched};
-use effect::Kind;
+use commands::table::Blocking;
+use effect::{Kind, StreamId};
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use stdx::Wall;
-use store::{Partition, ValueRef};
+use store::{Group, Partition, Stream, ValueRef};
 
 /// Database and hash of a key.
 type Place = (u8, u64);
+/// Those who take turns: the consumers of one group of a key, or else all who take from it.
+type Line = (Place, Option<Arc<[u8]>>);
 
 /// Who waits in one partition.
 #[derive(Default)]
@@ -22,13 +27,12 @@ pub(crate) struct BlockedClients {
     queues: HashMap<Place, Queue>,
     /// Awaited keys that have changed since anybody was woken.
     changed: Vec<Place>,
-    /// What those who were woken are to find.
-    promises: Vec<Promise>,
+    /// What those who were woken are to find; no line is here without any.
+    promises: HashMap<Line, Vec<Promise>>,
 }
 
 /// An element of a key that is there for somebody who is on his way: others who would wait for it do so behind him.
 struct Promise {
-    place: Place,
     who: Target,
     /// It was there at the last sweep already; at the next one he has not come.
     is_old: bool,
@@ -48,16 +52,26 @@ struct Queue {
 }
 
 /// One client in one queue.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Client {
     /// When it began to wait, in nanoseconds of the wall clock of the node that it is connected to.
-    pub(crate) since: u64,
+    since: u64,
     /// Who is told.
-    pub(crate) target: Target,
+    target: Target,
     /// Whether it takes what it finds.
-    pub(crate) takes: bool,
+    takes: bool,
+    /// The consumer group that it reads for.
+    group: Option<Arc<[u8]>>,
     /// What it waits for, if it does not want to know of anything else.
-    pub(crate) kind: Option<Kind>,
+    kind: Option<Kind>,
+}
+
+impl Client {
+    /// One that waits with this command.
+    pub(crate) fn new(blocking: &Blocking, args: Args<'_>, since: u64, target: Target) -> Client {
+        let group = blocking.group.map(|group| group(args).into());
+        Client { since, target, takes: blocking.takes, group, kind: blocking.kind }
+    }
 }
 
 impl BlockedClients {
@@ -67,9 +81,27 @@ impl BlockedClients {
 
     /// Whether `who` may take what this key has: because it was woken for that, or nobody was who has not come yet.
     pub(crate) fn may_take(&mut self, place: Place, who: Target) -> bool {
-        let before = self.promises.len();
-        self.promises.retain(|promise| promise.place != place || !promise.is_to(who));
-        self.promises.len() < before || self.promises.iter().all(|promise| promise.place != place)
+        let line = (place, None);
+        let Some(promises) = self.promises.get_mut(&line) else { return true };
+        let before = promises.len();
+        promises.retain(|promise| !promise.is_to(who));
+        let was_woken = promises.len() < before;
+        if promises.is_empty() {
+            self.promises.remove(&line);
+        }
+        was_woken
+    }
+
+    /// A consumer that was woken has come. Others of its group may ask over the same link, and are still on their way.
+    pub(crate) fn has_come(&mut self, place: Place, group: &[u8], who: Target) {
+        let line = (place, Some(group.into()));
+        let Some(promises) = self.promises.get_mut(&line) else { return };
+        if let Some(at) = promises.iter().position(|promise| promise.is_to(who)) {
+            promises.remove(at);
+        }
+        if promises.is_empty() {
+            self.promises.remove(&line);
+        }
     }
 
     /// How many keys are waited for, and how many of them by somebody who wants to know that they are gone.
@@ -98,7 +130,7 @@ impl BlockedClients {
 
     /// Those who were told over a link that is gone wait no longer.
     pub(crate) fn forget_link(&mut self, worker: u16, link: Key) {
-        self.promises.retain(|Promise { who, .. }| (who.worker, who.owner) != (worker, Owner::Link(link)));
+        self.keep_promises(|Promise { who, .. }| (who.worker, who.owner) != (worker, Owner::Link(link)));
         self.queues.retain(|_, queue| {
             queue
                 .clients
@@ -129,9 +161,9 @@ impl BlockedClients {
 
     /// Takes those out of the queues who take something that is there: whoever was woken for it has not come.
     pub(crate) fn sweep(&mut self, store: &Partition, now: Wall, woken: &mut Vec<Target>) {
-        self.promises.retain_mut(|promise| !std::mem::replace(&mut promise.is_old, true));
+        self.keep_promises(|promise| !std::mem::replace(&mut promise.is_old, true));
         // Who was woken a moment ago is still on his way.
-        let promised: HashSet<Place> = self.promises.iter().map(|promise| promise.place).collect();
+        let promised: HashSet<Place> = self.promises.keys().map(|(place, _)| *place).collect();
         let places: Vec<Place> =
             self.queues.keys().copied().filter(|place| !promised.contains(place)).collect();
         for place in places {
@@ -144,6 +176,13 @@ impl BlockedClients {
         self.changed.clear();
         self.promises.clear();
         woken.extend(self.queues.drain().flat_map(|(_, queue)| queue.clients).map(|client| client.target));
+    }
+
+    fn keep_promises(&mut self, mut keeps: impl FnMut(&mut Promise) -> bool) {
+        self.promises.retain(|_, promises| {
+            promises.retain_mut(&mut keeps);
+            !promises.is_empty()
+        });
     }
 
     fn wake_for(
@@ -159,15 +198,31 @@ impl BlockedClients {
         let entry = store.peek(db, &queue.key, hash, now);
         let value = entry.as_ref().map(|entry| entry.value());
         let kind = value.as_ref().and_then(kind_of);
+        let stream = if let Some(ValueRef::Stream(stream)) = value { Some(stream) } else { None };
         let mut available = value.and_then(|value| value.elements_len()).unwrap_or(0).min(1);
+        // Groups with new entries whose first consumer has been looked at.
+        let mut seen: HashSet<Arc<[u8]>> = HashSet::new();
         queue.clients.retain(|client| {
             let is_wanted = client.kind.is_none() || client.kind == kind;
-            let wakes = is_wanted && if client.takes { available > 0 } else { has_changed };
+            let line = || (place, client.group.clone());
+            let consumes = client.group.as_ref().and_then(|name| Some((name, stream?, stream?.group(name)?)));
+            let wakes = match consumes {
+                Some((name, stream, group)) => first_new(stream, group).is_some_and(|first| {
+                    let promised = || self.promises.get(&line()).map_or(0, Vec::len);
+                    seen.insert(Arc::clone(name))
+                        && stream.range(first, StreamId::MAX).nth(promised()).is_some()
+                }),
+                None if client.takes => is_wanted && available > 0,
+                None => is_wanted && has_changed,
+            };
             available -= usize::from(client.takes && wakes);
             if wakes {
                 woken.push(client.target);
-                if client.takes {
-                    self.promises.push(Promise { place, who: client.target, is_old: false });
+                if client.takes || consumes.is_some() {
+                    self.promises
+                        .entry(line())
+                        .or_default()
+                        .push(Promise { who: client.target, is_old: false });
                 }
             }
             !wakes
@@ -176,6 +231,11 @@ impl BlockedClients {
             self.queues.remove(&place);
         }
     }
+}
+
+/// Where the entries begin that were not delivered to a group, if there are any.
+fn first_new(stream: &Stream, group: &Group) -> Option<StreamId> {
+    group.last_id().next().filter(|first| stream.newest_id() >= Some(*first))
 }
 
 /// Which of the kinds that are waited for a value is.
@@ -201,6 +261,7 @@ mod tests {
             since: u64::from(number),
             target: Target { worker: 0, owner, slot: u64::from(number) },
             takes,
+            group: None,
             kind: takes.then_some(Kind::SortedSet),
         }
     }
@@ -254,6 +315,39 @@ mod tests {
     }
 
     #[test]
+    fn an_entry_wakes_one_consumer_of_each_group() {
+        let (mut store, mut blocked) = (Partition::new(1), BlockedClients::default());
+        let place = (0, store.hash(b"key"));
+        let change = |store: &mut Partition, blocked: &mut BlockedClients, change| {
+            let (effect, mut woken) = (Effect::ChangeStream { db: 0, key: b"key", change }, Vec::new());
+            store.apply(&effect, place.1, NOW);
+            blocked.note(&[Touched::by(&effect, place.1)]);
+            blocked.wake(store, NOW, &mut woken);
+            slots(&mut woken)
+        };
+        let id = |ms| StreamId { ms, ..StreamId::MIN };
+        let append = |ms| StreamChange::Append { id: id(ms), fields: Elements::words(&[b"f", b"v"]) };
+        let read = |group, ms| StreamChange::PutGroup { group, last: id(ms), read: None };
+        for (group, numbers) in [(b"a", 1..6), (b"b", 11..16)] {
+            change(&mut store, &mut blocked, read(group, 0));
+            for number in numbers {
+                blocked.add(place, b"key", Client { group: Some(group[..].into()), ..client(number, false) });
+            }
+        }
+        assert_eq!(change(&mut store, &mut blocked, append(1)), [1, 11]);
+        blocked.has_come(place, b"a", client(1, false).target);
+        assert!(change(&mut store, &mut blocked, read(b"a", 1)).is_empty(), "11 is still on its way");
+        assert_eq!(change(&mut store, &mut blocked, append(2)), [2, 12]);
+        // 2 never comes.
+        let mut woken = Vec::new();
+        blocked.sweep(&store, NOW, &mut woken);
+        assert!(woken.is_empty());
+        blocked.sweep(&store, NOW, &mut woken);
+        assert_eq!(slots(&mut woken), [3, 13]);
+        assert_eq!(change(&mut store, &mut blocked, StreamChange::RemoveGroup { group: b"a" }), [4, 5, 14]);
+    }
+
+    #[test]
     fn other_kinds_and_lost_links_are_none_of_its_business() {
         let (mut store, mut blocked, mut woken) = (Partition::new(1), BlockedClients::default(), Vec::new());
         let place = put(&mut store, &[b"a"]);
@@ -261,8 +355,8 @@ mod tests {
         let wants_all = Client { kind: None, ..client(2, false) };
         let link = Key { index: 7, generation: 1 };
         let over_link =
-            Client { target: Target { owner: Owner::Link(link), ..wants_all.target }, ..wants_all };
-        for client in [waits_for_list, wants_all, over_link] {
+            Client { target: Target { owner: Owner::Link(link), ..wants_all.target }, ..wants_all.clone() };
+        for client in [waits_for_list, wants_all.clone(), over_link] {
             blocked.add(place, b"key", client);
         }
         blocked.forget_link(0, link);

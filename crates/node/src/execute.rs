@@ -116,11 +116,12 @@ impl<'a> Executor<'a> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
         self.admit(routes, &states)?;
-        if let Run::Blocking(blocking) = run
-            && self.is_in_vain((command, blocking), args, &mut states)
-        {
-            drop(states);
-            return Ok(self.finish(locked, Executed::default()));
+        if let Run::Blocking(blocking) = run {
+            self.note_consumer((command, blocking), args, &mut states);
+            if self.is_in_vain((command, blocking), args, &mut states) {
+                drop(states);
+                return Ok(self.finish(locked, Executed::default()));
+            }
         }
         let keys = command.key_positions(args).filter_map(|index| args.get(index));
         let placed = place(routes, spots, keys.clone());

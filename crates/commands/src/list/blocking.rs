@@ -84,6 +84,7 @@ const BLPOP: Blocking = Blocking {
     on_some: Some(on_some_keys),
     beforehand: None,
     takes: true,
+    group: None,
     kind: Some(Kind::List),
 };
 const BRPOP: Blocking = Blocking { attempt: Run::Write(brpop), ..BLPOP };

@@ -56,6 +56,7 @@ const BZPOPMIN: Blocking = Blocking {
     on_some: Some(on_some_keys),
     beforehand: None,
     takes: true,
+    group: None,
     kind: Some(Kind::SortedSet),
 };
 const BZPOPMAX: Blocking = Blocking { attempt: Run::Write(bzpopmax), ..BZPOPMIN };

@@ -54,16 +54,18 @@ const XREAD: Blocking = Blocking {
     on_some: Some(on_some_streams),
     beforehand: Some(Beforehand { is_needed: |id, _| id == BY_NOW, find: newest }),
     takes: false,
+    group: None,
     kind: Some(Kind::Stream),
 };
 
-/// Whoever waits is woken by every change of entries or groups: an entry that one has taken may be followed by others, and the group may be gone.
+/// Whoever waits is also woken when its group is gone, be it with the key.
 const XREADGROUP: Blocking = Blocking {
     attempt: Run::Write(xreadgroup),
     wait: |args| wait_of(args, true),
     ready: xreadgroup_ready,
     // One primary looks at all groups before it gives anything to the consumer.
     beforehand: Some(Beforehand { is_needed: |_, is_split| is_split, find: checked }),
+    group: Some(|args| Request::parse(args, true).map(|request| request.group).unwrap_or_default()),
     kind: None,
     ..XREAD
 };

@@ -19,7 +19,7 @@ impl Executor<'_> {
         blocking: &Blocking,
         args: Args<'_>,
         routes: &[Route],
-        client: Client,
+        client: &Client,
     ) -> Result<bool, Refusal> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
@@ -29,7 +29,9 @@ impl Executor<'_> {
         {
             return Ok(true);
         }
-        self.each_key(command, args, &mut states, |state, place, key| state.blocked.add(place, key, client));
+        self.each_key(command, args, &mut states, |state, place, key| {
+            state.blocked.add(place, key, client.clone());
+        });
         self.shared.has_blocked.store(true, Ordering::Relaxed);
         Ok(false)
     }
@@ -46,6 +48,22 @@ impl Executor<'_> {
             return true;
         }
         self.scope == Scope::Reattempt && blocking.kind.is_some() && !self.is_ready(blocking, args, states)
+    }
+
+    /// Notes that a consumer of a group has come for what it was woken for. Unlike the elements of a list, that is not kept from one that
+    /// has just begun: its first attempt also makes it a consumer, or tells it what is wrong.
+    pub(super) fn note_consumer(
+        &self,
+        (command, blocking): (&Command, &Blocking),
+        args: Args<'_>,
+        states: &mut [Held<'_>],
+    ) {
+        if let (Scope::Reattempt, Some(group)) = (self.scope, blocking.group) {
+            let group = group(args);
+            self.each_key(command, args, states, |state, place, _| {
+                state.blocked.has_come(place, group, self.target);
+            });
+        }
     }
 
     fn is_ready(&self, blocking: &Blocking, args: Args<'_>, states: &mut [Held<'_>]) -> bool {

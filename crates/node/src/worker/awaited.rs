@@ -22,9 +22,9 @@ impl Worker {
         target: Target,
     ) -> Result<Outcome, Refusal> {
         let Some((since, own)) = split_last(args) else { return Ok(Outcome::Ready) };
-        let client = Client { since, target, takes: blocking.takes, kind: blocking.kind };
+        let client = Client::new(blocking, Args::new(own), since, target);
         let is_ready = self.executor(meta, target, |executor| {
-            executor.await_data(command, blocking, Args::new(own), routes, client)
+            executor.await_data(command, blocking, Args::new(own), routes, &client)
         })?;
         Ok(if is_ready { Outcome::Ready } else { Outcome::Elsewhere })
     }

@@ -310,10 +310,10 @@ impl Worker {
             let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
             match self.routing.destination(&partitions) {
                 Destination::Here => {
-                    let client = Client { since, target, takes: blocking.takes, kind: blocking.kind };
                     let args = Args::new(&list);
+                    let client = Client::new(blocking, args, since, target);
                     let awaited = self.executor(&meta, target, |executor| {
-                        executor.await_data(command, blocking, args, &routes, client)
+                        executor.await_data(command, blocking, args, &routes, &client)
                     });
                     if awaited != Ok(false) {
                         return self.wake_later(target);

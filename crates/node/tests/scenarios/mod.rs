@@ -12,6 +12,7 @@ mod detours;
 mod events;
 mod filters;
 mod functions;
+mod groups;
 mod leases;
 mod limits;
 mod memory;
