@@ -7,11 +7,14 @@
 
 use libmimalloc_sys as ffi;
 use std::alloc::{GlobalAlloc, Layout};
-use std::ffi::{CStr, c_char, c_void};
+use std::ffi::{CStr, c_char, c_long, c_void};
+use std::time::Duration;
 use stdx::allocator::{CLASSED_BYTES_MAX, class_bytes};
 
 /// Room for a report, which is some four thousand bytes long.
 const REPORT_BYTES: usize = 16 * 1024;
+/// `mi_option_purge_delay` of mimalloc.h, which the binding does not name.
+const PURGE_DELAY: ffi::mi_option_t = 15;
 
 /// The allocator.
 #[derive(Clone, Copy, Debug)]
@@ -82,10 +85,20 @@ unsafe impl GlobalAlloc for Mimalloc {
     }
 }
 
-/// Gives what the calling thread holds free back to the system.
+/// Gives back to the system what the calling thread holds free, and the pages that no thread holds.
 pub fn collect() {
-    // SAFETY: it touches only what the calling thread owns, and may be called at any time.
-    unsafe { ffi::mi_collect(true) };
+    // SAFETY: both may be called at any time. Without the first, the second does nothing on a thread that has not allocated yet.
+    unsafe {
+        ffi::mi_thread_init();
+        ffi::mi_collect(true);
+    }
+}
+
+/// Lets free pages lie for so long before a thread that allocates gives them back, unless `MIMALLOC_PURGE_DELAY` says otherwise.
+pub fn delay_purges(delay: Duration) {
+    let millis = c_long::try_from(delay.as_millis()).unwrap_or(c_long::MAX);
+    // SAFETY: it stores one aligned word, of which other threads read the former value or this one.
+    unsafe { ffi::mi_option_set_default(PURGE_DELAY, millis) };
 }
 
 /// The allocator's own statistics as a table for people.
@@ -117,6 +130,16 @@ mod tests {
             Mimalloc.dealloc(block, layout);
         }
         collect();
+    }
+
+    /// The number of the option may change with mimalloc: no other has a default of a second.
+    #[test]
+    fn the_delay_of_purges_is_the_option_that_is_set() {
+        // SAFETY: it reads one word.
+        let delay = || unsafe { ffi::mi_option_get(PURGE_DELAY) };
+        assert_eq!(delay(), 1_000);
+        delay_purges(Duration::from_secs(2));
+        assert_eq!(delay(), 2_000);
     }
 
     #[test]

@@ -159,6 +159,8 @@ pub struct Config {
     pub http_max_body: usize,
     /// Whether writes go to the append-only log.
     pub appendonly: bool,
+    /// Whether data stays in small pages.
+    pub disable_thp: bool,
     /// When that is synced.
     pub appendfsync: Fsync,
     /// Directory of log and snapshots, within `dir`.
@@ -373,6 +375,7 @@ impl Config {
             gossip_suspicion: millis(const { index_of("gossip-suspicion-ms") }),
             http_max_body: usize::try_from(settings.value(const { index_of("http-max-body") }).bits())
                 .expect("at most 1gb"),
+            disable_thp: settings.value(const { index_of("disable-thp") }) == &Value::Bool(true),
             appendonly: settings.value(const { index_of("appendonly") }) == &Value::Bool(true),
             appendfsync: appendfsync(&settings),
             appenddirname: name(const { index_of("appenddirname") }),

@@ -8,15 +8,12 @@
 //! must not (`never` in `/sys/kernel/mm/transparent_hugepage/enabled`), is left alone.
 #![allow(unsafe_code)]
 
-use crate::platform::{Allocator, thread_time};
+use crate::platform::thread_time;
 use std::collections::HashSet;
 use std::io;
 use std::ptr::NonNull;
 use std::time::Duration;
-use tokio::time::MissedTickBehavior;
 
-/// How often memory is looked at.
-const PERIOD: Duration = Duration::from_millis(100);
 /// Growth after which there may be new blocks to put together, and below which a process counts as small.
 const GROWTH_BYTES: u64 = 32 * 1024 * 1024;
 /// Periods without growth after which what was left since the last look is looked at as well.
@@ -35,57 +32,53 @@ const MODE_FILE: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 /// `MADV_COLLAPSE` of Linux 6.1 (madvise(2)).
 const MADV_COLLAPSE: i32 = 25;
 
-/// Puts blocks together as memory grows; for ever, or until it turns out to be impossible.
-pub(crate) async fn watch(allocator: Allocator) {
-    let mode = std::fs::read_to_string(MODE_FILE).unwrap_or_default();
-    if mode.is_empty() || mode.contains("[never]") {
-        return;
+/// Puts blocks together as memory grows.
+pub(crate) struct HugePages {
+    blocks: Blocks,
+    /// Bytes held from which on blocks are looked for again.
+    next_bytes: u64,
+    /// Bytes held at the last look.
+    last_bytes: u64,
+    /// Looks in a row that have found them unchanged, or nearly.
+    quiet: u32,
+}
+
+impl HugePages {
+    /// `None` where the kernel makes none.
+    pub(crate) fn new() -> Option<HugePages> {
+        let mode = std::fs::read_to_string(MODE_FILE).ok()?;
+        let blocks = Blocks::default();
+        (!mode.contains("[never]")).then_some(HugePages {
+            blocks,
+            next_bytes: GROWTH_BYTES,
+            last_bytes: 0,
+            quiet: 0,
+        })
     }
-    let mut blocks = Blocks::default();
-    let (mut next, mut last, mut quiet) = (GROWTH_BYTES, 0, 0);
-    let mut ticks = tokio::time::interval(PERIOD);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        let held = (allocator.held_bytes)();
-        quiet = if held.abs_diff(last) < BLOCK_BYTES as u64 { quiet + 1 } else { 0 };
-        last = held;
+
+    /// Does what is due while the allocator has handed out `held` bytes; to be called ten times a second.
+    ///
+    /// # Errors
+    /// When it is of no use to try again.
+    pub(crate) fn look(&mut self, held: u64) -> io::Result<()> {
+        let is_quiet = held.abs_diff(std::mem::replace(&mut self.last_bytes, held)) < BLOCK_BYTES as u64;
+        self.quiet = if is_quiet { self.quiet.saturating_add(1) } else { 0 };
         // Once per rest.
-        let is_at_rest = quiet == PERIODS_AT_REST && held >= GROWTH_BYTES;
-        if held < next && !is_at_rest {
-            continue;
+        let is_at_rest = self.quiet == PERIODS_AT_REST && held >= GROWTH_BYTES;
+        if held >= self.next_bytes || is_at_rest {
+            self.next_bytes = if self.blocks.step()? { held + GROWTH_BYTES } else { 0 };
         }
-        let step = in_idle_time(move || {
-            let outcome = blocks.step();
-            (blocks, outcome)
-        });
-        match step.await {
-            Ok((after, Ok(finished))) => {
-                blocks = after;
-                next = if finished { held + GROWTH_BYTES } else { 0 };
-            }
-            Ok((_, Err(error))) => return tracing::debug!(%error, "no huge pages"),
-            Err(error) => return tracing::warn!(%error, "no huge pages"),
-        }
+        Ok(())
     }
 }
 
-/// Runs `work` on a thread of its own that gets what time the processors have left, so that no command waits for it: beside
-/// a worker on the same processor it would otherwise take turns of several milliseconds.
-///
-/// # Errors
-/// When there can be no further thread.
-async fn in_idle_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-    let (done, result) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new().name("huge-pages".into()).spawn(move || {
-        let no_priority = libc::sched_param { sched_priority: 0 };
-        // SAFETY: the structure is read during the call only (sched_setscheduler(2)); 0 is the calling thread. Where it is
-        // not allowed, the thread has the priority of any other, which delays but breaks nothing.
-        unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const no_priority) };
-        // Nobody waits any more once the server has stopped.
-        let _ = done.send(work());
-    })?;
-    result.await.map_err(io::Error::other)
+/// Leaves the calling thread what time the processors have left, so that no command waits for it: beside a worker on the same
+/// processor it would otherwise take turns of several milliseconds.
+pub(crate) fn run_when_idle() {
+    let no_priority = libc::sched_param { sched_priority: 0 };
+    // SAFETY: the structure is read during the call only (sched_setscheduler(2)); 0 is the calling thread. Where it is
+    // not allowed, the thread has the priority of any other, which delays but breaks nothing.
+    unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const no_priority) };
 }
 
 /// The blocks that were put together, or could not be, by their addresses: each is tried once. What the allocator gives back

@@ -15,6 +15,7 @@ pub mod io;
 pub mod load;
 mod logging;
 mod memory_limit;
+mod memory_thread;
 mod open_files;
 pub mod persist;
 pub mod platform;

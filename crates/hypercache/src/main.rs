@@ -15,6 +15,7 @@ fn main() -> ExitCode {
         own_place: stdx::allocator::own_place,
         bytes_of: |place| ALLOCATOR.bytes_of(place),
         collect: allocator::collect,
+        delay_purges: allocator::delay_purges,
         report: allocator::report,
     };
     hypercache::cli::run(std::env::args_os(), allocator)

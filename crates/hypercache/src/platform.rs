@@ -106,8 +106,10 @@ pub struct Allocator {
     pub own_place: fn() -> usize,
     /// Bytes counted in a place.
     pub bytes_of: fn(usize) -> i64,
-    /// Gives back to the system what the calling thread does not need.
+    /// Gives back to the system what is free, and what the calling thread does not need.
     pub collect: fn(),
+    /// Has it wait so long for `collect` before it gives back what is free by itself.
+    pub delay_purges: fn(Duration),
     /// Its own statistics, for people.
     pub report: fn() -> String,
 }

@@ -17,6 +17,7 @@ use crate::control::{self, Addresses, Control, StartConfig};
 use crate::http::{self, HttpState, NodeBackend, UsersGate};
 use crate::io;
 use crate::logging;
+use crate::memory_thread::MemoryThread;
 use crate::open_files;
 use crate::persist::{self, OnlyHere, Persistence};
 use crate::platform::{Allocator, Ports, ServerPlatform};
@@ -164,7 +165,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
         max_body: config.http_max_body,
         is_local: !config.is_exposed(),
     };
-    http_runtime.spawn(crate::huge_pages::watch(allocator));
+    let _memory_thread = MemoryThread::start(allocator, !config.disable_thp)?;
     http_runtime.spawn(look_for_big_keys(Arc::clone(&shared)));
     let (close_http, http_closes) = watch::channel(false);
     let secured = serve_tls(tls.as_ref(), bound.over_tls, &http_runtime, threads.handle(), &http_closes);

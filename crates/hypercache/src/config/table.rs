@@ -344,6 +344,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "That begins when resident memory is so much above used_memory, and the next threshold is passed too.").unit("bytes").live().redis(),
     Directive::new(Memory, "active-defrag-threshold-lower", Kind::Number { min: 0, max: 1_000 }, "10",
         "The same as a share of used_memory.").unit("percent").live().redis(),
+    Directive::new(Memory, "disable-thp", Kind::Bool, "no",
+        "Whether the node refrains from putting its data into huge pages. They make look-ups among many keys faster, but a command may wait \
+         some milliseconds while one is made. Redis has `yes` as its default, because it forks.").redis(),
 
     Directive::new(Persistence, "appendonly", Kind::Bool, "no",
         "Whether every write goes to the append-only log, from which a restarted node has its data back.").redis(),

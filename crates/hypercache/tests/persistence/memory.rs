@@ -89,3 +89,19 @@ fn scattered_keys_are_moved_together() {
     each(&mut client, "assert(redis.call('get', i) == (i % 20 == 0 and string.rep('v', 1000) .. i))");
     client.check(&[("SCARD large", "200000")]);
 }
+
+#[test]
+fn what_is_freed_goes_back_to_the_system_without_a_worker() {
+    let node = Node::without_log();
+    let mut client = node.client();
+    let fill = "for i = 1, 1000 do redis.call('set', i, string.rep('v', 100000)) end return 1";
+    assert_eq!(client.ask(&["EVAL", fill, "0"]), "1");
+    let resident = || node.info("used_memory_rss").parse::<u64>().expect("a number");
+    let before = resident();
+    client.check(&[("FLUSHALL", "OK")]);
+    // Shorter than the allocator waits before a worker has to do it.
+    let wait = Wait::begin();
+    while resident() > before - 80_000_000 {
+        assert!(wait.goes_on(), "{before} bytes resident before, {} now", resident());
+    }
+}
