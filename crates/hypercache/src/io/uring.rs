@@ -11,6 +11,7 @@
 //! last completion has come, so that no operation ever meets a descriptor that was given to somebody else.
 
 mod probe;
+mod sizing;
 mod sys;
 
 pub(crate) use probe::probe;

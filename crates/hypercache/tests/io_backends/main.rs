@@ -104,6 +104,19 @@ fn large_values_go_in_and_out() {
     });
 }
 
+/// A ring receives into small buffers after thousands of short commands.
+#[test]
+fn long_commands_may_follow_many_short_ones() {
+    on_each(1, Limits::default(), |server| {
+        let mut client = server.client();
+        for len in [1_000, 300_000] {
+            (0..5_000).for_each(|index| client.check(&[b"ECHO", &key(index)], &bulk(&key(index))));
+            let value: Vec<u8> = (0..len).map(|index: u32| (index % 251) as u8).collect();
+            client.check(&[b"ECHO", &value], &bulk(&value));
+        }
+    });
+}
+
 #[test]
 fn many_connections_at_once() {
     on_each(2, Limits::default(), |server| {

@@ -17,6 +17,7 @@
 //! wait for the next requests. A `Patient` one waits for room, and its completion ends the wait.
 #![allow(unsafe_code)]
 
+use super::sizing::{BUFFERS_COUNT, BufferId, MEMORY_BYTES, Sizing};
 use crate::io::sockets::Outgoing;
 use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{BufRingEntry, CancelBuilder, Fd, SubmitArgs, Timespec};
@@ -31,11 +32,6 @@ use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
-/// Buffers that the kernel may fill before any is given back; a power of two.
-pub(super) const BUFFERS_COUNT: u16 = 256;
-/// Size of one.
-pub(super) const BUFFER_BYTES: usize = 16 * 1024;
-const MEMORY_BYTES: usize = BUFFERS_COUNT as usize * BUFFER_BYTES;
 /// Operations that are queued before the kernel is told; more of them cost a call in the middle of a turn.
 const SUBMISSIONS_MAX: u32 = 1024;
 /// Completions that fit before the kernel has to keep them aside.
@@ -83,7 +79,7 @@ pub(crate) enum Haste {
 /// A buffer with received bytes.
 #[derive(Debug)]
 pub(crate) struct Filled {
-    buffer: u16,
+    buffer: BufferId,
     len: usize,
 }
 
@@ -133,6 +129,7 @@ struct Sending {
 pub(crate) struct Ring {
     uring: IoUring,
     buffers: ManuallyDrop<Buffers>,
+    sizing: Sizing,
     sends: ManuallyDrop<Slab<Sending>>,
     /// Prompt sends, each of which ends with the submission of the queue.
     prompt: Vec<u32>,
@@ -158,6 +155,7 @@ impl Ring {
         Ok(Ring {
             uring,
             buffers: ManuallyDrop::new(buffers),
+            sizing: Sizing::default(),
             sends: ManuallyDrop::new(Slab::new()),
             prompt: Vec::new(),
             under_way: 0,
@@ -237,7 +235,8 @@ impl Ring {
     /// Lets `take` have the bytes, then gives the buffer back.
     pub(crate) fn take<T>(&mut self, filled: Filled, take: impl FnOnce(&[u8]) -> T) -> T {
         let taken = take(self.buffers.bytes(&filled));
-        self.buffers.give(filled.buffer);
+        let successor = self.sizing.successor(filled.buffer, filled.len);
+        self.buffers.give(successor);
         taken
     }
 
@@ -336,7 +335,8 @@ impl Ring {
             WAKE => Some(Completion::Woken { more }),
             RECEIVE => {
                 let filled = cqueue::buffer_select(entry.flags())
-                    .map(|buffer| Filled { buffer, len: result.unwrap_or(0).min(BUFFER_BYTES) });
+                    .map(BufferId)
+                    .map(|buffer| Filled { buffer, len: result.unwrap_or(0).min(buffer.extent().1) });
                 let filled = match filled {
                     Some(empty) if empty.len == 0 => {
                         self.buffers.give(empty.buffer);
@@ -486,23 +486,24 @@ impl Buffers {
         let entries = unsafe { alloc_zeroed(Buffers::layout()) };
         let Some(entries) = NonNull::new(entries) else { handle_alloc_error(Buffers::layout()) };
         let mut buffers = Buffers { entries: entries.cast(), memory, tail: 0 };
-        (0..BUFFERS_COUNT).for_each(|buffer| buffers.give(buffer));
+        (0..BUFFERS_COUNT).for_each(|number| buffers.give(BufferId(number)));
         Ok(buffers)
     }
 
-    /// Gives a buffer to the kernel. Called once per buffer at first, and once for every `Filled` that named it.
-    fn give(&mut self, buffer: u16) {
+    /// Gives a buffer to the kernel. Called once per buffer at first, and once for every `Filled` that named it or its twin.
+    fn give(&mut self, buffer: BufferId) {
+        let (start, len) = buffer.extent();
         let place = usize::from(self.tail % BUFFERS_COUNT);
         self.tail = self.tail.wrapping_add(1);
-        // SAFETY: place and buffer are below BUFFERS_COUNT (the kernel names only what it was given), so both pointers
+        // SAFETY: the place is below BUFFERS_COUNT and every extent within MEMORY_BYTES, so both pointers
         // stay inside their allocations. The kernel does not read this entry before the tail has passed it, and the
         // tail, which lies in the first entry's padding, is written by us alone.
         unsafe {
-            let memory = self.memory.add(usize::from(buffer) * BUFFER_BYTES);
+            let memory = self.memory.add(start);
             let entry = self.entries.add(place).as_mut();
             entry.set_addr(memory.as_ptr() as u64);
-            entry.set_len(BUFFER_BYTES as u32);
-            entry.set_bid(buffer);
+            entry.set_len(len as u32);
+            entry.set_bid(buffer.0);
             let tail = BufRingEntry::tail(self.entries.as_ptr()).cast_mut();
             AtomicU16::from_ptr(tail).store(self.tail, Ordering::Release);
         }
@@ -512,7 +513,7 @@ impl Buffers {
         // SAFETY: the kernel has filled `len` bytes, at most a buffer's, and does not write to this buffer again before
         // it is given back, which consumes the `Filled` that is borrowed here.
         unsafe {
-            let start = self.memory.add(usize::from(filled.buffer) * BUFFER_BYTES);
+            let start = self.memory.add(filled.buffer.extent().0);
             std::slice::from_raw_parts(start.as_ptr(), filled.len)
         }
     }
