@@ -49,26 +49,27 @@ pub(crate) enum Role {
     Follower { follower: Follower, primary: NodeId },
 }
 
-/// The state behind the lock.
+/// The state behind the lock. What every command looks at comes first, within one cache line.
+#[repr(C)]
 pub(crate) struct State {
+    /// Reign of the assignment this state reflects.
+    pub(crate) reign: Epoch,
+    /// Whose commands are not held.
+    pub(crate) door: Door,
+    /// Keys written but not committed: counter, database, hash.
+    uncommitted: VecDeque<(u64, u8, u64)>,
+    pub(crate) role: Role,
     pub(crate) store: Partition,
     pub(crate) record: RecordBuilder,
     pub(crate) touched: Vec<Touched>,
-    pub(crate) role: Role,
     /// Epoch of the assignment this state reflects.
     pub(crate) epoch: Epoch,
-    /// Reign of that assignment.
-    pub(crate) reign: Epoch,
     /// Epoch in which the data held began.
     born: Epoch,
     /// Replies that wait until the counter is committed, oldest first.
     waiters: VecDeque<Waiter>,
-    /// Keys written but not committed: counter, database, hash.
-    uncommitted: VecDeque<(u64, u8, u64)>,
     /// Keys that transactions watch.
     watches: Watches,
-    /// Whose commands are not held.
-    pub(crate) door: Door,
     /// Already in its worker's list of partitions to pump.
     pub(crate) pump_queued: bool,
     /// The evictor is told of its keys.

@@ -23,7 +23,9 @@ use stdx::Wall;
 use stdx::hash::hash64;
 
 /// Keys, values and deadlines of one database.
+// The table begins a cache line.
 #[derive(Debug)]
+#[repr(C, align(64))]
 pub(crate) struct Database {
     table: Table,
     hash_seed: u64,

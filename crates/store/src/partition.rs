@@ -29,16 +29,18 @@ const SCAN_HOMES_PER_KEY: usize = 10;
 const _: () = assert!(size_of::<Partition>() <= 1024, "a node has hundreds of empty partitions");
 
 /// The data of one partition.
+// What a look-up in the first database needs is within one cache line.
 #[derive(Debug)]
+#[repr(C, align(64))]
 pub struct Partition {
-    hash_seed: u64,
+    watch: Option<Watch>,
     /// State of the random numbers that frequencies need.
     noise: Cell<u64>,
+    databases: [Option<Box<Database>>; DATABASES_LEN],
+    hash_seed: u64,
     /// Where the next search for expired keys begins, so that no database starves.
     expiry_turn: u8,
-    databases: [Option<Box<Database>>; DATABASES_LEN],
     garbage: Garbage,
-    watch: Option<Watch>,
 }
 
 impl Partition {

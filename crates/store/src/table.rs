@@ -30,7 +30,9 @@ const RANDOM_TRIES_MAX: usize = 100;
 const RANDOM_WALK_MAX: usize = 16 * 1024;
 
 /// All nodes of one database.
+// What a look-up needs comes first, within one cache line.
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct Table {
     depth: u32,
     directory: Vec<u32>,
