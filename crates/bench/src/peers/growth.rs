@@ -2,7 +2,7 @@
 
 use super::memory::one_of_ours;
 use super::results::{Direction, Grid, Results};
-use super::servers::{LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target};
+use super::servers::{FLOOR, LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target};
 use super::workloads::GROWTH;
 use super::{Settings, progress};
 use crate::Result;
@@ -14,17 +14,27 @@ use std::time::{Duration, Instant};
 
 const KEYS: u64 = 20_000_000;
 const PIPELINE: u64 = 16;
-/// How often each server grows from nothing.
-const REPEATS: usize = 3;
+/// How often each server grows from nothing. Where the machine stands still in one window of twelve, it does so three times in the same one in
+/// every other run, and five times in one run of two hundred.
+const REPEATS: usize = 5;
 /// So many keys are looked at together: where exactly a table grows may differ a little from one time to the next.
 const KEYS_PER_WINDOW: u64 = 16_000;
 const LIMIT_MS: f64 = 2.0;
 const AIM_MS: f64 = 0.5;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What a client has seen of one growth.
+struct Growth {
+    /// The slowest batch of each window.
+    windows: Vec<Duration>,
+    /// Batches that took longer than the limit.
+    slow: u32,
+    time: Duration,
+}
+
 /// The slowest batch of SETs while keys are added one after another over one connection. Each server does so several times, and a
 /// wait counts if it is as long at about the same number of keys every time: a machine that others use as well stands still now and
-/// then, but hardly ever there. The slowest of all is shown beside it.
+/// then, but hardly ever there. The slowest of all is shown beside it, and how many are slow, also of a server that does nothing.
 ///
 /// # Errors
 /// When a server does not start, or loses a key.
@@ -33,23 +43,25 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
         return Ok(());
     }
     pin_to(LOAD_PROCESSOR.parse()?)?;
-    let targets: Vec<&Target> =
-        one_of_ours(targets).into_iter().filter(|target| target.protocol() == "resp").collect();
+    let floor = Target::floor(false)?;
+    let targets = one_of_ours(targets).into_iter().chain([&floor]);
+    let targets: Vec<&Target> = targets.filter(|target| target.protocol() == "resp").collect();
     let keys = settings.keys(KEYS);
     let title = format!(
         "Slowest batch of {PIPELINE} SETs while growing from 0 to {:.1} M keys, one connection, in ms",
         keys as f64 / 1e6
     );
     let mut grid = Grid::new(&title, "wait", targets.iter().map(|target| target.name));
-    let (mut recurring, mut once) = (Vec::new(), Vec::new());
+    let (mut recurring, mut once, mut often) = (Vec::new(), Vec::new(), Vec::new());
     for target in &targets {
         let repeats = (0..REPEATS).map(|_| grow(target, keys)).collect::<Result<Vec<_>>>()?;
-        let slowest =
-            |windows: &[Duration]| windows.iter().max().map_or(0.0, |wait| wait.as_secs_f64() * 1e3);
-        let least: Vec<Duration> = (0..repeats[0].len())
-            .map(|window| repeats.iter().map(|windows| windows[window]).min().unwrap_or_default())
-            .collect();
-        let (every_ms, once_ms) = (slowest(&least), slowest(&repeats.concat()));
+        let millis = |wait: Option<Duration>| wait.unwrap_or_default().as_secs_f64() * 1e3;
+        let least = |window: usize| repeats.iter().map(|growth| growth.windows[window]).min();
+        let every_ms = millis((0..repeats[0].windows.len()).filter_map(least).max());
+        let once_ms = millis(repeats.iter().flat_map(|growth| &growth.windows).copied().max());
+        let minutes = repeats.iter().map(|growth| growth.time).sum::<Duration>().as_secs_f64() / 60.0;
+        let slow: u32 = repeats.iter().map(|growth| growth.slow).sum();
+        often.push(format!("{:.0}", f64::from(slow) / minutes));
         progress(&format!("growth {:<18} {every_ms:.2} ms every time, {once_ms:.2} ms once", target.name));
         if target.is_hypercache() {
             let what = format!("slowest command while growing to {} keys", Settings::label(keys));
@@ -60,12 +72,13 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
     }
     grid.push("every time".to_owned(), recurring);
     grid.push("once".to_owned(), once);
+    grid.push(format!("batches of over {LIMIT_MS} ms in a minute"), often);
     results.grids.push(grid);
     Ok(())
 }
 
-/// Adds the keys to an empty server: the slowest batch of each window.
-fn grow(target: &Target, keys: u64) -> Result<Vec<Duration>> {
+/// Adds the keys to an empty server.
+fn grow(target: &Target, keys: u64) -> Result<Growth> {
     let server = Running::start(target, SERVER_PROCESSOR, 1)?;
     let mut stream = TcpStream::connect(server.address)?;
     stream.set_nodelay(true)?;
@@ -73,6 +86,7 @@ fn grow(target: &Target, keys: u64) -> Result<Vec<Duration>> {
     let expected = b"+OK\r\n".repeat(PIPELINE as usize);
     let (mut request, mut replies) = (Vec::new(), vec![0; expected.len()]);
     let mut windows = vec![Duration::ZERO; keys.div_ceil(KEYS_PER_WINDOW) as usize];
+    let (began, mut slow) = (Instant::now(), 0);
     for first in (0..keys).step_by(PIPELINE as usize) {
         request.clear();
         for key in first..first + PIPELINE {
@@ -87,7 +101,11 @@ fn grow(target: &Target, keys: u64) -> Result<Vec<Duration>> {
         }
         let slowest = &mut windows[(first / KEYS_PER_WINDOW) as usize];
         *slowest = took.max(*slowest);
+        slow += u32::from(took.as_secs_f64() * 1e3 > LIMIT_MS);
     }
-    server.expect_keys(keys, target.name)?;
-    Ok(windows)
+    let time = began.elapsed();
+    if target.name != FLOOR {
+        server.expect_keys(keys, target.name)?;
+    }
+    Ok(Growth { windows, slow, time })
 }
