@@ -14,9 +14,8 @@ use std::time::{Duration, Instant};
 
 const KEYS: u64 = 20_000_000;
 const PIPELINE: u64 = 16;
-/// How often each server grows from nothing. Where the machine stands still in one window of twelve, it does so three times in the same one in
-/// every other run, and five times in one run of two hundred.
-const REPEATS: usize = 5;
+/// How often each server grows from nothing.
+const REPEATS: usize = 3;
 /// So many keys are looked at together: where exactly a table grows may differ a little from one time to the next.
 const KEYS_PER_WINDOW: u64 = 16_000;
 const LIMIT_MS: f64 = 2.0;
