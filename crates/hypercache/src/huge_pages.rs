@@ -3,9 +3,9 @@
 //! A look-up in a large table misses the processor's cache of address translations as well as its cache of data, and huge
 //! pages spare it the former. But a process that asks for them beforehand has two megabytes resident for every few
 //! kilobytes that it touches first, and what its allocator has free among data is resident as well: with a million
-//! small keys, an eighth of everything. So memory comes in small pages, and whenever more of it is in use, or its use has
-//! come to rest, this puts those blocks together of which nearly every page is. A kernel that cannot (before Linux 6.1), or
-//! must not (`never` in `/sys/kernel/mm/transparent_hugepage/enabled`), is left alone.
+//! small keys, an eighth of everything. So memory comes in small pages, and when more of it is in use, this puts those blocks
+//! together of which nearly every page is. Not while it grows: page faults wait for a block that is put together. A kernel that
+//! cannot (before Linux 6.1), or must not (`never` in `/sys/kernel/mm/transparent_hugepage/enabled`), is left alone.
 #![allow(unsafe_code)]
 
 use crate::platform::thread_time;
@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// Growth after which there may be new blocks to put together, and below which a process counts as small.
 const GROWTH_BYTES: u64 = 32 * 1024 * 1024;
+/// Growth in a period that puts the work off.
+const GROWS_BYTES: u64 = 256 * 1024;
 /// Periods without growth after which what was left since the last look is looked at as well.
 const PERIODS_AT_REST: u32 = 10;
 /// Regions of the allocator are larger than this; stacks and buffers are smaller.
@@ -27,6 +29,8 @@ const RESIDENT_PAGES_MIN: usize = BLOCK_BYTES / 4096 * 15 / 16;
 /// Work per period, give or take one block. In a virtual machine a block can take milliseconds, and where processor time is rationed
 /// (a container's quota, say) even idle time is paid for: commands would stand still once the ration is used up.
 const WORK_PER_PERIOD_MAX: Duration = Duration::from_millis(20);
+/// After each block, so that a worker on the same processor waits for one block at most, not for a turn of the scheduler.
+const PAUSE: Duration = Duration::from_millis(1);
 /// Where the kernel says whether it may.
 const MODE_FILE: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 /// `MADV_COLLAPSE` of Linux 6.1 (madvise(2)).
@@ -39,7 +43,7 @@ pub(crate) struct HugePages {
     next_bytes: u64,
     /// Bytes held at the last look.
     last_bytes: u64,
-    /// Looks in a row that have found them unchanged, or nearly.
+    /// Looks in a row that have found no growth, or hardly any.
     quiet: u32,
 }
 
@@ -61,24 +65,15 @@ impl HugePages {
     /// # Errors
     /// When it is of no use to try again.
     pub(crate) fn look(&mut self, held: u64) -> io::Result<()> {
-        let is_quiet = held.abs_diff(std::mem::replace(&mut self.last_bytes, held)) < BLOCK_BYTES as u64;
-        self.quiet = if is_quiet { self.quiet.saturating_add(1) } else { 0 };
+        let grows = held > std::mem::replace(&mut self.last_bytes, held) + GROWS_BYTES;
+        self.quiet = if grows { 0 } else { self.quiet.saturating_add(1) };
         // Once per rest.
         let is_at_rest = self.quiet == PERIODS_AT_REST && held >= GROWTH_BYTES;
-        if held >= self.next_bytes || is_at_rest {
+        if !grows && (held >= self.next_bytes || is_at_rest) {
             self.next_bytes = if self.blocks.step()? { held + GROWTH_BYTES } else { 0 };
         }
         Ok(())
     }
-}
-
-/// Leaves the calling thread what time the processors have left, so that no command waits for it: beside a worker on the same
-/// processor it would otherwise take turns of several milliseconds.
-pub(crate) fn run_when_idle() {
-    let no_priority = libc::sched_param { sched_priority: 0 };
-    // SAFETY: the structure is read during the call only (sched_setscheduler(2)); 0 is the calling thread. Where it is
-    // not allowed, the thread has the priority of any other, which delays but breaks nothing.
-    unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const no_priority) };
 }
 
 /// The blocks that were put together, or could not be, by their addresses: each is tried once. What the allocator gives back
@@ -110,6 +105,7 @@ impl Blocks {
             if thread_time().saturating_sub(began) >= WORK_PER_PERIOD_MAX {
                 return Ok(false);
             }
+            std::thread::sleep(PAUSE);
         }
         Ok(true)
     }

@@ -1,12 +1,14 @@
-//! The thread that looks after the process's memory in time that the processors have left.
+//! The thread that looks after the process's memory.
 //!
 //! Left to itself, the allocator gives free pages back to the system on whichever thread allocates next, and all at once: a worker
 //! would stand still for as long as there is much to give. So it is told to wait, and this thread comes before it. The same thread
 //! makes [huge pages](crate::huge_pages).
+//!
+//! It has the priority of any other thread, since it holds locks of the allocator and the kernel that all others need. At idle priority
+//! it kept them for many seconds on busy processors, and clusters lost their leases.
 
 use crate::huge_pages::HugePages;
 use crate::platform::Allocator;
-use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -23,12 +25,10 @@ pub(crate) struct MemoryThread {
 }
 
 impl MemoryThread {
-    /// # Errors
-    /// When there can be no further thread.
-    pub(crate) fn start(allocator: Allocator, makes_huge_pages: bool) -> io::Result<MemoryThread> {
+    /// Where there can be no further thread, the allocator is left to itself.
+    pub(crate) fn start(allocator: Allocator, makes_huge_pages: bool) -> MemoryThread {
         let (alive, ended) = mpsc::channel();
-        std::thread::Builder::new().name("memory".into()).spawn(move || {
-            crate::huge_pages::run_when_idle();
+        let started = std::thread::Builder::new().name("memory".into()).spawn(move || {
             let mut huge_pages = makes_huge_pages.then(HugePages::new).flatten();
             let mut periods = 0;
             while ended.recv_timeout(PERIOD) == Err(RecvTimeoutError::Timeout) {
@@ -41,8 +41,11 @@ impl MemoryThread {
                     huge_pages = None;
                 }
             }
-        })?;
-        (allocator.delay_purges)(PURGE_DELAY);
-        Ok(MemoryThread { _alive: alive })
+        });
+        match started {
+            Ok(_) => (allocator.delay_purges)(PURGE_DELAY),
+            Err(error) => tracing::warn!(%error, "no thread to give memory back: clients will wait for that"),
+        }
+        MemoryThread { _alive: alive }
     }
 }
