@@ -7,7 +7,12 @@
 use crate::shared::Shared;
 use crate::target::{Delivery, Mail, Target};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use stdx::Mono;
+
+/// So long before the end of a lease nothing is begun any more. A command that the end overtakes is in doubt, while one that has
+/// not begun only waits for the next lease.
+const LAST_CALL: Duration = Duration::from_millis(10);
 
 /// The end of the lease; shared by all workers.
 #[derive(Debug, Default)]
@@ -26,8 +31,13 @@ impl Lease {
         self.until_ns.store(0, Ordering::Release);
     }
 
-    /// Whether it is held at `now`.
+    /// Whether it is held at `now`, and for long enough to begin a command.
     pub fn holds(&self, now: Mono) -> bool {
+        self.has_lasted(now + LAST_CALL)
+    }
+
+    /// Whether it has not ended by `now`.
+    pub(crate) fn has_lasted(&self, now: Mono) -> bool {
         now.0 < self.until_ns.load(Ordering::Acquire)
     }
 
@@ -59,5 +69,19 @@ impl Shared {
         for (worker, deliveries) in mail.into_iter().enumerate() {
             self.post(worker, Mail::Deliver(deliveries));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_begun_last_has_time_to_end() {
+        let (lease, last) = (Lease::default(), Mono(1_000));
+        lease.extend(last + LAST_CALL + Duration::from_nanos(1));
+        assert!(lease.holds(last) && lease.has_lasted(last + LAST_CALL));
+        assert!(!lease.holds(last + Duration::from_nanos(1)));
+        assert!(!lease.has_lasted(lease.until()));
     }
 }

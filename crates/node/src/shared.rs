@@ -301,7 +301,7 @@ impl Shared {
     /// The same at `after`, a reading of the clock from after a command: what the command saw may be overwritten elsewhere by
     /// now.
     pub(crate) fn may_still_serve(&self, after: Mono) -> bool {
-        self.may_serve(after) || planted("check-the-lease-first")
+        self.lease.has_lasted(after) || self.may_serve(after) || planted("check-the-lease-first")
     }
 
     /// While data is being loaded, most commands are refused with LOADING.
