@@ -103,7 +103,8 @@ fn a_cluster_is_switched_node_by_node_and_nobody_notices() {
                 assert!(wait.goes_on(), "it does not become ready: {}", nodes[index].log());
             }
         });
-        assert_eq!(errors, [""; 0], "{}", nodes[index].log());
+        let logs: Vec<String> = nodes.iter().map(Process::log).collect();
+        assert_eq!(errors, [""; 0], "{}", logs.join("\n"));
     }
     wait_formed(&nodes.iter().collect::<Vec<_>>());
     for node in &nodes {

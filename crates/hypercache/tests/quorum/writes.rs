@@ -22,6 +22,7 @@ pub(crate) fn write_through(clients: &mut [Client], round: usize, disturb: impl 
             .zip(&mut *clients)
             .map(|(writer, client)| scope.spawn(|| writer.write(client)))
             .collect();
+        let _ending = Ending(&writers);
         let wait = Wait::begin();
         while writers.iter().any(|writer| writer.acknowledged.load(Ordering::Relaxed) < WRITES) {
             let is_writing = !threads.iter().any(ScopedJoinHandle::is_finished);
@@ -41,6 +42,15 @@ pub(crate) fn write_through(clients: &mut [Client], round: usize, disturb: impl 
         assert_eq!(clients[0].ask(&["GET", &key]), value, "{key} was acknowledged");
     }
     errors.into_iter().flatten().collect()
+}
+
+/// Ends the writers, so that a test that fails meanwhile does not wait for them for ever.
+struct Ending<'a>(&'a [Writer]);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|writer| writer.enough.store(0, Ordering::Relaxed));
+    }
 }
 
 /// What was acknowledged, and what was not.
