@@ -4,8 +4,12 @@
 //! that all replies of a turn leave in one write per connection, and all effects of a turn in one write per link. Each
 //! of the three is done for all sockets before the next, which keeps its code and data in the processor's caches.
 //! Reads are bounded per connection and turn; a connection with more to read is looked at again in the next turn,
-//! after the others had theirs.
+//! after the others had theirs. Where the kernel allows it, many sockets share a system call ([`batches`]).
 
+mod aio;
+mod batches;
+
+use self::aio::Aio;
 use super::open_sockets::{Shown, Socket as AnySocket};
 use super::sockets::{Arrived, Core, Place, Places, STOP_MAX, say, set_nodelay, take_in};
 use super::{Arrival, Connection};
@@ -136,6 +140,9 @@ pub(super) struct Loop {
     places: Places,
     /// Room for what the worker wants written, used again.
     flushing: Vec<Flush>,
+    /// Room for the sockets that are read or written next, used again.
+    batch: Vec<usize>,
+    aio: Option<Aio>,
     again: VecDeque<usize>,
     /// What has been read from in this turn, to be run.
     ready: Vec<usize>,
@@ -148,6 +155,7 @@ impl Loop {
         if let Some(listener) = &mut listener {
             poll.registry().register(listener, LISTEN, Interest::READABLE)?;
         }
+        let aio = Aio::new().inspect_err(|error| tracing::info!(%error, "one system call for each socket"));
         Ok(Loop {
             core,
             poll,
@@ -155,6 +163,8 @@ impl Loop {
             sockets: Slab::new(),
             places: Places::default(),
             flushing: Vec::new(),
+            batch: Vec::new(),
+            aio: aio.ok(),
             again: VecDeque::new(),
             ready: Vec::new(),
             scratch: vec![0; READ_BYTES],
@@ -192,6 +202,7 @@ impl Loop {
             // Its end may have been told while it was not read.
             self.read(index, true);
         }
+        let mut batch = std::mem::take(&mut self.batch);
         for event in events {
             match event.token() {
                 WAKE => self.receive(),
@@ -199,8 +210,11 @@ impl Loop {
                 Token(token) => {
                     let index = token - FIRST_SOCKET;
                     let closed = event.is_read_closed() || event.is_error();
-                    if event.is_readable() || closed {
+                    let is_choked = |socket: &Socket| self.core.is_choked(socket.place);
+                    if closed || (event.is_readable() && self.sockets.get(index).is_some_and(is_choked)) {
                         self.read(index, closed);
+                    } else if event.is_readable() {
+                        batch.push(index);
                     }
                     // Almost every event says that there is room too; the replies of a turn leave together at its end.
                     if event.is_writable() && self.sockets.get(index).is_some_and(|socket| socket.full) {
@@ -209,6 +223,9 @@ impl Loop {
                 }
             }
         }
+        self.read_all(&batch);
+        batch.clear();
+        self.batch = batch;
         let mut ready = std::mem::take(&mut self.ready);
         let sockets = ready.iter().filter_map(|index| self.sockets.get(*index));
         let arrived = sockets.filter(|socket| socket.ready && socket.received > 0);
@@ -236,16 +253,15 @@ impl Loop {
                 self.flushing = flush;
                 return;
             }
-            for flush in flush.drain(..) {
-                let place = match flush {
-                    Flush::Connection(key) => Place::Client(key),
-                    Flush::Link(key) => Place::Link(key),
-                };
-                if let Some(index) = self.places.get(place) {
-                    self.write(index);
-                }
-            }
-            self.flushing = flush;
+            let places = flush.drain(..).map(|flush| match flush {
+                Flush::Connection(key) => Place::Client(key),
+                Flush::Link(key) => Place::Link(key),
+            });
+            let mut batch = std::mem::take(&mut self.batch);
+            batch.extend(places.filter_map(|place| self.places.get(place)));
+            self.write_all(&batch);
+            batch.clear();
+            (self.batch, self.flushing) = (batch, flush);
         }
     }
 
@@ -372,6 +388,11 @@ impl Loop {
             }
         }
         self.scratch = scratch;
+        self.was_read(index);
+    }
+
+    /// Has a socket run in this turn.
+    fn was_read(&mut self, index: usize) {
         let Some(socket) = self.sockets.get_mut(index) else { return };
         if !std::mem::replace(&mut socket.ready, true) {
             self.ready.push(index);
@@ -394,6 +415,11 @@ impl Loop {
 
     /// Writes what there is to write, and closes what is done.
     fn write(&mut self, index: usize) {
+        self.write_rest(index, 0);
+    }
+
+    /// The same after a batch has `sent` some bytes, which are among those that are gone.
+    fn write_rest(&mut self, index: usize, sent: usize) {
         let Some(socket) = self.sockets.get_mut(index) else { return };
         let place = socket.place;
         let is_closing = socket.sealed.is_some() && self.core.is_closing(place);
@@ -410,7 +436,7 @@ impl Loop {
         if before + unsent > 0 {
             self.core.still_sends(place, unsent);
         }
-        let done = self.core.sent(place, written.unwrap_or(0), empty, ended);
+        let done = self.core.sent(place, sent + written.unwrap_or(0), empty, ended);
         if again && !self.core.is_choked(place) && !self.again.contains(&index) {
             self.again.push_back(index);
         }

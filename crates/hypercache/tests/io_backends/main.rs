@@ -2,6 +2,7 @@
 
 mod scripts;
 mod server;
+mod together;
 
 use commands::events::Events;
 use hypercache::config::IoBackend;

@@ -26,6 +26,7 @@ const UNFINISHED: &[&str] = &[
 const UNSAFE_MODULES: &[&str] = &[
     "crates/hypercache/src/allocator.rs",
     "crates/hypercache/src/huge_pages.rs",
+    "crates/hypercache/src/io/epoll/aio.rs",
     "crates/hypercache/src/io/uring/sys.rs",
     "crates/protocol/src/append.rs",
     "crates/node/src/script/fiber.rs",
