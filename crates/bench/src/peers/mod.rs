@@ -1,8 +1,8 @@
 //! `acceptance peers`: HyperCache beside Valkey, Redis and memcached on the same processor, in the same run.
 //!
 //! Absolute figures of a virtual machine drift by a third from hour to hour, so nothing is compared across runs: every server is
-//! filled once, all take turns of half a second at a workload while the others are stopped, the order rotates, and what counts is the
-//! ratio of medians. The server has processor 0 for itself and the load generator (`hypercache bench`, which costs less per operation than any of the servers)
+//! filled once, all take turns of a quarter of a second at a workload while the others are stopped, the order rotates, and what counts
+//! is the ratio of medians. The server has processor 0 for itself and the load generator (`hypercache bench`, which costs less per operation than any of the servers)
 //! processor 1; persistence is off everywhere and every server has one thread for its data.
 //!
 //! A whole run writes `docs/performance.md` and its plot; one that is shortened or limited to some workloads leaves both alone

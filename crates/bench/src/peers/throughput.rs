@@ -9,9 +9,11 @@ use crate::Result;
 use std::time::Duration;
 
 const CONNECTIONS: &str = "50";
-/// Turns that every server has at a workload in each round, one after the other: a neighbour on the same hardware slows a processor down for
+/// Longest that a server is measured at a workload before the next one is: a neighbour on the same hardware slows a processor down for
 /// seconds or minutes, and has to meet all servers alike.
-const TURNS: usize = 4;
+const TURN_MAX: Duration = Duration::from_millis(250);
+/// Fewest turns that every server has at a workload in each round.
+const TURNS_MIN: usize = 4;
 /// Share of Valkey's saturation rate at which latency is compared.
 const RATE_SHARE: f64 = 0.7;
 /// A reply that takes this long is worth a note: something stood still.
@@ -39,7 +41,7 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
         let mut servers = filled(settings, targets, dataset)?;
         for round in 0..settings.rounds {
             for workload in &chosen {
-                for turn in 0..TURNS * servers.len() {
+                for turn in 0..turns(settings) * servers.len() {
                     // Another one goes first in every round.
                     let place = (turn + round) % servers.len();
                     measure(settings, &mut servers[place], dataset, workload, round, results)?;
@@ -53,6 +55,10 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
     judge(targets, results);
     judge_latency(targets, results);
     Ok(())
+}
+
+fn turns(settings: &Settings) -> usize {
+    (settings.measured.div_duration_f64(TURN_MAX).ceil() as usize).max(TURNS_MIN)
 }
 
 /// Starts and fills the servers one after another. Filling takes longer than measuring, so that each is filled once for all
@@ -81,7 +87,7 @@ fn measure(
 ) -> Result<()> {
     let Filled { target, server, keys } = filled;
     server.resume(target.name)?;
-    let measured = settings.measured / TURNS as u32;
+    let measured = settings.measured / turns(settings) as u32;
     let mut arguments = shape(measured, *keys, dataset.value_bytes, round);
     arguments.extend(words(workload.arguments));
     let sample = Generator::new(&settings.binary, server)
