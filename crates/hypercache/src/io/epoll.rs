@@ -155,7 +155,9 @@ impl Loop {
         if let Some(listener) = &mut listener {
             poll.registry().register(listener, LISTEN, Interest::READABLE)?;
         }
-        let aio = Aio::new().inspect_err(|error| tracing::info!(%error, "one system call for each socket"));
+        let aio = Aio::new().inspect_err(|error| {
+            tracing::info!(%error, "io_submit cannot be used: sockets are read and written one by one");
+        });
         Ok(Loop {
             core,
             poll,
