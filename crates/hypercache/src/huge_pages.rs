@@ -16,8 +16,8 @@ use std::time::Duration;
 
 /// Growth after which there may be new blocks to put together, and below which a process counts as small.
 const GROWTH_BYTES: u64 = 32 * 1024 * 1024;
-/// Growth in a period that puts the work off.
-const GROWS_BYTES: u64 = 256 * 1024;
+/// Most growth in a period that does not put the work off.
+const QUIET_BYTES_MAX: u64 = 256 * 1024;
 /// Periods without growth after which what was left since the last look is looked at as well.
 const PERIODS_AT_REST: u32 = 10;
 /// Regions of the allocator are larger than this; stacks and buffers are smaller.
@@ -27,7 +27,7 @@ const BLOCK_BYTES: usize = 2 * 1024 * 1024;
 /// Pages of a block that have to be in use. A few are not in most: the allocator has pages of its own between those with data.
 const RESIDENT_PAGES_MIN: usize = BLOCK_BYTES / 4096 * 15 / 16;
 /// Work per period, give or take one block. In a virtual machine a block can take milliseconds, and where processor time is rationed
-/// (a container's quota, say) even idle time is paid for: commands would stand still once the ration is used up.
+/// (a container's quota, say) commands would stand still once the ration is used up.
 const WORK_PER_PERIOD_MAX: Duration = Duration::from_millis(20);
 /// After each block, so that a worker on the same processor waits for one block at most, not for a turn of the scheduler.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -65,7 +65,7 @@ impl HugePages {
     /// # Errors
     /// When it is of no use to try again.
     pub(crate) fn look(&mut self, held: u64) -> io::Result<()> {
-        let grows = held > std::mem::replace(&mut self.last_bytes, held) + GROWS_BYTES;
+        let grows = held > std::mem::replace(&mut self.last_bytes, held) + QUIET_BYTES_MAX;
         self.quiet = if grows { 0 } else { self.quiet.saturating_add(1) };
         // Once per rest.
         let is_at_rest = self.quiet == PERIODS_AT_REST && held >= GROWTH_BYTES;

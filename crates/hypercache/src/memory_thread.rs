@@ -4,8 +4,8 @@
 //! would stand still for as long as there is much to give. So it is told to wait, and this thread comes before it. The same thread
 //! makes [huge pages](crate::huge_pages).
 //!
-//! It has the priority of any other thread, since it holds locks of the allocator and the kernel that all others need. At idle priority
-//! it kept them for many seconds on busy processors, and clusters lost their leases.
+//! It has the priority of any other thread, since it takes locks of the allocator and the kernel that all others need. With it at idle
+//! priority, nodes on busy processors stood still for many seconds and lost their leases.
 
 use crate::huge_pages::HugePages;
 use crate::platform::Allocator;

@@ -91,7 +91,7 @@ fn scattered_keys_are_moved_together() {
 }
 
 #[test]
-fn what_is_freed_goes_back_to_the_system_without_a_worker() {
+fn what_is_freed_goes_back_to_the_system() {
     let node = Node::without_log();
     let mut client = node.client();
     let fill = "for i = 1, 1000 do redis.call('set', i, string.rep('v', 100000)) end return 1";
