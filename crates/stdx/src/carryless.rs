@@ -48,23 +48,34 @@ pub(crate) fn sum(high: u64, low: u64) -> Option<u16> {
     None
 }
 
+/// In assembly, since a function that enables the instruction for its intrinsics is never inlined into one that does not.
+///
+/// # Safety
+/// The processor has PCLMULQDQ.
 #[cfg(all(target_arch = "x86_64", not(miri)))]
-#[target_feature(enable = "pclmulqdq")]
-fn multiply(high: u64, low: u64) -> u16 {
-    use std::arch::x86_64::{
-        _mm_clmulepi64_si128, _mm_cvtsi64_si128, _mm_cvtsi128_si64, _mm_set_epi64x, _mm_unpackhi_epi64,
-        _mm_xor_si128,
-    };
-    let series = _mm_set_epi64x(SERIES_LATER.cast_signed(), SERIES.cast_signed());
-    let between = _mm_cvtsi64_si128(SERIES_BETWEEN.cast_signed());
-    let (upper, lower) = (_mm_cvtsi64_si128(high.cast_signed()), _mm_cvtsi64_si128(low.cast_signed()));
-    let products = _mm_xor_si128(
-        _mm_clmulepi64_si128::<0x00>(lower, series),
-        _mm_clmulepi64_si128::<0x10>(upper, series),
-    );
-    let shifted = _mm_clmulepi64_si128::<0x00>(upper, between);
-    let both = _mm_xor_si128(_mm_unpackhi_epi64(products, products), shifted);
-    let quotient = _mm_cvtsi128_si64(both) as u16 ^ low as u16;
+#[inline(always)]
+unsafe fn multiply(high: u64, low: u64) -> u16 {
+    let digits: u64;
+    // SAFETY: the caller vouches for PCLMULQDQ, the rest is SSE2; nothing but the named registers is read or written.
+    unsafe {
+        std::arch::asm!(
+            "movdqa {shifted}, {upper}",
+            "pclmulqdq {lower}, {series}, 0",
+            "pclmulqdq {upper}, {later}, 0",
+            "pclmulqdq {shifted}, {between}, 0",
+            "pxor {lower}, {upper}",
+            "punpckhqdq {lower}, {lower}",
+            "pxor {lower}, {shifted}",
+            lower = inout(xmm_reg) low => digits,
+            upper = inout(xmm_reg) high => _,
+            shifted = out(xmm_reg) _,
+            series = in(xmm_reg) SERIES,
+            later = in(xmm_reg) SERIES_LATER,
+            between = in(xmm_reg) SERIES_BETWEEN,
+            options(nomem, nostack, preserves_flags),
+        );
+    }
+    let quotient = digits as u16 ^ low as u16;
     quotient ^ quotient << 5 ^ quotient << 12
 }
 
