@@ -1,5 +1,6 @@
 //! The event loops: whatever clients do, both behave the same, and neither loses a connection, a byte or itself.
 
+mod forbidden;
 mod scripts;
 mod server;
 mod together;

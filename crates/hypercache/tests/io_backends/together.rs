@@ -1,6 +1,6 @@
 //! Connections that are served in one turn, and so share system calls.
 
-use crate::server::{bulk, encode};
+use crate::server::{Server, bulk, encode};
 use crate::{on_each, still_serves};
 use node::Limits;
 use std::io::Write;
@@ -9,40 +9,43 @@ use std::time::Duration;
 
 #[test]
 fn each_gets_its_own_reply_whatever_the_others_do() {
-    on_each(1, Limits::default(), |server| {
-        let (mut first, large) = (server.client(), vec![b'l'; 8 << 20]);
-        first.check(&[b"SET", b"large", &large], b"+OK\r\n");
-        let mut clients: Vec<_> = (0..100).map(|_| server.client()).collect();
-        clients.iter_mut().for_each(|client| client.check(&[b"PING"], b"+PONG\r\n"));
-        // Every length from below the share of a buffer that each of a batch has, to above it.
-        let text = |index: usize| vec![index as u8; 2_120 + index];
-        // What comes meanwhile waits for the same turn.
-        first.send(&[b"BITCOUNT", b"large"]);
-        for (index, client) in clients.iter_mut().enumerate() {
-            let mut commands = Vec::new();
-            encode(&mut commands, &[b"ECHO", &text(index)]);
-            if index % 25 == 3 {
-                encode(&mut commands, &[b"GET", b"large"]);
-            }
-            client.stream.write_all(&commands).expect("open");
-            if index % 10 == 5 {
-                client.stream.shutdown(Shutdown::Write).expect("open");
-            }
+    on_each(1, Limits::default(), many_at_once);
+}
+
+/// A hundred clients whose commands wait for one turn of a single thread: some with long replies, some that end or break.
+pub(crate) fn many_at_once(server: &mut Server) {
+    let (mut first, large) = (server.client(), vec![b'l'; 8 << 20]);
+    first.check(&[b"SET", b"large", &large], b"+OK\r\n");
+    let mut clients: Vec<_> = (0..100).map(|_| server.client()).collect();
+    clients.iter_mut().for_each(|client| client.check(&[b"PING"], b"+PONG\r\n"));
+    // Every length from below the share of a buffer that each of a batch has, to above it.
+    let text = |index: usize| vec![index as u8; 2_120 + index];
+    // What comes meanwhile waits for the same turn.
+    first.send(&[b"BITCOUNT", b"large"]);
+    for (index, client) in clients.iter_mut().enumerate() {
+        let mut commands = Vec::new();
+        encode(&mut commands, &[b"ECHO", &text(index)]);
+        if index % 25 == 3 {
+            encode(&mut commands, &[b"GET", b"large"]);
         }
-        let (broken, clients): (Vec<_>, Vec<_>) =
-            clients.into_iter().enumerate().partition(|(index, _)| index % 10 == 7);
-        for (_, client) in broken {
-            socket2::SockRef::from(&client.stream).set_linger(Some(Duration::ZERO)).expect("a plain socket");
+        client.stream.write_all(&commands).expect("open");
+        if index % 10 == 5 {
+            client.stream.shutdown(Shutdown::Write).expect("open");
         }
-        first.expect(format!(":{}\r\n", 4 * large.len()).as_bytes());
-        for (index, mut client) in clients.into_iter().rev() {
-            client.expect(&bulk(&text(index)));
-            match index {
-                _ if index % 25 == 3 => client.expect(&bulk(&large)),
-                _ if index % 10 == 5 => assert_eq!(client.rest(), b""),
-                _ => client.check(&[b"PING"], b"+PONG\r\n"),
-            }
+    }
+    let (broken, clients): (Vec<_>, Vec<_>) =
+        clients.into_iter().enumerate().partition(|(index, _)| index % 10 == 7);
+    for (_, client) in broken {
+        socket2::SockRef::from(&client.stream).set_linger(Some(Duration::ZERO)).expect("a plain socket");
+    }
+    first.expect(format!(":{}\r\n", 4 * large.len()).as_bytes());
+    for (index, mut client) in clients.into_iter().rev() {
+        client.expect(&bulk(&text(index)));
+        match index {
+            _ if index % 25 == 3 => client.expect(&bulk(&large)),
+            _ if index % 10 == 5 => assert_eq!(client.rest(), b""),
+            _ => client.check(&[b"PING"], b"+PONG\r\n"),
         }
-        still_serves(server);
-    });
+    }
+    still_serves(server);
 }
