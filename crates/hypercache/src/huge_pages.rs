@@ -241,6 +241,23 @@ mod tests {
     }
 
     #[test]
+    fn no_block_is_put_together_while_memory_grows() {
+        let _resident = std::hint::black_box(vec![7u8; 2 * REGION_BYTES_MIN]);
+        let mut pages =
+            HugePages { blocks: Blocks::default(), next_bytes: GROWTH_BYTES, last_bytes: 0, quiet: 0 };
+        let mut held = 2 * GROWTH_BYTES;
+        for _ in 0..2 * PERIODS_AT_REST {
+            held += QUIET_BYTES_MAX + 1;
+            pages.look(held).expect("the kernel is not asked");
+            assert!(pages.blocks.0.is_empty());
+        }
+        match pages.look(held + QUIET_BYTES_MAX) {
+            Ok(()) => assert!(!pages.blocks.0.is_empty()),
+            Err(error) => assert_eq!(error.raw_os_error(), Some(libc::EINVAL), "{error}"),
+        }
+    }
+
+    #[test]
     fn memory_that_was_never_touched_stays_away() {
         let bytes: Vec<u8> = vec![0; 2 * REGION_BYTES_MIN];
         assert!(!is_resident(bytes.as_ptr().addr().next_multiple_of(BLOCK_BYTES)));

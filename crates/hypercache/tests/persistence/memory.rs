@@ -2,6 +2,8 @@
 
 use super::node::Node;
 use super::support::{Client, Wait};
+use std::fs::read_to_string;
+use std::path::Path;
 
 /// A node without a log, whose buffers come and go, with a set of some 10 MB.
 fn with_large_set() -> (Node, Client) {
@@ -102,6 +104,72 @@ fn what_is_freed_goes_back_to_the_system() {
     // Shorter than the allocator waits before a worker has to do it.
     let wait = Wait::begin();
     while resident() > before - 80_000_000 {
+        assert!(wait.goes_on(), "{before} bytes resident before, {} now", resident());
+    }
+}
+
+/// At a lower one it is starved on busy processors, while it holds locks that workers need.
+#[test]
+fn the_memory_thread_has_the_priority_of_the_process() {
+    // Fields 19 and 41 of proc_pid_stat(5); the third is the first behind the name.
+    let nice_and_policy = |task: &Path| {
+        let stat = read_to_string(task.join("stat")).expect("it runs");
+        let fields: Vec<_> = stat.rsplit_once(") ").expect("a name").1.split(' ').collect();
+        [19, 41].map(|number| fields[number - 3].to_owned())
+    };
+    let (node, _client) = with_large_set();
+    let tasks = node.proc_path().join("task").read_dir().expect("it runs");
+    let is_it = |task: &Path| read_to_string(task.join("comm")).is_ok_and(|name| name == "memory\n");
+    let thread =
+        tasks.flatten().map(|task| task.path()).find(|task| is_it(task)).expect("a thread for memory");
+    assert_eq!(nice_and_policy(&thread), nice_and_policy(&node.proc_path()));
+}
+
+/// Whether the kernel makes huge pages when it is asked to (since Linux 6.1), and only then.
+fn huge_pages_are_up_to_the_process() -> bool {
+    let release = read_to_string("/proc/sys/kernel/osrelease").expect("Linux");
+    let version = release.split(|it: char| !it.is_ascii_digit()).map_while(|part| part.parse::<u32>().ok());
+    let mode = read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
+    version.ge([6, 1]) && mode.is_ok_and(|mode| mode.contains("[madvise]"))
+}
+
+#[test]
+fn data_goes_into_huge_pages_unless_they_are_disabled() {
+    if !huge_pages_are_up_to_the_process() {
+        return eprintln!("skipped: this kernel decides on huge pages by itself");
+    }
+    let (mut disabled, usual) = (Node::without_log(), Node::without_log());
+    disabled.kill();
+    disabled.flags = &["--disable-thp", "yes"];
+    disabled.restart();
+    // The one that is to make none has longer for it.
+    for node in [&disabled, &usual] {
+        let fill = "for i = 1, 40000 do redis.call('set', i, string.rep('v', 2000)) end return 1";
+        assert_eq!(node.client().ask(&["EVAL", fill, "0"]), "1");
+    }
+    let huge_kib = |node: &Node| -> u64 {
+        let sums = read_to_string(node.proc_path().join("smaps_rollup")).expect("it runs");
+        let figure = sums.split_whitespace().skip_while(|word| *word != "AnonHugePages:").nth(1);
+        figure.and_then(|figure| figure.parse().ok()).expect("a number")
+    };
+    let wait = Wait::begin();
+    while huge_kib(&usual) < 8 * 1024 {
+        assert!(wait.goes_on(), "{} KiB in huge pages", huge_kib(&usual));
+    }
+    assert_eq!(huge_kib(&disabled), 0);
+}
+
+#[test]
+fn the_memory_thread_gives_back_what_deletions_have_freed() {
+    let node = Node::without_log();
+    let mut client = node.client();
+    let fill = "for i = 1, 40000 do redis.call('set', i, string.rep('v', 2000)) end return 1";
+    assert_eq!(client.ask(&["EVAL", fill, "0"]), "1");
+    let resident = || node.info("used_memory_rss").parse::<u64>().expect("a number");
+    let before = resident();
+    assert_eq!(client.ask(&["EVAL", "for i = 1, 40000 do redis.call('del', i) end return 1", "0"]), "1");
+    let wait = Wait::begin();
+    while resident() > before - 50_000_000 {
         assert!(wait.goes_on(), "{before} bytes resident before, {} now", resident());
     }
 }

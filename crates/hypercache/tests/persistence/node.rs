@@ -147,6 +147,11 @@ impl Node {
         }
     }
 
+    /// Where the kernel tells of its process.
+    pub(crate) fn proc_path(&self) -> PathBuf {
+        PathBuf::from(format!("/proc/{}", self.info("process_id")))
+    }
+
     /// What the last process has said.
     pub(crate) fn log(&self) -> String {
         log_in(self.path())
