@@ -5,6 +5,9 @@ use super::support::{Client, Wait};
 use std::fs::read_to_string;
 use std::path::Path;
 
+/// A script that writes 40,000 keys, named by their numbers from 1 on.
+const FILL_80_MB: &str = "for i = 1, 40000 do redis.call('set', i, string.rep('v', 2000)) end return 1";
+
 /// A node without a log, whose buffers come and go, with a set of some 10 MB.
 fn with_large_set() -> (Node, Client) {
     let node = Node::without_log();
@@ -92,23 +95,34 @@ fn scattered_keys_are_moved_together() {
     client.check(&[("SCARD large", "200000")]);
 }
 
-#[test]
-fn what_is_freed_goes_back_to_the_system() {
+/// Fills a node, has it free everything, and waits until so many bytes less are resident: for less time than the allocator waits
+/// before a worker has to give them back.
+fn goes_back(fill: &str, (free, reply): (&[&str], &str), bytes: u64) {
     let node = Node::without_log();
     let mut client = node.client();
-    let fill = "for i = 1, 1000 do redis.call('set', i, string.rep('v', 100000)) end return 1";
     assert_eq!(client.ask(&["EVAL", fill, "0"]), "1");
     let resident = || node.info("used_memory_rss").parse::<u64>().expect("a number");
     let before = resident();
-    client.check(&[("FLUSHALL", "OK")]);
-    // Shorter than the allocator waits before a worker has to do it.
+    assert_eq!(client.ask(free), reply);
     let wait = Wait::begin();
-    while resident() > before - 80_000_000 {
+    while resident() > before - bytes {
         assert!(wait.goes_on(), "{before} bytes resident before, {} now", resident());
     }
 }
 
-/// At a lower one it is starved on busy processors, while it holds locks that workers need.
+#[test]
+fn what_is_flushed_goes_back_to_the_system() {
+    let fill = "for i = 1, 1000 do redis.call('set', i, string.rep('v', 100000)) end return 1";
+    goes_back(fill, (&["FLUSHALL"], "OK"), 80_000_000);
+}
+
+#[test]
+fn the_memory_thread_gives_back_what_deletions_have_freed() {
+    let delete = "for i = 1, 40000 do redis.call('del', i) end return 1";
+    goes_back(FILL_80_MB, (&["EVAL", delete, "0"], "1"), 50_000_000);
+}
+
+/// With it at idle priority, nodes on busy processors lost their leases.
 #[test]
 fn the_memory_thread_has_the_priority_of_the_process() {
     // Fields 19 and 41 of proc_pid_stat(5); the third is the first behind the name.
@@ -144,8 +158,7 @@ fn data_goes_into_huge_pages_unless_they_are_disabled() {
     disabled.restart();
     // The one that is to make none has longer for it.
     for node in [&disabled, &usual] {
-        let fill = "for i = 1, 40000 do redis.call('set', i, string.rep('v', 2000)) end return 1";
-        assert_eq!(node.client().ask(&["EVAL", fill, "0"]), "1");
+        assert_eq!(node.client().ask(&["EVAL", FILL_80_MB, "0"]), "1");
     }
     let huge_kib = |node: &Node| -> u64 {
         let sums = read_to_string(node.proc_path().join("smaps_rollup")).expect("it runs");
@@ -157,19 +170,4 @@ fn data_goes_into_huge_pages_unless_they_are_disabled() {
         assert!(wait.goes_on(), "{} KiB in huge pages", huge_kib(&usual));
     }
     assert_eq!(huge_kib(&disabled), 0);
-}
-
-#[test]
-fn the_memory_thread_gives_back_what_deletions_have_freed() {
-    let node = Node::without_log();
-    let mut client = node.client();
-    let fill = "for i = 1, 40000 do redis.call('set', i, string.rep('v', 2000)) end return 1";
-    assert_eq!(client.ask(&["EVAL", fill, "0"]), "1");
-    let resident = || node.info("used_memory_rss").parse::<u64>().expect("a number");
-    let before = resident();
-    assert_eq!(client.ask(&["EVAL", "for i = 1, 40000 do redis.call('del', i) end return 1", "0"]), "1");
-    let wait = Wait::begin();
-    while resident() > before - 50_000_000 {
-        assert!(wait.goes_on(), "{before} bytes resident before, {} now", resident());
-    }
 }
