@@ -27,6 +27,8 @@
 //! Threads that run at once: turns of workers follow each other. Snapshots of data on disk. Suspended machines whose clocks stand
 //! still, which leases do not survive.
 
+#![cfg(feature = "simulator")]
+
 mod bugs;
 mod clients;
 mod counters;

@@ -1,7 +1,8 @@
 //! Builds the server and the acceptance program in release and runs the latter.
 
+use crate::artifacts::Build;
 use crate::command::{cargo, run};
-use crate::{Result, fuzz, redis_tests, tools};
+use crate::{Result, frameworks, fuzz, redis_tests, released, tools};
 use std::path::Path;
 
 /// The other servers of the comparison: Debian's packages, and a file of each.
@@ -40,17 +41,6 @@ const CAMPAIGNS: &[&str] = &[
 const DISK_CAMPAIGNS: &[(&str, &str)] =
     &[("crash-images", "campaign_of_crash_images"), ("bit-flips", "campaign_of_bit_flips")];
 
-/// How simulated clusters, and real ones in tests, are built: link-time optimisation takes longer than most of the runs, and tokio takes a
-/// seed only with this flag.
-const QUICK: &[&str] = &[
-    "build",
-    "--profile",
-    "quick",
-    "--locked",
-    "--config",
-    "build.rustflags=[\"--cfg\", \"tokio_unstable\"]",
-];
-
 /// Runs acceptance lines; `all` when none is named.
 ///
 /// # Errors
@@ -60,33 +50,20 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     if arguments.first().is_none_or(|first| first.starts_with('-')) {
         arguments.insert(0, "all");
     }
-    tools::install_for_tests(root)?;
+    tools::install_clients(root)?;
+    frameworks::install(root)?;
+    if arguments.iter().any(|name| ["all", "upgrade"].contains(name)) {
+        released::install(root)?;
+    }
     cargo(root, &["build", "--release", "--locked", "-p", "hypercache", "-p", "bench"])?;
     let program = root.join("target/release/acceptance").display().to_string();
     run(root, &program, &arguments)
 }
 
-/// What every change has to pass beside its own tests: so many simulated clusters, and the short form of these acceptance lines.
-///
-/// # Errors
-/// As for [`accept`].
-pub(crate) fn short(root: &Path, seeds: &str, lines: &[&str]) -> Result<()> {
-    simulate(root, &["--seeds", seeds].map(str::to_owned))?;
-    cargo(root, &[QUICK, &["--package", "hypercache", "--package", "bench"]].concat())?;
-    let server = root.join("target/quick/hypercache").display().to_string();
-    let words = lines.iter().copied().chain(["--short", "--binary", &server]);
-    run_quick(root, "acceptance", &words.map(str::to_owned).collect::<Vec<_>>())
-}
-
-/// Built by itself: with the server in the same build, the mistakes that can be planted would be in that as well.
+/// Optimised, but not at link time, which takes longer than most campaigns.
 fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
-    cargo(root, &[QUICK, &["--package", "sim"]].concat())?;
-    run_quick(root, "simulate", arguments)
-}
-
-fn run_quick(root: &Path, program: &str, arguments: &[String]) -> Result<()> {
-    let program = root.join("target/quick").join(program).display().to_string();
-    run(root, &program, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
+    let build = Build::run(root, &["--profile", "quick", "--package", "sim", "--features", "simulator"])?;
+    run(root, build.program("simulate")?, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 /// Runs one of the benches.

@@ -1,34 +1,24 @@
-//! The jobs that continuous integration is made of.
+//! The jobs that continuous integration is made of, in two tiers: a quick one for every change, and `--full`.
 
-use crate::command::{cargo, output_of, run};
-use crate::{Result, accept, tidy, tools};
+use crate::artifacts::{Build, Executable};
+use crate::command::{cargo, cargo_output, output_of, run};
+use crate::summary::Summary;
+use crate::{Result, frameworks, released, runner, tidy, tools};
 use std::path::Path;
 
-/// The acceptance lines that a test run includes: all but `latency`, `http` and `lua`, whose figures are ratios of speeds. Those
-/// are benches; on a machine that does something else as well they would fail for no fault of the change.
-const TEST_LINES: &[&str] = &[
-    "form",
-    "demo",
-    "cross-node",
-    "events",
-    "kill",
-    "restart",
-    "pause",
-    "isolated",
-    "severed",
-    "nemesis",
-    "join-leave",
-    "full",
-    "idle-memory",
-    "malformed",
-    "differential",
-    "command-table",
-    "import",
-    "redis-benchmark",
-    "clients",
-    "frameworks",
-    "dashboard",
-];
+/// The scenarios of the quick tier. They need no root, and no program but Redis.
+const CORE_SCENARIOS: &[&str] = &["form", "cross-node", "kill", "restart", "differential", "command-table"];
+
+/// `--full` runs every scenario but these. The figures of the first three are ratios of speeds: on a machine that does something
+/// else as well they would fail for no fault of the change. The others are campaigns.
+const NOT_IN_TESTS: &[&str] = &["latency", "http", "lua", "migration", "false-failovers", "redis-tests"];
+
+/// Clusters that are simulated, each with faults of its own.
+const SIMULATED: &str = "50";
+const SIMULATED_IN_FULL: &str = "500";
+
+/// Features that no server for users may have.
+const TEST_FEATURES: &[&str] = &["planted-bugs", "test-support", "test-util"];
 
 /// Crates with `unsafe` that is more than system calls, and which of their tests run under Miri as well: what has nothing to do
 /// with `unsafe` would run for hours.
@@ -39,63 +29,193 @@ const MIRI_RUNS: &[(&str, &[&str])] =
 const STORE_SKIPPED: &[&str] =
     &["--skip", "bloom", "--skip", "cuckoo", "--skip", "list::", "--skip", "stream::"];
 
-/// Clusters that are simulated, each with faults of its own.
-const SIMULATED: &str = "500";
+/// The options of `test` and `ci`.
+#[derive(Clone, Copy, Default)]
+struct Options {
+    full: bool,
+    without_miri: bool,
+}
 
-/// Leaves Miri out, where its toolchain cannot be had.
-const WITHOUT_MIRI: &str = "--without-miri";
+impl Options {
+    fn parse(arguments: &[String]) -> Result<Options> {
+        let mut options = Options::default();
+        for argument in arguments {
+            match argument.as_str() {
+                "--full" => options.full = true,
+                "--without-miri" => options.without_miri = true,
+                unknown => return Err(format!("unknown option {unknown}")),
+            }
+        }
+        Ok(options)
+    }
+}
 
-/// All of it, cheapest first, so that a slip is found before the long builds.
+/// Format, house rules and lints, then [`test`]. Without `--full` a slip ends the run before the long build.
 ///
 /// # Errors
-/// The first step that fails, or an option that does not exist.
+/// The steps that failed, or an option that does not exist.
 pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
-    if let Some(unknown) = arguments.iter().find(|argument| *argument != WITHOUT_MIRI) {
-        return Err(format!("unknown option {unknown}"));
+    let options = Options::parse(arguments)?;
+    let mut summary = Summary::default();
+    summary.step("format", || cargo(root, &["fmt", "--all", "--check"]));
+    summary.step("tidy", || tidy::tidy(root));
+    // Where it is missing, `test` skips the comparison with it; that must not pass for a comparison.
+    summary.step("Redis is installed", || tools::install_from_conda(root, &tools::REDIS));
+    let goes_on = |summary: &Summary| options.full || summary.failed().is_empty();
+    if goes_on(&summary) {
+        let clippy = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
+        summary.step("clippy", || cargo(root, &clippy));
     }
-    cargo(root, &["fmt", "--all", "--check"])?;
-    tidy::tidy(root)?;
-    cargo(root, &["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"])?;
-    // They are a workspace of their own. Nothing is linked, so libFuzzer need not be built.
+    if goes_on(&summary) {
+        run_tests(root, options, &mut summary);
+    }
+    summary.finish()
+}
+
+/// Unit and integration tests, simulated clusters and scenarios. A step that fails does not keep the others from running.
+///
+/// # Errors
+/// As for [`ci`].
+pub(crate) fn test(root: &Path, arguments: &[String]) -> Result<()> {
+    let options = Options::parse(arguments)?;
+    let mut summary = Summary::default();
+    run_tests(root, options, &mut summary);
+    summary.finish()
+}
+
+/// Installs all that `test --full` needs.
+///
+/// # Errors
+/// What could not be installed.
+pub(crate) fn setup(root: &Path) -> Result<()> {
+    let mut summary = Summary::default();
+    install(root, true, &mut summary);
+    summary.step("cargo-deny", || tools::cargo_deny(root));
+    summary.finish()
+}
+
+fn run_tests(root: &Path, options: Options, summary: &mut Summary) {
+    install(root, options.full, summary);
+    summary.step("no test features in the server", || check_server_features(root));
+    // One invocation, so that cargo settles on one set of features and compiles every crate once.
+    if let Some(build) = summary.step("build", || Build::run(root, &["--workspace", "--bins", "--tests"])) {
+        test_executables(root, &build, summary);
+        summary.step("documentation tests", || cargo(root, &["test", "--workspace", "--locked", "--doc"]));
+        let seeds = if options.full { SIMULATED_IN_FULL } else { SIMULATED };
+        let simulate = || run(root, build.program("simulate")?, &["--seeds", seeds]);
+        summary.step(&format!("{seeds} simulated clusters"), simulate);
+        if options.full {
+            // Criterion does not measure without `cargo bench`.
+            let benches = ["test", "--workspace", "--locked", "--no-fail-fast", "--examples", "--bench", "*"];
+            summary.step("each bench once", || cargo(root, &benches));
+            all_scenarios(root, &build, summary);
+        } else {
+            summary.step("core scenarios", || scenarios(root, &build, &build, CORE_SCENARIOS));
+        }
+    }
+    if !options.full {
+        return;
+    }
+    summary.step("fuzz targets compile", || check_fuzz_targets(root));
+    summary.step("cargo-deny", || deny(root));
+    if options.without_miri {
+        summary.skip("Miri", "left out, as asked");
+    } else if tools::has_miri(root) {
+        summary.step("Miri", || run_miri(root));
+    } else {
+        summary.skip(
+            "Miri",
+            &format!("{} is not installed; `cargo xtask miri` fetches it", tools::MIRI_TOOLCHAIN),
+        );
+    }
+}
+
+/// Installs what a tier needs, and reports as skipped what depends on something that cannot be had.
+fn install(root: &Path, full: bool, summary: &mut Summary) {
+    if full {
+        summary.step("system packages and clients", || tools::install_clients(root));
+        summary.step("frameworks and other servers", || frameworks::install(root));
+        summary.step("the previous release", || released::install(root));
+    } else {
+        summary.step("tools", || frameworks::install_redis(root));
+    }
+    match tools::missing(root) {
+        Ok(missing) => {
+            for (name, reason) in missing.iter().filter(|(name, _)| full || name == frameworks::REDIS_NAME) {
+                summary.skip(&format!("what needs {name}"), reason);
+            }
+        }
+        Err(error) => _ = summary.step::<()>("list of missing tools", || Err(error)),
+    }
+}
+
+fn test_executables(root: &Path, build: &Build, summary: &mut Summary) {
+    let has_openssl = tools::has_openssl(root);
+    if !has_openssl {
+        summary.skip("-p hypercache --test tls", "openssl is not installed, nor Redis, which brings one");
+    }
+    let tests: Vec<&Executable> = build.tests().filter(|test| has_openssl || test.name != "tls").collect();
+    summary.step("unit and integration tests", || runner::run_all(&tests, &tools::path_for_tests(root)?));
+}
+
+/// Against a server as users build it: optimised, without debug assertions, and by itself, so without the features of tests.
+fn all_scenarios(root: &Path, build: &Build, summary: &mut Summary) {
+    let optimised = || Build::run(root, &["--profile", "quick", "--package", "hypercache"]);
+    let Some(server) = summary.step("optimised server", optimised) else { return };
+    summary.step("scenarios", || {
+        let help = output_of(root, build.program("acceptance")?, &["--help"]);
+        scenarios(root, build, &server, &scenarios_in(&help.ok_or("acceptance --help fails")?)?)
+    });
+}
+
+/// The scenarios of `--full`, from the list in the help of `acceptance`, so that a new one is not forgotten.
+fn scenarios_in(help: &str) -> Result<Vec<&str>> {
+    let rows = help.lines().skip_while(|line| *line != "runs:").skip(1);
+    let names = rows.map_while(|row| row.split_whitespace().next());
+    let names: Vec<&str> = names.filter(|name| !NOT_IN_TESTS.contains(name)).collect();
+    match CORE_SCENARIOS.iter().find(|core| !names.contains(core)) {
+        Some(core) => Err(format!("acceptance --help does not list {core}")),
+        None => Ok(names),
+    }
+}
+
+fn scenarios(root: &Path, driver: &Build, server: &Build, names: &[&str]) -> Result<()> {
+    let options = ["--short", "--binary", server.program("hypercache")?];
+    run(root, driver.program("acceptance")?, &[names, &options].concat())
+}
+
+/// A plain `cargo build` or `cargo run` unifies the features that any package of the workspace asks for outside of its tests.
+fn check_server_features(root: &Path) -> Result<()> {
+    let tree = ["tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{p} {f}"];
+    let tree = cargo_output(root, &tree)?;
+    match tree.lines().find(|line| line.split([' ', ',']).any(|word| TEST_FEATURES.contains(&word))) {
+        Some(line) => Err(format!("`cargo run --release` would build {line}")),
+        None => Ok(()),
+    }
+}
+
+/// They are a workspace of their own. Nothing is linked, so libFuzzer need not be built.
+fn check_fuzz_targets(root: &Path) -> Result<()> {
     let without_fuzzer = "env.CUSTOM_LIBFUZZER_PATH='/none/libfuzzer.a'";
     let fuzz = ["check", "--locked", "--manifest-path", "fuzz/Cargo.toml", "--target-dir", "target"];
-    cargo(root, &[&fuzz[..], &["--config", without_fuzzer]].concat())?;
-    deny(root)?;
-    if arguments.is_empty() {
-        miri(root)?;
-    } else {
-        println!("miri: left out, as asked");
-    }
-    // Where it is missing, `test` skips the comparison with it; that must not pass for a comparison.
-    tools::install_from_conda(root, &tools::REDIS)?;
-    test(root)
+    cargo(root, &[&fuzz[..], &["--config", without_fuzzer]].concat())
 }
 
 /// Unit tests under Miri, which sees undefined behaviour that a passing test does not.
 ///
 /// # Errors
-/// When a test fails, or when Miri cannot be installed: an unchecked `unsafe` must not look like a checked one.
+/// When a test fails, or when Miri cannot be installed.
 pub(crate) fn miri(root: &Path) -> Result<()> {
-    let toolchain = tools::miri(root)
-        .map_err(|error| format!("{error}; `cargo xtask ci {WITHOUT_MIRI}` checks all the rest"))?;
-    for (package, tests) in MIRI_RUNS {
-        let mut arguments = vec!["run", toolchain, "cargo", "miri", "test", "--locked", "-p", package, "--"];
-        arguments.extend(*tests);
-        run(root, "rustup", &arguments)?;
-    }
-    Ok(())
+    tools::install_miri(root)?;
+    run_miri(root)
 }
 
-/// Unit and integration tests, each bench once (Criterion does not measure without `cargo bench`), simulated clusters, then the
-/// short acceptance set, which includes foreign clients and the dashboard.
-///
-/// # Errors
-/// The first step that fails.
-pub(crate) fn test(root: &Path) -> Result<()> {
-    tools::install_for_tests(root)?;
-    cargo(root, &["test", "--workspace", "--locked"])?;
-    cargo(root, &["test", "--workspace", "--locked", "--bench", "*"])?;
-    accept::short(root, SIMULATED, TEST_LINES)
+fn run_miri(root: &Path) -> Result<()> {
+    for (package, tests) in MIRI_RUNS {
+        let miri = ["run", tools::MIRI_TOOLCHAIN, "cargo", "miri", "test", "--locked", "-p", package, "--"];
+        run(root, "rustup", &[&miri[..], tests].concat())?;
+    }
+    Ok(())
 }
 
 /// Licences, banned crates and sources; known vulnerabilities where their database can be had.
@@ -110,4 +230,18 @@ pub(crate) fn deny(root: &Path) -> Result<()> {
         return Ok(());
     }
     run(root, &program, &["check", "advisories"])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_full_tier_has_every_listed_scenario_that_is_not_excepted() {
+        let names = [CORE_SCENARIOS, &["latency", "new"]].concat();
+        let rows: Vec<String> = names.iter().map(|name| format!("  {name}  what it shows")).collect();
+        let help = format!("usage: acceptance\n\nruns:\n{}\n\nor: acceptance peers\n", rows.join("\n"));
+        assert_eq!(scenarios_in(&help), Ok([CORE_SCENARIOS, &["new"]].concat()));
+        assert!(scenarios_in("usage: acceptance").is_err());
+    }
 }

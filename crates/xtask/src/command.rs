@@ -8,37 +8,56 @@ use std::time::{Duration, Instant};
 /// Steps that took longer than this say so: what makes a run long is to be seen in its output.
 const WORTH_A_WORD: Duration = Duration::from_secs(10);
 
+/// A program that runs in `dir` and reads no input.
+///
+/// What `cargo run` told us about our own package is not passed on. Build scripts watch those variables, so `ring` and all above
+/// it would be compiled again at every change between `cargo xtask` and plain `cargo`.
+pub(crate) fn command(dir: &Path, program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(dir).stdin(Stdio::null());
+    for (name, _) in std::env::vars_os() {
+        if name
+            .to_str()
+            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+        {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
 /// Runs a program in `dir` with its output going where ours goes.
 ///
 /// # Errors
 /// When it cannot be started or does not succeed.
-#[allow(clippy::disallowed_methods, reason = "this crate has no other, so that it builds in seconds")]
 pub(crate) fn run(dir: &Path, program: &str, arguments: &[&str]) -> Result<()> {
-    println!("$ {program} {}", arguments.join(" "));
+    run_command(command(dir, program).args(arguments).stdout(Stdio::inherit())).map(drop)
+}
+
+/// Runs a command and returns its standard output, unless that was sent elsewhere.
+///
+/// # Errors
+/// As for [`run`].
+#[allow(clippy::disallowed_methods, reason = "this crate has no other, so that it builds in seconds")]
+pub(crate) fn run_command(command: &mut Command) -> Result<String> {
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    let line = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
+    println!("$ {line}");
     let start = Instant::now();
-    let status = Command::new(program)
-        .args(arguments)
-        .current_dir(dir)
-        .stdin(Stdio::null())
-        .status()
-        .map_err(|error| format!("{program}: {error}"))?;
+    let output = command.stderr(Stdio::inherit()).output().map_err(|error| format!("{line}: {error}"))?;
     if start.elapsed() > WORTH_A_WORD {
-        println!("= {} s: {program} {}", start.elapsed().as_secs(), arguments.join(" "));
+        println!("= {} s: {line}", start.elapsed().as_secs());
     }
-    if status.success() { Ok(()) } else { Err(format!("{program} {}: {status}", arguments.join(" "))) }
+    if !output.status.success() {
+        return Err(format!("{line}: {}", output.status));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Runs a program and returns what it printed, or nothing when it could not run or did not succeed.
 pub(crate) fn output_of(dir: &Path, program: &str, arguments: &[&str]) -> Option<String> {
-    let output = Command::new(program)
-        .args(arguments)
-        .current_dir(dir)
-        .stdin(Stdio::null())
-        .stderr(Stdio::null())
-        .output()
-        .ok()
-        .filter(|output| output.status.success())?;
-    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+    let output = command(dir, program).args(arguments).stderr(Stdio::null()).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Runs cargo, the very one that runs us.
@@ -46,8 +65,19 @@ pub(crate) fn output_of(dir: &Path, program: &str, arguments: &[&str]) -> Option
 /// # Errors
 /// As for [`run`].
 pub(crate) fn cargo(dir: &Path, arguments: &[&str]) -> Result<()> {
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    run(dir, &cargo, arguments)
+    run(dir, &cargo_program(), arguments)
+}
+
+/// Runs cargo and returns its standard output; its progress and errors go where ours go.
+///
+/// # Errors
+/// As for [`run`].
+pub(crate) fn cargo_output(dir: &Path, arguments: &[&str]) -> Result<String> {
+    run_command(command(dir, &cargo_program()).args(arguments))
+}
+
+fn cargo_program() -> String {
+    std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned())
 }
 
 /// True when a program of this name is on the path.

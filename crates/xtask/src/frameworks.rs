@@ -6,9 +6,8 @@
 use crate::Result;
 use crate::command::run;
 use crate::tools::{
-    CondaServer, REDIS, Stamp, VALKEY, install_debian_packages, install_from_conda, tools_dir,
+    CondaServer, REDIS, Stamp, VALKEY, install_debian_packages, install_from_conda, note_missing, tools_dir,
 };
-use std::fs;
 use std::path::Path;
 
 /// Where a framework comes from, with pinned versions where the registry keeps them.
@@ -19,6 +18,9 @@ enum Source {
     Debian(&'static str, &'static str),
     Conda(&'static CondaServer),
 }
+
+/// The name that the runs know the reference server by.
+pub(crate) const REDIS_NAME: &str = "Redis";
 
 /// By the names that the runs know them by.
 const FRAMEWORKS: &[(&str, Source)] = &[
@@ -36,7 +38,7 @@ const FRAMEWORKS: &[(&str, Source)] = &[
     ("node-redis", Source::Node(&["redis@6.4.0"])),
     ("redis-rb", Source::Debian("/usr/share/doc/ruby-redis", "ruby-redis")),
     ("phpredis", Source::Debian("/usr/share/doc/php-redis", "php-redis")),
-    ("Redis", Source::Conda(&REDIS)),
+    (REDIS_NAME, Source::Conda(&REDIS)),
     ("Valkey", Source::Conda(&VALKEY)),
     ("hiredis", Source::Debian("/usr/include/hiredis/hiredis.h", "libhiredis-dev")),
 ];
@@ -46,18 +48,18 @@ const FRAMEWORKS: &[(&str, Source)] = &[
 /// # Errors
 /// When it cannot be noted what is still missing.
 pub(crate) fn install(root: &Path) -> Result<()> {
-    let missing = tools_dir(root).join("missing");
-    fs::create_dir_all(&missing).map_err(|error| format!("{}: {error}", missing.display()))?;
     for (name, source) in FRAMEWORKS {
-        let note = missing.join(name);
-        let noted = match install_one(root, name, source) {
-            Err(reason) => fs::write(&note, reason),
-            Ok(()) if note.exists() => fs::remove_file(&note),
-            Ok(()) => Ok(()),
-        };
-        noted.map_err(|error| format!("{}: {error}", note.display()))?;
+        note_missing(root, name, install_one(root, name, source).err().as_deref())?;
     }
     Ok(())
+}
+
+/// Installs only Redis, which takes no root.
+///
+/// # Errors
+/// As for [`install`].
+pub(crate) fn install_redis(root: &Path) -> Result<()> {
+    note_missing(root, REDIS_NAME, install_from_conda(root, &REDIS).err().as_deref())
 }
 
 fn install_one(root: &Path, name: &str, source: &Source) -> Result<()> {

@@ -1,17 +1,21 @@
 //! `cargo xtask`: everything this project automates, one word per job.
 //!
 //! Standard library only, so that it builds in seconds on a cold checkout. What it runs is printed before it runs;
-//! a step that fails ends the whole command with a non-zero exit code. `ci` is continuous integration, no more
+//! a step that fails gives the whole command a non-zero exit code. `ci` is continuous integration, no more
 //! and no less, so that what passes here passes there.
 
 #![allow(clippy::print_stdout, reason = "printing what runs is part of the job")]
 
 mod accept;
+mod artifacts;
 mod ci;
 mod command;
 mod frameworks;
 mod fuzz;
 mod redis_tests;
+mod released;
+mod runner;
+mod summary;
 mod tidy;
 mod tools;
 
@@ -26,12 +30,15 @@ const EXIT_USAGE: u8 = 2;
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  ci [--without-miri]        format, clippy, tidy, deny, miri, test: what continuous integration runs
-  test                       install what tests need, cargo test, each bench once, and the short acceptance set
+  ci [--full] [--without-miri]
+                             format, tidy, clippy, test: what continuous integration runs
+  test                       unit and integration tests, 50 simulated clusters and the core scenarios; needs no root
+  test --full [--without-miri]
+                             also 500 clusters, the other scenarios, each bench once, the fuzz targets' check, deny, Miri
   miri                       unit tests of crates with unsafe code under Miri, which it installs
   tidy                       house rules that no compiler checks
   deny                       licences, bans, sources, and advisories where their database can be fetched
-  setup                      only install what tests need
+  setup                      only install what test --full needs
   accept [NAME...|all] [--short] [--rounds N] [--operations N] [--seed N]
                              acceptance runs against real processes; all of them without a name
   bench latency|http|lua|memory
@@ -65,11 +72,11 @@ fn main() -> ExitCode {
     };
     let done = match job.as_str() {
         "ci" => ci::ci(&root, rest),
-        "test" => ci::test(&root),
+        "test" => ci::test(&root, rest),
         "miri" => ci::miri(&root),
         "tidy" => tidy::tidy(&root),
         "deny" => ci::deny(&root),
-        "setup" => tools::install_for_tests(&root),
+        "setup" => ci::setup(&root),
         "accept" => accept::accept(&root, rest),
         "bench" => accept::bench(&root, rest),
         "campaign" => accept::campaign(&root, rest),

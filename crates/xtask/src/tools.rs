@@ -1,16 +1,19 @@
 //! Installs what tests and checks need, and only what is missing: system programs by the package manager,
 //! everything else under `.tools/` of the checkout, where `git clean` finds it.
 
-use crate::command::{cargo, on_path, output_of, run};
-use crate::{Result, frameworks};
+use crate::Result;
+use crate::command::{cargo, command, on_path, output_of, run, run_command};
+use std::ffi::OsString;
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 const CARGO_DENY_VERSION: &str = "0.20.2";
 
 /// The nightly toolchain that Miri comes from, pinned: it is not in every one of them.
-const MIRI_TOOLCHAIN: &str = "nightly-2026-05-20";
+pub(crate) const MIRI_TOOLCHAIN: &str = "nightly-2026-05-20";
 
-/// Programs that tests call, with the Debian package each comes from.
+/// Programs that the scenarios of `test --full` call, with the Debian package each comes from.
 const SYSTEM_PROGRAMS: &[(&str, &str)] = &[
     ("redis-server", "redis-server"),
     ("redis-benchmark", "redis-tools"),
@@ -42,20 +45,72 @@ const CONDA_PROGRAMS: &[&str] = &["micromamba", "mamba", "conda"];
 const PYTHON_PACKAGES: &[&str] = &["redis==8.1.0"];
 const NODE_PACKAGES: &[&str] = &["ioredis@5.11.1", "puppeteer-core@24.43.1"];
 
-/// Where tools of this checkout live.
+/// Where tools of this checkout live. A link is followed, since installers write this path into what they install and several
+/// checkouts may share one directory.
 pub(crate) fn tools_dir(root: &Path) -> PathBuf {
-    root.join(".tools")
+    let dir = root.join(".tools");
+    fs::read_link(&dir).map_or(dir, |target| root.join(target))
 }
 
-/// Installs all that `cargo xtask test` needs.
+/// Installs the system programs and client libraries that scenarios need. Missing system programs take root.
 ///
 /// # Errors
 /// When a package cannot be installed; says which.
-pub(crate) fn install_for_tests(root: &Path) -> Result<()> {
-    install_system_programs(root)?;
-    install_python_packages(root)?;
-    install_node_packages(root)?;
-    frameworks::install(root)
+pub(crate) fn install_clients(root: &Path) -> Result<()> {
+    let installed =
+        [install_system_programs(root), install_python_packages(root), install_node_packages(root)];
+    let errors: Vec<String> = installed.into_iter().filter_map(Result::err).collect();
+    if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
+}
+
+/// Notes under `.tools/missing` why a tool cannot be had, or without a reason that it is there. Scenarios read the notes.
+///
+/// # Errors
+/// Those of the file system.
+pub(crate) fn note_missing(root: &Path, name: &str, reason: Option<&str>) -> Result<()> {
+    let dir = tools_dir(root).join("missing");
+    let note = dir.join(name);
+    let noted = match reason {
+        Some(reason) => fs::create_dir_all(&dir).and_then(|()| fs::write(&note, reason)),
+        None if note.exists() => fs::remove_file(&note),
+        None => Ok(()),
+    };
+    noted.map_err(|error| format!("{}: {error}", note.display()))
+}
+
+/// The tools that are noted as missing, each with the reason.
+///
+/// # Errors
+/// Those of the file system.
+pub(crate) fn missing(root: &Path) -> Result<Vec<(String, String)>> {
+    let dir = tools_dir(root).join("missing");
+    if !dir.exists() {
+        return Ok(Vec::new());
+    }
+    let read =
+        |note: fs::DirEntry| Ok((note.file_name().display().to_string(), fs::read_to_string(note.path())?));
+    let notes = fs::read_dir(&dir).and_then(|notes| notes.map(|note| read(note?)).collect());
+    notes.map_err(|error| format!("{}: {error}", dir.display()))
+}
+
+/// Where the programs of conda-forge's Redis are. It depends on OpenSSL, so `openssl` is among them.
+fn redis_programs(root: &Path) -> PathBuf {
+    tools_dir(root).join(REDIS.dir).join("bin")
+}
+
+/// Whether tests find an `openssl` on [`path_for_tests`].
+pub(crate) fn has_openssl(root: &Path) -> bool {
+    on_path("openssl") || redis_programs(root).join("openssl").is_file()
+}
+
+/// Our `PATH`, followed by the programs that are installed in the checkout.
+///
+/// # Errors
+/// When the path of the checkout cannot be part of a `PATH`.
+pub(crate) fn path_for_tests(root: &Path) -> Result<OsString> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::join_paths(std::env::split_paths(&path).chain([redis_programs(root)]))
+        .map_err(|error| format!("PATH for tests: {error}"))
 }
 
 /// The `cargo-deny` program, installed if this version is nowhere yet.
@@ -81,24 +136,29 @@ pub(crate) fn cargo_deny(root: &Path) -> Result<PathBuf> {
     Ok(ours)
 }
 
-/// The name of a toolchain with Miri, installed if it is not there yet.
+/// Whether Miri's toolchain is installed, with the source of the standard library that Miri builds first. Fetches nothing.
+pub(crate) fn has_miri(root: &Path) -> bool {
+    let sysroot = output_of(root, "rustup", &["run", MIRI_TOOLCHAIN, "rustc", "--print", "sysroot"]);
+    sysroot.is_some_and(|sysroot| {
+        ["bin/cargo-miri", "lib/rustlib/src"].iter().all(|part| Path::new(sysroot.trim()).join(part).exists())
+    })
+}
+
+/// Installs Miri's toolchain if it is not there yet.
 ///
 /// # Errors
 /// When it cannot be fetched, or when toolchains are not managed by rustup here.
-pub(crate) fn miri(root: &Path) -> Result<&'static str> {
+pub(crate) fn install_miri(root: &Path) -> Result<()> {
+    if has_miri(root) {
+        return Ok(());
+    }
     if !on_path("rustup") {
         return Err("Miri needs rustup, which is not on the path".to_owned());
-    }
-    // Works only if the standard library's source, which Miri builds first, can be found as well.
-    let probe = ["run", MIRI_TOOLCHAIN, "cargo", "miri", "setup", "--quiet"];
-    if output_of(root, "rustup", &probe).is_some() {
-        return Ok(MIRI_TOOLCHAIN);
     }
     let install =
         ["toolchain", "install", MIRI_TOOLCHAIN, "--profile", "minimal", "--component", "miri,rust-src"];
     run(root, "rustup", &install)
-        .map_err(|error| format!("Miri's toolchain {MIRI_TOOLCHAIN} cannot be installed: {error}"))?;
-    Ok(MIRI_TOOLCHAIN)
+        .map_err(|error| format!("Miri's toolchain {MIRI_TOOLCHAIN} cannot be installed: {error}"))
 }
 
 fn install_system_programs(root: &Path) -> Result<()> {
@@ -143,7 +203,12 @@ pub(crate) fn install_from_conda(root: &Path, server: &CondaServer) -> Result<()
         )
     })?;
     let dir = dir.display().to_string();
-    run(root, program, &["create", "--yes", "--prefix", &dir, "--channel", "conda-forge", server.package])?;
+    let create = ["create", "--yes", "--prefix", &dir, "--channel", "conda-forge", server.package];
+    // Downloads stay in the checkout too: the installer's own cache may belong to root.
+    let downloads = tools_dir(root).join("conda-packages");
+    run_command(
+        command(root, program).args(create).env("CONDA_PKGS_DIRS", downloads).stdout(Stdio::inherit()),
+    )?;
     stamp.write()
 }
 
@@ -170,7 +235,7 @@ fn install_node_packages(root: &Path) -> Result<()> {
     let prefix = dir.display().to_string();
     let mut arguments = vec!["install", "--prefix", &prefix, "--no-audit", "--no-fund", "--silent"];
     arguments.extend(NODE_PACKAGES);
-    std::fs::create_dir_all(&dir).map_err(|error| format!("{prefix}: {error}"))?;
+    fs::create_dir_all(&dir).map_err(|error| format!("{prefix}: {error}"))?;
     run(root, "npm", &arguments)?;
     stamp.write()
 }
@@ -189,7 +254,7 @@ impl Stamp {
 
     /// Whether exactly these are installed.
     pub(crate) fn holds(&self) -> bool {
-        std::fs::read_to_string(&self.path).is_ok_and(|content| content == self.content)
+        fs::read_to_string(&self.path).is_ok_and(|content| content == self.content)
     }
 
     /// Notes that they are.
@@ -197,6 +262,6 @@ impl Stamp {
     /// # Errors
     /// Those of the file system.
     pub(crate) fn write(&self) -> Result<()> {
-        std::fs::write(&self.path, &self.content).map_err(|error| format!("{}: {error}", self.path.display()))
+        fs::write(&self.path, &self.content).map_err(|error| format!("{}: {error}", self.path.display()))
     }
 }

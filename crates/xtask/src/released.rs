@@ -1,0 +1,62 @@
+//! Builds the server of the previous release from the repository's history, for the scenario `upgrade`.
+
+use crate::Result;
+use crate::artifacts::Build;
+use crate::command::{on_path, output_of, run};
+use crate::tools::{Stamp, note_missing, tools_dir};
+use std::fs;
+use std::path::Path;
+
+/// The previous release.
+const COMMIT: &str = "28b784d";
+
+/// Its name under `.tools` and `.tools/missing`.
+const NAME: &str = "released";
+
+/// Only its behaviour matters, so it is optimised no more than the servers of tests are.
+const CHEAP_PROFILE: &[&str] = &[
+    "--release",
+    "--config=profile.release.opt-level=1",
+    "--config=profile.release.lto='off'",
+    "--config=profile.release.codegen-units=16",
+    "--config=profile.release.debug=false",
+];
+
+/// Puts it at `.tools/released/hypercache` unless it is there. Where git or the commit is missing, that is noted instead.
+///
+/// # Errors
+/// When the commit is there but cannot be built.
+pub(crate) fn install(root: &Path) -> Result<()> {
+    let dir = tools_dir(root).join(NAME);
+    let (server, stamp) = (dir.join("hypercache"), Stamp::new(&dir, "server", &[COMMIT]));
+    if stamp.holds() && server.exists() {
+        return note_missing(root, NAME, None);
+    }
+    if let Some(reason) = why_unavailable(root) {
+        return note_missing(root, NAME, Some(&reason));
+    }
+    let source = dir.join("source");
+    let failed = |error: std::io::Error| format!("{}: {error}", dir.display());
+    if source.exists() {
+        fs::remove_dir_all(&source).map_err(failed)?;
+    }
+    fs::create_dir_all(&source).map_err(failed)?;
+    let archive = source.join("source.tar").display().to_string();
+    run(root, "git", &["archive", "--output", &archive, COMMIT])?;
+    run(&source, "tar", &["--extract", "--no-same-owner", "--file", &archive])?;
+    // In a shared target directory cargo would take the current crates, which are newer, for builds of these.
+    let build =
+        Build::run(&source, &[CHEAP_PROFILE, &["--target-dir", "target", "-p", "hypercache"]].concat())?;
+    fs::rename(build.program("hypercache")?, &server).map_err(failed)?;
+    fs::remove_dir_all(&source).map_err(failed)?;
+    stamp.write()?;
+    note_missing(root, NAME, None)
+}
+
+fn why_unavailable(root: &Path) -> Option<String> {
+    if !on_path("git") {
+        return Some(format!("the previous release is built from commit {COMMIT}, and git is not installed"));
+    }
+    let found = output_of(root, "git", &["cat-file", "-e", &format!("{COMMIT}^{{commit}}")]).is_some();
+    (!found).then(|| format!("the previous release is built from commit {COMMIT}, which this checkout lacks"))
+}
