@@ -17,6 +17,13 @@ const NOT_IN_TESTS: &[&str] = &["latency", "http", "lua", "migration", "false-fa
 const SIMULATED: &str = "50";
 const SIMULATED_IN_FULL: &str = "500";
 
+/// For the quick tier of `ci`, which starts from nothing: optimising the crates at the top takes longer than it saves in one run.
+const SINGLE_USE_BUILD: &[&str] = &[
+    "--config=profile.dev.package.hypercache.opt-level=0",
+    "--config=profile.dev.package.sim.opt-level=0",
+    "--config=profile.dev.package.bench.opt-level=0",
+];
+
 /// Features that no server for users may have.
 const TEST_FEATURES: &[&str] = &["planted-bugs", "test-support", "test-util"];
 
@@ -67,7 +74,7 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
         summary.step("clippy", || cargo(root, &clippy));
     }
     if goes_on(&summary) {
-        run_tests(root, options, &mut summary);
+        run_tests(root, options, if options.full { &[] } else { SINGLE_USE_BUILD }, &mut summary);
     }
     summary.finish()
 }
@@ -79,7 +86,7 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
 pub(crate) fn test(root: &Path, arguments: &[String]) -> Result<()> {
     let options = Options::parse(arguments)?;
     let mut summary = Summary::default();
-    run_tests(root, options, &mut summary);
+    run_tests(root, options, &[], &mut summary);
     summary.finish()
 }
 
@@ -94,13 +101,15 @@ pub(crate) fn setup(root: &Path) -> Result<()> {
     summary.finish()
 }
 
-fn run_tests(root: &Path, options: Options, summary: &mut Summary) {
+fn run_tests(root: &Path, options: Options, profile: &[&str], summary: &mut Summary) {
     install(root, options.full, summary);
     summary.step("no test features in the server", || check_server_features(root));
     // One invocation, so that cargo settles on one set of features and compiles every crate once.
-    if let Some(build) = summary.step("build", || Build::run(root, &["--workspace", "--bins", "--tests"])) {
+    let targets = [&["--workspace", "--bins", "--tests"], profile].concat();
+    if let Some(build) = summary.step("build", || Build::run(root, &targets)) {
         test_executables(root, &build, summary);
-        summary.step("documentation tests", || cargo(root, &["test", "--workspace", "--locked", "--doc"]));
+        let documentation = [&["test", "--workspace", "--locked", "--doc"], profile].concat();
+        summary.step("documentation tests", || cargo(root, &documentation));
         let seeds = if options.full { SIMULATED_IN_FULL } else { SIMULATED };
         let simulate = || run(root, build.program("simulate")?, &["--seeds", seeds]);
         summary.step(&format!("{seeds} simulated clusters"), simulate);
