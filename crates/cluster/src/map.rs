@@ -9,12 +9,13 @@
 //! - the primary is one of the in-sync members, learners are not, and nobody is listed twice;
 //! - a member that is down is in sync only where all who are in sync are down (the partition is then unavailable until one of
 //!   them returns, or all are forgotten), so whoever is in sync and alive can be trusted with a fail-over;
-//! - epochs and the version only rise.
+//! - epochs, the version and the feature level only rise.
 
 mod agreed;
 mod anew;
 mod apply;
 mod command;
+mod feature_level;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ pub use agreed::{AgreedTable, AgreedUpdate, LIBRARIES_BYTES_MAX, USERS_BYTES_MAX
 pub(crate) use anew::LEAP;
 
 pub use command::{Applied, ChangeOutcome, MapCommand, PartitionChange, PartitionOp, Refusal};
+pub use feature_level::FeatureLevel;
 
 /// Whether a member can serve, as far as the committed map knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -188,6 +190,9 @@ pub struct ClusterMap {
     /// Libraries of functions.
     #[serde(default, skip_serializing_if = "AgreedTable::is_untouched")]
     pub libraries: AgreedTable,
+    /// Left out at the base level, so that such a map is encoded exactly as by the first release.
+    #[serde(default, skip_serializing_if = "FeatureLevel::is_base")]
+    feature_level: FeatureLevel,
     /// The ring's opinion, computed on demand from the members and the homes.
     #[serde(skip)]
     desired: DesiredCache,

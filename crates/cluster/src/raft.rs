@@ -28,6 +28,7 @@ mod network;
 #[cfg(test)]
 mod tests;
 mod types;
+mod upgrade;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -164,7 +165,8 @@ impl RaftHandle {
             Ok(()) => {}
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
                 let is_alone = self.voters() == BTreeSet::from([id]);
-                if !is_alone || self.map().is_bootstrapped() {
+                // By the log, not by the map, which may lag: an older member could not read a second `Bootstrap`.
+                if !is_alone || self.now_running().journal.has_cluster() {
                     return Err(StartError::AlreadyMember);
                 }
             }
@@ -203,15 +205,7 @@ impl RaftHandle {
     /// registered in the map. The answer is that of [`MapCommand::Register`].
     pub async fn admit(&self, member: Member) -> Result<Applied, ProposeError> {
         let _admitting = self.membership.read().await;
-        if !self.is_leader() {
-            return Err(ProposeError::NotLeader { leader: self.leader() });
-        }
-        // A stale process must not redirect the log of its successor.
-        let known = self.map().member(member.node).map(|known| known.incarnation);
-        if known.is_none_or(|incarnation| incarnation <= member.incarnation) {
-            self.take_in(member.node.0, RaftNode::from(&member)).await?;
-        }
-        self.propose(MapCommand::Register { member }).await
+        self.register(member).await
     }
 
     /// Who leads, as far as this node knows. Not this node itself where it only remembers to have led, or has resigned: it would
@@ -362,6 +356,19 @@ impl RaftHandle {
         if let Err(error) = self.raft().shutdown().await {
             tracing::warn!(%error, "the raft group did not stop cleanly");
         }
+    }
+
+    /// The caller holds `membership`.
+    async fn register(&self, member: Member) -> Result<Applied, ProposeError> {
+        if !self.is_leader() {
+            return Err(ProposeError::NotLeader { leader: self.leader() });
+        }
+        // A stale process must not redirect the log of its successor.
+        let known = self.map().member(member.node).map(|known| known.incarnation);
+        if known.is_none_or(|incarnation| incarnation <= member.incarnation) {
+            self.take_in(member.node.0, RaftNode::from(&member)).await?;
+        }
+        self.propose(MapCommand::Register { member }).await
     }
 
     async fn take_in(&self, id: u64, node: RaftNode) -> Result<(), ProposeError> {

@@ -11,7 +11,7 @@ use stdx::{Epoch, MapVersion, NodeId, PartitionId, planted};
 
 use super::agreed::{LIBRARIES_BYTES_MAX, USERS_BYTES_MAX};
 use super::command::{Applied, ChangeOutcome, MapCommand, PartitionChange, PartitionOp, Refusal};
-use super::{Assignment, ClusterMap, DesiredCache, Member, MemberState};
+use super::{Assignment, ClusterMap, DesiredCache, FeatureLevel, Member, MemberState};
 
 /// What a command has done so far.
 #[derive(Default)]
@@ -44,14 +44,20 @@ impl ClusterMap {
     }
 
     fn dispatch(&mut self, command: &MapCommand, effects: &mut Effects) -> Result<(), Refusal> {
-        if let MapCommand::Bootstrap { cluster_id, partitions, replication_factor } = *command {
-            return self.bootstrap(cluster_id, partitions, replication_factor, effects);
-        }
-        if !self.is_bootstrapped() {
-            return Err(Refusal::NotBootstrapped);
-        }
         match command {
-            MapCommand::Bootstrap { .. } => Err(Refusal::AlreadyBootstrapped),
+            &MapCommand::Bootstrap { cluster_id, partitions, replication_factor } => {
+                self.bootstrap(cluster_id, partitions, replication_factor, effects)?;
+                self.feature_level = FeatureLevel::TRANSACTIONS;
+                Ok(())
+            }
+            &MapCommand::BootstrapBase { cluster_id, partitions, replication_factor } => {
+                self.bootstrap(cluster_id, partitions, replication_factor, effects)
+            }
+            _ if !self.is_bootstrapped() => Err(Refusal::NotBootstrapped),
+            MapCommand::RaiseFeatureLevel { level, members } => {
+                effects.changed |= self.raise_feature_level(*level, members)?;
+                Ok(())
+            }
             MapCommand::Register { member } => self.register(member, effects),
             MapCommand::NodesDown(nodes) => self.nodes_down(nodes, effects),
             MapCommand::Leave { node } => self.leave(*node, effects),

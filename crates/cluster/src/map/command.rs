@@ -5,13 +5,25 @@
 use serde::{Deserialize, Serialize};
 use stdx::{Epoch, MapVersion, NodeId, PartitionId};
 
-use super::{AgreedUpdate, Member};
+use super::{AgreedUpdate, FeatureLevel, Member};
 
 /// One entry of the Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MapCommand {
-    /// Creates the cluster: the first command, refused ever after.
+    /// Creates the cluster at [`FeatureLevel::LATEST`]: the first command, refused ever after. The stored name fixes the level,
+    /// so a new level needs a new name, and a variant that keeps the meaning of this one.
+    #[serde(rename = "BootstrapAtLevel2")]
     Bootstrap {
+        /// Random, not zero.
+        cluster_id: u64,
+        /// A power of two, at most 16384.
+        partitions: u16,
+        /// Copies of every partition, the primary included; at least 1.
+        replication_factor: u8,
+    },
+    /// Creates the cluster at [`FeatureLevel::BASE`], as the first release does. Found in its logs, and used by tests.
+    #[serde(rename = "Bootstrap")]
+    BootstrapBase {
         /// Random, not zero.
         cluster_id: u64,
         /// A power of two, at most 16384.
@@ -64,6 +76,13 @@ pub enum MapCommand {
     Settle {
         /// The version of that map.
         expected: MapVersion,
+    },
+    /// Raises the feature level; changes nothing if it is that high already. Refused if the members have changed.
+    RaiseFeatureLevel {
+        /// The new level.
+        level: FeatureLevel,
+        /// The members that support it: [`ClusterMap::incarnations`](super::ClusterMap::incarnations) before they were asked.
+        members: Vec<(NodeId, u64)>,
     },
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 use stdx::Random;
 
-fn member(id: u64, incarnation: u64) -> Member {
+pub(super) fn member(id: u64, incarnation: u64) -> Member {
     let address = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     Member {
         node: NodeId(id),

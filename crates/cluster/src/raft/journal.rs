@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::disk::LogDisk;
 use super::machine::State;
 use super::types::{RaftNode, StartError, TypeConfig};
-use crate::map::{ClusterMap, LEAP, MapCommand};
+use crate::map::{ClusterMap, FeatureLevel, LEAP, MapCommand};
 
 /// Bytes written since the last compaction that cause the next; compaction after a snapshot usually comes first.
 const COMPACT_BYTES: usize = 4 * 1024 * 1024;
@@ -57,6 +57,9 @@ pub(super) enum Record {
     Committed(LogId<u64>),
     /// A snapshot; replaces the one before it.
     Snapshot(Box<StoredSnapshot>),
+    /// Only a release that supports this level may open the log. The first release stops at it as an unknown record; without
+    /// it, that release would read a snapshot and drop the level.
+    RequiresFeatureLevel(FeatureLevel),
 }
 
 /// What the records amount to.
@@ -68,6 +71,7 @@ struct Mirror {
     purged: Option<LogId<u64>>,
     committed: Option<LogId<u64>>,
     snapshot: Option<StoredSnapshot>,
+    required: FeatureLevel,
     /// Committed index that is not on disk yet.
     committed_unwritten: Option<LogId<u64>>,
     /// Bytes on disk after the last compaction, and appended since.
@@ -94,6 +98,7 @@ impl Mirror {
             }
             Record::Committed(log_id) => self.committed = Some(log_id),
             Record::Snapshot(snapshot) => self.snapshot = Some(*snapshot),
+            Record::RequiresFeatureLevel(level) => self.required = self.required.max(level),
         }
     }
 
@@ -107,6 +112,13 @@ impl Mirror {
             })?;
             mirror.apply(record);
             mirror.compacted += bytes.len();
+            if mirror.required > FeatureLevel::LATEST {
+                let (required, latest) = (mirror.required, FeatureLevel::LATEST);
+                let reason = format!(
+                    "feature level {required} is required, and this release supports up to {latest}: start a newer release"
+                );
+                return Err(StartError::Disk(io::Error::new(io::ErrorKind::Unsupported, reason)));
+            }
         }
         Ok(mirror)
     }
@@ -141,14 +153,18 @@ impl Mirror {
             purged: Some(begin),
             committed: Some(begin),
             snapshot: Some(state.to_snapshot()),
+            required: self.required.max(state.map.feature_level()),
             ..Mirror::default()
         }
     }
 
     /// The fewest records that amount to the same.
     fn records(&self) -> Vec<Record> {
-        let mut records: Vec<Record> = Vec::with_capacity(self.entries.len() + 5);
+        let mut records: Vec<Record> = Vec::with_capacity(self.entries.len() + 6);
         records.extend(self.node.map(Record::Node));
+        if self.required > FeatureLevel::BASE {
+            records.push(Record::RequiresFeatureLevel(self.required));
+        }
         records.extend(self.vote.map(Record::Vote));
         records.extend(self.purged.map(Record::Purge));
         records.extend(self.snapshot.clone().map(|snapshot| Record::Snapshot(Box::new(snapshot))));
@@ -206,7 +222,26 @@ impl Journal {
 
     /// Makes `snapshot` the current one, durably.
     pub(super) async fn save_snapshot(self: &Arc<Self>, snapshot: StoredSnapshot) -> io::Result<()> {
+        self.require(snapshot.map.feature_level()).await?;
         self.write(vec![Record::Snapshot(Box::new(snapshot))], false).await
+    }
+
+    /// Whether the log creates a cluster, committed or not.
+    pub(super) fn has_cluster(&self) -> bool {
+        self.lock().newest().map.is_bootstrapped()
+    }
+
+    /// The level that a release must support to open this log.
+    pub(super) fn required(&self) -> FeatureLevel {
+        self.lock().required
+    }
+
+    /// Raises that level, durably.
+    pub(super) async fn require(self: &Arc<Self>, level: FeatureLevel) -> io::Result<()> {
+        if level <= self.required() {
+            return Ok(());
+        }
+        self.write(vec![Record::RequiresFeatureLevel(level)], false).await
     }
 
     /// Puts the log of a new history with this node as the only voter in the place of this one, which is closed: it has to
@@ -421,6 +456,32 @@ mod tests {
         assert!(matches!(Journal::open(disk.clone(), 8), Err(StartError::ForeignDisk { .. })));
         disk.append(&[b"{".to_vec()]).expect("memory");
         assert!(matches!(Journal::open(disk, 7), Err(StartError::Disk(_))));
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_above_the_base_level_keeps_older_releases_out() {
+        let (cluster_id, partitions, replication_factor) = (1, 1, 1);
+        for (command, is_marked) in [
+            (MapCommand::BootstrapBase { cluster_id, partitions, replication_factor }, false),
+            (MapCommand::Bootstrap { cluster_id, partitions, replication_factor }, true),
+        ] {
+            let disk = Arc::new(MemoryDisk::new());
+            let mut journal = Journal::open(disk.clone(), 7).expect("an empty disk");
+            let mut state = State::default();
+            state.apply(Entry { payload: EntryPayload::Normal(command), ..entry(1) });
+            journal.save_snapshot(state.to_snapshot()).await.expect("written");
+            journal.purge(entry(1).log_id).await.expect("written");
+            let records = disk.load().expect("memory");
+            assert_eq!(records.contains(&br#"{"RequiresFeatureLevel":2}"#.to_vec()), is_marked);
+        }
+    }
+
+    #[test]
+    fn a_log_that_requires_a_later_release_is_refused() {
+        let disk = MemoryDisk::new();
+        disk.append(&[br#"{"RequiresFeatureLevel":1000}"#.to_vec()]).expect("memory");
+        let error = last_map(&disk).expect_err("too new").to_string();
+        assert!(error.contains("feature level 1000 is required"), "{error}");
     }
 
     #[tokio::test]

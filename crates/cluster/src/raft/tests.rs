@@ -1,5 +1,7 @@
 //! Small groups over a transport in memory, in real time.
 
+mod upgrade;
+
 use super::*;
 use crate::map::MemberState;
 use std::collections::HashMap;

@@ -31,6 +31,12 @@ impl Follower {
             )),
             Some(before) => {
                 members_changed(core, &before, map);
+                if map.feature_level() > before.feature_level() {
+                    core.events.info(format!(
+                        "the feature level is {} now: nodes of older releases are refused",
+                        map.feature_level()
+                    ));
+                }
                 if settled && !self.was_settled {
                     let members = map.holders().len();
                     core.events.info(format!(

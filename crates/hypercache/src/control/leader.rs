@@ -120,6 +120,12 @@ async fn perform(core: &Arc<Core>, term: u64, action: Action) {
             report(core, term, Reign::forget_resolved);
         }
         Action::Reconcile(down) => reconcile(core, term, &down).await,
+        Action::RaiseFeatureLevel => {
+            if let Err(obstacle) = core.raise_feature_level().await {
+                tracing::debug!(%obstacle, "feature level not raised");
+            }
+            report(core, term, |reign| reign.raise_resolved(core.clock.mono()));
+        }
     }
 }
 

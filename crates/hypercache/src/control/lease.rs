@@ -42,6 +42,7 @@ async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
     loop {
         let map: Arc<ClusterMap> = Arc::clone(&maps.borrow_and_update());
         core.links.set_cluster(map.cluster_id);
+        core.links.set_feature_level(map.feature_level());
         // Until this process is registered, the map is an old one that the log is being replayed into: what it says
         // about this node means an earlier process, which may even have been alone and in need of no lease.
         let own = map.member(core.me.node);

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! dialer                                                            acceptor
-//!   GET /internal/link, Upgrade: hypercache-link/6
+//!   GET /internal/link, Upgrade: hypercache-link/6, newest version,
 //!     cluster, from, from incarnation, to, to incarnation, kind,
 //!     encrypted, nonce A, proof = MAC("hello", all of these)  ---->  400, 401, 403, 409 or 426 with a reason, or
-//!                         <----  101: incarnation, nonce B
+//!                         <----  101: version, incarnation, nonce B
 //!   ============= from here on inside TLS 1.3, if the link is encrypted =============
 //!                         <----  MAC("acceptor", all of the above, the TLS session), 32 bytes
 //!   MAC("dialer", the same), 32 bytes                         ---->  checked before anything else is read
@@ -17,6 +17,9 @@
 //! that both mean the same nodes, incarnations and kind, and are the two ends of one TLS session. Roles are part of the MAC,
 //! so that none can be reflected. Without a secret the same protocol runs under an empty key, where the configuration allows it.
 //!
+//! The two ends use the newest [`version`] that both speak. Neither links with a node whose version is too old for the cluster's
+//! feature level.
+//!
 //! A node with `tls-cluster yes` dials encrypted links only, and answers 426 to others; whoever is told so dials again with
 //! encryption, and whoever is asked for it has it. So the nodes of a cluster can be switched one by one
 //! ([why](../../../../docs/design/0018-encrypted-links.md)).
@@ -26,9 +29,13 @@ mod dial;
 mod encrypt;
 #[cfg(test)]
 mod tests;
+mod version;
 
+use cluster::FeatureLevel;
 use hmac::{Hmac, Mac};
+use parking_lot::Mutex;
 use sha2::Sha256;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -44,10 +51,11 @@ use tokio::sync::Semaphore;
 use super::hex;
 pub(super) use accept::{Greeted, Greeting};
 pub(super) use encrypt::{Carrier, Encryption};
+pub(super) use version::Version;
+use version::Versions;
 
 /// Where links are asked for.
 pub const LINK_PATH: &str = "/internal/link";
-const PROTOCOL: &str = "hypercache-link/6";
 /// Longest a handshake may take, from the first byte sent.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Handshakes in progress at once as acceptor, and as dialer.
@@ -57,11 +65,15 @@ const KEEPALIVE: Duration = Duration::from_secs(1);
 /// A link ends when the other end has confirmed nothing for so long. Without this, what was sent while two nodes were apart
 /// arrives up to two minutes after they have met again, long after its client was told that it is in doubt.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(3);
+/// Processes of an older release that are remembered, so that each is logged once.
+const OUTDATED_MAX: usize = 1_024;
 const NONCE_BYTES: usize = 32;
 const MAC_BYTES: usize = 32;
 
 /// The headers of a handshake. One spelling for both ends.
 mod header {
+    pub(super) const VERSION_MAX: &str = "x-hypercache-version-max";
+    pub(super) const VERSION: &str = "x-hypercache-version";
     pub(super) const CLUSTER: &str = "x-hypercache-cluster";
     pub(super) const FROM: &str = "x-hypercache-from";
     pub(super) const FROM_INCARNATION: &str = "x-hypercache-from-incarnation";
@@ -124,6 +136,8 @@ pub(super) struct Link {
     pub(super) node: NodeId,
     /// And in which incarnation.
     pub(super) incarnation: u64,
+    /// The version that both ends speak on it.
+    pub(super) version: Version,
 }
 
 /// Why a link was not established.
@@ -146,6 +160,8 @@ pub(super) enum LinkError {
     Authentication,
     /// Links are switched off: no secret, and ports open to other machines.
     NoSecret,
+    /// The other end runs a release that is too old for this cluster.
+    Outdated(String),
 }
 
 impl fmt::Display for LinkError {
@@ -157,6 +173,7 @@ impl fmt::Display for LinkError {
             LinkError::Protocol(what) => write!(f, "not a link: {what}"),
             LinkError::Authentication => f.write_str("the other end does not know the cluster secret"),
             LinkError::NoSecret => f.write_str(NO_SECRET),
+            LinkError::Outdated(reason) => f.write_str(reason),
         }
     }
 }
@@ -174,6 +191,7 @@ const NO_SECRET: &str = "links need a cluster-secret where clients need a passwo
 /// Everything a dialer says about the link it wants.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Offer {
+    versions: Versions,
     /// 0 while the dialer is part of no cluster.
     cluster: u64,
     from: NodeId,
@@ -189,6 +207,7 @@ struct Offer {
 /// What the acceptor adds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Reply {
+    version: Version,
     incarnation: u64,
     nonce: [u8; NONCE_BYTES],
 }
@@ -205,10 +224,12 @@ impl Key {
         Key(Hmac::new_from_slice(secret).expect("HMAC takes keys of any length"))
     }
 
-    /// All fields have a fixed length, so no two offers have the same text.
+    /// All fields have a fixed length, so no two offers have the same text. The proof in the request is that of the oldest
+    /// version offered, which an acceptor that does not negotiate can check.
     fn over(&self, role: &[u8; 8], offer: &Offer, answer: Option<(&Reply, &Binding)>) -> Hmac<Sha256> {
         let mut mac = self.0.clone();
-        mac.update(PROTOCOL.as_bytes());
+        let version = answer.map_or(offer.versions.min, |(reply, _)| reply.version);
+        mac.update(version.protocol().as_bytes());
         mac.update(role);
         let (kind, worker) = match offer.kind {
             Kind::Control => (0, 0),
@@ -230,6 +251,10 @@ impl Key {
         let (nonce, binding) = answer.map(|(reply, binding)| (reply.nonce, *binding)).unwrap_or_default();
         mac.update(&nonce);
         mac.update(&binding);
+        if answer.is_some() && version >= Version::FEATURE_LEVELS {
+            mac.update(&offer.versions.min.0.to_be_bytes());
+            mac.update(&offer.versions.max.0.to_be_bytes());
+        }
         mac
     }
 
@@ -303,6 +328,11 @@ pub(super) struct Links {
     incarnation: u64,
     /// The cluster this node is part of, 0 for none.
     cluster: AtomicU64,
+    versions: Versions,
+    /// The level of that cluster.
+    feature_level: Mutex<FeatureLevel>,
+    /// Nodes and incarnations whose refusal has been logged.
+    outdated: Mutex<BTreeSet<(NodeId, u64)>>,
     encryption: Arc<Encryption>,
     accepting: Arc<Semaphore>,
     dialing: Semaphore,
@@ -320,15 +350,45 @@ impl Links {
             me,
             incarnation,
             cluster: AtomicU64::new(0),
+            versions: Versions::OWN,
+            feature_level: Mutex::default(),
+            outdated: Mutex::default(),
             encryption: Arc::new(encryption),
             accepting: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             dialing: Semaphore::new(HANDSHAKES_MAX),
         }
     }
 
+    /// The links of a release that speaks nothing newer than `max`.
+    #[cfg(test)]
+    pub(super) fn up_to(self, max: Version) -> Links {
+        Links { versions: Versions { max, ..self.versions }, ..self }
+    }
+
     /// From now on only nodes of this cluster, and those of none, are talked to.
     pub(super) fn set_cluster(&self, cluster: u64) {
         self.cluster.store(cluster, Ordering::Release);
+    }
+
+    /// From now on only nodes that support this level are dialed.
+    pub(super) fn set_feature_level(&self, level: FeatureLevel) {
+        *self.feature_level.lock() = level;
+    }
+
+    /// Why a node that does not support the cluster's `level` is refused. Logs that once for each of its processes.
+    pub(super) fn refuse_outdated(&self, (node, incarnation): (NodeId, u64), level: FeatureLevel) -> String {
+        let reason = format!(
+            "node {} is refused: the cluster is at feature level {level}, which its release does not support. Upgrade that node",
+            hex::node(node)
+        );
+        let mut outdated = self.outdated.lock();
+        if outdated.len() >= OUTDATED_MAX {
+            outdated.clear();
+        }
+        if outdated.insert((node, incarnation)) {
+            tracing::warn!("{reason}");
+        }
+        reason
     }
 
     fn cluster(&self) -> u64 {

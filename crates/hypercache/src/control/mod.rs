@@ -41,11 +41,12 @@ mod strangers;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod upgrade;
 
 use bytes::Bytes;
 use cluster::gossip::{Config as GossipConfig, Identity, Stats as GossipStats, Timing};
 use cluster::raft::{RaftConfig, RaftHandle, RaftStatus, StartError};
-use cluster::{MapCommand, Member, MemberState, planner};
+use cluster::{FeatureLevel, MapCommand, Member, MemberState, planner};
 use commands::acl::Users;
 use commands::host::NodeHealth;
 use http_body_util::Full;
@@ -234,6 +235,11 @@ impl Control {
     /// The cluster as `/api/cluster/status` shows it.
     pub fn status(&self) -> Status {
         self.core.status()
+    }
+
+    /// The feature level that the cluster has agreed on.
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.core.feature_level()
     }
 
     /// Who holds each partition.

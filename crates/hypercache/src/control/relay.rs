@@ -4,7 +4,7 @@
 //! no hidden paths, and the leader knows from the link who asks.
 
 use cluster::raft::ProposeError;
-use cluster::{Applied, MapCommand, Member};
+use cluster::{Applied, FeatureLevel, MapCommand, Member};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use stdx::NodeId;
 use tokio::time::sleep;
 
 use super::core::Core;
-use super::link::Target;
+use super::link::{Target, Version};
 use super::rpc::{Answer, Asker, Request, Whereabouts};
 
 /// Pause between attempts, and between looks at who leads.
@@ -24,6 +24,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 impl Core {
     /// Answers a request that another node, or this one, has made.
     pub(super) async fn serve(self: &Arc<Self>, asker: Asker, request: Request) -> Answer {
+        // Its link may have been opened before the level was raised.
+        if asker.version.feature_level() < self.feature_level() {
+            return self.refuse_outdated(asker);
+        }
         match request {
             Request::Raft(bytes) => Answer::Raft(self.raft.serve(&bytes).await),
             Request::PassOn { to, message } => self.pass_on(to, message).await,
@@ -34,7 +38,18 @@ impl Core {
             Request::Register(member) => self.admit(asker, *member).await,
             Request::Propose(command) => self.propose(command).await,
             Request::Stop => self.let_stop(asker),
+            Request::FeatureLevel => Answer::FeatureLevel(FeatureLevel::LATEST),
+            Request::RequireFeatureLevel(level) => self.require_feature_level(level).await,
         }
+    }
+
+    /// The level that the cluster has agreed on.
+    pub(super) fn feature_level(&self) -> FeatureLevel {
+        self.raft.map().feature_level()
+    }
+
+    fn refuse_outdated(&self, asker: Asker) -> Answer {
+        Answer::Refused(self.links.refuse_outdated((asker.node, asker.incarnation), self.feature_level()))
     }
 
     async fn admit(self: &Arc<Self>, asker: Asker, member: Member) -> Answer {
@@ -44,7 +59,10 @@ impl Core {
         if !self.may_register(&member) {
             return Answer::Busy;
         }
-        self.answer(self.raft.admit(member).await)
+        match self.raft.admit_supporting(member, asker.version.feature_level()).await.transpose() {
+            Some(admitted) => self.answer(admitted),
+            None => self.refuse_outdated(asker),
+        }
     }
 
     /// Whether this node should rather be failed over, if there are others.
@@ -139,7 +157,7 @@ impl Core {
 
     /// This node as the asker of its own requests.
     pub(super) fn myself(&self) -> Asker {
-        Asker { node: self.me.node, incarnation: self.me.incarnation }
+        Asker { node: self.me.node, incarnation: self.me.incarnation, version: Version::LATEST }
     }
 
     /// The leader if one is named or known; on every other attempt somebody else who may know more.

@@ -17,13 +17,14 @@ mod tests;
 pub(super) mod wire;
 
 use cluster::lease::{Grant, LeaseRefusal};
-use cluster::{Applied, MapCommand, Member};
+use cluster::{Applied, FeatureLevel, MapCommand, Member};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::net::SocketAddr;
 use stdx::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use super::link::Version;
 use super::stats::NodeStats;
 pub(super) use client::Peers;
 pub(super) use server::serve_link;
@@ -57,6 +58,10 @@ pub(super) enum Request {
     Stats,
     /// To the leader: the asking node wants to stop, and may if others have what it has.
     Stop,
+    /// From the leader: the highest feature level that the node supports.
+    FeatureLevel,
+    /// From the leader: record that only a release that supports this level may run on the node's directory.
+    RequireFeatureLevel(FeatureLevel),
 }
 
 /// What it is answered.
@@ -84,6 +89,8 @@ pub(super) enum Answer {
     Here,
     /// The numbers.
     Stats(NodeStats),
+    /// The highest feature level supported.
+    FeatureLevel(FeatureLevel),
 }
 
 /// A node and its HTTP address.
@@ -98,6 +105,8 @@ pub(super) struct Whereabouts {
 pub(super) struct Asker {
     pub(super) node: NodeId,
     pub(super) incarnation: u64,
+    /// The version of that link.
+    pub(super) version: Version,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -168,6 +177,21 @@ fn json(value: &impl Serialize) -> Vec<u8> {
 }
 
 impl Request {
+    /// The oldest link that may carry it. A node ends a link on which it gets a request that it does not know.
+    fn version_min(&self) -> Version {
+        match self {
+            Request::FeatureLevel | Request::RequireFeatureLevel(_) => Version::FEATURE_LEVELS,
+            Request::Raft(_)
+            | Request::PassOn { .. }
+            | Request::Register(_)
+            | Request::Lease
+            | Request::Propose(_)
+            | Request::Probe
+            | Request::Stats
+            | Request::Stop => Version::OLDEST,
+        }
+    }
+
     fn encode(&self, id: u64) -> io::Result<Vec<u8>> {
         match self {
             Request::Raft(bytes) => encode_frame(id, FrameKind::RaftRequest, bytes),

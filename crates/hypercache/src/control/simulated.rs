@@ -16,7 +16,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::core::{Core, Parts, Settings};
 use super::events::EventBus;
-use super::link::{Encryption, Links};
+use super::link::{Encryption, Links, Version};
 use super::plane::{DataLinks, NodePlane, Plane};
 use super::rpc::{Asker, Peers, wire};
 use super::{
@@ -122,7 +122,7 @@ impl Control {
     /// When it is malformed.
     pub async fn answer(&self, from: (NodeId, u64), request: &[u8]) -> io::Result<Vec<u8>> {
         let (node, incarnation) = from;
-        wire::answer(&self.core, Asker { node, incarnation }, request).await
+        wire::answer(&self.core, Asker { node, incarnation, version: Version::LATEST }, request).await
     }
 
     /// The map as this node's Raft group has applied it.

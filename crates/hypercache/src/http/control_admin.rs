@@ -2,13 +2,25 @@
 
 use super::admin::{Admin, EventFeed, Pending};
 use super::figures::{GossipFigures, RaftFigures};
-use crate::control::Control;
+use crate::control::{Control, Status};
 use bytes::Bytes;
+use cluster::FeatureLevel;
 use cluster::raft::RaftState;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
 use serde::Serialize;
+
+/// The answer of `/api/cluster/status`.
+#[derive(Serialize)]
+struct StatusAnswer {
+    #[serde(flatten)]
+    status: Status,
+    /// The level that the cluster has agreed on.
+    feature_level: FeatureLevel,
+    /// The highest level that this node supports.
+    feature_level_supported: FeatureLevel,
+}
 
 fn json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("plain data with text keys is always JSON")
@@ -16,7 +28,11 @@ fn json(value: &impl Serialize) -> String {
 
 impl Admin for Control {
     fn status_json(&self) -> String {
-        json(&self.status())
+        json(&StatusAnswer {
+            status: self.status(),
+            feature_level: self.feature_level(),
+            feature_level_supported: FeatureLevel::LATEST,
+        })
     }
 
     fn ring_json(&self) -> String {

@@ -53,13 +53,14 @@ fn render(status: &Value) -> String {
         out += "NO QUORUM: this node holds no lease and serves nothing but stale reads, if it may; what follows may be out of date\n";
     }
     out += &format!(
-        "cluster {} seen by {}: epoch {}, leader {}, {} partitions, {copies}, {settled}, {} under-replicated\n\n",
+        "cluster {} seen by {}: epoch {}, leader {}, {} partitions, {copies}, {settled}, {} under-replicated{}\n\n",
         text(&status["cluster_id"]),
         text(&status["node"]),
         text(&status["epoch"]),
         text(&status["leader"]),
         text(&status["partitions"]),
         text(&status["under_replicated"]),
+        feature_level(status),
     );
     let columns = [
         "name",
@@ -96,6 +97,17 @@ fn render(status: &Value) -> String {
     out
 }
 
+/// The end of the first line; empty for a node of the first release, which reports no level.
+fn feature_level(status: &Value) -> String {
+    match (status["feature_level"].as_u64(), status["feature_level_supported"].as_u64()) {
+        (Some(level), Some(supported)) if level < supported => {
+            format!(", feature level {level} ({supported} once every member is upgraded and up)")
+        }
+        (Some(level), _) => format!(", feature level {level}"),
+        (None, _) => String::new(),
+    }
+}
+
 fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_string(),
@@ -109,6 +121,16 @@ fn text(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_feature_level_ends_the_first_line() {
+        for (level, expected) in
+            [(1, ", feature level 1 (2 once every member is upgraded and up)"), (2, ", feature level 2")]
+        {
+            let shown = render(&serde_json::json!({"feature_level": level, "feature_level_supported": 2}));
+            assert!(shown.lines().next().is_some_and(|line| line.ends_with(expected)), "{shown}");
+        }
+    }
 
     #[test]
     fn a_status_is_shown_as_a_table() {

@@ -9,7 +9,7 @@ use super::returning::Returning;
 use super::stopping::Stopping;
 use cluster::lease::LeaseGranter;
 use cluster::planner::{PlanLimits, drained, has_new_homes, plan};
-use cluster::{ClusterMap, Member, MemberState, PartitionChange, PartitionOp};
+use cluster::{ClusterMap, FeatureLevel, Member, MemberState, PartitionChange, PartitionOp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -31,6 +31,8 @@ const STALL: Duration = Duration::from_millis(300);
 const FORGET_AFTER: Duration = Duration::from_millis(300);
 /// Time between looks at the voters.
 const RECONCILE_PERIOD: Duration = Duration::from_millis(200);
+/// Time between attempts to raise the feature level.
+const RAISE_PERIOD: Duration = Duration::from_millis(500);
 
 /// What a leader has to do now.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,6 +56,8 @@ pub(super) enum Action {
     Forget(NodeId),
     /// Look at the voters; these members have been down or silent for so long.
     Reconcile(BTreeMap<NodeId, Duration>),
+    /// Raise the feature level if every member supports a higher one.
+    RaiseFeatureLevel,
 }
 
 /// What this leader has learnt about a silent member.
@@ -93,6 +97,8 @@ pub(in super::super) struct Reign {
     forgetting: bool,
     reconciling: bool,
     reconcile_at: Mono,
+    /// When to try to raise the feature level; `None` during an attempt.
+    raise_at: Option<Mono>,
 }
 
 impl Reign {
@@ -125,6 +131,7 @@ impl Reign {
             forgetting: false,
             reconciling: false,
             reconcile_at: since,
+            raise_at: Some(since),
         }
     }
 
@@ -170,6 +177,11 @@ impl Reign {
                 .map(|node| (node, self.granter.silent_for(node, now)));
             let down = self.down_since.iter().map(|(node, at)| (*node, now.since(*at)));
             actions.push(Action::Reconcile(silent.chain(down).collect()));
+        }
+        let may_raise =
+            map.feature_level() < FeatureLevel::LATEST && map.members.values().all(Member::is_alive);
+        if may_raise && self.raise_at.take_if(|at| now >= *at).is_some() {
+            actions.push(Action::RaiseFeatureLevel);
         }
         actions
     }
@@ -220,6 +232,11 @@ impl Reign {
     pub(super) fn reconciled(&mut self, changed: bool, now: Mono) {
         self.reconciling = false;
         self.reconcile_at = if changed { now } else { now + RECONCILE_PERIOD };
+    }
+
+    /// The attempt to raise the feature level has ended, with or without success.
+    pub(super) fn raise_resolved(&mut self, now: Mono) {
+        self.raise_at = Some(now + RAISE_PERIOD);
     }
 
     fn note_members(&mut self, map: &ClusterMap, now: Mono) {

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::encrypt::wire;
 use super::{
     Agreement, Encryption, HANDSHAKE_TIMEOUT, Key, Kind, Link, LinkError, Links, MAC_BYTES, NO_SECRET, Offer,
-    PROTOCOL, Reply, Side, header, hex, is_mac, nonce,
+    Reply, Side, Version, Versions, header, hex, is_mac, nonce,
 };
 
 /// A request that was answered with 101: the rest of its handshake.
@@ -40,7 +40,7 @@ pub(in super::super) enum Greeted {
 impl Links {
     /// Answers a request for a link.
     pub(in super::super) fn greet<B>(&self, request: &mut Request<B>, map: &ClusterMap) -> Greeted {
-        let (key, offer) = match self.examine(request.headers(), map) {
+        let (key, offer, version) = match self.examine(request.headers(), map) {
             Ok(examined) => examined,
             Err(refusal) => return Greeted::Refused(refuse(refusal)),
         };
@@ -48,13 +48,14 @@ impl Links {
             let reason = "too many links are being opened".to_owned();
             return Greeted::Refused(refuse((StatusCode::SERVICE_UNAVAILABLE, reason)));
         };
-        let reply = Reply { incarnation: self.incarnation, nonce: nonce() };
+        let reply = Reply { version, incarnation: self.incarnation, nonce: nonce() };
         let mut response = Response::new(Full::default());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         let headers = response.headers_mut();
         headers.insert(CONNECTION, "upgrade".parse().expect("plain text"));
-        headers.insert(UPGRADE, PROTOCOL.parse().expect("plain text"));
+        headers.insert(UPGRADE, offer.versions.min.protocol().parse().expect("plain text"));
         for (name, value) in [
+            (header::VERSION, reply.version.to_string()),
             (header::FROM_INCARNATION, reply.incarnation.to_string()),
             (header::NONCE, hex::encode(&reply.nonce)),
         ] {
@@ -66,10 +67,16 @@ impl Links {
     }
 
     /// Checks an offer: form, then knowledge of the secret, then whether it fits this node.
-    fn examine(&self, headers: &HeaderMap, map: &ClusterMap) -> Result<(Key, Offer), Refusal> {
+    fn examine(&self, headers: &HeaderMap, map: &ClusterMap) -> Result<(Key, Offer, Version), Refusal> {
         let key = self.key.as_ref().ok_or((StatusCode::FORBIDDEN, NO_SECRET.to_owned()))?;
-        let (offer, proof) = read_offer(headers).map_err(|what| {
-            (StatusCode::BAD_REQUEST, format!("not a request for {PROTOCOL}: {what} is missing or malformed"))
+        let malformed = |what: String| {
+            let Versions { min, max } = self.versions;
+            (StatusCode::BAD_REQUEST, format!("not a request for {} to {max}: {what}", min.protocol()))
+        };
+        let (offer, proof) =
+            read_offer(headers).map_err(|header| malformed(format!("{header} is missing or malformed")))?;
+        let version = self.versions.agree(offer.versions).ok_or_else(|| {
+            malformed(format!("versions {} to {} are offered", offer.versions.min, offer.versions.max))
         })?;
         if !is_mac(key.hello(&offer), &proof) {
             return Err((StatusCode::UNAUTHORIZED, "another cluster-secret is used here".to_owned()));
@@ -95,6 +102,9 @@ impl Links {
         if offer.from == self.me {
             return conflict("this node does not link to itself".to_owned());
         }
+        if version.feature_level() < map.feature_level() {
+            return conflict(self.refuse_outdated((offer.from, offer.from_incarnation), map.feature_level()));
+        }
         let known = map.member(offer.from).map(|member| member.incarnation);
         match (offer.kind, known) {
             (_, Some(known)) if offer.from_incarnation < known => {
@@ -103,7 +113,7 @@ impl Links {
             (Kind::Data { .. }, known) if known != Some(offer.from_incarnation) => {
                 conflict("not registered here yet".to_owned())
             }
-            _ => Ok((key.clone(), offer)),
+            _ => Ok((key.clone(), offer, version)),
         }
     }
 }
@@ -136,7 +146,8 @@ impl Greeting {
         let offer = &self.agreement.offer;
         let wire = wire(parts.io.into_inner())?;
         let carrier = self.encryption.conclude(&self.agreement, Side::Acceptor, wire).await?;
-        Ok(Link { carrier, node: offer.from, incarnation: offer.from_incarnation })
+        let version = self.agreement.reply.version;
+        Ok(Link { carrier, node: offer.from, incarnation: offer.from_incarnation, version })
     }
 }
 
@@ -145,10 +156,13 @@ fn read_offer(headers: &HeaderMap) -> Result<(Offer, [u8; MAC_BYTES]), &'static 
     let text = |name: &'static str| headers.get(name).and_then(|value| value.to_str().ok()).ok_or(name);
     let number = |name| text(name).and_then(|text| text.parse::<u64>().map_err(|_| name));
     let id = |name| text(name).and_then(|text| hex::parse_number(text).ok_or(name));
-    if !text("upgrade")?.eq_ignore_ascii_case(PROTOCOL) {
-        return Err("upgrade");
-    }
+    let min = Version::of_protocol(text("upgrade")?).ok_or("upgrade")?;
+    let max = match headers.contains_key(header::VERSION_MAX) {
+        true => text(header::VERSION_MAX)?.parse().map_err(|_| header::VERSION_MAX)?,
+        false => min,
+    };
     let offer = Offer {
+        versions: Versions { min, max },
         cluster: id(header::CLUSTER)?,
         from: NodeId(id(header::FROM)?),
         from_incarnation: number(header::FROM_INCARNATION)?,

@@ -6,8 +6,8 @@ use tokio::time::timeout;
 
 use super::encrypt::{Wire, wire};
 use super::{
-    Agreement, HANDSHAKE_TIMEOUT, Kind, LINK_PATH, Link, LinkError, Links, Offer, PROTOCOL, Reply, Side,
-    Target, header, hex, mac_bytes, nonce,
+    Agreement, HANDSHAKE_TIMEOUT, Kind, LINK_PATH, Link, LinkError, Links, Offer, Reply, Side, Target,
+    Versions, header, hex, mac_bytes, nonce,
 };
 
 /// Longest head of an answer.
@@ -34,6 +34,7 @@ impl Links {
     async fn shake(&self, target: Target, kind: Kind, is_encrypted: bool) -> Result<Link, LinkError> {
         let key = self.key.clone().ok_or(LinkError::NoSecret)?;
         let offer = Offer {
+            versions: self.versions,
             cluster: self.cluster(),
             from: self.me,
             from_incarnation: self.incarnation,
@@ -46,22 +47,28 @@ impl Links {
         let mut wire = wire(TcpStream::connect(target.http).await?)?;
         let proof = mac_bytes(key.hello(&offer));
         wire.write_all(request(target, &offer, &proof).as_bytes()).await?;
-        let reply = Answer::parse(&read_head(&mut wire).await?)?.reply()?;
+        let reply = Answer::parse(&read_head(&mut wire).await?)?.reply(offer.versions)?;
         if target.incarnation != 0 && reply.incarnation != target.incarnation {
             return Err(LinkError::Protocol("another incarnation answered"));
         }
         let agreement = Agreement { key, offer, reply };
         let carrier = self.encryption.conclude(&agreement, Side::Dialer, wire).await?;
-        Ok(Link { carrier, node: target.node, incarnation: reply.incarnation })
+        let level = *self.feature_level.lock();
+        if reply.version.feature_level() < level {
+            return Err(LinkError::Outdated(self.refuse_outdated((target.node, reply.incarnation), level)));
+        }
+        Ok(Link { carrier, node: target.node, incarnation: reply.incarnation, version: reply.version })
     }
 }
 
 fn request(target: Target, offer: &Offer, proof: &[u8]) -> String {
     let mut text = format!(
-        "GET {LINK_PATH} HTTP/1.1\r\nHost: {}\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n",
-        target.http
+        "GET {LINK_PATH} HTTP/1.1\r\nHost: {}\r\nConnection: Upgrade\r\nUpgrade: {}\r\n",
+        target.http,
+        offer.versions.min.protocol()
     );
     for (name, value) in [
+        (header::VERSION_MAX, offer.versions.max.to_string()),
         (header::CLUSTER, hex::number(offer.cluster)),
         (header::FROM, hex::node(offer.from)),
         (header::FROM_INCARNATION, offer.from_incarnation.to_string()),
@@ -116,15 +123,16 @@ impl<'a> Answer<'a> {
     }
 
     /// The acceptor's half of the handshake.
-    fn reply(&self) -> Result<Reply, LinkError> {
+    fn reply(&self, offered: Versions) -> Result<Reply, LinkError> {
         if self.status != 101 {
             let reason = self.header(header::REASON).unwrap_or("no reason given").to_owned();
             return Err(LinkError::Refused { status: self.status, reason });
         }
         let incarnation = self.header(header::FROM_INCARNATION).and_then(|text| text.parse().ok());
         let nonce = self.header(header::NONCE).and_then(hex::decode);
-        match (incarnation, nonce) {
-            (Some(incarnation), Some(nonce)) => Ok(Reply { incarnation, nonce }),
+        let version = self.header(header::VERSION).map_or(Some(offered.min), |text| text.parse().ok());
+        match (version.filter(|version| offered.contains(*version)), incarnation, nonce) {
+            (Some(version), Some(incarnation), Some(nonce)) => Ok(Reply { version, incarnation, nonce }),
             _ => Err(LinkError::Protocol("a header of the answer is missing or malformed")),
         }
     }

@@ -1,6 +1,7 @@
 //! Handshakes over real sockets: who gets in, who does not, and why.
 
 mod encrypted;
+mod versions;
 
 use super::*;
 use bytes::Bytes;
@@ -14,11 +15,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
+const PROTOCOL: &str = "hypercache-link/6";
 const ACCEPTOR: NodeId = NodeId(2);
 const DIALER: NodeId = NodeId(1);
 
 fn offer(is_encrypted: bool) -> Offer {
     Offer {
+        versions: Versions::OWN,
         cluster: 7,
         from: DIALER,
         from_incarnation: 10,
@@ -33,7 +36,7 @@ fn offer(is_encrypted: bool) -> Offer {
 /// A map that knows node 1 in incarnation 10.
 fn map() -> ClusterMap {
     let mut map = ClusterMap::default();
-    map.apply(&MapCommand::Bootstrap { cluster_id: 7, partitions: 1, replication_factor: 1 });
+    map.apply(&MapCommand::BootstrapBase { cluster_id: 7, partitions: 1, replication_factor: 1 });
     let address = SocketAddr::from(([127, 0, 0, 1], 1));
     let member = Member {
         node: DIALER,
@@ -53,6 +56,13 @@ fn map() -> ClusterMap {
 
 /// Serves one node's links on a free port; what their handshakes came to is sent to the receiver.
 async fn serve(links: Links) -> (SocketAddr, mpsc::UnboundedReceiver<Result<Link, LinkError>>) {
+    serve_by(links, map).await
+}
+
+async fn serve_by(
+    links: Links,
+    map: fn() -> ClusterMap,
+) -> (SocketAddr, mpsc::UnboundedReceiver<Result<Link, LinkError>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let (done, results) = mpsc::unbounded_channel();

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::super::link::{Kind, Link, Links, Target};
+use super::super::link::{Kind, Link, Links, Target, Version};
 use super::{Answer, OUTBOX_FRAMES_MAX, REQUESTS_MAX, Request, malformed, read_frame};
 
 /// Pause after the first failed attempt to dial; doubled with each further one.
@@ -34,6 +34,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Outgoing {
     pub(super) frame: Result<Vec<u8>, io::Error>,
     id: u64,
+    version_min: Version,
     pub(super) answer: oneshot::Sender<io::Result<Answer>>,
 }
 
@@ -92,13 +93,13 @@ impl Peers {
         patience: Duration,
     ) -> impl Future<Output = io::Result<Answer>> + Send + 'static + use<> {
         let id = self.0.next_id.fetch_add(1, Ordering::Relaxed);
-        let frame = request.encode(id);
+        let (frame, version_min) = (request.encode(id), request.version_min());
         let outbox = self.outbox(target);
         async move {
             let (answer, answered) = oneshot::channel();
             let asking = async {
                 let gone = || io::Error::new(io::ErrorKind::NotConnected, "the peer was replaced");
-                outbox.send(Outgoing { frame, id, answer }).await.map_err(|_| gone())?;
+                outbox.send(Outgoing { frame, id, version_min, answer }).await.map_err(|_| gone())?;
                 answered.await.map_err(|_| gone())?
             };
             timeout(patience, asking).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
@@ -183,7 +184,7 @@ async fn converse(link: Link, clock: &Clock, first: Outgoing, inbox: &mut mpsc::
     let (reader, writer) = split(link.carrier.into_stream());
     let waiting = Mutex::new(Waiting { answers: HashMap::new(), heard: clock.mono() });
     let ended = tokio::select! {
-        ended = ask(writer, first, inbox, &waiting, clock) => ended,
+        ended = ask(writer, link.version, first, inbox, &waiting, clock) => ended,
         ended = listen(reader, &waiting, clock) => ended,
         ended = watch_silence(&waiting, clock) => ended,
     };
@@ -196,13 +197,16 @@ async fn converse(link: Link, clock: &Clock, first: Outgoing, inbox: &mut mpsc::
 
 async fn ask(
     mut writer: impl AsyncWrite + Unpin,
+    version: Version,
     first: Outgoing,
     inbox: &mut mpsc::Receiver<Outgoing>,
     waiting: &Mutex<Waiting>,
     clock: &Clock,
 ) -> io::Result<()> {
     let mut next = Some(first);
-    while let Some(Outgoing { frame, id, answer }) = next {
+    while let Some(Outgoing { frame, id, version_min, answer }) = next {
+        let too_new = || io::Error::new(io::ErrorKind::Unsupported, "the peer runs an older release");
+        let frame = if version_min <= version { frame } else { Err(too_new()) };
         let frame = match frame {
             Ok(frame) => frame,
             Err(error) => {

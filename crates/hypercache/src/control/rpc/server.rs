@@ -20,7 +20,7 @@ where
     F: Fn(Asker, Request) -> A,
     A: Future<Output = Answer> + Send + 'static,
 {
-    let asker = Asker { node: link.node, incarnation: link.incarnation };
+    let asker = Asker { node: link.node, incarnation: link.incarnation, version: link.version };
     let (reader, writer) = split(link.carrier.into_stream());
     let mut reader = BufReader::new(reader);
     let (outbox, inbox) = mpsc::channel(OUTBOX_FRAMES_MAX);

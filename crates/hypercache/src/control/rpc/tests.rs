@@ -49,7 +49,7 @@ async fn node_two(listener: TcpListener) {
 }
 
 async fn answer(asker: Asker, request: Request, close: tokio::sync::mpsc::UnboundedSender<()>) -> Answer {
-    assert_eq!(asker, Asker { node: NodeId(1), incarnation: 10 });
+    assert_eq!(asker, Asker { node: NodeId(1), incarnation: 10, version: Version::LATEST });
     match request {
         Request::Raft(bytes) => Answer::Raft(bytes),
         Request::Probe => Answer::Here,
@@ -127,6 +127,16 @@ async fn a_peer_that_is_not_there_fails_at_once_and_is_found_when_it_comes() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     panic!("never reached");
+}
+
+#[tokio::test]
+async fn a_request_that_is_newer_than_its_link_is_not_sent() {
+    let (target, listener) = listening().await;
+    tokio::spawn(node_two(listener));
+    let older = Links::new((NodeId(1), 10), ("hush", false), Encryption::new(true)).up_to(Version::OLDEST);
+    let peers = Peers::new(Arc::new(older), Clock::system());
+    let error = peers.ask(target, &Request::FeatureLevel, PATIENCE).await.expect_err("too new");
+    assert_eq!(error.kind(), io::ErrorKind::Unsupported);
 }
 
 #[tokio::test]

@@ -141,7 +141,7 @@ async fn nobody_can_sit_between_two_sessions() {
 #[tokio::test]
 async fn a_proof_holds_for_one_session() {
     let offer = offer(true);
-    let reply = Reply { incarnation: 20, nonce: nonce() };
+    let reply = Reply { version: Version::LATEST, incarnation: 20, nonce: nonce() };
     let agreement = Agreement { key: Key::new(b"hush"), offer, reply };
     for (binding, is_same) in [([1; 32], true), ([2; 32], false)] {
         let (mut near, mut far) = duplex(1024);

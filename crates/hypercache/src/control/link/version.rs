@@ -1,0 +1,79 @@
+//! Versions of the link protocol, and how the two ends agree on one.
+//!
+//! The dialer names the oldest version that it speaks in `Upgrade`, and the newest in a header of its own. The acceptor
+//! answers with the newest that both speak. A node of version 6 neither sends nor reads those two headers, so a link with it
+//! has version 6 without a second attempt. Every release speaks the version of the release before it in full.
+//!
+//! | version | adds |
+//! |---|---|
+//! | 6 | the first release |
+//! | 7 | this negotiation; the control requests that raise the feature level; support for feature level 2 |
+
+use cluster::FeatureLevel;
+use std::fmt;
+use std::str::FromStr;
+
+const PROTOCOL_PREFIX: &str = "hypercache-link/";
+
+/// A version of the link protocol.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(in super::super) struct Version(pub(super) u32);
+
+impl Version {
+    /// The oldest that this build speaks.
+    pub(in super::super) const OLDEST: Version = Version(6);
+    /// The first that is negotiated, and whose nodes know feature levels.
+    pub(in super::super) const FEATURE_LEVELS: Version = Version(7);
+    /// The newest that this build speaks.
+    pub(in super::super) const LATEST: Version = Version::FEATURE_LEVELS;
+
+    /// The highest feature level that both ends of such a link support.
+    pub(in super::super) fn feature_level(self) -> FeatureLevel {
+        if self >= Version::FEATURE_LEVELS { FeatureLevel::TRANSACTIONS } else { FeatureLevel::BASE }
+    }
+
+    /// Its name in the `Upgrade` header and in MACs.
+    pub(super) fn protocol(self) -> String {
+        format!("{PROTOCOL_PREFIX}{self}")
+    }
+
+    /// The version that an `Upgrade` header names.
+    pub(super) fn of_protocol(text: &str) -> Option<Version> {
+        text.to_ascii_lowercase().strip_prefix(PROTOCOL_PREFIX)?.parse().ok()
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl FromStr for Version {
+    type Err = std::num::ParseIntError;
+
+    fn from_str(text: &str) -> Result<Version, Self::Err> {
+        text.parse().map(Version)
+    }
+}
+
+/// The versions that one node speaks, both ends included.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Versions {
+    pub(super) min: Version,
+    pub(super) max: Version,
+}
+
+impl Versions {
+    /// Those of this build.
+    pub(super) const OWN: Versions = Versions { min: Version::OLDEST, max: Version::LATEST };
+
+    /// The newest version that both speak.
+    pub(super) fn agree(self, other: Versions) -> Option<Version> {
+        Some(self.max.min(other.max)).filter(|version| self.contains(*version) && other.contains(*version))
+    }
+
+    pub(super) fn contains(self, version: Version) -> bool {
+        (self.min..=self.max).contains(&version)
+    }
+}

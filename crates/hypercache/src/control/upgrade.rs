@@ -1,0 +1,80 @@
+//! The end of a rolling upgrade: the Raft leader raises the feature level once every member supports the new one.
+//!
+//! 1. The leader asks every member, witnesses included, which level it supports. A member of the first release is not
+//!    asked: the version of its link says enough. Nothing is written, so any node can still be downgraded.
+//! 2. If all support a higher level, the leader has each record that level in its Raft log. An older release does not start
+//!    on such a log, so no member can be downgraded between its answer and the next step.
+//! 3. The leader proposes the level, provided that the members and their incarnations are still those of step 1.
+//!
+//! If a step fails, the leader starts again a moment later; so does a new leader. Left out: lowering the level.
+
+use cluster::{ClusterMap, FeatureLevel};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+use super::core::Core;
+use super::rpc::{Answer, Request};
+
+/// Longest wait for a member's answer, which may include a sync of its disk.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Core {
+    /// Makes one attempt to raise the level, as the leader; the error says what prevents it.
+    pub(super) async fn raise_feature_level(self: &Arc<Self>) -> Result<(), String> {
+        let map = self.raft.map();
+        let mut level = FeatureLevel::LATEST;
+        for (name, answer) in self.ask_members(&map, &Request::FeatureLevel).await? {
+            match answer {
+                Answer::FeatureLevel(supported) if supported > map.feature_level() => {
+                    level = level.min(supported);
+                }
+                other => return Err(format!("{name} supports no higher level: {other:?}")),
+            }
+        }
+        for (name, answer) in self.ask_members(&map, &Request::RequireFeatureLevel(level)).await? {
+            if answer != Answer::Here {
+                return Err(format!("{name} has not recorded level {level}: {answer:?}"));
+            }
+        }
+        let raised = self.raft.raise_feature_level(level, map.incarnations()).await;
+        match raised.map_err(|error| error.to_string())?.refused {
+            None => Ok(()),
+            Some(refusal) => Err(format!("the members have changed: {refusal:?}")),
+        }
+    }
+
+    /// Answers step 2.
+    pub(super) async fn require_feature_level(&self, level: FeatureLevel) -> Answer {
+        match self.raft.require_feature_level(level).await {
+            Ok(()) => Answer::Here,
+            Err(error) => {
+                self.events
+                    .error(format!("feature level {level} cannot be recorded in the raft log: {error}"));
+                Answer::Refused(error.to_string())
+            }
+        }
+    }
+
+    /// The name and answer of every member, this node included; an error if one does not answer.
+    async fn ask_members(
+        self: &Arc<Self>,
+        map: &ClusterMap,
+        request: &Request,
+    ) -> Result<Vec<(String, Answer)>, String> {
+        let mut asked = JoinSet::new();
+        for member in map.members.values().filter(|member| member.node != self.me.node) {
+            let answer = self.peers.ask(self.target_of(member.node, member.http), request, ANSWER_TIMEOUT);
+            let name = member.name.clone();
+            asked.spawn(async move { (name, answer.await) });
+        }
+        let mut answers = Vec::with_capacity(map.members.len());
+        while let Some(joined) = asked.join_next().await {
+            let (name, answer) = joined.map_err(|error| error.to_string())?;
+            let answer = answer.map_err(|error| format!("{name}: {error}"))?;
+            answers.push((name, answer));
+        }
+        answers.push((self.me.name.clone(), self.serve(self.myself(), request.clone()).await));
+        Ok(answers)
+    }
+}
