@@ -46,7 +46,7 @@ pub mod slowlog;
 pub mod sorted_set;
 pub mod stream;
 pub mod string;
-mod syntax;
+pub mod syntax;
 pub mod table;
 pub mod top_keys;
 pub mod transaction;

@@ -31,16 +31,21 @@ const TYPES: [(&str, &str); 5] = [
 
 /// One argument, or several that belong together.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-struct Argument {
-    name: String,
-    kind: &'static str,
+pub struct Argument {
+    /// Its name in COMMAND DOCS.
+    pub name: String,
+    /// Its type in COMMAND DOCS: `key`, `integer`, `pure-token`, `oneof`, `block` and so on.
+    pub kind: &'static str,
     /// The word before it, or all of it.
-    token: Option<&'static str>,
-    is_optional: bool,
-    is_multiple: bool,
+    pub token: Option<&'static str>,
+    /// Whether it may be left out.
+    pub is_optional: bool,
+    /// Whether it may be repeated.
+    pub is_multiple: bool,
     /// Whether the word before it is repeated, too.
-    repeats_token: bool,
-    parts: Vec<Argument>,
+    pub repeats_token: bool,
+    /// The choices of a `oneof`, or the members of a `block`.
+    pub parts: Vec<Argument>,
 }
 
 /// The arguments of a command as people read them.
@@ -63,7 +68,8 @@ pub(crate) fn has_arguments(command: &Command) -> bool {
     LINES.get(command.name).is_some_and(|line| !line.is_empty())
 }
 
-fn arguments_of(command: &Command) -> Vec<Argument> {
+/// The arguments of a command, in their order.
+pub fn arguments_of(command: &Command) -> Vec<Argument> {
     let line: &'static str = LINES.get(command.name).copied().unwrap_or_default();
     let mut words = Words(line);
     sequence(&mut words)

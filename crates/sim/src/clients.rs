@@ -5,6 +5,7 @@
 //! What a client knows is only what it sees: an answer, an error, a connection that breaks, or nothing. Keys are used for a while
 //! and then left for new ones, so that the history of each is short enough to be searched.
 
+use crate::connection::Connection;
 use crate::world::{Event, Place, World};
 use history::{Action, End, Entry, History, OPERATIONS_PER_KEY_MAX, Seen};
 use node::Key;
@@ -15,14 +16,11 @@ use stdx::{Mono, Random};
 
 /// Keys that are only incremented.
 const COUNTERS: usize = 2;
-/// Clients prefer one node, for so long the same.
-const FAVOURITE_FOR: Duration = Duration::from_secs(1);
 /// Operations of a key, and how many of them may be in doubt, before another takes its place. Room is left for the last reads.
 const KEY_OPERATIONS_MAX: usize = OPERATIONS_PER_KEY_MAX - 20;
 const KEY_DOUBTS_MAX: usize = 5;
 /// Questions that a client sends at once.
 const PIPELINE_MAX: u64 = 3;
-/// How long a client waits for answers, and how often it looks whether it can write.
 /// Share of questions about keys that are written once, and perhaps deleted, or told to stay.
 const WRITTEN_ONCE: f64 = 0.15;
 /// Keys that are written for a while last for so many milliseconds, and up to so many more.
@@ -31,21 +29,12 @@ const LENT_MS: (u64, u64) = (200, 1_500);
 const LENT_KNOWN_MAX: usize = 20;
 /// Share of reads that begin a transaction.
 const TRANSACTIONS: f64 = 0.08;
-const PATIENCE: Duration = Duration::from_millis(2_500);
+/// How long a client waits for answers, and how often it looks whether it can write.
+pub(crate) const PATIENCE: Duration = Duration::from_millis(2_500);
 const LOOKS_AGAIN: Duration = Duration::from_millis(5);
 /// So many clients think for longer than the others, and for so long at most.
 const SLOW_CLIENTS: usize = 2;
 const THINKS_SLOWLY_MAX: Duration = Duration::from_millis(1_500);
-
-/// An open connection.
-struct Connection {
-    place: Place,
-    key: Key,
-    /// Written and not yet read by the node.
-    outgoing: Vec<u8>,
-    /// Received and not yet a whole reply.
-    incoming: Vec<u8>,
-}
 
 /// What an answer belongs to.
 #[derive(Clone, Copy)]
@@ -254,18 +243,9 @@ impl World {
     /// Opens a connection to a random node, or to the one that many are at; false if that does not answer.
     fn connect(&mut self, number: usize) -> bool {
         self.hang_up(number);
-        let favourite = stdx::hash::mix64(self.setup.seed ^ (self.now.0 / FAVOURITE_FOR.as_nanos() as u64));
-        let drawn = if self.random.chance(0.5) { favourite } else { self.random.next_u64() };
-        let node = (drawn % self.machines.len() as u64) as usize;
-        let worker = self.random.below(self.setup.workers as u64) as usize;
-        let Some(process) = &self.machines[node].process else { return false };
-        let place = Place { node, worker, incarnation: process.incarnation };
-        let accepted =
-            self.worker(place).and_then(|worker| worker.accept("client".into(), "node".into(), 0).ok());
-        let Some(key) = accepted else { return false };
-        let connection = Connection { place, key, outgoing: Vec::new(), incoming: Vec::new() };
-        self.clients.sessions[number].connection = Some(connection);
-        true
+        let connection = self.connect_anywhere();
+        self.clients.sessions[number].connection = connection;
+        self.clients.sessions[number].connection.is_some()
     }
 
     fn hang_up(&mut self, number: usize) {
@@ -279,17 +259,10 @@ impl World {
     /// Hands the node what the client has written; one that is stopped reads it later.
     fn write(&mut self, number: usize) {
         let Some(connection) = &mut self.clients.sessions[number].connection else { return };
-        let (place, key) = (connection.place, connection.key);
-        if connection.outgoing.is_empty() || self.machines[place.node].is_paused {
-            return;
+        if !self.machines[connection.place.node].is_paused {
+            let (place, key, bytes) = connection.take_outgoing();
+            self.deliver(place, key, bytes);
         }
-        let bytes = std::mem::take(&mut connection.outgoing);
-        self.turn(place, |worker| {
-            if let Some(input) = worker.input(key) {
-                input.extend(bytes);
-                worker.process(key);
-            }
-        });
     }
 
     /// What clients have written to a worker that has not read it yet.
@@ -321,14 +294,9 @@ impl World {
         let Some(number) = self.clients.sessions.iter().position(is_its) else { return };
         let session = &mut self.clients.sessions[number];
         let connection = session.connection.as_mut().expect("found by it");
-        connection.incoming.extend(bytes);
-        let mut answers = Vec::new();
-        while let Some((value, length)) =
-            protocol::decode(&connection.incoming).expect("nodes write valid replies")
-        {
-            connection.incoming.drain(..length);
-            answers.push((session.waits_for.pop_front().expect("one reply for each question"), value));
-        }
+        let values = connection.receive(bytes);
+        assert!(values.len() <= session.waits_for.len(), "one reply for each question");
+        let answers: Vec<(Question, Value)> = session.waits_for.drain(..values.len()).zip(values).collect();
         for (question, value) in answers {
             self.trace.note(&[3, number as u64, now.0]);
             match question {

@@ -149,6 +149,7 @@ impl World {
         self.forget_wiped();
         let pause = Duration::from_nanos(self.random.below(PAUSE_MAX.as_nanos() as u64));
         self.plan(self.now + pause, Event::Fault);
+        self.plan_burst_before(self.now + pause);
     }
 
     fn any_node(&mut self) -> usize {

@@ -11,7 +11,8 @@
 //! A run has five parts. Three nodes form a cluster. Then clients work while, for some seconds, others join, processes are
 //! killed, stopped and started, nodes leave, directions of the network are cut, links break, clocks run apart and are set. Everything is
 //! mended: within a bound all nodes have to be members again, every copy in its place, every question answered. Every key that
-//! was ever used is read once more. Then it is asked whether all answers can be explained by one copy of each key.
+//! was ever used is read once more. Then it is asked whether all answers can be explained by one copy of each key. Other
+//! clients run the multi-key workloads of the crate `workload` meanwhile, and its checkers judge those.
 //!
 //! What is real: workers, partitions, replication and hand-overs (`node`, `replication`, `store`); the control plane of the
 //! `hypercache` crate with its requests, their encoding and time-outs; `openraft`, on a runtime of one thread whose time stands
@@ -31,12 +32,14 @@
 
 mod bugs;
 mod clients;
+mod connection;
 mod counters;
 mod faults;
 mod invariants;
 mod lent;
 mod links;
 mod machine;
+mod multi_key;
 mod platform;
 mod post;
 mod run;

@@ -57,6 +57,7 @@ pub(crate) struct Machine {
 pub(crate) struct Process {
     pub(crate) incarnation: u64,
     pub(crate) shared: Arc<Shared>,
+    platform: Arc<SimPlatform>,
     pub(crate) workers: Vec<Worker>,
     /// Workers that have mail.
     called: Vec<Arc<AtomicBool>>,
@@ -168,7 +169,8 @@ impl Machine {
             forward_timeout: setup.forward_timeout,
             resp_port: addresses(self.index).resp.port(),
         };
-        let shared = Shared::new(config, self.clock.clone(), Arc::new(SimPlatform), HASH_KEY);
+        let platform = Arc::new(SimPlatform::default());
+        let shared = Shared::new(config, self.clock.clone(), Arc::clone(&platform) as _, HASH_KEY);
         self.disk_before = self.disk.copy();
         let (log, recovered) = if setup.keeps {
             let started = SimulatedLog::start(Arc::new(self.disk.clone()), &shared, self.id.0);
@@ -197,12 +199,7 @@ impl Machine {
         };
         let starting = Control::start_simulated(surroundings, Arc::clone(&shared));
         let control = runtime.block_on(starting).expect("the log is its own");
-        let exited = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&exited);
-        runtime.spawn(async move {
-            exit.notified().await;
-            told.store(true, Ordering::Relaxed);
-        });
+        let exited = flag_when_notified(&runtime, exit);
         let called: Vec<Arc<AtomicBool>> = (0..setup.workers).map(|_| Arc::default()).collect();
         for (worker, flag) in called.iter().enumerate() {
             let flag = Arc::clone(flag);
@@ -212,6 +209,7 @@ impl Machine {
             incarnation,
             workers: (0..setup.workers).map(|worker| Worker::new(worker, Arc::clone(&shared))).collect(),
             shared,
+            platform,
             called,
             turns: vec![None; setup.workers],
             mid_turn: vec![false; setup.workers],
@@ -253,9 +251,22 @@ impl Machine {
     }
 }
 
+fn flag_when_notified(runtime: &Runtime, notify: Arc<Notify>) -> Arc<AtomicBool> {
+    let flag = Arc::new(AtomicBool::new(false));
+    let told = Arc::clone(&flag);
+    runtime.spawn(async move {
+        notify.notified().await;
+        told.store(true, Ordering::Relaxed);
+    });
+    flag
+}
+
 impl Process {
     /// Runs the control plane up to `local`, a reading of its machine's clock.
     pub(crate) fn run(&self, local: Mono) {
+        for (command, answer) in self.platform.proposals.lock().drain(..) {
+            self.control.propose(command, answer);
+        }
         let target = self.began.0 + local.since(self.began.1);
         self.runtime.block_on(async {
             let behind = target.saturating_duration_since(Instant::now());

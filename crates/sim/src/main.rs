@@ -1,26 +1,30 @@
 //! The long form: as many seeds as there is time for.
 //!
 //! Ends with 1 if anything was violated, after the seed and what is known of it; `--seed` with that number and `--seeds 1` runs
-//! it again. `--bug` plants a mistake and ends at the first seed that finds it.
+//! it again. `--bug` plants a mistake and ends at the first seed that finds it. `--trace` runs one seed and prints every
+//! operation of every client among the faults and the changes of the map.
 
 #![allow(clippy::print_stdout, reason = "printing is what the program is for")]
 
 use hypercache::allocator::Mimalloc;
 use parking_lot::Mutex;
 use sim::{BUGS, Bug, Report, Scale, Setup, run_with, scale};
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
+use workload::{Anomaly, Figures};
 
 #[global_allocator]
 static ALLOCATOR: Mimalloc = Mimalloc;
 
-const USAGE: &str =
-    "usage: simulate [--seeds N] [--seed S] [--nodes N] [--bug NAME|all] | --scale N [--seed S]";
+const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all] [--multi-key] \
+     [--one-slot PERCENT] | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
 /// One in so many seeds runs twice, to see that it does the same: only then can a violation be looked into.
 const REPEATED_EVERY: u64 = 20;
 
+#[derive(Default)]
 struct Arguments {
     seeds: u64,
     seed: u64,
@@ -28,6 +32,21 @@ struct Arguments {
     bugs: Vec<Bug>,
     /// Nodes of one large cluster, a third of which dies.
     scale: Option<usize>,
+    multi_key: bool,
+    one_slot_share: Option<f64>,
+    traces: bool,
+}
+
+impl Arguments {
+    fn setup(&self, seed: u64) -> Setup {
+        let usual = Setup::of_seed(seed, self.nodes);
+        Setup {
+            multi_key: usual.multi_key || self.multi_key,
+            one_slot_share: self.one_slot_share.unwrap_or(usual.one_slot_share),
+            traces: self.traces,
+            ..usual
+        }
+    }
 }
 
 fn main() -> ExitCode {
@@ -50,13 +69,20 @@ fn main() -> ExitCode {
 }
 
 fn parse(words: &[String]) -> Result<Arguments, String> {
-    let mut arguments = Arguments { seeds: 1_000, seed: 0, nodes: 5, bugs: Vec::new(), scale: None };
-    for pair in words.chunks(2) {
-        let [name, value] = pair else { return Err(format!("{} wants a value", pair[0])) };
+    let mut arguments = Arguments { seeds: 1_000, nodes: 5, ..Arguments::default() };
+    let mut words = words.iter();
+    while let Some(name) = words.next() {
+        if name == "--multi-key" {
+            arguments.multi_key = true;
+            continue;
+        }
+        let value = words.next().ok_or_else(|| format!("{name} wants a value"))?;
         let number = || value.parse::<u64>().map_err(|_| format!("{name} {value}: not a number"));
         match name.as_str() {
             "--seeds" => arguments.seeds = number()?,
             "--seed" => arguments.seed = number()?,
+            "--trace" => (arguments.seed, arguments.seeds, arguments.traces) = (number()?, 1, true),
+            "--one-slot" => arguments.one_slot_share = Some(number()?.min(100) as f64 / 100.0),
             "--nodes" => arguments.nodes = number()?.clamp(3, 63) as usize,
             "--scale" => arguments.scale = Some(number()?.clamp(3, 1_000) as usize),
             "--bug" if value == "all" => arguments.bugs = BUGS.to_vec(),
@@ -100,6 +126,9 @@ struct Total {
     in_doubt: usize,
     crashes: usize,
     violated: Vec<u64>,
+    multi_key: Figures,
+    /// Seeds with each kind of violation of the multi-key workloads.
+    anomalies: BTreeMap<Anomaly, usize>,
 }
 
 impl Total {
@@ -108,6 +137,8 @@ impl Total {
         self.answered += report.answered;
         self.in_doubt += report.in_doubt;
         self.crashes += report.crashes;
+        self.multi_key.add(&report.multi_key);
+        report.anomalies.iter().for_each(|anomaly| *self.anomalies.entry(*anomaly).or_default() += 1);
         if report.violations.is_empty() {
             return;
         }
@@ -131,12 +162,15 @@ fn campaign(arguments: &Arguments) -> ExitCode {
     let run_seeds = || {
         loop {
             let Some(seed) = seeds.lock().next() else { return };
-            let run = || run_with(Setup::of_seed(seed, arguments.nodes), None);
+            let run = || run_with(arguments.setup(seed), None);
             let mut report = run();
             if cfg!(tokio_unstable) && seed % REPEATED_EVERY == 0 && run().trace != report.trace {
                 report.violations.push("a second run of this seed went differently".to_owned());
             }
-            total.lock().add(&report, arguments.seeds == 1);
+            if arguments.traces {
+                println!("{}", report.chronicle.join("\n"));
+            }
+            total.lock().add(&report, arguments.seeds == 1 && !arguments.traces);
         }
     };
     std::thread::scope(|scope| {
@@ -144,7 +178,16 @@ fn campaign(arguments: &Arguments) -> ExitCode {
             scope.spawn(run_seeds);
         }
     });
-    let Total { simulated, answered, in_doubt, crashes, violated } = total.into_inner();
+    let Total { simulated, answered, in_doubt, crashes, violated, multi_key, anomalies } = total.into_inner();
+    if multi_key.acknowledged > 0 {
+        let Figures { acknowledged, multi_key: several, refused, in_doubt, .. } = multi_key;
+        println!(
+            "multi-key workloads: {acknowledged} operations acknowledged, {several} of them on several keys; \
+             {refused} refused, {in_doubt} in doubt; {} multi-key commands never succeeded",
+            multi_key.never_succeeded().len()
+        );
+    }
+    anomalies.iter().for_each(|(anomaly, seeds)| println!("{anomaly}: {seeds} seeds"));
     let real = clock.mono().since(started);
     println!(
         "{} seeds, {} violated {violated:?}; {answered} operations answered, {in_doubt} in doubt, {crashes} crashes; \
@@ -161,7 +204,7 @@ fn campaign(arguments: &Arguments) -> ExitCode {
 /// Looks for the first seed that finds a planted mistake.
 fn hunt(bug: &Bug, arguments: &Arguments) -> bool {
     for seed in arguments.seed..arguments.seed + arguments.seeds {
-        let report = run_with(Setup::of_seed(seed, arguments.nodes), Some(bug));
+        let report = run_with(arguments.setup(seed), Some(bug));
         if let Some(violation) = report.violations.first() {
             let line = violation.lines().next().unwrap_or_default();
             println!("{}: found by seed {seed}: {line}", bug.name);

@@ -3,10 +3,15 @@
 use cluster::MapCommand;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
-use node::{Ended, Limits, Platform, ProposalAnswer, ProposalOutcome};
+use node::{Ended, Limits, Platform, ProposalAnswer};
+use parking_lot::Mutex;
 use stdx::NodeId;
 
-pub(crate) struct SimPlatform;
+#[derive(Default)]
+pub(crate) struct SimPlatform {
+    /// Changes of users and libraries that clients have asked for, until the control plane runs.
+    pub(crate) proposals: Mutex<Vec<(MapCommand, ProposalAnswer)>>,
+}
 
 impl Platform for SimPlatform {
     fn config(&self) -> Vec<(String, String)> {
@@ -22,8 +27,8 @@ impl Platform for SimPlatform {
         Err("The server is running without a config file".to_owned())
     }
 
-    fn propose(&self, _command: MapCommand, answer: ProposalAnswer) {
-        answer(ProposalOutcome::Failed("users and libraries do not change in the simulator".to_owned()));
+    fn propose(&self, command: MapCommand, answer: ProposalAnswer) {
+        self.proposals.lock().push((command, answer));
     }
 
     fn limits(&self) -> Limits {

@@ -11,12 +11,15 @@ use history::linear::{self, Verdict};
 use history::{End, Seen};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
+use workload::{KeyGroup, Violation};
 
 /// How long a cluster may take to form, and to be whole again once nothing is broken.
 const FORMS_WITHIN: Duration = Duration::from_secs(20);
 const HEALS_WITHIN: Duration = Duration::from_secs(30);
 /// How long an answer may take then.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
+/// How long a transaction may still hold a lock then, or stay prepared.
+const LOCKS_END_WITHIN: Duration = Duration::from_secs(5);
 /// Clients go on for so long after everything was mended.
 const AFTERMATH: Duration = Duration::from_millis(300);
 /// Nodes that form the cluster; the others join later.
@@ -49,12 +52,21 @@ fn simulate(setup: Setup) -> Report {
     let mut violations = std::mem::take(&mut world.witness.violations);
     violations.append(&mut world.clients.unexpected);
     violations.extend(judge(&world.clients));
+    let groups = world.multi_key.workloads.take_all(world.now);
+    let mut found = world.multi_key.workloads.take_unexpected();
+    found.extend(groups.iter().flat_map(KeyGroup::check));
+    violations.extend(found.iter().map(Violation::to_string));
+    if setup.traces {
+        add_operations(&mut world.chronicle, &world.clients, &groups);
+    }
     Report {
         seed: setup.seed,
         trace: world.trace.0,
         simulated: world.now.since(started),
         answered: world.clients.answered,
         in_doubt: world.clients.in_doubt,
+        multi_key: world.multi_key.workloads.figures().clone(),
+        anomalies: found.iter().map(|violation| violation.anomaly).collect(),
         faults: world.faults,
         crashes: world.crashes,
         violations,
@@ -70,6 +82,9 @@ fn phases(world: &mut World) -> Result<(), String> {
         return Err(format!("the cluster did not form: {}", state(world)));
     }
     world.begin_clients();
+    if world.setup.multi_key {
+        world.begin_multi_key_clients(ANSWERS_WITHIN)?;
+    }
     world.begin_faults();
     world.until(world.setup.trouble, |_| false);
     world.makes_faults = false;
@@ -82,10 +97,16 @@ fn phases(world: &mut World) -> Result<(), String> {
         // One that was leaving when everything was mended has ended since.
         world.start_missing(usize::MAX);
         world.forget_wiped();
-        world.clients.are_done() && is_whole(world, nodes)
+        world.clients.are_done() && world.multi_key.are_done() && is_whole(world, nodes)
     };
     if !world.until(HEALS_WITHIN, is_well) {
         return Err(format!("the cluster is not whole again: {}", state(world)));
+    }
+    if world.setup.multi_key {
+        world.await_no_locks(LOCKS_END_WITHIN)?;
+        world.read_all_groups(ANSWERS_WITHIN)?;
+        // Those reads were transactions too.
+        world.await_no_locks(LOCKS_END_WITHIN)?;
     }
     if !world.read_all(ANSWERS_WITHIN) {
         return Err(format!("a key cannot be read: {}", state(world)));
@@ -123,6 +144,17 @@ fn state(world: &World) -> String {
         lines.push_str(&format!("  node {}: member {member:?}, process {process:?}\n", machine.id));
     }
     lines
+}
+
+/// Merges all operations of clients into the chronicle, by the time when they were sent.
+fn add_operations(chronicle: &mut Vec<String>, clients: &Clients, groups: &[KeyGroup]) {
+    for key in clients.history.keys() {
+        chronicle
+            .extend(clients.history.of(key).iter().map(|operation| format!("{operation} on {}", name(key))));
+    }
+    chronicle.extend(groups.iter().flat_map(KeyGroup::history).map(ToString::to_string));
+    // Every line begins with its time, aligned to the right in ten columns.
+    chronicle.sort_by(|one, other| one.get(..10).cmp(&other.get(..10)));
 }
 
 /// What the histories of the keys say.

@@ -1,5 +1,6 @@
 //! What a run is made of, and what came of it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// One run.
@@ -27,6 +28,12 @@ pub struct Setup {
     pub forward_timeout: Duration,
     /// Nodes keep what they have on disk, and acknowledge nothing before it is there.
     pub keeps: bool,
+    /// More clients run the multi-key workloads.
+    pub multi_key: bool,
+    /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
+    pub one_slot_share: f64,
+    /// The chronicle lists every operation of every client too.
+    pub traces: bool,
 }
 
 impl Setup {
@@ -46,6 +53,9 @@ impl Setup {
             trouble: Duration::from_secs(5),
             forward_timeout: Duration::from_millis(600),
             keeps: (drawn >> 32).is_multiple_of(4),
+            multi_key: false,
+            one_slot_share: 0.1,
+            traces: false,
         }
     }
 }
@@ -63,6 +73,10 @@ pub struct Report {
     pub answered: usize,
     /// Operations that nobody knows the outcome of.
     pub in_doubt: usize,
+    /// What the multi-key workloads did.
+    pub multi_key: workload::Figures,
+    /// The kinds of violations that their checkers found.
+    pub anomalies: BTreeSet<workload::Anomaly>,
     /// Faults that were made.
     pub faults: usize,
     /// Processes that were killed.

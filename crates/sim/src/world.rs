@@ -7,6 +7,7 @@ use crate::clients::Clients;
 use crate::invariants::Witness;
 use crate::links::Links;
 use crate::machine::Machine;
+use crate::multi_key::MultiKeyClients;
 use crate::post::Post;
 use crate::setup::Setup;
 use crate::weather::Weather;
@@ -50,6 +51,10 @@ pub(crate) enum Event {
     Sync { node: usize, incarnation: u64 },
     /// A client looks at what it has to do.
     Client(usize),
+    /// The clients of the multi-key workloads begin a few operations each; the next such event is planned if it `repeats`.
+    Burst { repeats: bool },
+    /// One of them sends what it has to send.
+    MultiKeyClient(usize),
     /// Something breaks, or is mended.
     Fault,
 }
@@ -77,6 +82,7 @@ pub(crate) struct World {
     pub(crate) links: Links,
     pub(crate) post: Post,
     pub(crate) clients: Clients,
+    pub(crate) multi_key: MultiKeyClients,
     pub(crate) witness: Witness,
     pub(crate) faults: usize,
     pub(crate) crashes: usize,
@@ -104,6 +110,7 @@ impl World {
             links: Links::default(),
             post: Post::default(),
             clients: Clients::new(setup.clients, setup.keys),
+            multi_key: MultiKeyClients::new(&setup),
             witness: Witness::default(),
             faults: 0,
             crashes: 0,
@@ -150,6 +157,8 @@ impl World {
             Event::Dialed { from, to } => self.dialed(from, to),
             Event::Sync { node, incarnation } => self.sync(node, incarnation),
             Event::Client(session) => self.client(session),
+            Event::Burst { repeats } => self.burst(repeats),
+            Event::MultiKeyClient(number) => self.multi_key_client(number),
             Event::Fault => self.fault(),
         }
     }
@@ -219,6 +228,7 @@ impl World {
         }
         for (key, bytes, closes) in replied {
             self.answered(place, key, &bytes, closes);
+            self.multi_key_answered(place, key, &bytes, closes);
         }
         self.dial(place, wanted);
         self.call_workers(place.node);
@@ -290,6 +300,7 @@ impl World {
         self.machines[node].crash(&mut self.random);
         self.lose_links(node);
         self.lose_clients(node);
+        self.lose_multi_key_clients(node);
     }
 
     /// Stops a node's process. Some of its workers have just looked at the clock then, and will read what arrives meanwhile.
@@ -315,7 +326,8 @@ impl World {
         for (worker, is_mid_turn) in mid_turn.into_iter().enumerate() {
             let place = Place { node, worker, incarnation };
             if is_mid_turn {
-                let written = self.take_written(place);
+                let mut written = self.take_written(place);
+                written.extend(self.multi_key.take_written(place));
                 self.go_on_with_turn(place, |worker| {
                     for (key, bytes) in written {
                         if let Some(input) = worker.input(key) {

@@ -8,6 +8,8 @@ const SEEDS: u64 = 12;
 const NODES: usize = 5;
 /// Seeds within which a planted bug has to be found, from the one on that is known to find it.
 const SEEDS_PER_BUG: u64 = 20;
+/// Seeds within which every multi-key command has to succeed once.
+const COVERAGE_SEEDS_MAX: u64 = 100;
 
 #[test]
 fn no_write_is_lost_and_no_read_is_stale() {
@@ -31,4 +33,17 @@ fn planted_bugs_are_found() {
         let found = (seed..seed + SEEDS_PER_BUG).find(finds);
         assert!(found.is_some(), "{}: not found", bug.name);
     }
+}
+
+/// A command that is never generated, or only with arguments that it refuses, is not checked.
+#[test]
+fn every_multi_key_command_succeeds() {
+    let mut figures = workload::Figures::default();
+    let mut seeds = 0..COVERAGE_SEEDS_MAX;
+    while !figures.never_succeeded().is_empty() {
+        let Some(seed) = seeds.next() else { panic!("never succeeded: {:?}", figures.never_succeeded()) };
+        let report = run(Setup { multi_key: true, ..Setup::of_seed(seed, NODES) });
+        figures.add(&report.multi_key);
+    }
+    assert!(figures.successes.contains_key("sunionstore") && figures.multi_key > 100, "{figures:?}");
 }

@@ -22,11 +22,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["stdx", "protocol", "effect", "store", "commands", "persistence", "replication", "cluster", "node"],
     ),
     ("history", &["stdx"]),
+    ("workload", &["stdx", "protocol", "effect", "store", "commands"]),
     (
         "sim",
         &[
             "stdx",
             "history",
+            "workload",
             "protocol",
             "effect",
             "persistence",
@@ -36,7 +38,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "hypercache",
         ],
     ),
-    ("bench", &["stdx", "history", "protocol"]),
+    ("bench", &["stdx", "history", "workload", "protocol"]),
     ("xtask", &[]),
 ];
 

@@ -1,0 +1,134 @@
+//! A few keys that one workload uses for a while, and the history of all operations on them.
+
+use crate::generic::Generic;
+use crate::operation::{CommandLine, Form, Operation};
+use crate::violation::Violation;
+use crate::{append, bank, generic};
+use stdx::Random;
+
+/// Operations of a group at most, refused ones included.
+const HISTORY_MAX: usize = 1_000;
+
+/// A kind of work; see the table in the crate's opening.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Workload {
+    /// List-append transactions.
+    Append,
+    /// Bank transfers.
+    Bank,
+    /// Commands derived from the command table.
+    Generic,
+}
+
+impl Workload {
+    /// Any of them. The generic workload has the most commands to cover and gets half of the turns.
+    pub fn any(random: &mut Random) -> Workload {
+        *crate::pick(random, &[Workload::Append, Workload::Bank, Workload::Generic, Workload::Generic])
+    }
+}
+
+enum Generator {
+    Append,
+    Bank,
+    Generic(Generic),
+}
+
+/// Keys that are checked together, and their history.
+pub struct KeyGroup {
+    name: String,
+    keys: Vec<String>,
+    generator: Generator,
+    /// The last number that was written: no two writes use the same one.
+    written: u64,
+    /// Operations that have ended.
+    pub(crate) history: Vec<Operation>,
+    /// Operations that are under way.
+    pub(crate) open: usize,
+    /// The final read has been acknowledged.
+    pub(crate) is_finished: bool,
+}
+
+impl KeyGroup {
+    /// A group whose keys begin with `name` and do not exist yet.
+    pub(crate) fn new(workload: Workload, name: String, random: &mut Random) -> KeyGroup {
+        let (generator, keys) = match workload {
+            Workload::Append => (Generator::Append, 3 + random.below(3)),
+            Workload::Bank => (Generator::Bank, 3 + random.below(6)),
+            Workload::Generic => (Generator::Generic(Generic::new(&name, random)), 2 + random.below(3)),
+        };
+        let keys =
+            (b'a'..).take(keys as usize).map(|letter| format!("{name}:{}", char::from(letter))).collect();
+        KeyGroup { name, keys, generator, written: 0, history: Vec::new(), open: 0, is_finished: false }
+    }
+
+    /// The operations that have ended.
+    pub fn history(&self) -> &[Operation] {
+        &self.history
+    }
+
+    /// Runs the checker of the group's workload; at most one violation of each kind.
+    pub fn check(&self) -> Vec<Violation> {
+        let mut violations = match &self.generator {
+            Generator::Append => append::check(&self.history),
+            Generator::Bank => bank::check(&self.history),
+            Generator::Generic(_) => {
+                generic::check(&self.history, &self.read_all(), generic::STEPS_MAX).into_iter().collect()
+            }
+        };
+        violations.sort_by_key(|violation| violation.anomaly);
+        violations.dedup_by_key(|violation| violation.anomaly);
+        for violation in &mut violations {
+            violation.witness.insert_str(0, &format!("{}: ", self.name));
+        }
+        violations
+    }
+
+    /// Whether the history is as long as its checker can take.
+    pub(crate) fn is_full(&self) -> bool {
+        let (operations_max, in_doubt_max) = match self.generator {
+            Generator::Append => (append::OPERATIONS_MAX, usize::MAX),
+            Generator::Bank => (bank::OPERATIONS_MAX, usize::MAX),
+            Generator::Generic(_) => (generic::OPERATIONS_MAX, generic::IN_DOUBT_MAX),
+        };
+        // What is under way may end in doubt too.
+        let in_doubt =
+            self.history.iter().filter(|operation| operation.is_write_in_doubt()).count() + self.open;
+        self.history.len() + self.open >= HISTORY_MAX
+            || self.not_refused() >= operations_max
+            || in_doubt >= in_doubt_max
+    }
+
+    pub(crate) fn generate(&mut self, random: &mut Random) -> Operation {
+        let is_first = self.not_refused() == 0;
+        let (keys, written) = (&self.keys, &mut self.written);
+        match &self.generator {
+            Generator::Append => append::generate(keys, written, random),
+            Generator::Bank => bank::generate(keys, random),
+            Generator::Generic(generic) if is_first => generic.fill(keys, written, random),
+            Generator::Generic(generic) => generic.generate(keys, written, random),
+        }
+    }
+
+    /// Adds to a `WATCH` operation the commands that depend on what it has read.
+    pub(crate) fn complete(&self, operation: &mut Operation, random: &mut Random) {
+        if matches!(self.generator, Generator::Bank) {
+            bank::complete_transfer(operation, random);
+        }
+    }
+
+    pub(crate) fn final_read(&self) -> Operation {
+        Operation::new(Form::Multi, self.read_all())
+    }
+
+    fn read_all(&self) -> Vec<CommandLine> {
+        match &self.generator {
+            Generator::Append => self.keys.iter().map(|key| append::read(key)).collect(),
+            Generator::Bank => bank::read_each(&self.keys),
+            Generator::Generic(generic) => generic.read_all(&self.keys),
+        }
+    }
+
+    fn not_refused(&self) -> usize {
+        self.history.iter().filter(|operation| !operation.is_refused()).count() + self.open
+    }
+}
