@@ -68,6 +68,17 @@ impl fmt::Display for BloomFull {
 
 impl std::error::Error for BloomFull {}
 
+/// One write to a filter, with what it takes to undo it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Step {
+    /// A sub-filter was added to a vector of this capacity.
+    Grown { capacity: usize },
+    /// A bit of the newest sub-filter was set that was not before.
+    Set { byte: usize, mask: u8 },
+    /// An item was counted.
+    Counted,
+}
+
 /// One array of bits.
 #[derive(Clone, Debug)]
 struct SubFilter {
@@ -107,19 +118,40 @@ impl BloomFilter {
     /// # Errors
     /// As [`BloomFilter::insert`].
     pub fn insert_hash(&mut self, hash: u64) -> Result<bool, BloomFull> {
+        self.insert_noted(hash, &mut |_| {})
+    }
+
+    /// [`BloomFilter::insert_hash`] that tells `note` of every write.
+    pub(crate) fn insert_noted(&mut self, hash: u64, note: &mut impl FnMut(Step)) -> Result<bool, BloomFull> {
         if self.contains_hash(hash) {
             return Ok(false);
         }
         if self.items >= self.capacity {
             let shape = self.next_shape().ok_or(BloomFull)?;
+            note(Step::Grown { capacity: self.sub_filters.capacity() });
             self.capacity += shape.capacity;
             self.sub_filters.push(SubFilter::new(shape));
         }
         if let Some(newest) = self.sub_filters.last_mut() {
-            newest.set(hash);
+            newest.set(hash, note);
         }
         self.items += 1;
+        note(Step::Counted);
         Ok(true)
+    }
+
+    /// Takes the last write back.
+    pub(crate) fn roll_back(&mut self, step: Step) {
+        match step {
+            Step::Grown { capacity } => {
+                self.capacity -= self.sub_filters.pop().expect("the filter has grown").shape.capacity;
+                self.sub_filters.shrink_to(capacity);
+            }
+            Step::Set { byte, mask } => {
+                self.sub_filters.last_mut().expect("a filter has a sub-filter").bits[byte] &= !mask;
+            }
+            Step::Counted => self.items -= 1,
+        }
     }
 
     /// False only if `item` is not there.
@@ -179,8 +211,11 @@ impl SubFilter {
         self.places(hash).all(|(byte, mask)| self.bits[byte] & mask != 0)
     }
 
-    fn set(&mut self, hash: u64) {
+    fn set(&mut self, hash: u64, note: &mut impl FnMut(Step)) {
         for (byte, mask) in self.places(hash) {
+            if self.bits[byte] & mask == 0 {
+                note(Step::Set { byte, mask });
+            }
             self.bits[byte] |= mask;
         }
     }

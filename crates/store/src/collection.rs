@@ -3,6 +3,8 @@
 //! A small collection is packed into the block of its key, in the form of its kind (`hash`, `set`), and copied when it changes,
 //! which its limits make cheap. One that outgrows them becomes a [`Collection`], whose changes take no time that grows with it.
 
+mod undo;
+
 use crate::garbage::Remains;
 use crate::hash::{self, ExpiringHash, HashRef};
 use crate::list::{self, List, ListRef};
@@ -13,8 +15,9 @@ use crate::set::{self, SetRef};
 use crate::sorted_set::{self, SortedSet, SortedSetRef};
 use crate::stream::{self, Stream};
 use crate::value::ValueRef;
-use effect::{Elements, ElementsBuilder, Kind, StreamChange};
+use effect::{Effect, Elements, ElementsBuilder, Kind, StreamChange};
 use stdx::Wall;
+pub(crate) use undo::CollectionUndo;
 
 /// The large form of a collection.
 #[derive(Debug)]
@@ -50,7 +53,21 @@ pub(crate) struct Splice<'a> {
     pub(crate) elements: Elements<'a>,
 }
 
-impl Change<'_> {
+impl<'a> Change<'a> {
+    /// The change that an effect makes within a collection, and the kind of that.
+    pub(crate) fn of(effect: &Effect<'a>) -> Option<(Kind, Change<'a>)> {
+        Some(match *effect {
+            Effect::PutElements { kind, elements, .. } => (kind, Change::Put(elements)),
+            Effect::DropElements { kind, elements, .. } => (kind, Change::Drop(elements)),
+            Effect::ExpireFields { at, fields, .. } => (Kind::Hash, Change::Expire(fields, at)),
+            Effect::SpliceList { revision, index, removed, elements, .. } => {
+                (Kind::List, Change::Splice(Splice { revision, index, removed, elements }))
+            }
+            Effect::ChangeStream { change, .. } => (Kind::Stream, Change::Stream(change)),
+            _ => return None,
+        })
+    }
+
     /// Whether it makes a collection of this kind that is missing.
     pub(crate) fn makes(&self, kind: Kind) -> bool {
         match self {
@@ -271,7 +288,7 @@ impl ValueRef<'_> {
         }
     }
 
-    /// Its kind with all that is in it, as [`effect::Effect::SetCollection`] has it; `None` if it is no collection.
+    /// Its kind with all that is in it, as [`Effect::SetCollection`] has it; `None` if it is no collection.
     pub fn elements(&self) -> Option<(Kind, ElementsBuilder)> {
         let mut elements = ElementsBuilder::new();
         let kind = match self {

@@ -43,8 +43,8 @@ pub use sub_filter::SEARCH_MAX;
 use buckets::SLOTS;
 use std::fmt;
 use stdx::hash::hash64;
-use sub_filter::Probe;
 pub(crate) use sub_filter::SubFilter;
+use sub_filter::{Probe, Slot};
 
 /// Seed of the hash of items. The same on every node and for ever: an item has to be found where another node or an
 /// earlier version put it.
@@ -86,6 +86,19 @@ impl fmt::Display for CuckooFull {
 }
 
 impl std::error::Error for CuckooFull {}
+
+/// One write to a filter, with what it takes to undo it.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// A slot of the sub-filter with this index was overwritten.
+    Written(usize, Slot),
+    /// A sub-filter was added to a vector of this capacity.
+    Grown { capacity: usize },
+    /// This sub-filter was the newest, and is gone.
+    Shrunk(Box<SubFilter>),
+    /// A delete was counted.
+    Deleted,
+}
 
 /// What a filter holds and takes.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -137,7 +150,7 @@ impl CuckooFilter {
     /// # Errors
     /// As [`CuckooFilter::insert`].
     pub fn insert_hash(&mut self, hash: u64) -> Result<(), CuckooFull> {
-        self.insert_probe(self.probe(hash))
+        self.insert_probe(self.probe(hash), &mut |_| {})
     }
 
     /// Adds `item` unless the filter says that it is there; true if it was added.
@@ -153,11 +166,36 @@ impl CuckooFilter {
     /// # Errors
     /// As [`CuckooFilter::insert`].
     pub fn insert_absent_hash(&mut self, hash: u64) -> Result<bool, CuckooFull> {
+        self.insert_noted(hash, true, &mut |_| {})
+    }
+
+    /// Adds a copy, unless `only_absent` and there is one, and tells `note` of every write; true if it was added.
+    pub(crate) fn insert_noted(
+        &mut self,
+        hash: u64,
+        only_absent: bool,
+        note: &mut impl FnMut(Step),
+    ) -> Result<bool, CuckooFull> {
         let probe = self.probe(hash);
-        if self.contains_probe(probe) {
+        if only_absent && self.contains_probe(probe) {
             return Ok(false);
         }
-        self.insert_probe(probe).map(|()| true)
+        self.insert_probe(probe, note).map(|()| true)
+    }
+
+    /// Takes the last write back; gives the sub-filter that goes with it, if one does.
+    pub(crate) fn roll_back(&mut self, step: Step) -> Option<SubFilter> {
+        match step {
+            Step::Written(index, slot) => self.sub_filters[index].restore(slot),
+            Step::Grown { capacity } => {
+                let grown = self.sub_filters.pop();
+                self.sub_filters.shrink_to(capacity);
+                return grown;
+            }
+            Step::Shrunk(sub_filter) => self.sub_filters.push(*sub_filter),
+            Step::Deleted => self.deleted -= 1,
+        }
+        None
     }
 
     /// False only if `item` is not there.
@@ -202,20 +240,21 @@ impl CuckooFilter {
     ///
     /// Only an item that was inserted may be removed: see the module's text.
     pub fn delete(&mut self, item: &[u8]) -> bool {
-        self.delete_hash(Self::hash(item), &mut Vec::new())
+        self.delete_hash(Self::hash(item), &mut |_| {})
     }
 
-    /// [`CuckooFilter::delete`], given the item's hash. Sub-filters that go are left in `remains`, to be freed where
-    /// there is time.
-    pub(crate) fn delete_hash(&mut self, hash: u64, remains: &mut Vec<SubFilter>) -> bool {
+    /// [`CuckooFilter::delete`], given the item's hash. Tells `note` of every write, and hands it the sub-filters
+    /// that go, to be freed where there is time.
+    pub(crate) fn delete_hash(&mut self, hash: u64, note: &mut impl FnMut(Step)) -> bool {
         let probe = self.probe(hash);
-        let removed = self.sub_filters.iter_mut().rev().any(|sub_filter| {
+        let removed = self.sub_filters.iter_mut().enumerate().rev().any(|(index, sub_filter)| {
             let place = sub_filter.place(probe);
-            sub_filter.remove(place)
+            sub_filter.remove(place, &mut |slot| note(Step::Written(index, slot)))
         });
         if removed {
             self.deleted += 1;
-            self.shrink(remains);
+            note(Step::Deleted);
+            self.shrink(note);
         }
         removed
     }
@@ -268,24 +307,25 @@ impl CuckooFilter {
         self.sub_filters.iter().rev().any(|sub_filter| sub_filter.contains(sub_filter.place(probe)))
     }
 
-    fn insert_probe(&mut self, probe: Probe) -> Result<(), CuckooFull> {
-        for sub_filter in self.sub_filters.iter_mut().rev() {
+    fn insert_probe(&mut self, probe: Probe, note: &mut impl FnMut(Step)) -> Result<(), CuckooFull> {
+        for (index, sub_filter) in self.sub_filters.iter_mut().enumerate().rev() {
             let place = sub_filter.place(probe);
-            if sub_filter.insert_free(place) {
+            if sub_filter.insert_free(place, &mut |slot| note(Step::Written(index, slot))) {
                 return Ok(());
             }
         }
         // Only in the newest: a search in a sub-filter that was full once ends in vain too often.
-        if let Some(newest) = self.sub_filters.last_mut() {
+        if let Some((index, newest)) = self.sub_filters.iter_mut().enumerate().next_back() {
             let place = newest.place(probe);
-            if newest.insert_evicting(place) {
+            if newest.insert_evicting(place, &mut |slot| note(Step::Written(index, slot))) {
                 return Ok(());
             }
         }
         let mut grown = self.next_sub_filter().ok_or(CuckooFull)?;
         let place = grown.place(probe);
-        let inserted = grown.insert_free(place);
+        let inserted = grown.insert_free(place, &mut |_| {});
         debug_assert!(inserted, "an empty sub-filter has room");
+        note(Step::Grown { capacity: self.sub_filters.capacity() });
         self.sub_filters.push(grown);
         Ok(())
     }
@@ -308,13 +348,14 @@ impl CuckooFilter {
     }
 
     /// Gives up the newest sub-filters if they are empty and the others have room to spare.
-    fn shrink(&mut self, remains: &mut Vec<SubFilter>) {
+    fn shrink(&mut self, note: &mut impl FnMut(Step)) {
         while let [others @ .., newest] = self.sub_filters.as_slice()
             && newest.items() == 0
             && !others.is_empty()
             && others.iter().all(|other| other.load() <= SHRINK_LOAD_MAX)
+            && let Some(emptied) = self.sub_filters.pop()
         {
-            remains.extend(self.sub_filters.pop());
+            note(Step::Shrunk(Box::new(emptied)));
         }
     }
 

@@ -8,7 +8,7 @@ use crate::collection::{self, Change};
 use crate::deadlines::Deadlines;
 use crate::eviction::Token;
 use crate::field_deadlines::FieldDeadlines;
-use crate::filter::FilterMut;
+use crate::filter::Filter;
 use crate::filter_totals::FilterTotals;
 use crate::garbage::Remains;
 use crate::hash::ExpiringHash;
@@ -235,22 +235,38 @@ impl Database {
         self.node_bytes = self.node_bytes - bytes + node.bytes();
     }
 
-    /// Changes a filter; `None` if the key holds none. What that leaves behind goes to `remains`.
+    /// Changes a filter; `None` if the key holds none.
     pub(crate) fn change_filter<T>(
         &mut self,
         at: Locator,
         key: &[u8],
         now: Moment,
-        remains: &mut Vec<Remains>,
-        change: impl FnOnce(&mut FilterMut<'_>) -> T,
+        change: impl FnOnce(&mut Filter) -> T,
     ) -> Option<T> {
         let node = self.table.find_mut(at, key)?;
         let bytes = node.bytes();
         let filter = node.filter_mut()?;
         self.filters.remove(filter);
-        let changed = change(&mut FilterMut { filter, remains });
+        let changed = change(filter);
         self.filters.add(filter);
         node.set_access(node.access().at(now));
+        self.node_bytes = self.node_bytes - bytes + node.bytes();
+        Some(changed)
+    }
+
+    /// Changes a value of any kind, but not its deadline; `None` if the key is missing.
+    pub(crate) fn change_node<T>(
+        &mut self,
+        at: Locator,
+        key: &[u8],
+        change: impl FnOnce(&mut Node) -> T,
+    ) -> Option<T> {
+        let node = self.table.find_mut(at, key)?;
+        let (bytes, due) = (node.bytes(), node.next_field_deadline());
+        self.filters.remove_node(node);
+        let changed = change(node);
+        self.filters.add_node(node);
+        self.field_deadlines.change(key, due, node.next_field_deadline());
         self.node_bytes = self.node_bytes - bytes + node.bytes();
         Some(changed)
     }

@@ -7,12 +7,16 @@
 //!
 //! The first byte tells the kinds apart: below `40` cuckoo filters, from there on Bloom filters.
 
+mod undo;
+
 use crate::bloom::{self, BloomFilter};
 use crate::cuckoo::{self, CuckooFilter};
 use crate::garbage::Remains;
 use crate::memory::allocation_bytes;
 use effect::Hashes;
 use std::fmt;
+pub(crate) use undo::FilterUndo;
+use undo::Step;
 
 /// A filter as a value.
 #[derive(Debug)]
@@ -39,6 +43,8 @@ pub struct Loading {
 pub struct FilterMut<'a> {
     pub(crate) filter: &'a mut Filter,
     pub(crate) remains: &'a mut Vec<Remains>,
+    /// Where changes are recorded, if they are.
+    pub(crate) undo: Option<&'a mut FilterUndo>,
 }
 
 /// Which commands a filter belongs to.
@@ -206,10 +212,12 @@ impl FilterMut<'_> {
     /// Adds the item with this hash: to a cuckoo filter one more copy, unless `only_absent` and it is there; to a Bloom
     /// filter never a second time.
     pub fn add(&mut self, hash: u64, only_absent: bool) -> Added {
+        let mut note = |step| FilterUndo::note(&mut self.undo, step, self.remains);
         let added = match self.filter {
-            Filter::Cuckoo(filter) if only_absent => filter.insert_absent_hash(hash).ok(),
-            Filter::Cuckoo(filter) => filter.insert_hash(hash).ok().map(|()| true),
-            Filter::Bloom(filter) => filter.insert_hash(hash).ok(),
+            Filter::Cuckoo(filter) => {
+                filter.insert_noted(hash, only_absent, &mut |step| note(Step::Cuckoo(step))).ok()
+            }
+            Filter::Bloom(filter) => filter.insert_noted(hash, &mut |step| note(Step::Bloom(step))).ok(),
             Filter::Loading(_) => None,
         };
         match added {
@@ -222,12 +230,9 @@ impl FilterMut<'_> {
     /// Removes one copy of the item with this hash; false if there is none, or the filter has no deletion.
     pub fn delete(&mut self, hash: u64) -> bool {
         match self.filter {
-            Filter::Cuckoo(filter) => {
-                let mut emptied = Vec::new();
-                let deleted = filter.delete_hash(hash, &mut emptied);
-                self.remains.extend(emptied.into_iter().map(Remains::SubFilter));
-                deleted
-            }
+            Filter::Cuckoo(filter) => filter.delete_hash(hash, &mut |step| {
+                FilterUndo::note(&mut self.undo, Step::Cuckoo(step), self.remains);
+            }),
             Filter::Bloom(_) | Filter::Loading(_) => false,
         }
     }
@@ -243,13 +248,16 @@ impl FilterMut<'_> {
         if offset != former_len as u64 || piece.len() > loading.whole_len - former_len {
             return Err(NoFilter);
         }
+        let loaded = Step::Loaded { len: former_len, capacity: loading.bytes.capacity() };
+        FilterUndo::note(&mut self.undo, loaded, self.remains);
         loading.bytes.extend_from_slice(piece);
         if loading.bytes.len() < loading.whole_len {
             return Ok(());
         }
         match Filter::decode_whole(loading.kind(), &loading.bytes) {
             Ok(whole) => {
-                self.remains.push(Remains::Pieces(std::mem::take(&mut loading.bytes)));
+                let pieces = Box::new(Loading { bytes: std::mem::take(&mut loading.bytes), ..*loading });
+                FilterUndo::note(&mut self.undo, Step::Completed(pieces), self.remains);
                 *self.filter = whole;
                 Ok(())
             }

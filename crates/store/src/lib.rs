@@ -11,6 +11,8 @@
 //! Nothing here stops the world: a table grows by splitting one segment of at most about a thousand slots, deadlines
 //! are found in order, and what is big is handed out to be freed elsewhere ([`Garbage`]).
 //!
+//! Changes can be recorded and rolled back ([`Undo`]).
+//!
 //! Which keys go when memory is short is for an evictor over many partitions to say ([`eviction`]).
 //!
 //! A key takes its block (a header of 8 bytes, key, value and the deadline if it has one, rounded up to the allocator's
@@ -51,6 +53,7 @@ mod sorted_set;
 mod stream;
 mod stretch;
 mod table;
+mod undo;
 mod value;
 mod varint;
 mod watch;
@@ -74,4 +77,5 @@ pub use stream::{
     Consumer, Group, Pending, Stream, StreamEntry, StreamRange, StreamRangeBack, Trim, Trimmed,
 };
 pub use stretch::{PLACE_END, Stretch};
+pub use undo::Undo;
 pub use value::{StringRef, ValueRef};

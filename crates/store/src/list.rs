@@ -26,6 +26,7 @@ mod reader;
 mod segment;
 #[cfg(test)]
 mod tests;
+mod undo;
 
 use crate::collection::{Splice, place};
 use crate::garbage::Remains;
@@ -40,6 +41,7 @@ use reader::{Backward, Forward};
 pub use reader::{Iter, IterBack, ListRef};
 use segment::{End, SEGMENT_CHUNKS_MAX, Segment, Totals};
 use std::collections::VecDeque;
+pub(crate) use undo::ListUndo;
 
 /// A listpack that would have more bytes becomes a quicklist (`list-max-listpack-size -2`).
 const LISTPACK_BYTES_MAX: usize = 8192;

@@ -6,7 +6,7 @@
 use crate::garbage::Remains;
 use crate::locator::Locator;
 use crate::node::Node;
-use crate::raw::Alias;
+use crate::raw::{Alias, PACKED_BYTES_MAX};
 use crate::segment::mark_of;
 use crate::table::{POSITIONS, Table};
 use stdx::Random;
@@ -21,6 +21,25 @@ pub(crate) struct Members {
     table: Table,
     hash_seed: u64,
     node_bytes: usize,
+}
+
+/// A member as it was before a change.
+#[derive(Debug)]
+pub(crate) struct FormerMember {
+    node: Node,
+    /// If not, the node only has its name.
+    was_member: bool,
+}
+
+impl FormerMember {
+    pub(crate) fn name(&self) -> &[u8] {
+        self.node.key()
+    }
+
+    /// Leaves it in `remains` if it may take long to free.
+    pub(crate) fn discard(self, remains: &mut Vec<Remains>) {
+        remains.extend(Some(self.node).filter(Node::is_large).map(Remains::Node));
+    }
 }
 
 impl Members {
@@ -76,6 +95,28 @@ impl Members {
         }
     }
 
+    /// A member as it is, before it is put or dropped. One with many bytes is taken out instead of being copied.
+    pub(crate) fn former(&mut self, member: &[u8]) -> FormerMember {
+        let bytes = self.get(member);
+        if bytes.is_none_or(|bytes| bytes.len() <= PACKED_BYTES_MAX) {
+            return FormerMember {
+                node: Node::of_member(member, bytes.unwrap_or_default()),
+                was_member: bytes.is_some(),
+            };
+        }
+        let node = self.table.remove(self.locator(member).mark(), member).expect("it was just found");
+        self.node_bytes -= node.bytes();
+        FormerMember { node, was_member: true }
+    }
+
+    /// Makes a member what it was.
+    pub(crate) fn restore(&mut self, former: FormerMember, remains: &mut Vec<Remains>) {
+        self.drop(former.name(), remains);
+        if former.was_member {
+            self.insert(self.locator(former.name()), former.node);
+        }
+    }
+
     /// All members with their bytes.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.table.iter().map(|node| (node.key(), node.stored()))
@@ -125,10 +166,14 @@ impl Members {
     fn add_at(&mut self, at: Locator, member: &[u8], bytes: &[u8]) -> Alias {
         let node = Node::of_member(member, bytes);
         let alias = node.alias();
+        self.insert(at, node);
+        alias
+    }
+
+    fn insert(&mut self, at: Locator, node: Node) {
         self.node_bytes += node.bytes();
         let hash_seed = self.hash_seed;
         self.table.insert(at.mark(), node, |key| mark_of(hash64(hash_seed, key)));
-        alias
     }
 
     fn locator(&self, member: &[u8]) -> Locator {

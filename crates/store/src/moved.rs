@@ -18,9 +18,12 @@ impl Partition {
     ///
     /// Whoever does so rather than by [`Partition::apply`], which would need a copy of the value, owes the effect that repeats it: an
     /// [`Effect::Remove`].
+    ///
+    /// Also `None` while changes are [recorded](Partition::begin_undo), so that the caller copies the value: a roll-back needs it here,
+    /// whatever becomes of it under its other key, which may be in another partition and another log.
     pub fn take_large(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) -> Option<Moved> {
         self.peek(db, key, at, now)?;
-        if !self.database(db)?.table().find(at, key)?.is_large() {
+        if self.is_recording() || !self.database(db)?.table().find(at, key)?.is_large() {
             return None;
         }
         let before = self.watched_len(db);
@@ -41,7 +44,10 @@ impl Partition {
             list.forget_copies();
         }
         let before = self.watched_len(db);
-        self.set_node(db, key, at, now, |access| Node::large(key, kind, value, expire_at, access));
+        self.replacing(db, key, at, |partition| {
+            partition.set_node(db, key, at, now, |access| Node::large(key, kind, value, expire_at, access));
+            true
+        });
         self.note_change(&Effect::SetString { db, key, value: b"", expire_at }, at, before);
     }
 

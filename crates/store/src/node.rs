@@ -6,7 +6,7 @@
 //! drawn in `raw`.
 
 use crate::access::Access;
-use crate::collection::{Collection, packed_ref};
+use crate::collection::{Collection, packed_ref, place};
 use crate::filter::Filter;
 use crate::hash::ExpiringHash;
 pub(crate) use crate::raw::Node;
@@ -17,6 +17,16 @@ use stdx::{Wall, copying};
 
 /// Room beyond the need that a growing large value gets at most, as Redis's `SDS_MAX_PREALLOC`.
 const GROWTH_BYTES_MAX: usize = 1024 * 1024;
+
+/// A large string before a splice.
+#[derive(Debug)]
+pub(crate) struct SpliceUndo {
+    offset: usize,
+    overwritten: Box<[u8]>,
+    len: usize,
+    capacity: usize,
+    is_raw: bool,
+}
 
 impl Node {
     pub(crate) fn new(key: &[u8], value: StringRef<'_>, expire_at: Option<Wall>, access: Access) -> Node {
@@ -216,6 +226,47 @@ impl Node {
         } else {
             let value = LargeValue::Bytes(value);
             self.replace(Node::large(self.key(), RAW, value, self.expire_at(), self.access()));
+        }
+    }
+
+    /// Whether it is a packed node or holds a packed collection: either is small enough to be copied.
+    pub(crate) fn is_packed(&self) -> bool {
+        self.as_large().is_none_or(|large| {
+            matches!(large.value, LargeValue::Bytes(_)) && self.collection_kind().is_some()
+        })
+    }
+
+    /// A copy of one that [is packed](Node::is_packed).
+    pub(crate) fn copy_packed(&self) -> Node {
+        debug_assert!(self.is_packed());
+        let (key, kind, expire_at, access) = (self.key(), self.kind(), self.expire_at(), self.access());
+        let Some(Large { value: LargeValue::Bytes(packed), .. }) = self.as_large() else {
+            return Node::packed(key, kind, self.stored(), expire_at, access);
+        };
+        let mut copy = Vec::with_capacity(packed.capacity());
+        copy.extend_from_slice(packed);
+        Node::large(key, kind, LargeValue::Bytes(copy), expire_at, access)
+    }
+
+    /// The inverse of a splice of `len` bytes that is made next; `None` if it holds no large string.
+    pub(crate) fn before_splice(&self, offset: u64, len: usize) -> Option<SpliceUndo> {
+        let LargeValue::Bytes(value) = &self.as_large()?.value else { return None };
+        let offset = place(offset).min(value.len());
+        let overwritten = value[offset..value.len().min(offset + len)].into();
+        let is_raw = self.kind() & RAW != 0;
+        Some(SpliceUndo { offset, overwritten, len: value.len(), capacity: value.capacity(), is_raw })
+    }
+
+    /// Restores what was there before the last splice that is not rolled back yet.
+    pub(crate) fn undo_splice(&mut self, undo: &SpliceUndo) {
+        let Some(Large { value: LargeValue::Bytes(value), .. }) = self.as_large_mut() else {
+            unreachable!("the key holds what the change left");
+        };
+        value.truncate(undo.len);
+        value.shrink_to(undo.capacity);
+        value[undo.offset..][..undo.overwritten.len()].copy_from_slice(&undo.overwritten);
+        if !undo.is_raw {
+            self.clear_raw();
         }
     }
 

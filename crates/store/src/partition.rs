@@ -4,17 +4,22 @@
 //! in `table` and `segment`. Reads take the time of the command, and hide what is expired by then; only
 //! [`Effect::Remove`] makes it gone.
 
+mod recording;
+#[cfg(test)]
+mod tests;
+
 use crate::access::{Access, Moment, seconds_of};
 use crate::collection::{self, Change, Collection, Splice};
 use crate::database::Database;
 use crate::entry::{EntryRef, is_expired};
-use crate::filter::{Filter, FilterMut};
+use crate::filter::{Filter, FilterMut, FilterUndo};
 use crate::filter_totals::FilterTotals;
 use crate::garbage::{Garbage, Remains};
 use crate::hash::ExpiringHash;
 use crate::locator::Locator;
 use crate::node::Node;
 use crate::table::POSITIONS;
+use crate::undo::{Inverse, Undo};
 use crate::watch::Watch;
 use effect::{Effect, Elements, Kind};
 use std::cell::Cell;
@@ -36,11 +41,14 @@ pub struct Partition {
     watch: Option<Watch>,
     /// State of the random numbers that frequencies need.
     noise: Cell<u64>,
+    /// Changes append their inverses to `undo`.
+    is_recording: bool,
     databases: [Option<Box<Database>>; DATABASES_LEN],
     hash_seed: u64,
     /// Where the next search for expired keys begins, so that no database starves.
     expiry_turn: u8,
     garbage: Garbage,
+    undo: Undo,
 }
 
 impl Partition {
@@ -53,6 +61,8 @@ impl Partition {
             databases: [const { None }; DATABASES_LEN],
             garbage: Garbage::default(),
             watch: None,
+            is_recording: false,
+            undo: Undo::default(),
         }
     }
 
@@ -135,7 +145,7 @@ impl Partition {
     }
 
     /// Applies an effect: the only way in which content changes. `locator` is that of the effect's key and ignored by
-    /// [`Effect::Flush`]; `now` only sets the access clock. The same effects in the same order give the same content.
+    /// effects without one; `now` only sets the access clock. The same effects in the same order give the same content.
     ///
     /// A splice of an expired key changes the expired value: the command removes the key first.
     ///
@@ -147,6 +157,15 @@ impl Partition {
             effect.key().is_none_or(|key| at.hash() == self.hash(key)),
             "the hash is that of the key"
         );
+        if self.is_recording {
+            self.apply_recorded(effect, at, now)
+        } else {
+            self.apply_unrecorded(effect, at, now)
+        }
+    }
+
+    #[inline]
+    fn apply_unrecorded(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
         let (moment, before) = match self.watch {
             None => (Moment::plain(seconds_of(now)), 0),
             Some(_) => (self.moment(now), self.watched_len(effect.db())),
@@ -273,8 +292,17 @@ impl Partition {
         change: impl FnOnce(&mut FilterMut<'_>) -> T,
     ) -> Option<T> {
         let moment = self.moment(now);
+        let at = locator.into();
+        let mut undo = self.needs_inverse(db, key, at).then(FilterUndo::default);
         let database = self.databases.get_mut(usize::from(db))?.as_mut()?;
-        database.change_filter(locator.into(), key, moment, &mut self.garbage.remains, change)
+        let remains = &mut self.garbage.remains;
+        let changed = database.change_filter(at, key, moment, |filter| {
+            change(&mut FilterMut { filter, remains, undo: undo.as_mut() })
+        });
+        if let Some(undo) = undo.filter(|undo| !undo.is_empty()) {
+            self.undo.push(db, key, at.hash(), Inverse::Filter(undo));
+        }
+        changed
     }
 
     /// A random number, from which a command that takes something by chance may begin.
@@ -314,9 +342,10 @@ impl Partition {
         (0..DATABASES).all(|db| self.len(db) == 0)
     }
 
-    /// Memory that keys, values and tables take, as an allocator would count it; garbage is not in it.
+    /// Memory that keys, values and tables take, as an allocator would count it; garbage and undo logs are not in it.
     pub fn memory_bytes(&self) -> u64 {
-        self.databases.iter().flatten().map(|database| database.bytes() as u64).sum()
+        let databases: usize = self.databases.iter().flatten().map(|database| database.bytes()).sum();
+        databases as u64
     }
 
     /// What the filters of all databases are.
@@ -472,119 +501,5 @@ impl Partition {
         {
             self.garbage.remains.push(Remains::Node(node));
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use effect::Cause;
-
-    const NOW: Wall = Wall(1_000_000);
-
-    fn apply(partition: &mut Partition, effect: Effect<'_>) {
-        let hash = effect.key().map_or(0, |key| partition.hash(key));
-        partition.apply(&effect, hash, NOW);
-        partition.databases.iter().flatten().for_each(|database| {
-            if database.table().len() < 100 {
-                database.check();
-            }
-        });
-    }
-
-    fn set(partition: &mut Partition, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
-        apply(partition, Effect::SetString { db: 0, key, value, expire_at });
-    }
-
-    #[test]
-    fn a_partition_can_be_sent_to_another_thread() {
-        fn is_send<T: Send>() {}
-        is_send::<Partition>();
-        is_send::<Garbage>();
-    }
-
-    #[test]
-    fn large_values_and_flushed_tables_become_garbage() {
-        let mut partition = Partition::new(1);
-        let large = vec![b'x'; 1 << 20];
-        set(&mut partition, b"a", b"small", None);
-        set(&mut partition, b"a", b"smaller", None);
-        assert!(partition.take_garbage().is_empty());
-        set(&mut partition, b"a", &large, None);
-        set(&mut partition, b"a", &large, None);
-        assert!(partition.take_garbage().memory_bytes() >= 1 << 20, "replaced by a large one");
-        set(&mut partition, b"a", b"small", None);
-        assert!(partition.take_garbage().memory_bytes() >= 1 << 20, "replaced by a small one");
-        set(&mut partition, b"a", &large, None);
-        apply(&mut partition, Effect::Remove { db: 0, key: b"a", cause: Cause::Deleted });
-        assert!(partition.take_garbage().memory_bytes() >= 1 << 20, "removed");
-        set(&mut partition, b"a", &large, None);
-        let bytes = partition.memory_bytes();
-        apply(&mut partition, Effect::Flush { db: 0 });
-        assert_eq!(partition.take_garbage().memory_bytes(), bytes, "flushed");
-        assert_eq!(partition.memory_bytes(), 0);
-    }
-
-    #[test]
-    #[cfg_attr(miri, ignore)]
-    fn a_big_table_goes_with_its_last_key() {
-        let mut partition = Partition::new(1);
-        let keys: Vec<_> = (0..2_000).map(|i| format!("key:{i}")).collect();
-        keys.iter().for_each(|key| set(&mut partition, key.as_bytes(), b"1", None));
-        for key in &keys {
-            apply(&mut partition, Effect::Remove { db: 0, key: key.as_bytes(), cause: Cause::Deleted });
-        }
-        assert_eq!((partition.memory_bytes(), partition.is_empty()), (0, true));
-        assert!(!partition.take_garbage().is_empty());
-    }
-
-    #[test]
-    fn small_partitions_are_small() {
-        let mut partition = Partition::new(1);
-        assert_eq!(partition.memory_bytes(), 0);
-        set(&mut partition, b"a", b"1", None);
-        assert!(partition.memory_bytes() <= 1024, "{}", partition.memory_bytes());
-    }
-
-    #[test]
-    fn uses_are_counted_by_get_alone() {
-        let mut partition = Partition::new(1);
-        set(&mut partition, b"a", b"1", None);
-        let (hash, later) = (partition.hash(b"a"), Wall(NOW.0 + 30_000));
-        let peeked = partition.peek(0, b"a", hash, later).expect("set");
-        assert_eq!((peeked.idle_seconds(later), peeked.frequency()), (30, 5));
-        let got = partition.get(0, b"a", hash, later).expect("set");
-        assert_eq!((got.idle_seconds(later), got.frequency()), (0, 6));
-        let hour_later = Wall(later.0 + 3_600_000);
-        let peeked = partition.peek(0, b"a", hash, hour_later).expect("set");
-        assert_eq!((peeked.idle_seconds(hour_later), peeked.frequency()), (3_600, 0));
-    }
-
-    #[test]
-    #[cfg_attr(miri, ignore)]
-    fn no_database_starves_of_expiry() {
-        let mut partition = Partition::new(1);
-        for (db, keys) in [(0u8, 100), (7, 1)] {
-            for i in 0..keys {
-                let key = format!("key:{i}");
-                let expire_at = Some(Wall(NOW.0 - 1));
-                apply(&mut partition, Effect::SetString { db, key: key.as_bytes(), value: b"1", expire_at });
-            }
-        }
-        let mut met = [0; DATABASES_LEN];
-        (0..DATABASES).for_each(|_| {
-            let visited = partition.expired(NOW, 5, &mut |db, _, _| met[usize::from(db)] += 1);
-            assert_eq!(visited, 5);
-        });
-        assert!(met[7] > 0 && met[0] > 0);
-    }
-
-    #[test]
-    fn databases_out_of_range_are_empty() {
-        let mut partition = Partition::new(1);
-        set(&mut partition, b"a", b"1", None);
-        let hash = partition.hash(b"a");
-        assert!(partition.get(16, b"a", hash, NOW).is_none());
-        assert_eq!((partition.len(16), partition.expires_len(255)), (0, 0));
     }
 }

@@ -301,6 +301,12 @@ impl Node {
         self.set_header(Header { flags: header.flags | RAW, ..header });
     }
 
+    /// Takes [`Node::set_raw`] back.
+    pub(crate) fn clear_raw(&mut self) {
+        let header = self.header();
+        self.set_header(Header { flags: header.flags & !RAW, ..header });
+    }
+
     #[inline]
     pub(crate) fn key(&self) -> &[u8] {
         let header = self.header();

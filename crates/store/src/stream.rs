@@ -17,6 +17,7 @@ mod range;
 #[cfg(test)]
 mod tests;
 mod trim;
+mod undo;
 mod whole;
 
 use crate::garbage::Remains;
@@ -27,6 +28,7 @@ pub use group::{Consumer, Group, Pending};
 pub use range::{StreamRange, StreamRangeBack};
 use std::collections::BTreeMap;
 pub use trim::{Trim, Trimmed};
+pub(crate) use undo::StreamUndo;
 
 /// More blocks than these are parted from the tree at once when they go, instead of one by one.
 const SINGLE_BLOCKS_MAX: usize = 64;
@@ -155,13 +157,17 @@ impl Stream {
     pub(crate) fn change(&mut self, change: StreamChange<'_>, remains: &mut Vec<Remains>) {
         match change {
             StreamChange::Append { id, fields } => self.append(id, fields),
-            StreamChange::Delete { ids } => ids.iter().for_each(|id| self.delete(id)),
-            StreamChange::Trim { through } => self.trim(through, remains),
+            StreamChange::Delete { ids } => ids.iter().for_each(|id| drop(self.delete(id))),
+            StreamChange::Trim { through } => drop(self.trim(through, remains)),
             StreamChange::SetId { last, added, deleted } => {
                 (self.last, self.added, self.deleted) = (last, added, deleted);
             }
             StreamChange::PutGroup { group, last, read } => self.put_group(group, last, read),
-            StreamChange::RemoveGroup { group } => self.remove_group(group, remains),
+            StreamChange::RemoveGroup { group } => {
+                if let Some(group) = self.take_group(group) {
+                    discard_group(group, remains);
+                }
+            }
             _ => self.change_group(change),
         }
     }
@@ -219,26 +225,30 @@ impl Stream {
         self.blocks.insert(id, block);
     }
 
-    fn delete(&mut self, id: StreamId) {
+    /// Gives back the entry's block if that has no other.
+    fn delete(&mut self, id: StreamId) -> Option<(StreamId, Block)> {
         self.deleted = self.deleted.max(id);
-        let Some((&first, block)) = self.blocks.range_mut(..=id).next_back() else { return };
+        let (&first, block) = self.blocks.range_mut(..=id).next_back()?;
         if !block.remove(first, id) {
-            return;
+            return None;
         }
         self.len -= 1;
+        let mut emptied = None;
         if block.count() == 0 {
             self.block_bytes -= block.heap_bytes();
-            self.blocks.remove(&first);
+            emptied = self.blocks.remove_entry(&first);
         }
         if self.newest == Some(id) {
             self.newest = self.find_newest();
         }
+        emptied
     }
 
-    fn trim(&mut self, through: StreamId, remains: &mut Vec<Remains>) {
+    /// Gives back the block in which the trim ends, if no entry is left in it.
+    fn trim(&mut self, through: StreamId, remains: &mut Vec<Remains>) -> Option<(StreamId, Block)> {
         let whole: Vec<StreamId> = self.blocks_through(through).take(SINGLE_BLOCKS_MAX + 1).collect();
         if whole.len() > SINGLE_BLOCKS_MAX {
-            remains.extend(self.part(through).map(Remains::StreamParts));
+            remains.push(Remains::StreamParts(StreamParts::Blocks(self.part(through))));
         } else {
             for first in whole {
                 let Some(block) = self.blocks.remove(&first) else { continue };
@@ -246,18 +256,21 @@ impl Stream {
                 self.block_bytes -= block.heap_bytes();
             }
         }
+        let mut emptied = None;
         if let Some(mut first) = self.blocks.first_entry()
             && *first.key() <= through
         {
             let key = *first.key();
             self.len -= first.get_mut().remove_through(key, through) as u64;
             if first.get().count() == 0 {
-                self.block_bytes -= first.remove().heap_bytes();
+                self.block_bytes -= first.get().heap_bytes();
+                emptied = Some(first.remove_entry());
             }
         }
         if self.newest.is_some_and(|newest| newest <= through) {
             self.newest = self.find_newest();
         }
+        emptied
     }
 
     /// First ids of the blocks that have nothing behind this id, but perhaps for the last of them.
@@ -270,15 +283,15 @@ impl Stream {
     }
 
     /// Parts all blocks from the tree that have nothing behind this id, but perhaps for the last of them.
-    fn part(&mut self, through: StreamId) -> Option<StreamParts> {
-        let (&last, _) = self.blocks.range(..=through).next_back()?;
+    fn part(&mut self, through: StreamId) -> BTreeMap<StreamId, Block> {
+        let Some((&last, _)) = self.blocks.range(..=through).next_back() else { return BTreeMap::new() };
         let kept = self.blocks.split_off(&last);
         let blocks = std::mem::replace(&mut self.blocks, kept);
         for block in blocks.values() {
             self.len -= block.count() as u64;
             self.block_bytes -= block.heap_bytes();
         }
-        Some(StreamParts::Blocks(blocks))
+        blocks
     }
 
     fn find_newest(&self) -> Option<StreamId> {
@@ -296,14 +309,12 @@ impl Stream {
         }
     }
 
-    fn remove_group(&mut self, name: &[u8], remains: &mut Vec<Remains>) {
-        let Some(group) = self.groups.remove(name) else { return };
+    fn take_group(&mut self, name: &[u8]) -> Option<Group> {
+        let group = self.groups.remove(name)?;
         let consumer_bytes: usize = group.consumers().map(|(name, _)| bytes_of_consumer(name)).sum();
         self.group_bytes -= share_of::<Box<[u8]>, Group>() + name.len() + consumer_bytes;
         self.pending -= group.pending_len();
-        if group.pending_len() > SINGLE_BLOCKS_MAX {
-            remains.push(Remains::StreamParts(StreamParts::Group(group)));
-        }
+        Some(group)
     }
 
     /// Changes a group that is there.
@@ -369,6 +380,13 @@ impl StreamParts {
 
 /// What a pending entry takes in both its orders.
 const PENDING_BYTES: usize = share_of::<StreamId, Pending>() + share_of::<StreamId, ()>();
+
+/// Leaves a group in `remains` if it may take long to free.
+fn discard_group(group: Group, remains: &mut Vec<Remains>) {
+    if group.pending_len() > SINGLE_BLOCKS_MAX {
+        remains.push(Remains::StreamParts(StreamParts::Group(group)));
+    }
+}
 
 fn bytes_of_consumer(name: &[u8]) -> usize {
     share_of::<Box<[u8]>, Consumer>() + name.len() + SHARED_NAME_BYTES

@@ -227,6 +227,22 @@ impl Partition {
         }
     }
 
+    /// Tells that a database has got all its keys back.
+    pub(crate) fn note_restored(&self, db: u8) {
+        self.note_flush(db);
+        let Some((watch, scope)) = self.watched().and_then(|watch| Some((watch, watch.pulse.tracked()?)))
+        else {
+            return;
+        };
+        let nodes = self.database(db).into_iter().flat_map(|database| database.table().iter());
+        for node in nodes.filter(|node| is_in(scope, node)) {
+            let hash = self.hash(node.key());
+            if place_of(db, hash) < watch.enrolled.get() {
+                watch.inserted(db, hash, node);
+            }
+        }
+    }
+
     /// Tells that a database is empty.
     pub(crate) fn note_flush(&self, db: u8) {
         if let Some(watch) = self.watched() {

@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use stdx::hash::hash64;
 use stdx::{PartitionId, Random, Wall};
-use store::Partition;
 use store::eviction::Policy;
+use store::{Partition, Undo};
 
 /// When every script starts: late enough that absolute deadlines are in the future of any real server, too.
 pub(crate) const START: Wall = Wall(4_000_000_000_000);
@@ -28,6 +28,9 @@ pub(crate) struct Cluster {
     pub(crate) policy: Policy,
     partitions: u16,
     stores: Vec<Partition>,
+    /// Partitions on which each command is run and rolled back first, and what each holds between commands.
+    trials: Vec<Partition>,
+    trial_states: Vec<Vec<String>>,
     records: Vec<RecordBuilder>,
     touched: Vec<Vec<Touched>>,
     log: Vec<Vec<u8>>,
@@ -46,6 +49,8 @@ impl Cluster {
             policy: Policy::NoEviction,
             partitions,
             stores: (0..u64::from(partitions)).map(Partition::new).collect(),
+            trials: (0..u64::from(partitions)).map(Partition::new).collect(),
+            trial_states: vec![Vec::new(); count],
             records: (0..count).map(|_| RecordBuilder::new()).collect(),
             touched: vec![Vec::new(); count],
             log: vec![Vec::new(); count],
@@ -64,16 +69,27 @@ impl Cluster {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let args = Args::new(&words);
         let mut out = Vec::new();
+        self.trials.iter_mut().for_each(|trial| trial.begin_undo(Undo::default()));
         match commands::find(args) {
             Err(error) => Reply::new(&mut out, self.version).error(&error.to_string()),
             Ok(command) => {
                 self.ran.insert(command.name);
+                self.try_out(command, args);
                 self.dispatch(command, args, &mut out);
             }
         }
         let (value, used) = protocol::decode(&out).expect("a valid reply").expect("a whole reply");
         assert_eq!(used, out.len(), "one reply to {words:?}");
         (value, self.end_of_command())
+    }
+
+    /// Runs a command on the partitions that record, and forgets its reply and effects.
+    fn try_out(&mut self, command: &'static Command, args: Args<'_>) {
+        std::mem::swap(&mut self.stores, &mut self.trials);
+        self.dispatch(command, args, &mut Vec::new());
+        std::mem::swap(&mut self.stores, &mut self.trials);
+        self.records.iter_mut().for_each(RecordBuilder::clear);
+        self.touched.iter_mut().for_each(Vec::clear);
     }
 
     fn dispatch(&mut self, command: &'static Command, args: Args<'_>, out: &mut Vec<u8>) {
@@ -231,6 +247,13 @@ impl Cluster {
             for effect in effect::decode(&bytes) {
                 rendered.push(render_effect(&effect.expect("what was encoded decodes")));
             }
+            crate::undo::check(
+                &mut self.trials[id],
+                &self.stores[id],
+                &bytes,
+                &mut self.trial_states[id],
+                self.now,
+            );
             self.begins[id].push(self.log[id].len());
             self.log[id].extend_from_slice(&bytes);
         }

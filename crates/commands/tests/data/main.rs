@@ -5,3 +5,4 @@ mod harness;
 mod hyperloglog;
 mod pieces;
 mod random;
+mod undo;

@@ -61,6 +61,14 @@ pub(crate) struct SubFilter {
     items: u64,
 }
 
+/// A slot and what it held before it was overwritten; 0 if nothing.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Slot {
+    bucket: u32,
+    slot: u8,
+    fingerprint: u32,
+}
+
 /// A bucket in the search for room: reached by moving the fingerprint in `slot` of the bucket of step `from`.
 #[derive(Clone, Copy)]
 struct Step {
@@ -160,9 +168,10 @@ impl SubFilter {
     }
 
     /// Removes one copy; false if there is none.
-    pub(super) fn remove(&mut self, place: Place) -> bool {
+    pub(super) fn remove(&mut self, place: Place, note: &mut impl FnMut(Slot)) -> bool {
         for bucket in place.buckets {
             if let Some(slot) = self.cells.find(bucket, place.fingerprint) {
+                note(Slot { bucket, slot: slot as u8, fingerprint: place.fingerprint });
                 self.cells.set(bucket, slot, 0);
                 self.items -= 1;
                 return true;
@@ -172,9 +181,10 @@ impl SubFilter {
     }
 
     /// Adds a copy if one of its two buckets has room; false, and no change, if not.
-    pub(super) fn insert_free(&mut self, place: Place) -> bool {
+    pub(super) fn insert_free(&mut self, place: Place, note: &mut impl FnMut(Slot)) -> bool {
         for bucket in place.buckets {
             if let Some(slot) = self.cells.find(bucket, 0) {
+                note(Slot { bucket, slot: slot as u8, fingerprint: 0 });
                 self.fill(bucket, slot, place.fingerprint);
                 return true;
             }
@@ -183,7 +193,7 @@ impl SubFilter {
     }
 
     /// Adds a copy whose two buckets are full by moving others; false, and no change, if no room is in reach.
-    pub(super) fn insert_evicting(&mut self, place: Place) -> bool {
+    pub(super) fn insert_evicting(&mut self, place: Place, note: &mut impl FnMut(Slot)) -> bool {
         let mut steps = [Step { bucket: 0, from: ROOT, slot: 0 }; SEARCH_MAX];
         let (mut head, mut tail) = (0, 0);
         let distinct = if place.buckets[0] == place.buckets[1] { 1 } else { 2 };
@@ -198,7 +208,7 @@ impl SubFilter {
             for (slot, bucket) in alternates.into_iter().enumerate() {
                 let step = Step { bucket, from: head as u16, slot: slot as u8 };
                 if let Some(free) = self.cells.find(bucket, 0) {
-                    self.shift_along(&steps, step, free, place.fingerprint);
+                    self.shift_along(&steps, step, free, place.fingerprint, note);
                     return true;
                 }
                 if tail < SEARCH_MAX {
@@ -211,15 +221,31 @@ impl SubFilter {
         false
     }
 
+    /// Gives a slot what it held.
+    pub(super) fn restore(&mut self, Slot { bucket, slot, fingerprint }: Slot) {
+        let held = self.cells.lanes(bucket)[usize::from(slot)];
+        self.items = self.items + u64::from(fingerprint != 0) - u64::from(held != 0);
+        self.cells.set(bucket, usize::from(slot), fingerprint);
+    }
+
     /// Moves the fingerprints of a chain one step each, from the free slot at its end to the item's own bucket.
     ///
     /// The search is in breadth, so the chain is a shortest one and meets no bucket twice: no move disturbs another.
-    fn shift_along(&mut self, steps: &[Step; SEARCH_MAX], last: Step, free: usize, fingerprint: u32) {
+    fn shift_along(
+        &mut self,
+        steps: &[Step; SEARCH_MAX],
+        last: Step,
+        free: usize,
+        fingerprint: u32,
+        note: &mut impl FnMut(Slot),
+    ) {
+        note(Slot { bucket: last.bucket, slot: free as u8, fingerprint: 0 });
         let (mut step, mut free) = (last, free);
         while step.from != ROOT {
             let before = steps[usize::from(step.from)];
             let slot = usize::from(step.slot);
             let moved = self.cells.lanes(before.bucket)[slot];
+            note(Slot { bucket: before.bucket, slot: step.slot, fingerprint: moved });
             self.cells.set(step.bucket, free, moved);
             (step, free) = (before, slot);
         }

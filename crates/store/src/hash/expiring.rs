@@ -5,7 +5,7 @@
 //! hardly more than before.
 
 use crate::garbage::Remains;
-use crate::members::Members;
+use crate::members::{FormerMember, Members};
 use crate::memory::allocation_bytes;
 use crate::packed;
 use crate::sorted_set::{SortedSet, SortedSetRef};
@@ -65,6 +65,38 @@ impl ExpiringHash {
             Some(_) => {}
             None => self.deadlines.drop(field, remains),
         }
+    }
+
+    /// A field as it is, with its deadline, before it is put or dropped: see [`Members::former`].
+    pub(crate) fn former(&mut self, field: &[u8]) -> (FormerMember, Option<Wall>) {
+        (self.fields.former(field), self.deadline(field))
+    }
+
+    /// Makes fields what they were, and the hash as small as it was.
+    pub(crate) fn restore(
+        &mut self,
+        fields: impl Iterator<Item = (FormerMember, Option<Wall>)>,
+        is_small: bool,
+        remains: &mut Vec<Remains>,
+    ) {
+        for (field, deadline) in fields {
+            match deadline {
+                Some(at) => self.deadlines.put(at.0 as f64, field.name()),
+                None => self.deadlines.drop(field.name(), remains),
+            }
+            self.fields.restore(field, remains);
+        }
+        self.is_small = is_small;
+    }
+
+    /// Whether Redis would have it packed still.
+    pub(crate) fn is_small(&self) -> bool {
+        self.is_small
+    }
+
+    /// The fields without their deadlines.
+    pub(crate) fn into_fields(self) -> Members {
+        self.fields
     }
 
     /// All fields, due or not.

@@ -28,6 +28,12 @@ pub(crate) fn len_after(len: usize, index: usize, removed: usize, added: usize) 
     if index >= len { len } else { len - removed.min(len - index) + added }
 }
 
+impl Clone for Copies {
+    fn clone(&self) -> Copies {
+        Copies(Mutex::new(self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()))
+    }
+}
+
 impl Copies {
     /// Follows a splice of the list.
     #[inline]

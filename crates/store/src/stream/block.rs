@@ -20,6 +20,7 @@ use crate::listpack::{FRAME_BYTES, element_bytes, integer_bytes};
 use crate::memory::{allocation_bytes, slice_bytes};
 use crate::varint::{push_bytes, push_varint, split_bytes, split_varint, varint_len};
 use effect::{Elements, StreamId};
+use std::ops::{Range, RangeInclusive};
 
 /// Most entries of a block, those that were removed included (`stream-node-max-entries`).
 const ENTRIES_MAX: u32 = 100;
@@ -37,6 +38,20 @@ pub(crate) struct Block {
     head_len: u32,
     count: u32,
     /// How many were added, those that were removed included.
+    added: u32,
+    listpack_bytes: u32,
+}
+
+/// A block before a change at one place.
+#[derive(Debug)]
+pub(super) struct BlockUndo {
+    at: usize,
+    /// The entries from there on that the change may concern.
+    entries: Box<[u8]>,
+    /// Bytes behind them.
+    behind: usize,
+    capacity: usize,
+    count: u32,
     added: u32,
     listpack_bytes: u32,
 }
@@ -140,6 +155,34 @@ impl Block {
         self.bytes.shrink_to(allocation_bytes(self.bytes.len()));
     }
 
+    /// The inverse of a push, or of closing the block.
+    pub(super) fn before_push(&self) -> BlockUndo {
+        self.before_bytes(self.bytes.len()..self.bytes.len())
+    }
+
+    /// The inverse of inserting or removing entries with these ids.
+    pub(super) fn before(&self, first: StreamId, ids: RangeInclusive<StreamId>) -> BlockUndo {
+        let mut entries = self.entries(first);
+        let (mut start, mut end) = (self.head_len as usize, self.head_len as usize);
+        while let Some(entry) = entries.next()
+            && entry.id() <= *ids.end()
+        {
+            end = self.bytes.len() - entries.rest.len();
+            if entry.id() < *ids.start() {
+                start = end;
+            }
+        }
+        self.before_bytes(start..end)
+    }
+
+    /// Restores what was there before the last change that is not rolled back yet.
+    pub(super) fn roll_back(&mut self, undo: BlockUndo) {
+        self.bytes.reserve_exact(undo.capacity.saturating_sub(self.bytes.len()));
+        self.bytes.splice(undo.at..self.bytes.len() - undo.behind, undo.entries);
+        self.bytes.shrink_to(undo.capacity);
+        (self.count, self.added, self.listpack_bytes) = (undo.count, undo.added, undo.listpack_bytes);
+    }
+
     /// How many entries there are.
     pub(super) fn count(&self) -> usize {
         self.count as usize
@@ -155,6 +198,12 @@ impl Block {
         let (head, rest) = self.bytes.split_at(self.head_len as usize);
         let (names_count, names) = split_varint(head).unwrap_or((0, &[]));
         Entries { first, names_count, names, rest }
+    }
+
+    fn before_bytes(&self, range: Range<usize>) -> BlockUndo {
+        let Block { count, added, listpack_bytes, .. } = *self;
+        let (at, behind, capacity) = (range.start, self.bytes.len() - range.end, self.bytes.capacity());
+        BlockUndo { at, entries: self.bytes[range].into(), behind, capacity, count, added, listpack_bytes }
     }
 
     /// Whether these are the fields of its first entry.

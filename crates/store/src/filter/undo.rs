@@ -1,0 +1,74 @@
+//! The inverse of changes of a filter: every bit and slot that was written, so that the bytes are the same again.
+//!
+//! Deleting what was added would not do. A Bloom filter cannot, and in a cuckoo filter other fingerprints may have moved.
+
+use super::{Filter, Loading};
+use crate::garbage::Remains;
+use crate::{bloom, cuckoo};
+
+/// The steps by which a filter has changed, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct FilterUndo(Vec<Step>);
+
+/// One write to a filter.
+#[derive(Debug)]
+pub(super) enum Step {
+    Bloom(bloom::Step),
+    Cuckoo(cuckoo::Step),
+    /// A piece was appended to so many bytes, which had so much room.
+    Loaded {
+        len: usize,
+        capacity: usize,
+    },
+    /// These pieces became a filter.
+    Completed(Box<Loading>),
+}
+
+impl FilterUndo {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Notes a step if there is a log.
+    #[inline]
+    pub(super) fn note(undo: &mut Option<&mut FilterUndo>, step: Step, remains: &mut Vec<Remains>) {
+        match undo {
+            Some(undo) => undo.0.push(step),
+            None => step.discard(remains),
+        }
+    }
+
+    /// Takes the steps back.
+    pub(crate) fn roll_back(self, filter: &mut Filter, remains: &mut Vec<Remains>) {
+        for step in self.0.into_iter().rev() {
+            match (&mut *filter, step) {
+                (Filter::Bloom(filter), Step::Bloom(step)) => filter.roll_back(step),
+                (Filter::Cuckoo(filter), Step::Cuckoo(step)) => {
+                    remains.extend(filter.roll_back(step).map(Remains::SubFilter));
+                }
+                (Filter::Loading(loading), Step::Loaded { len, capacity }) => {
+                    loading.bytes.truncate(len);
+                    loading.bytes.shrink_to(capacity);
+                }
+                (_, Step::Completed(loading)) => *filter = Filter::Loading(*loading),
+                _ => unreachable!("the key holds what the change left"),
+            }
+        }
+    }
+
+    /// Leaves what may take long to free in `remains`.
+    pub(crate) fn discard(self, remains: &mut Vec<Remains>) {
+        self.0.into_iter().for_each(|step| step.discard(remains));
+    }
+}
+
+impl Step {
+    #[inline]
+    fn discard(self, remains: &mut Vec<Remains>) {
+        match self {
+            Step::Cuckoo(cuckoo::Step::Shrunk(sub_filter)) => remains.push(Remains::SubFilter(*sub_filter)),
+            Step::Completed(loading) => remains.push(Remains::Pieces(loading.bytes)),
+            _ => {}
+        }
+    }
+}

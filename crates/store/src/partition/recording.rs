@@ -1,0 +1,177 @@
+//! Recording the inverses of changes, and applying them. What an inverse holds is told in [`crate::undo`].
+
+use super::Partition;
+use crate::collection::Change;
+use crate::garbage::Remains;
+use crate::locator::Locator;
+use crate::node::Node;
+use crate::undo::{Entry, Inverse, Undo};
+use effect::Effect;
+use stdx::Wall;
+
+impl Partition {
+    /// From now on every change appends its inverse to `undo`, which may hold earlier ones of this partition.
+    ///
+    /// Until the log is rolled back or discarded, the keys in it may change only while it records, and no piece of a copy may be
+    /// taken of them. Other keys may change in any way, also into other logs. A log with a flush needs the partition to itself.
+    ///
+    /// # Panics
+    /// If the partition is recording already.
+    pub fn begin_undo(&mut self, undo: Undo) {
+        assert!(!self.is_recording, "one log records at a time");
+        (self.is_recording, self.undo) = (true, undo);
+    }
+
+    /// Stops recording and returns the log.
+    pub fn end_undo(&mut self) -> Undo {
+        self.is_recording = false;
+        std::mem::take(&mut self.undo)
+    }
+
+    /// Applies the inverses, newest first. `now` only sets access clocks.
+    ///
+    /// # Panics
+    /// If the partition is recording. It may if a key of the log was changed outside it.
+    pub fn roll_back(&mut self, undo: Undo, now: Wall) {
+        assert!(!self.is_recording, "a roll-back is not recorded");
+        for Entry { db, hash, key, inverse } in undo.entries.into_iter().rev() {
+            self.restore(db, &undo.keys[key], hash.into(), inverse, now);
+        }
+    }
+
+    /// The changes stay; large values that the log kept become the partition's garbage.
+    pub fn discard_undo(&mut self, undo: Undo) {
+        undo.discard(&mut self.garbage);
+    }
+
+    pub(crate) fn is_recording(&self) -> bool {
+        self.is_recording
+    }
+
+    /// Whether a change of this key has to leave an inverse.
+    pub(super) fn needs_inverse(&self, db: u8, key: &[u8], at: Locator) -> bool {
+        self.is_recording && !self.undo.covers(db, key, at.hash())
+    }
+
+    /// [`Partition::apply`] while recording.
+    #[inline(never)]
+    pub(super) fn apply_recorded(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
+        let db = effect.db();
+        if let Effect::Flush { .. } = effect {
+            let former = self.databases[usize::from(db)].take();
+            self.undo.push(db, &[], 0, Inverse::Database(former));
+        }
+        let Some(key) = effect.key().filter(|key| self.needs_inverse(db, key, at)) else {
+            return self.apply_unrecorded(effect, at, now);
+        };
+        let node = self.database(db).and_then(|database| database.table().find(at, key));
+        let inverse = match (*effect, node) {
+            (
+                Effect::SetString { .. }
+                | Effect::SetFilter { .. }
+                | Effect::CreateFilter { .. }
+                | Effect::SetCollection { .. }
+                | Effect::Remove { .. },
+                _,
+            ) => return self.replacing(db, key, at, |partition| partition.apply_unrecorded(effect, at, now)),
+            // `change_filter` records these.
+            (Effect::AddToFilter { .. } | Effect::DeleteFromFilter { .. } | Effect::LoadFilter { .. }, _) => {
+                None
+            }
+            (_, None) => Some(Inverse::Key(None)),
+            (Effect::ExpireAt { .. }, Some(node)) => Some(Inverse::Deadline(node.expire_at())),
+            (_, Some(node)) if node.is_packed() => Some(Inverse::Key(Some(node.copy_packed()))),
+            (Effect::Splice { offset, bytes, .. }, Some(node)) => {
+                node.before_splice(offset, bytes.len()).map(Inverse::Splice)
+            }
+            (_, Some(node)) => match Change::of(effect) {
+                Some((kind, change)) if node.collection_kind() == Some(kind) => {
+                    self.change_large_collection(db, key, at, change, now);
+                    self.note_change(effect, at, self.watched_len(db));
+                    return true;
+                }
+                _ => None,
+            },
+        };
+        if let Some(inverse) = inverse {
+            self.undo.push(db, key, at.hash(), inverse);
+        }
+        self.apply_unrecorded(effect, at, now)
+    }
+
+    /// Records what a key holds before `replace` replaces or removes it; nothing if that says false, and has changed nothing.
+    pub(crate) fn replacing(
+        &mut self,
+        db: u8,
+        key: &[u8],
+        at: Locator,
+        replace: impl FnOnce(&mut Partition) -> bool,
+    ) -> bool {
+        if !self.needs_inverse(db, key, at) {
+            return replace(self);
+        }
+        let node = self.database(db).and_then(|database| database.table().find(at, key));
+        let is_large = node.is_some_and(Node::is_large);
+        let mut former = node.filter(|_| !is_large).map(Node::copy_packed);
+        if !replace(self) {
+            return false;
+        }
+        if is_large {
+            let Some(Remains::Node(node)) = self.garbage.remains.pop() else {
+                unreachable!("a large node that is replaced or removed is the newest garbage");
+            };
+            former = Some(node);
+        }
+        self.undo.push(db, key, at.hash(), Inverse::Key(former));
+        true
+    }
+
+    fn change_large_collection(&mut self, db: u8, key: &[u8], at: Locator, change: Change<'_>, now: Wall) {
+        let moment = self.moment(now);
+        let undo = self.change_node(db, key, at, |node, remains| {
+            node.set_access(node.access().at(moment));
+            node.collection_mut()?.change_recorded(change, remains)
+        });
+        if let Some(undo) = undo {
+            self.undo.push(db, key, at.hash(), Inverse::Collection(undo));
+        }
+    }
+
+    fn restore(&mut self, db: u8, key: &[u8], at: Locator, inverse: Inverse, now: Wall) {
+        let before = self.watched_len(db);
+        match inverse {
+            Inverse::Database(former) => {
+                self.flush(db);
+                self.databases[usize::from(db)] = former;
+                return self.note_restored(db);
+            }
+            Inverse::Key(None) => self.remove(db, key, at.mark()),
+            Inverse::Key(Some(node)) => self.set_node(db, key, at, now, |_| node),
+            Inverse::Deadline(deadline) => self.database_mut(db).expire_at(at, key, deadline),
+            Inverse::Splice(undo) => self.change_node(db, key, at, |node, _| node.undo_splice(&undo)),
+            Inverse::Collection(undo) => self.change_node(db, key, at, |node, remains| {
+                node.collection_mut().expect("the key holds what the change left").roll_back(undo, remains);
+            }),
+            Inverse::Filter(undo) => self.change_node(db, key, at, |node, remains| {
+                undo.roll_back(node.filter_mut().expect("the key holds what the change left"), remains);
+            }),
+        }
+        // As of a new deadline, the evictor hears that the key has come or gone, and of no write.
+        self.note_change(&Effect::ExpireAt { db, key, at: None }, at, before);
+    }
+
+    /// Changes the value of a key that is there.
+    fn change_node<T>(
+        &mut self,
+        db: u8,
+        key: &[u8],
+        at: Locator,
+        change: impl FnOnce(&mut Node, &mut Vec<Remains>) -> T,
+    ) -> T {
+        let remains = &mut self.garbage.remains;
+        let database = self.databases[usize::from(db)].as_mut();
+        let changed =
+            database.and_then(|database| database.change_node(at, key, |node| change(node, remains)));
+        changed.expect("nobody else removes a key of an undo log")
+    }
+}

@@ -1,0 +1,194 @@
+//! The inverse of a change of a stream.
+//!
+//! Blocks are restored byte for byte, since where one ends decides what an approximate trim removes. Changes of groups say what is,
+//! so their inverses are changes too; only a group that is removed is kept as it is.
+
+use super::block::{Block, BlockUndo};
+use super::{Group, SINGLE_BLOCKS_MAX, Stream, StreamParts};
+use crate::garbage::Remains;
+use effect::{Delivery, Effect, Items, RecordBuilder, StreamChange, StreamId};
+use std::collections::BTreeMap;
+
+/// A stream before a change.
+#[derive(Debug)]
+pub(crate) struct StreamUndo {
+    len: u64,
+    newest: Option<StreamId>,
+    last: StreamId,
+    deleted: StreamId,
+    added: u64,
+    group_bytes: usize,
+    pending: usize,
+    /// The block that an append has begun.
+    new_block: Option<StreamId>,
+    /// Blocks that are gone, as they were then.
+    removed_blocks: BTreeMap<StreamId, Block>,
+    /// Changes within blocks, oldest first.
+    edits: Vec<(StreamId, BlockUndo)>,
+    removed_group: Option<(Box<[u8]>, Group)>,
+    /// Changes that restore a group, as effects without a key.
+    group_changes: RecordBuilder,
+}
+
+impl Stream {
+    /// Makes a change and gives its inverse.
+    pub(crate) fn change_recorded(
+        &mut self,
+        change: StreamChange<'_>,
+        remains: &mut Vec<Remains>,
+    ) -> StreamUndo {
+        let mut undo = StreamUndo::of(self);
+        match change {
+            StreamChange::Append { id, fields } => {
+                let blocks = self.blocks.len();
+                if let Some((&first, block)) = self.blocks.range(..=id).next_back() {
+                    let is_newest = self.newest.is_none_or(|newest| newest < id);
+                    let edit = if is_newest { block.before_push() } else { block.before(first, id..=id) };
+                    undo.edits.push((first, edit));
+                }
+                self.append(id, fields);
+                undo.new_block = (self.blocks.len() > blocks).then_some(id);
+            }
+            StreamChange::Delete { ids } => {
+                for id in ids.iter() {
+                    let block = self.blocks.range(..=id).next_back();
+                    undo.edits.extend(block.map(|(&first, block)| (first, block.before(first, id..=id))));
+                    undo.removed_blocks.extend(self.delete(id));
+                }
+            }
+            StreamChange::Trim { through } => {
+                if self.blocks_through(through).next().is_some() {
+                    undo.removed_blocks = self.part(through);
+                }
+                if let Some((&first, block)) =
+                    self.blocks.first_key_value().filter(|(first, _)| **first <= through)
+                {
+                    undo.edits.push((first, block.before(first, first..=through)));
+                }
+                undo.removed_blocks.extend(self.trim(through, remains));
+            }
+            StreamChange::RemoveGroup { group } => {
+                undo.removed_group = self.take_group(group).map(|removed| (group.into(), removed));
+            }
+            _ => {
+                self.before_group_change(change, &mut |change| {
+                    undo.group_changes.push(&Effect::ChangeStream { db: 0, key: b"", change });
+                });
+                self.change(change, remains);
+            }
+        }
+        undo
+    }
+
+    /// Restores what was there before the last change that is not rolled back yet.
+    pub(crate) fn roll_back(&mut self, undo: StreamUndo, remains: &mut Vec<Remains>) {
+        if let Some(block) = undo.new_block.and_then(|first| self.blocks.remove(&first)) {
+            self.block_bytes -= block.heap_bytes();
+        }
+        for (first, block) in undo.removed_blocks {
+            self.block_bytes += block.heap_bytes();
+            self.blocks.insert(first, block);
+        }
+        for (first, edit) in undo.edits.into_iter().rev() {
+            let block = self.blocks.get_mut(&first).expect("all blocks are back");
+            self.block_bytes -= block.heap_bytes();
+            block.roll_back(edit);
+            self.block_bytes += block.heap_bytes();
+        }
+        self.groups.extend(undo.removed_group);
+        for effect in effect::decode(undo.group_changes.bytes()) {
+            let Ok(Effect::ChangeStream { change, .. }) = effect else {
+                unreachable!("changes of a stream were encoded");
+            };
+            self.change(change, remains);
+        }
+        (self.len, self.newest, self.last) = (undo.len, undo.newest, undo.last);
+        (self.deleted, self.added) = (undo.deleted, undo.added);
+        (self.group_bytes, self.pending) = (undo.group_bytes, undo.pending);
+    }
+
+    /// Visits the changes that undo a change of a group which is made next, in the order in which to make them.
+    fn before_group_change(&self, change: StreamChange<'_>, visit: &mut dyn FnMut(StreamChange<'_>)) {
+        match change {
+            StreamChange::PutGroup { group: name, .. } => visit(match self.group(name) {
+                Some(group) => {
+                    StreamChange::PutGroup { group: name, last: group.last_id(), read: group.entries_read() }
+                }
+                None => StreamChange::RemoveGroup { group: name },
+            }),
+            StreamChange::PutConsumer { group, consumer, .. } => {
+                self.consumer_as_change(group, consumer, visit);
+            }
+            StreamChange::RemoveConsumer { group, consumer } => {
+                self.consumer_as_change(group, consumer, visit);
+                let former = self.group(group).and_then(|group| group.consumer(consumer));
+                let ids =
+                    former.into_iter().flat_map(|former| former.pending_range(StreamId::MIN..=StreamId::MAX));
+                ids.for_each(|id| self.pending_as_change(group, id, visit));
+            }
+            StreamChange::PutPending { group, consumer, deliveries } => {
+                deliveries.iter().for_each(|delivery| self.pending_as_change(group, delivery.id, visit));
+                self.consumer_as_change(group, consumer, visit);
+            }
+            StreamChange::RemovePending { group, ids } => {
+                ids.iter().for_each(|id| self.pending_as_change(group, id, visit));
+            }
+            _ => {}
+        }
+    }
+
+    /// Visits the change that says what a consumer is now.
+    fn consumer_as_change(&self, group: &[u8], consumer: &[u8], visit: &mut dyn FnMut(StreamChange<'_>)) {
+        visit(match self.group(group).and_then(|group| group.consumer(consumer)) {
+            Some(now) => {
+                StreamChange::PutConsumer { group, consumer, seen: now.seen(), active: now.active() }
+            }
+            None => StreamChange::RemoveConsumer { group, consumer },
+        });
+    }
+
+    /// Visits the change that says for whom an entry is pending now.
+    fn pending_as_change(&self, group: &[u8], id: StreamId, visit: &mut dyn FnMut(StreamChange<'_>)) {
+        match self.group(group).and_then(|group| group.pending(id)) {
+            Some(now) => {
+                let deliveries = [Delivery { id, at: now.at(), count: now.count() }];
+                visit(StreamChange::PutPending {
+                    group,
+                    consumer: now.consumer(),
+                    deliveries: Items::new(&deliveries),
+                });
+            }
+            None => visit(StreamChange::RemovePending { group, ids: Items::new(&[id]) }),
+        }
+    }
+}
+
+impl StreamUndo {
+    fn of(stream: &Stream) -> StreamUndo {
+        let Stream { len, newest, last, deleted, added, group_bytes, pending, .. } = *stream;
+        StreamUndo {
+            len,
+            newest,
+            last,
+            deleted,
+            added,
+            group_bytes,
+            pending,
+            new_block: None,
+            removed_blocks: BTreeMap::new(),
+            edits: Vec::new(),
+            removed_group: None,
+            group_changes: RecordBuilder::new(),
+        }
+    }
+
+    /// Leaves what may take long to free in `remains`.
+    pub(crate) fn discard(self, remains: &mut Vec<Remains>) {
+        if self.removed_blocks.len() > SINGLE_BLOCKS_MAX {
+            remains.push(Remains::StreamParts(StreamParts::Blocks(self.removed_blocks)));
+        }
+        if let Some((_, group)) = self.removed_group {
+            super::discard_group(group, remains);
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The undo log of a partition: for each change, what it takes to restore the state before it.
+//!
+//! A roll-back is exact, because replicas never see the undone effects and later ones must come to the same on both sides.
+//! What an inverse holds depends on the value:
+//!
+//! | change | inverse |
+//! |---|---|
+//! | of a packed value | a copy of the value |
+//! | a large value is replaced or removed, a database is flushed | the value or the database itself, moved |
+//! | within a large value | the bytes, members, elements, entries or slots that change |
+//!
+//! A whole value restores its key whatever came later, so further changes of that key need no inverse. The log makes use of that
+//! where copies would add up: a script that changes one hash a million times keeps one copy.
+//!
+//! Left out: the layout of tables and of the chunks of lists, and with it the room that they have to spare; access clocks; transaction
+//! records. Replicas differ in layout and access clocks anyway.
+
+#[cfg(test)]
+mod random;
+#[cfg(test)]
+mod tests;
+
+use crate::collection::CollectionUndo;
+use crate::database::Database;
+use crate::filter::FilterUndo;
+use crate::garbage::{Garbage, Remains};
+use crate::node::{Node, SpliceUndo};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use stdx::Wall;
+
+/// A smaller value is copied at each change, which costs less than remembering that it has been.
+const REMEMBERED_BYTES_MIN: usize = 128;
+
+/// The inverses of changes of one partition, oldest first: see [`crate::Partition::begin_undo`]. Allocates nothing while empty.
+#[derive(Default, Debug)]
+pub struct Undo {
+    pub(crate) entries: Vec<Entry>,
+    /// The keys of all entries, one after another.
+    pub(crate) keys: Vec<u8>,
+    /// Entries that hold a whole value, by database and hash of the key.
+    whole: BTreeMap<(u8, u64), usize>,
+}
+
+/// The inverse of one change, and where it applies.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub(crate) db: u8,
+    pub(crate) hash: u64,
+    /// In [`Undo::keys`].
+    pub(crate) key: Range<usize>,
+    pub(crate) inverse: Inverse,
+}
+
+/// What was there before a change.
+#[derive(Debug)]
+pub(crate) enum Inverse {
+    /// The whole database.
+    Database(Option<Box<Database>>),
+    /// The whole value with its deadline, or no key.
+    Key(Option<Node>),
+    Deadline(Option<Wall>),
+    Splice(SpliceUndo),
+    Collection(CollectionUndo),
+    Filter(FilterUndo),
+}
+
+impl Undo {
+    /// Whether there is nothing to roll back.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(crate) fn push(&mut self, db: u8, key: &[u8], hash: u64, inverse: Inverse) {
+        if matches!(&inverse, Inverse::Key(Some(node)) if node.bytes() >= REMEMBERED_BYTES_MIN) {
+            self.whole.insert((db, hash), self.entries.len());
+        }
+        let start = self.keys.len();
+        self.keys.extend_from_slice(key);
+        self.entries.push(Entry { db, hash, key: start..self.keys.len(), inverse });
+    }
+
+    /// Whether an entry restores this key whatever happens to it from now on.
+    pub(crate) fn covers(&self, db: u8, key: &[u8], hash: u64) -> bool {
+        self.whole.get(&(db, hash)).is_some_and(|&index| self.keys[self.entries[index].key.clone()] == *key)
+    }
+
+    /// Frees what is small, and hands on what may take long to free.
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        let Garbage { databases, remains } = garbage;
+        for entry in self.entries {
+            match entry.inverse {
+                Inverse::Database(database) => databases.extend(database.map(|database| *database)),
+                Inverse::Key(node) => remains.extend(node.filter(Node::is_large).map(Remains::Node)),
+                Inverse::Deadline(_) | Inverse::Splice(_) => {}
+                Inverse::Collection(undo) => undo.discard(remains),
+                Inverse::Filter(undo) => undo.discard(remains),
+            }
+        }
+    }
+}
