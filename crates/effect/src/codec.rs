@@ -31,7 +31,8 @@ const SPLICE_LIST: u8 = 0x14;
 const CHANGE_STREAM: u8 = 0x15;
 const EXPIRE_FIELDS: u8 = 0x16;
 const PERSIST_FIELDS: u8 = 0x17;
-const LAST: u8 = PERSIST_FIELDS;
+const TRANSACTION: u8 = 0x18;
+const LAST: u8 = TRANSACTION;
 
 /// Appends `effect` to `out`.
 pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
@@ -82,9 +83,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
         }
         Effect::SpliceList { db, key, revision, index, removed, elements } => {
             out.extend_from_slice(&[SPLICE_LIST, db]);
-            for number in [revision, index, removed] {
-                write_varint(out, number);
-            }
+            [revision, index, removed].into_iter().for_each(|number| write_varint(out, number));
             write_bytes(out, key);
             elements.encode(out);
         }
@@ -101,8 +100,15 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
             write_bytes(out, key);
             elements.encode(out);
         }
+        Effect::Transaction { ref id, record } => encode_transaction(out, id, record),
         _ => encode_of_filter(out, effect),
     }
+}
+
+fn encode_transaction(out: &mut Vec<u8>, id: &[u8; 16], record: &[u8]) {
+    out.extend_from_slice(&[TRANSACTION, 0]);
+    out.extend_from_slice(id);
+    write_bytes(out, record);
 }
 
 /// The tag for an effect with this deadline, or the one without, the database and the deadline.
@@ -210,6 +216,8 @@ fn decode_one<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, Corrupt> {
         }
         PERSIST => Effect::ExpireAt { db, key: reader.bytes()?, at: None },
         FLUSH => Effect::Flush { db },
+        TRANSACTION if db != 0 => return Err(reader.corrupt("transaction record in a database")),
+        TRANSACTION => Effect::Transaction { id: reader.array()?, record: reader.bytes()? },
         SET_FILTER..=LOAD_FILTER => decode_of_filter(reader, tag, db)?,
         _ => decode_of_collection(reader, tag, db)?,
     })
@@ -336,6 +344,13 @@ mod tests {
         check(Effect::ExpireFields { db, key, at: None, fields: elements }, b"\x17\0\x01k\x01\x01f");
     }
 
+    #[test]
+    fn bytes_of_transaction_records_are_as_documented() {
+        let id = *b"sixteen bytes id";
+        check(Effect::Transaction { id, record: b"hi" }, b"\x18\0sixteen bytes id\x02hi");
+        check(Effect::Transaction { id, record: b"" }, b"\x18\0sixteen bytes id\0");
+    }
+
     #[track_caller]
     fn check_corrupt(bytes: &[u8], what: &str) {
         let mut decoder = decode(bytes);
@@ -346,7 +361,9 @@ mod tests {
     #[test]
     fn damage_is_refused() {
         check_corrupt(b"\x00\0", "unknown tag");
-        check_corrupt(b"\x18\0", "unknown tag");
+        check_corrupt(b"\x19\0", "unknown tag");
+        check_corrupt(b"\x18\0short", "cut short");
+        check_corrupt(b"\x18\x01sixteen bytes id\0", "transaction record in a database");
         check_corrupt(b"\x12\0\x07\x01k\0", "no such kind");
         check_corrupt(b"\x12\0\x01\x01k\x02\x01f", "cut short");
         check_corrupt(b"\x0d\0\0\x01k\x04\0\0\0\0", "part of a hash");

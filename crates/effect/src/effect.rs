@@ -4,7 +4,7 @@
 use crate::{Elements, Kind, StreamChange};
 use stdx::Wall;
 
-/// One change of one key or database. Borrowed from the command that makes it or the record that carries it.
+/// One change of one key, database or transaction record. Borrowed from the command that makes it or the record that carries it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect<'a> {
     /// The key holds this string now; its former value and deadline are gone.
@@ -182,6 +182,13 @@ pub enum Effect<'a> {
         /// Database, 0 to 15.
         db: u8,
     },
+    /// The partition has this record of a transaction now. No key changes.
+    Transaction {
+        /// Which transaction.
+        id: [u8; 16],
+        /// An encoded [`crate::TransactionRecord`]; empty if the partition has none any more.
+        record: &'a [u8],
+    },
 }
 
 /// Hashes of items, each eight bytes, lowest first.
@@ -223,7 +230,7 @@ pub enum Cause {
 }
 
 impl<'a> Effect<'a> {
-    /// The database it changes.
+    /// The database it changes; 0 for [`Effect::Transaction`], which changes none.
     pub fn db(&self) -> u8 {
         match *self {
             Effect::SetString { db, .. }
@@ -242,6 +249,7 @@ impl<'a> Effect<'a> {
             | Effect::Remove { db, .. }
             | Effect::ExpireAt { db, .. }
             | Effect::Flush { db } => db,
+            Effect::Transaction { .. } => 0,
         }
     }
 
@@ -250,11 +258,17 @@ impl<'a> Effect<'a> {
         match self {
             Effect::Remove { .. } | Effect::DropElements { .. } | Effect::Flush { .. } => true,
             Effect::SpliceList { elements, .. } => elements.is_empty(),
+            Effect::Transaction { record, .. } => record.is_empty(),
             _ => false,
         }
     }
 
-    /// The key it changes; `None` if it changes all of the database's.
+    /// Whether it changes any key: all do but [`Effect::Transaction`].
+    pub fn changes_keys(&self) -> bool {
+        !matches!(self, Effect::Transaction { .. })
+    }
+
+    /// The key it changes; `None` if it changes all of the database's, or [none](Effect::changes_keys).
     pub fn key(&self) -> Option<&'a [u8]> {
         match *self {
             Effect::SetString { key, .. }
@@ -272,7 +286,7 @@ impl<'a> Effect<'a> {
             | Effect::ChangeStream { key, .. }
             | Effect::Remove { key, .. }
             | Effect::ExpireAt { key, .. } => Some(key),
-            Effect::Flush { .. } => None,
+            Effect::Flush { .. } | Effect::Transaction { .. } => None,
         }
     }
 
@@ -280,7 +294,7 @@ impl<'a> Effect<'a> {
     #[inline]
     pub fn wakes_clients(&self) -> bool {
         use StreamChange::{PutConsumer, PutPending, RemoveConsumer, RemovePending};
-        let Effect::ChangeStream { change, .. } = self else { return true };
+        let Effect::ChangeStream { change, .. } = self else { return self.changes_keys() };
         !matches!(
             change,
             PutConsumer { .. } | RemoveConsumer { .. } | PutPending { .. } | RemovePending { .. }
@@ -291,7 +305,7 @@ impl<'a> Effect<'a> {
     /// only removes what nobody could see any longer.
     pub fn ends_watches(&self) -> bool {
         match self {
-            Effect::Remove { cause: Cause::Expired, .. } => false,
+            Effect::Remove { cause: Cause::Expired, .. } | Effect::Transaction { .. } => false,
             Effect::ChangeStream { change, .. } => matches!(
                 change,
                 StreamChange::Append { .. } | StreamChange::Delete { .. } | StreamChange::Trim { .. }

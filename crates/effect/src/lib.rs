@@ -19,6 +19,7 @@ mod items;
 mod record;
 mod stream;
 mod stream_codec;
+mod transaction;
 mod varint;
 
 pub use batch::{BATCH_HEADER_BYTES, Batch, Records, batch_length, decode_batch, encode_batch};
@@ -29,3 +30,4 @@ pub use elements::{ElementIter, Elements, ElementsBuilder, Kind};
 pub use items::Items;
 pub use record::{Record, RecordBuilder};
 pub use stream::{Delivery, StreamChange, StreamId};
+pub use transaction::TransactionRecord;

@@ -55,6 +55,18 @@ impl<'a> Reader<'a> {
         Ok(first)
     }
 
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Corrupt> {
+        let (&array, rest) = self.rest.split_first_chunk().ok_or(self.corrupt("cut short"))?;
+        self.rest = rest;
+        self.offset += N;
+        Ok(array)
+    }
+
+    /// What has not been read yet.
+    pub(crate) fn rest(&self) -> &'a [u8] {
+        self.rest
+    }
+
     pub(crate) fn varint(&mut self) -> Result<u64, Corrupt> {
         let mut value = 0u64;
         for index in 0..VARINT_BYTES_MAX {

@@ -54,6 +54,7 @@ impl Owned {
             },
             15 => Effect::ChangeStream { db, key, change: self.change(words) },
             16 => Effect::ExpireFields { db, key, at: self.at.map(Wall), fields: Elements::words(words) },
+            17 => Effect::Transaction { id: u128::from(self.offset).to_le_bytes(), record: &self.bytes },
             _ => Effect::Flush { db },
         }
     }
@@ -88,7 +89,7 @@ impl Owned {
 
 fn effects() -> impl Strategy<Value = Vec<Owned>> {
     let one = (
-        0..18u8,
+        0..19u8,
         0..16u8,
         vec(any::<u8>(), 0..40),
         vec(any::<u8>(), 0..300),

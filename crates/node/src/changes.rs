@@ -52,7 +52,7 @@ impl Unheard {
     /// Notes the keys of a record's effects.
     pub(crate) fn note(&mut self, effects: &[u8]) {
         self.last = self.changes.len();
-        for effect in effect::decode(effects).flatten() {
+        for effect in effect::decode(effects).flatten().filter(effect::Effect::changes_keys) {
             let key = effect.key();
             let is_same = |change: &Change| change.key() == key;
             if !self.changes.get(self.last..).and_then(<[Change]>::last).is_some_and(is_same) {
@@ -209,6 +209,9 @@ mod tests {
         for key in [b"a", b"a", b"b"] {
             record.push(&Effect::Remove { db: 0, key, cause: Cause::Deleted });
         }
+        unheard.note(record.bytes());
+        record.clear();
+        record.push(&Effect::Transaction { id: [1; 16], record: b"no change of keys" });
         unheard.note(record.bytes());
         record.clear();
         record.push(&Effect::Flush { db: 1 });

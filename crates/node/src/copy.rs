@@ -5,6 +5,8 @@
 //! equal it writes from its own memory in the moment in which that is known. So the journal needs to know nothing of
 //! comparing. What it holds was captured piece by piece with the records between them, as in any other copy, and until
 //! its end it says that there is no whole one.
+//!
+//! Transaction records are not compared. The follower drops its own when a sync begins, and the last piece brings the primary's.
 
 use crate::journal::Kept;
 use crate::live_copy::Copying;
@@ -40,7 +42,9 @@ impl Applier for Copy<'_> {
     }
 
     fn begin(&mut self, at: Seq, keep: bool) {
-        if !keep {
+        if keep {
+            self.store.clear_transactions();
+        } else {
             self.store.clear();
         }
         *self.copying = None;
@@ -111,6 +115,7 @@ pub(crate) fn apply_all(store: &mut Partition, effects: &[u8], now: Wall) -> boo
         let Ok(effect) = effect else { return false };
         let hash = effect.key().map_or(0, |key| store.hash(key));
         if planted("expire-at-the-replica")
+            && effect.changes_keys()
             && store.peek(effect.db(), effect.key().unwrap_or_default(), hash, now).is_none()
         {
             let key = effect.key().unwrap_or_default();
@@ -135,6 +140,12 @@ impl ChunkSource for Chunks<'_> {
         (record.take(), next)
     }
 
+    fn append_unordered(&mut self, effects: &mut Vec<u8>) {
+        let mut records = RecordBuilder::new();
+        self.store.transactions().for_each(|(id, record)| records.push(&Effect::Transaction { id, record }));
+        effects.extend_from_slice(records.bytes());
+    }
+
     fn order(&self) -> u64 {
         order(self.store)
     }
@@ -155,3 +166,6 @@ impl ChunkSource for Chunks<'_> {
 fn order(store: &Partition) -> u64 {
     if store.is_empty() { 0 } else { store.order() }
 }
+
+#[cfg(test)]
+mod tests;

@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use std::num::NonZeroU64;
 use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq, Wall, planted};
-use store::{Garbage, PLACE_END, Partition};
+use store::{Garbage, Partition};
 
 /// Memory of a watched key up to which its content is taken down, in bytes: WATCH takes as long as reading it.
 const WATCHED_BYTES_MAX: usize = 16 * 1024;
@@ -304,7 +304,7 @@ impl State {
 
     /// A piece of a whole copy from `cursor` on, and where the next one starts.
     pub(crate) fn piece(&self, cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
-        Chunks { store: &self.store }.chunk(cursor, PLACE_END)
+        Chunks { store: &self.store }.piece(cursor)
     }
 
     /// Sends what the peers can take.

@@ -12,7 +12,7 @@ pub trait Applier {
     /// nothing is held.
     fn order(&self) -> u64;
     /// A copy comes now, in pieces with the records after `at` between them. Drops everything, unless it is to `keep` what
-    /// will be compared.
+    /// will be compared; what [`crate::ChunkSource::append_unordered`] brings is dropped even then.
     fn begin(&mut self, at: Seq, keep: bool);
     /// Compares what is held with these spans, which follow each other from `from` on: how far it came, at least a little, and
     /// where they differ. What is held there will be replaced; what is equal belongs to the copy as it is now.

@@ -13,6 +13,17 @@ pub trait ChunkSource {
     /// Encodes a piece that starts at `cursor` and returns it with where the next one starts, `None` if that was all before
     /// `to`. It may have keys from there on, too.
     fn chunk(&mut self, cursor: Cursor, to: u64) -> (Vec<u8>, Option<Cursor>);
+    /// Appends what belongs to a copy but has no place in the order of keys. It is never compared: the last piece of every copy has
+    /// all of it.
+    fn append_unordered(&mut self, _effects: &mut Vec<u8>) {}
+    /// A piece of a whole copy from `cursor` on, and where the next one starts; `None` after the last.
+    fn piece(&mut self, cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
+        let (mut effects, next) = self.chunk(cursor, crate::difference::END);
+        if next.is_none() {
+            self.append_unordered(&mut effects);
+        }
+        (effects, next)
+    }
     /// As [`crate::Applier::order`].
     fn order(&self) -> u64;
     /// A few spans that follow each other from `from` on, and the bytes of what is in each. At least one; the last of all

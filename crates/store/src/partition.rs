@@ -7,6 +7,7 @@
 mod recording;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use crate::access::{Access, Moment, seconds_of};
 use crate::collection::{self, Change, Collection, Splice};
@@ -26,6 +27,7 @@ use std::cell::Cell;
 use stdx::hash::{hash64, mix64};
 use stdx::limits::DATABASES;
 use stdx::{Random, Wall};
+use transactions::Transactions;
 
 const DATABASES_LEN: usize = DATABASES as usize;
 /// Home slots that one SCAN step looks at per key asked for, as Redis's limit of empty buckets.
@@ -49,6 +51,7 @@ pub struct Partition {
     expiry_turn: u8,
     garbage: Garbage,
     undo: Undo,
+    transactions: Transactions,
 }
 
 impl Partition {
@@ -63,6 +66,7 @@ impl Partition {
             watch: None,
             is_recording: false,
             undo: Undo::default(),
+            transactions: Transactions::default(),
         }
     }
 
@@ -206,6 +210,10 @@ impl Partition {
             Effect::SetCollection { db, key, kind, elements, expire_at } => {
                 self.set_collection(db, key, at, (kind, elements), expire_at, moment);
             }
+            Effect::Transaction { id, record } => {
+                self.transactions.set(id, record);
+                return true;
+            }
             _ => {
                 if !self.apply_to_filter(effect, at, now) {
                     return false;
@@ -342,10 +350,10 @@ impl Partition {
         (0..DATABASES).all(|db| self.len(db) == 0)
     }
 
-    /// Memory that keys, values and tables take, as an allocator would count it; garbage and undo logs are not in it.
+    /// Memory that keys, values, tables and transaction records take, as an allocator would count it; garbage and undo logs are not in it.
     pub fn memory_bytes(&self) -> u64 {
         let databases: usize = self.databases.iter().flatten().map(|database| database.bytes()).sum();
-        databases as u64
+        (databases + self.transactions.bytes()) as u64
     }
 
     /// What the filters of all databases are.
@@ -424,6 +432,7 @@ impl Partition {
 
     /// Removes everything: what is left is as [`Partition::new`] made it, and garbage.
     pub fn clear(&mut self) {
+        self.clear_transactions();
         for db in 0..DATABASES {
             self.flush(db);
             self.note_flush(db);

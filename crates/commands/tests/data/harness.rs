@@ -480,6 +480,7 @@ fn render_effect(effect: &Effect<'_>) -> String {
         Effect::ExpireAt { db, key, at: Some(at) } => format!("expire {db} {} at {}", quote(key), at.0),
         Effect::ExpireAt { db, key, at: None } => format!("persist {db} {}", quote(key)),
         Effect::Flush { db } => format!("flush {db}"),
+        Effect::Transaction { id, record } => format!("transaction {} {}", quote(id), brief(record)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a primary sends to a peer: records from its log, or a copy in chunks.
 
 use super::{ChunkSource, Peer, Primary, Stage, Syncs};
-use crate::difference::{END, Next, salt};
+use crate::difference::{Next, salt};
 use crate::log::Log;
 use crate::message::Message;
 use crate::records::Records;
@@ -108,7 +108,7 @@ fn send_copy(
     while !*sent_all && *in_flight < window(peer.owed_bytes) {
         let (replaces, effects, done) = match &mut peer.difference {
             None => {
-                let (effects, next) = source.chunk(*cursor, END);
+                let (effects, next) = source.piece(*cursor);
                 *cursor = next.unwrap_or_default();
                 (None, effects, next.is_none())
             }
@@ -120,7 +120,11 @@ fn send_copy(
                     continue;
                 }
                 Next::Replace { span, effects } => (Some(span), effects, false),
-                Next::End => (None, Vec::new(), true),
+                Next::End => {
+                    let mut effects = Vec::new();
+                    source.append_unordered(&mut effects);
+                    (None, effects, true)
+                }
             },
         };
         *in_flight += 1;

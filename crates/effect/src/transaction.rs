@@ -1,0 +1,94 @@
+//! What a partition knows of a transaction over several partitions: the bytes in [`Effect::Transaction`].
+//!
+//! ```text
+//! +-------------------------+-----------+--------------------+---------------------------+
+//! | 1 prepared, 2 committed | count u16 | count partitions,  | if prepared: the effects, |
+//! |                         |           | u16 each           | encoded                   |
+//! +-------------------------+-----------+--------------------+---------------------------+
+//! ```
+//! Numbers are little-endian. A transaction has committed if one participant has a committed record, or all have prepared ones.
+//!
+//! [`Effect::Transaction`]: crate::Effect::Transaction
+
+use crate::Corrupt;
+use crate::varint::Reader;
+use stdx::PartitionId;
+
+const PREPARED: u8 = 1;
+const COMMITTED: u8 = 2;
+
+/// One participant's record of a transaction.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TransactionRecord<'a> {
+    /// All partitions that take part.
+    pub participants: Vec<PartitionId>,
+    /// The encoded effects on this partition, which are not applied yet; `None` once the transaction has committed here.
+    pub prepared: Option<&'a [u8]>,
+}
+
+impl<'a> TransactionRecord<'a> {
+    /// Appends the record to `out`.
+    ///
+    /// # Panics
+    /// If there are more participants than a cluster can have partitions.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let count = u16::try_from(self.participants.len()).expect("a cluster counts its partitions in a u16");
+        out.push(if self.prepared.is_some() { PREPARED } else { COMMITTED });
+        out.extend_from_slice(&count.to_le_bytes());
+        out.extend(self.participants.iter().flat_map(|partition| partition.0.to_le_bytes()));
+        out.extend_from_slice(self.prepared.unwrap_or_default());
+    }
+
+    /// Reads a record. The prepared effects are not decoded.
+    ///
+    /// # Errors
+    /// If the state is unknown, the participants are cut short, or bytes follow those of a committed record.
+    pub fn decode(bytes: &'a [u8]) -> Result<Self, Corrupt> {
+        let mut reader = Reader::new(bytes);
+        let state = reader.byte()?;
+        if !matches!(state, PREPARED | COMMITTED) {
+            return Err(reader.corrupt("unknown state of a transaction"));
+        }
+        let count = u16::from_le_bytes(reader.array()?);
+        let participants = (0..count).map(|_| Ok(PartitionId(u16::from_le_bytes(reader.array()?))));
+        let participants = participants.collect::<Result<_, Corrupt>>()?;
+        if state == COMMITTED && !reader.is_empty() {
+            return Err(reader.corrupt("bytes after a committed transaction"));
+        }
+        Ok(TransactionRecord { participants, prepared: (state == PREPARED).then_some(reader.rest()) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The examples of `docs/formats/effects.md`.
+    #[test]
+    fn bytes_are_as_documented() {
+        for (prepared, bytes) in [
+            (Some(&b"\x04\0\x01k"[..]), &b"\x01\x02\0\x07\0\x2c\x01\x04\0\x01k"[..]),
+            (Some(b""), b"\x01\x02\0\x07\0\x2c\x01"),
+            (None, b"\x02\x02\0\x07\0\x2c\x01"),
+        ] {
+            let record = TransactionRecord { participants: vec![PartitionId(7), PartitionId(300)], prepared };
+            let mut out = Vec::new();
+            record.encode(&mut out);
+            assert_eq!(out, bytes);
+            assert_eq!(TransactionRecord::decode(bytes), Ok(record));
+        }
+    }
+
+    #[test]
+    fn damage_is_refused() {
+        for (bytes, what) in [
+            (&b""[..], "cut short"),
+            (b"\x03\0\0", "unknown state of a transaction"),
+            (b"\x01\x01", "cut short"),
+            (b"\x01\x02\0\x07\0\x2c", "cut short"),
+            (b"\x02\x01\0\x07\0\x09", "bytes after a committed transaction"),
+        ] {
+            assert_eq!(TransactionRecord::decode(bytes).expect_err("corrupt").what, what);
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Records of transactions over several partitions: replicated like keys, and opaque here.
+//!
+//! They belong to no database, so a flush leaves them. They are in no digest: a record goes a moment after its transaction has ended,
+//! and copies with the same keys would differ until then.
+
+use super::Partition;
+use crate::memory::allocation_bytes;
+use std::collections::BTreeMap;
+
+/// What an entry takes in the tree besides its record: 32 bytes in nodes that are filled by two thirds or more.
+const ENTRY_BYTES: usize = 48;
+
+/// Records by the ids of their transactions.
+#[derive(Debug, Default)]
+pub(super) struct Transactions {
+    records: BTreeMap<[u8; 16], Box<[u8]>>,
+    bytes: usize,
+}
+
+impl Transactions {
+    /// Sets a record; an empty one removes it.
+    #[inline(never)]
+    pub(super) fn set(&mut self, id: [u8; 16], record: &[u8]) {
+        let bytes_of = |record: &[u8]| ENTRY_BYTES + allocation_bytes(record.len());
+        let former = if record.is_empty() {
+            self.records.remove(&id)
+        } else {
+            self.bytes += bytes_of(record);
+            self.records.insert(id, record.into())
+        };
+        self.bytes -= former.as_deref().map_or(0, bytes_of);
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl Partition {
+    /// All transaction records, in the order of their ids.
+    pub fn transactions(&self) -> impl Iterator<Item = ([u8; 16], &[u8])> {
+        self.transactions.records.iter().map(|(id, record)| (*id, &**record))
+    }
+
+    /// The record of a transaction, if there is one.
+    pub fn transaction(&self, id: [u8; 16]) -> Option<&[u8]> {
+        self.transactions.records.get(&id).map(|record| &**record)
+    }
+
+    /// Removes all transaction records and leaves the keys.
+    pub fn clear_transactions(&mut self) {
+        self.transactions = Transactions::default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use effect::Effect;
+    use stdx::Wall;
+
+    fn set(partition: &mut Partition, id: u8, record: &[u8]) {
+        assert!(partition.apply(&Effect::Transaction { id: [id; 16], record }, 0, Wall(1)));
+    }
+
+    #[test]
+    fn records_are_set_replaced_and_removed() {
+        let mut partition = Partition::new(1);
+        set(&mut partition, 2, &[7; 1_000]);
+        assert!(partition.memory_bytes() > 1_000 && partition.is_empty() && partition.digest() == 0);
+        set(&mut partition, 2, b"two");
+        set(&mut partition, 1, b"one");
+        assert!(partition.memory_bytes() < 1_000);
+        assert!(partition.transactions().eq([([1; 16], &b"one"[..]), ([2; 16], b"two")]));
+        set(&mut partition, 1, b"");
+        set(&mut partition, 3, b"");
+        assert_eq!(
+            (partition.transaction([1; 16]), partition.transaction([2; 16])),
+            (None, Some(&b"two"[..]))
+        );
+        set(&mut partition, 2, b"");
+        assert_eq!(partition.memory_bytes(), 0);
+    }
+
+    #[test]
+    fn records_outlast_a_flush_and_a_roll_back_but_no_clear() {
+        let mut partition = Partition::new(1);
+        partition.begin_undo(crate::Undo::default());
+        set(&mut partition, 1, b"one");
+        assert!(partition.end_undo().is_empty());
+        partition.apply(&Effect::Flush { db: 0 }, 0, Wall(1));
+        assert_eq!(partition.transactions().count(), 1);
+        partition.clear();
+        assert_eq!((partition.transactions().count(), partition.memory_bytes()), (0, 0));
+    }
+}
