@@ -3,9 +3,11 @@
 //! Writers and readers go on through all nodes. In each round a fault begins, often a second one on top of it, and in some rounds a
 //! node joins at the same time and leaves again. When all of it is over the cluster has to become whole by itself, and every
 //! key has to hold what was acknowledged; no read at any time may be older than that (see `registers`). Others contend for the same few
-//! keys: there has to be an order of all that they did that explains what they saw (see `contenders`).
+//! keys: there has to be an order of all that they did that explains what they saw (see `contenders`). Still others run
+//! transactions over several keys, which have to be atomic and strictly serializable (see [`multi_key`]).
 
 mod faults;
+mod multi_key;
 
 use crate::Result;
 use crate::cluster::{Cluster, Options};
@@ -15,16 +17,22 @@ use crate::network::Network;
 use crate::registers::Registers;
 use crate::report::Report;
 use faults::{FAULTS, Fault, Trouble};
+use multi_key::MultiKey;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{self, sleep};
 use std::time::Duration;
 use stdx::Random;
+use workload::Figures;
 
 /// The short pass has the same faults every time: a check of a change is to answer the same for the same code.
 const SHORT_SEED: u64 = 1_496_149_859;
 /// Sizes of clusters, one after the other.
 const SIZES: [usize; 3] = [3, 5, 7];
+/// Operations on several keys that have to be acknowledged over all sizes, in the long form and in the short one.
+const MULTI_KEY_OPERATIONS: (u64, u64) = (1_000_000, 4_000);
+/// Among so many of them every multi-key command of the table has to succeed.
+const COVERAGE_OPERATIONS_MIN: u64 = 50_000;
 const WRITERS: usize = 4;
 const LANES_PER_WRITER: usize = 64;
 /// Keys that a writer reads and writes in one step.
@@ -55,20 +63,44 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let mut random = Random::seeded(seed);
     let mut seen = Seen::default();
     report.note(format!("seed {seed}; {rounds} rounds with each of {sizes:?} nodes"));
+    let operations = context.operations(MULTI_KEY_OPERATIONS.0, MULTI_KEY_OPERATIONS.1);
+    let operations_per_round = operations.div_ceil((rounds * sizes.len() as u64).max(1));
+    let mut figures = Figures::default();
     for &nodes in sizes {
         // One more host, for the node that comes and goes.
         let network = Network::new(nodes + 1)?;
         let registers =
             Registers::tagged(&format!("nemesis:{nodes}"), WRITERS * LANES_PER_WRITER, Vec::new(), BATCH);
         let contenders = Contenders::new(&format!("contested:{nodes}"));
-        let played = network.at_clients(|| {
-            play(context, (&network, nodes), rounds, (&registers, &contenders), &mut random, &mut seen)
-        });
-        judge(&mut report, nodes, &registers, played);
-        judge_order(&mut report, nodes, &contenders);
+        let multi_key = context.multi_key.then(|| MultiKey::new(seed ^ nodes as u64));
+        let load = Load { registers, contenders, multi_key, operations_per_round };
+        let played =
+            network.at_clients(|| play(context, (&network, nodes), rounds, &load, &mut random, &mut seen));
+        judge(&mut report, nodes, &load.registers, played);
+        judge_order(&mut report, nodes, &load.contenders);
+        if let Some(multi_key) = &load.multi_key {
+            figures.add(&multi_key.judge(&mut report, nodes, &context.artefacts())?);
+        }
+    }
+    if context.multi_key {
+        report.at_least("multi-key operations", figures.multi_key as f64, operations as f64, "");
+        if operations >= COVERAGE_OPERATIONS_MIN {
+            let missing = figures.never_succeeded();
+            missing.iter().for_each(|name| report.note(format!("{name} never succeeded")));
+            report.exactly("multi-key commands that never succeeded", missing.len() as u64, 0);
+        }
     }
     report.note(format!("{} kinds of faults, {} pairs", seen.kinds.len(), seen.pairs.len()));
     Ok(report)
+}
+
+/// What clients do on one cluster.
+struct Load {
+    registers: Registers,
+    contenders: Contenders,
+    multi_key: Option<MultiKey>,
+    /// A round lasts until it has had its share of the multi-key operations.
+    operations_per_round: u64,
 }
 
 /// The kinds of faults that have happened, alone and together.
@@ -122,7 +154,7 @@ fn play(
     context: &Context,
     (network, nodes): (&Network, usize),
     rounds: u64,
-    (registers, contenders): (&Registers, &Contenders),
+    Load { registers, contenders, multi_key, operations_per_round }: &Load,
     random: &mut Random,
     seen: &mut Seen,
 ) -> Result<Duration> {
@@ -131,8 +163,11 @@ fn play(
     options.machines = true;
     let mut cluster = Cluster::formed(&context.binary, &options)?;
     let addresses = cluster.addresses();
+    if multi_key.is_some() {
+        MultiKey::load_library(&addresses[0])?;
+    }
     let stop = AtomicBool::new(false);
-    let played = thread::scope(|scope| {
+    let played: Result<Duration> = thread::scope(|scope| {
         for writer in 0..WRITERS {
             let own = writer * LANES_PER_WRITER..(writer + 1) * LANES_PER_WRITER;
             let (random, stop, nodes) = (Random::seeded(random.next_u64()), &stop, &addresses);
@@ -147,6 +182,13 @@ fn play(
                 (Random::seeded(random.next_u64()), &stop, &addresses[session % addresses.len()]);
             scope.spawn(move || contenders.contend_until((session, node), stop, PACE, random));
         }
+        if let Some(multi_key) = multi_key {
+            for number in 0..multi_key::CLIENTS.len() {
+                let (random, stop, nodes) =
+                    (Random::seeded(!(context.seed + number as u64)), &stop, &addresses);
+                scope.spawn(move || multi_key.work_until(number, nodes, stop, random));
+            }
+        }
         let start = random.below(FAULTS.len() as u64) as usize;
         let mut stage = Stage { cluster: &mut cluster, network, nodes, seen };
         let played = (0..rounds).try_fold(Duration::ZERO, |slowest, round| {
@@ -154,6 +196,11 @@ fn play(
             let healed =
                 stage.play_round(fault, random).map_err(|error| format!("round {round}: {error}"))?;
             registers.verify_closed(&addresses);
+            if let Some(multi_key) = multi_key {
+                // First the audit: the limit for locks counts from the moment when the cluster is whole.
+                multi_key.audit(&addresses)?;
+                multi_key.await_operations((round + 1) * operations_per_round)?;
+            }
             Ok(slowest.max(healed))
         });
         stop.store(true, Relaxed);
@@ -161,7 +208,9 @@ fn play(
     });
     registers.verify_all(&addresses);
     contenders.decide_all(&addresses[0]);
-    played
+    let slowest = played?;
+    multi_key.iter().try_for_each(|multi_key| multi_key.audit(&addresses))?;
+    Ok(slowest)
 }
 
 struct Stage<'a> {
