@@ -8,7 +8,7 @@
 //! Replies must not depend on chance or time, so the single-key commands are a fixed choice for each type.
 
 mod arguments;
-mod model;
+pub(crate) mod model;
 mod search;
 
 pub(crate) use search::{STEPS_MAX, check};

@@ -132,3 +132,63 @@ impl KeyGroup {
         self.history.iter().filter(|operation| !operation.is_refused()).count() + self.open
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::generic::model::Model;
+    use crate::operation::Outcome;
+    use crate::violation::Anomaly;
+    use std::collections::BTreeSet;
+    use stdx::Mono;
+
+    /// Runs the next command of an operation; false if it has none left.
+    fn step(group: &KeyGroup, store: &mut Model, operation: &mut Operation, random: &mut Random) -> bool {
+        let Some(command) = operation.commands.get(operation.replies.len()) else { return false };
+        operation.replies.push(store.call(command));
+        if operation.form == (Form::Watch { reads: operation.replies.len() }) {
+            group.complete(operation, random);
+        }
+        true
+    }
+
+    /// What is found in 30 groups on one store that runs operations in pairs. In `interleaved_share` of the pairs, one runs
+    /// after the first command of the other.
+    fn anomalies(workload: Workload, interleaved_share: f64) -> BTreeSet<Anomaly> {
+        let (mut random, mut found) = (Random::seeded(1), BTreeSet::new());
+        for _ in 0..30 {
+            let mut group = KeyGroup::new(workload, "group".to_owned(), &mut random);
+            let mut store = Model::restore(&Vec::new());
+            while !group.is_full() {
+                let mut pair = [group.generate(&mut random), group.generate(&mut random)];
+                if random.chance(interleaved_share) {
+                    step(&group, &mut store, &mut pair[1], &mut random);
+                }
+                let now = Mono(group.history.len() as u64);
+                for mut operation in pair {
+                    while step(&group, &mut store, &mut operation, &mut random) {}
+                    if let Form::Script(script) = &mut operation.form {
+                        script.stops_at_error = false;
+                    }
+                    (operation.begun, operation.ended, operation.outcome) = (now, now, Outcome::Committed);
+                    group.history.push(operation);
+                }
+            }
+            found.extend(group.check().iter().map(|violation| violation.anomaly));
+        }
+        found
+    }
+
+    #[test]
+    fn every_workload_accepts_a_serial_store_and_exposes_one_without_isolation() {
+        for (workload, interleaved_share, anomaly) in [
+            (Workload::Append, 0.1, Anomaly::Cycle),
+            (Workload::Bank, 0.1, Anomaly::WrongTotal),
+            (Workload::Generic, 1.0, Anomaly::NotLinearizable),
+        ] {
+            assert_eq!(anomalies(workload, 0.0), BTreeSet::new(), "{workload:?}");
+            let found = anomalies(workload, interleaved_share);
+            assert!(found.contains(&anomaly), "{workload:?}: {found:?}");
+        }
+    }
+}

@@ -16,14 +16,14 @@ use store::Partition;
 const NOW: Wall = Wall(1_700_000_000_000);
 
 /// All keys with their values; empty at first.
-pub(super) type State = Vec<u8>;
+pub(crate) type State = Vec<u8>;
 
-pub(super) struct Model {
+pub(crate) struct Model {
     store: Partition,
 }
 
 impl Model {
-    pub(super) fn restore(state: &State) -> Model {
+    pub(crate) fn restore(state: &State) -> Model {
         let mut store = Partition::new(0);
         for effect in effect::decode(state) {
             let effect = effect.expect("a state is encoded effects");
@@ -51,7 +51,7 @@ impl Model {
         replies
     }
 
-    pub(super) fn call(&mut self, line: &CommandLine) -> Value {
+    pub(crate) fn call(&mut self, line: &CommandLine) -> Value {
         let mut out = Vec::new();
         with_args(line, |command, args| self.run(&command.run, args, &mut out));
         protocol::decode(&out).expect("a valid reply").expect("a whole reply").0
