@@ -164,8 +164,17 @@ impl Cluster {
     /// # Errors
     /// As for [`Cluster::start`].
     pub(crate) fn add_node(&mut self) -> Result<usize> {
+        self.add_node_of(&self.binary.clone())
+    }
+
+    /// The same with another server program.
+    ///
+    /// # Errors
+    /// As for [`Cluster::start`].
+    pub(crate) fn add_node_of(&mut self, binary: &Path) -> Result<usize> {
         self.define_node()?;
         let index = self.nodes.len() - 1;
+        self.nodes[index].set_binary(binary)?;
         self.nodes[index].start()?;
         Ok(index)
     }
@@ -317,6 +326,16 @@ impl Node {
             .spawn()
             .map_err(|error| format!("{program}: {error}"))?;
         self.child = Some(child);
+        Ok(())
+    }
+
+    /// Runs another server program from the next start on.
+    ///
+    /// # Errors
+    /// When the command line starts no server.
+    pub(crate) fn set_binary(&mut self, binary: &Path) -> Result<()> {
+        let place = self.command.windows(2).position(|words| words[1] == "server");
+        self.command[place.ok_or("the command line starts no server")?] = binary.display().to_string();
         Ok(())
     }
 

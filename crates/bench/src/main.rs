@@ -26,6 +26,7 @@ mod lines;
 mod load;
 mod machine;
 mod mixed;
+mod multi_key;
 mod network;
 mod peers;
 mod placement;

@@ -26,6 +26,7 @@ mod redis_benchmark;
 mod redis_tests;
 mod restart;
 mod severed;
+mod upgrade;
 
 use crate::context::Context;
 use crate::report::Report;
@@ -77,6 +78,11 @@ pub(crate) const LINES: &[Line] = &[
         run: nemesis::run,
     },
     Line { name: "join-leave", what: "a fourth node joins and leaves under load", run: join_leave::run },
+    Line {
+        name: "upgrade",
+        what: "a rolling upgrade from the released server under load",
+        run: upgrade::run,
+    },
     Line {
         name: "migration",
         what: "kill -9 of a random node while the partitions that are written move",
