@@ -26,6 +26,7 @@ mod redis_benchmark;
 mod redis_tests;
 mod restart;
 mod severed;
+mod transactions;
 mod upgrade;
 
 use crate::context::Context;
@@ -49,6 +50,11 @@ pub(crate) const LINES: &[Line] = &[
         name: "cross-node",
         what: "random operations through random nodes, each read back through another",
         run: cross_node::run,
+    },
+    Line {
+        name: "transactions",
+        what: "commands over several primaries behave as on one Redis",
+        run: transactions::run,
     },
     Line { name: "kill", what: "kill -9 of a random node under write load", run: kill::run },
     Line {
