@@ -35,6 +35,7 @@ mod processors;
 mod registers;
 mod report;
 mod resp_client;
+mod transaction_cost;
 
 use context::Context;
 use lines::{LINES, Line};
@@ -58,6 +59,7 @@ fn main() -> ExitCode {
         Some(("durability", rest)) => return durability::main(rest),
         Some(("hitratio", rest)) => return hitratio::main(rest),
         Some(("expiry", rest)) => return expiry::main(rest),
+        Some((transaction_cost::NAME, rest)) => return transaction_cost::main(rest),
         Some((floor::NAME, rest)) => return floor::main(rest),
         _ => {}
     }
@@ -88,7 +90,7 @@ fn usage() -> String {
     for line in LINES {
         text.push_str(&format!("  {:<16} {}\n", line.name, line.what));
     }
-    text.push_str("\nor: acceptance peers|hitratio|durability|expiry [--help]\n");
+    text.push_str("\nor: acceptance peers|hitratio|durability|expiry|transaction-cost [--help]\n");
     text
 }
 

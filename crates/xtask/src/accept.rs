@@ -71,13 +71,17 @@ fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
 /// # Errors
 /// As for [`accept`], and for a name that is none.
 pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
-    let (name, rest) = arguments
-        .split_first()
-        .ok_or("which bench: latency, http, lua, memory, peers, hitratio, durability or expiry?")?;
+    let (name, rest) = arguments.split_first().ok_or(
+        "which bench: latency, http, lua, memory, peers, hitratio, durability, expiry or transactions?",
+    )?;
     match name.as_str() {
         "peers" => {
             install_peers(root)?;
             return comparison(root, arguments);
+        }
+        "transactions" => {
+            install_peers(root)?;
+            return comparison(root, &with_name("transaction-cost", rest));
         }
         "hitratio" | "durability" | "expiry" => {
             install_packages(root, REDIS_PACKAGES)?;

@@ -49,6 +49,8 @@ usage: cargo xtask COMMAND
                              hit ratios of recorded traces, beside Redis and simulators
   bench durability [set] [recovery] [snapshot] [--short] [--rounds N]
                              what persistence costs and how fast data come back, beside Redis
+  bench transactions [--short] [--rounds N] [--binary PATH]
+                             CPU time per request over three nodes, beside one Valkey with a replica
   bench expiry [dead-keys|burst|memory].. [--short] [--rounds N] [--seconds S] [--seed N]
                              dead keys held, latency while a million expire, memory above its limit; beside Redis
   campaign kill|restart|pause|isolated|severed|nemesis|migration|false-failovers|cross-node|malformed [--rounds N] [--operations N] [--seed N]

@@ -89,6 +89,20 @@ impl Target {
         Ok(Target { name: REDIS, version, kind: Kind::Redis, program })
     }
 
+    /// The Valkey that is installed in the checkout at `root`.
+    ///
+    /// # Errors
+    /// When it does not run, or was built without jemalloc.
+    pub(crate) fn valkey(root: &Path) -> Result<Target> {
+        let program = root.join(VALKEY_PROGRAM);
+        let version = version(&program, "--version")
+            .map_err(|error| format!("{error}: cargo xtask bench peers installs Valkey"))?;
+        if !version.contains("malloc=jemalloc") {
+            return Err(format!("the baseline is Valkey with jemalloc, this is {version}").into());
+        }
+        Ok(Target { name: VALKEY, version, kind: Kind::Valkey, program })
+    }
+
     /// A server that does nothing, see `floor`: with a log that is on the disk before it answers, or without.
     ///
     /// # Errors
@@ -184,16 +198,11 @@ pub(super) fn targets(settings: &Settings, results: &mut Results) -> Result<Vec<
 
 /// The baseline of all ratios.
 fn valkey(settings: &Settings, results: &mut Results) -> Result<Target> {
-    let program = settings.root.join(VALKEY_PROGRAM);
-    let version = version(&program, "--version")
-        .map_err(|error| format!("{error}: cargo xtask bench peers installs Valkey"))?;
-    if !version.contains("v=9.1") {
-        results.notes.push(format!("the limits are for Valkey 9.1, this is {version}"));
+    let target = Target::valkey(&settings.root)?;
+    if !target.version.contains("v=9.1") {
+        results.notes.push(format!("the limits are for Valkey 9.1, this is {}", target.version));
     }
-    if !version.contains("malloc=jemalloc") {
-        return Err(format!("the baseline is Valkey with jemalloc, this is {version}").into());
-    }
-    Ok(Target { name: VALKEY, version, kind: Kind::Valkey, program })
+    Ok(target)
 }
 
 /// HyperCache on every event loop that it has and that runs here, io_uring last.

@@ -1,0 +1,178 @@
+//! `acceptance transaction-cost`, run by `cargo xtask bench transactions`: what requests over several nodes cost.
+//!
+//! The figure is server CPU time per request, summed over three default nodes, as a multiple of that of one Valkey and its
+//! replica. A request is a workload's whole sequence of commands. `valkey-benchmark` sends it on 50 connections to one node,
+//! with 100,000 keys, and stops at the first error reply. The servers take turns, and the ratio is that of the medians.
+
+use crate::Result;
+use crate::cluster::{Cluster, Options};
+use crate::context::Context;
+use crate::multi_key::{Tags, execute};
+use crate::peers::servers::{BOTH_PROCESSORS, Running, Target, cpu_of};
+use crate::report::Report;
+use crate::resp_client::{Reply, RespClient};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+/// Its name on the command line.
+pub(crate) const NAME: &str = "transaction-cost";
+const USAGE: &str =
+    "usage: acceptance transaction-cost [--short] [--rounds N] [--operations N] [--binary PATH]";
+/// From the repository's root.
+const LOAD_PROGRAM: &str = ".tools/valkey/bin/valkey-benchmark";
+const NODES: usize = 3;
+const CONNECTIONS: &str = "50";
+const KEYS: &str = "100000";
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A sequence of commands, with spaces between arguments, and the most that it may cost as a multiple of Valkey.
+///
+/// The hot keys `$second` and `$third` have those nodes as primaries, and clients connect to the first. With fixed names the
+/// figures would depend on the random ids of the nodes.
+struct Workload {
+    name: &'static str,
+    commands: &'static [&'static str],
+    ratio_max: f64,
+}
+
+const WORKLOADS: &[Workload] = &[
+    Workload {
+        name: "MULTI with two counters",
+        commands: &["MULTI", "INCR a:__rand_int__", "INCR b:__rand_int__", "EXEC"],
+        ratio_max: 3.0,
+    },
+    Workload {
+        name: "MULTI with hot keys",
+        commands: &[
+            "MULTI",
+            "HSET job:__rand_int__ state queued",
+            "SADD $second default",
+            "LPUSH $third __rand_int__",
+            "LTRIM $third 0 999",
+            "EXEC",
+        ],
+        ratio_max: 4.0,
+    },
+    Workload {
+        name: "script with two declared keys",
+        commands: &[
+            "EVAL redis.call('decr',KEYS[1]);return(redis.call('incr',KEYS[2])) 2 a:__rand_int__ b:__rand_int__",
+        ],
+        ratio_max: 4.0,
+    },
+    Workload {
+        name: "script with a hot and an undeclared key",
+        commands: &[
+            "EVAL redis.call('incr',KEYS[1]);return(redis.call('incr','job:'..ARGV[1])) 1 $second __rand_int__",
+        ],
+        ratio_max: 4.0,
+    },
+    Workload {
+        name: "LPUSH, LMOVE, RPOP",
+        commands: &["LPUSH $second __rand_int__", "LMOVE $second $third RIGHT LEFT", "RPOP $third"],
+        ratio_max: 5.0,
+    },
+];
+
+/// The processes whose CPU time counts, and the one that clients connect to.
+struct Servers {
+    address: SocketAddr,
+    pids: Vec<u32>,
+}
+
+/// Measures every workload and prints the figures.
+pub(crate) fn main(arguments: &[String]) -> ExitCode {
+    if arguments.iter().any(|argument| argument == "--help") {
+        println!("{USAGE}");
+        return ExitCode::SUCCESS;
+    }
+    let context = match Context::parse(arguments) {
+        Ok((names, context)) if names.is_empty() => Ok(context),
+        Ok((names, _)) => Err(format!("unexpected arguments {names:?}").into()),
+        Err(error) => Err(error),
+    };
+    let report = match context {
+        Ok(context) => measure(&context).unwrap_or_else(|error| Report::broken(&error.to_string())),
+        Err(error) => {
+            eprintln!("acceptance {NAME}: {error}\n\n{USAGE}");
+            return ExitCode::from(crate::EXIT_USAGE);
+        }
+    };
+    report.rows().iter().for_each(|row| println!("{row}"));
+    if report.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn measure(context: &Context) -> Result<Report> {
+    let valkey = Target::valkey(&context.root)?;
+    let primary = Running::start(&valkey, BOTH_PROCESSORS, 1)?;
+    let mut client = RespClient::connect(primary.address, TIMEOUT)?;
+    execute(&mut client, &["CONFIG SET repl-diskless-sync-delay 0"])?;
+    let follow =
+        ["--replicaof".to_owned(), primary.address.ip().to_string(), primary.address.port().to_string()];
+    let replica = Running::start_with(&valkey, BOTH_PROCESSORS, 1, &follow)?;
+    if execute(&mut client, &["SET replicated yes", "WAIT 1 20000"])? != Reply::Integer(1) {
+        return Err("Valkey's replica has not caught up".into());
+    }
+    let theirs = Servers { address: primary.address, pids: vec![primary.pid(), replica.pid()] };
+    let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
+    let pids = cluster.nodes.iter().map(|node| node.pid()).collect::<Result<_>>()?;
+    let ours = Servers { address: cluster.nodes[0].address.resp, pids };
+    let tags = Tags::find(&cluster.addresses())?;
+    let hot_keys = [("$second", 1), ("$third", 2)].map(|(name, node)| (name, tags.key(node)));
+
+    let mut report = Report::default();
+    report.note(format!("{}; baseline {}", Target::hypercache(&context.binary)?.version, valkey.version));
+    let (program, requests) = (context.root.join(LOAD_PROGRAM), context.operations(200_000, 10_000));
+    for workload in WORKLOADS {
+        let with_keys = |command: &&str| {
+            hot_keys.iter().fold((*command).to_owned(), |command, (name, key)| command.replace(name, key))
+        };
+        let commands: Vec<String> = workload.commands.iter().map(with_keys).collect();
+        let mut samples = [Vec::new(), Vec::new()];
+        for _ in 0..context.rounds(5, 1).max(1) {
+            for (servers, samples) in [&ours, &theirs].into_iter().zip(&mut samples) {
+                let cost = servers.cpu_us_per_request(&program, &commands, requests);
+                samples.push(cost.map_err(|error| format!("{}: {error}", workload.name))?);
+            }
+        }
+        let [ours_us, theirs_us] = samples.map(|mut samples| {
+            samples.sort_by(f64::total_cmp);
+            samples[samples.len() / 2]
+        });
+        report.note(format!("{}: {ours_us:.1} us per request, Valkey {theirs_us:.1} us", workload.name));
+        report.at_most(workload.name, ours_us / theirs_us, workload.ratio_max, "x");
+    }
+    Ok(report)
+}
+
+impl Servers {
+    /// Sends `commands` as one request, `requests` times, to servers that start empty.
+    fn cpu_us_per_request(&self, program: &Path, commands: &[String], requests: u64) -> Result<f64> {
+        execute(&mut RespClient::connect(self.address, TIMEOUT)?, &["FLUSHALL"])?;
+        let mut load = Command::new(program);
+        load.args(["-h", &self.address.ip().to_string(), "-p", &self.address.port().to_string()]);
+        // The program counts the commands of a sequence one by one.
+        load.args([
+            "-q",
+            "-c",
+            CONNECTIONS,
+            "-r",
+            KEYS,
+            "-n",
+            &(requests * commands.len() as u64).to_string(),
+        ]);
+        load.arg("--").args(commands.join(" ; ").split(' '));
+        let before = self.cpu()?;
+        let output = load.output().map_err(|error| format!("{}: {error}", program.display()))?;
+        if !output.status.success() {
+            return Err(format!("valkey-benchmark: {}", String::from_utf8_lossy(&output.stderr)).into());
+        }
+        Ok((self.cpu()? - before).as_secs_f64() * 1e6 / requests as f64)
+    }
+
+    fn cpu(&self) -> Result<Duration> {
+        self.pids.iter().map(|pid| cpu_of(*pid)).sum()
+    }
+}
