@@ -11,6 +11,8 @@
 //! id. For the same reason a directory with a log but without `node.json` is refused instead of given a new id. The
 //! incarnation grows with every start and is on disk before anybody hears of it.
 
+#[cfg(test)]
+mod fixtures;
 mod log;
 mod replace;
 

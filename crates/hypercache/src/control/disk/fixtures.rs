@@ -1,0 +1,46 @@
+//! Raft logs written by real servers, kept for ever: every later release has to open them. They are never written again; a
+//! new format gets new files beside them.
+//!
+//! Each is the log of `node-1` in a cluster of `node-1`, `node-2` and a witness, with 16 partitions, a user `app` and a
+//! library `kept`. A log with a snapshot has had more than a thousand entries, from repeated changes of that user.
+
+use cluster::{ClusterMap, FeatureLevel};
+use std::path::Path;
+
+use super::{RAFT_LOG, RaftLog};
+
+/// The map in a copy of the fixture: opening a log may write to it.
+fn map_of(fixture: &str) -> ClusterMap {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (fixtures, copy) =
+        (Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures"), dir.path().join(RAFT_LOG));
+    std::fs::copy(fixtures.join("raft-log").join(fixture), &copy).expect("the fixture exists");
+    cluster::raft::last_map(&RaftLog::new(copy)).expect("it opens")
+}
+
+#[test]
+fn raft_logs_of_every_format_open() {
+    for (fixture, level) in [
+        // By the first release.
+        ("format-1-entries.raft", FeatureLevel::BASE),
+        ("format-1-snapshot.raft", FeatureLevel::BASE),
+        // The first of those after a rolling upgrade.
+        ("format-2-upgraded.raft", FeatureLevel::TRANSACTIONS),
+        // Of a cluster that was created at level 2.
+        ("format-2-entries.raft", FeatureLevel::TRANSACTIONS),
+        ("format-2-snapshot.raft", FeatureLevel::TRANSACTIONS),
+    ] {
+        let map = map_of(fixture);
+        map.check().expect("a sound map");
+        assert_eq!((map.feature_level(), map.partitions), (level, 16), "{fixture}");
+        let mut members: Vec<_> =
+            map.members.values().map(|member| (&*member.name, member.is_witness())).collect();
+        members.sort_unstable();
+        assert_eq!(members, [("node-1", false), ("node-2", false), ("witness", true)], "{fixture}");
+        assert!(map.assignments.iter().all(|assignment| assignment.in_sync.len() == 2), "{fixture}");
+        assert!(
+            map.users.entries.contains_key("app") && map.libraries.entries.contains_key("kept"),
+            "{fixture}"
+        );
+    }
+}
