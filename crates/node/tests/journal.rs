@@ -388,3 +388,25 @@ fn a_copy_is_lost_when_its_partition_begins_anew() {
     drop(copy);
     assert_eq!(node.shared.copy_partition(partition), Ok(Vec::new()));
 }
+
+#[test]
+fn transaction_records_are_restored_and_go_into_the_next_snapshot() {
+    let platform = Arc::new(single::platform::TestPlatform::default());
+    let (shared, partition) =
+        (Shared::new(single::config(1), Clock::manual(NOW), platform, 7), PartitionId(3));
+    let encoded = |records: &[(u8, &[u8])]| {
+        let mut effects = effect::RecordBuilder::new();
+        for &(id, record) in records {
+            effects.push(&effect::Effect::Transaction { id: [id; 16], record });
+        }
+        effects.take()
+    };
+    shared.restore_cluster(1, 256);
+    assert!(shared.restore(
+        partition,
+        &encoded(&[(1, b"first"), (2, b"over"), (1, b"second"), (2, b"")]),
+        NOW
+    ));
+    shared.restored(partition, Epoch(1), Seq::default());
+    assert_eq!(shared.copy_partition(partition), Ok(vec![encoded(&[(1, b"second")])]));
+}

@@ -205,7 +205,7 @@ fn ranges(partitions: impl Iterator<Item = PartitionId>) -> String {
 }
 
 fn render_extracted(file: &Path, extracted: &Extracted) -> String {
-    let Extracted { keys, expired, loading, partial } = extracted;
+    let Extracted { keys, expired, loading, transactions, partial } = extracted;
     let file = file.display();
     let mut text =
         format!("\n{keys} keys are in {file}; load them with `redis-cli -p PORT --pipe < {file}`\n");
@@ -214,6 +214,18 @@ fn render_extracted(file: &Path, extracted: &Extracted) -> String {
     }
     if *loading > 0 {
         text += &format!("{loading} filters that were being loaded by LOADCHUNK are left out\n");
+    }
+    if transactions.committed > 0 {
+        let count = transactions.committed;
+        text += &format!(
+            "{count} transactions had committed and were not applied yet; their writes are included\n"
+        );
+    }
+    if transactions.undecided > 0 {
+        let count = transactions.undecided;
+        text += &format!(
+            "{count} transactions are undecided in this directory; their prepared writes are left out\n"
+        );
     }
     text + &lines(partial.iter().map(partial_line))
 }

@@ -5,6 +5,8 @@
 //! damaged one made. So a key of such a partition may have an older value, or be there again although it was deleted; the
 //! outcome says which partitions that concerns. All data is in memory meanwhile, as in the node.
 
+mod transactions;
+
 use commands::generic::payload::{dump_collection, dump_filter};
 use effect::{Effect, Elements, Kind};
 use persistence::{Damage, Disk, Plan, Progress, RecoveryError, RecoverySink, Share};
@@ -14,6 +16,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use stdx::{PartitionId, Seq, Wall};
 use store::{Filter, Partition};
+use transactions::Unfinished;
 
 /// What keys are hashed under here; nobody chooses keys against a process of this kind.
 const HASH_SEED: u64 = 0;
@@ -42,6 +45,8 @@ pub(crate) struct Extracted {
     pub(crate) expired: u64,
     /// Filters that were being loaded piece by piece, which no single command makes.
     pub(crate) loading: u64,
+    /// Transactions over several partitions that were under way when the log ended.
+    pub(crate) transactions: Unfinished,
     /// Partitions that are not complete in the file.
     pub(crate) partial: Vec<Partial>,
 }
@@ -59,6 +64,8 @@ pub(crate) fn extract(
     let plan = Plan::read_leniently(disk, Arc::new(Progress::default()))?;
     let mut rebuilt = Rebuilt { now, partitions: BTreeMap::new() };
     let partial = replay(&plan, &mut rebuilt)?;
+    let transactions =
+        transactions::finish(&mut rebuilt, |partition| partial.iter().all(|one| one.partition != partition));
     let mut writer = CommandWriter { out, now, db: 0, bytes: Vec::new(), done: Extracted::default() };
     let mut keys = BTreeMap::new();
     for (number, partition) in &rebuilt.partitions {
@@ -68,7 +75,7 @@ pub(crate) fn extract(
     }
     let keys_of = |partition| keys.get(&partition).copied().unwrap_or_default();
     let partial = partial.into_iter().map(|one| Partial { keys: keys_of(one.partition), ..one });
-    Ok(Extracted { partial: partial.collect(), ..writer.done })
+    Ok(Extracted { partial: partial.collect(), transactions, ..writer.done })
 }
 
 /// Rebuilds all partitions as far as they are sound; those that are not complete, without their keys.
