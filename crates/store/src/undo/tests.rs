@@ -42,6 +42,10 @@ fn state(partition: &Partition) -> Vec<String> {
             if !has_tables_or_chunks {
                 line += &format!(" {} bytes, stored {}", node.bytes(), hash64(0, node.stored()));
             }
+            if let ValueRef::String(_) = value {
+                // The encoding of a long string does not tell whether it was changed in place.
+                line += &format!(" kind {}", node.kind());
+            }
             if let ValueRef::Stream(stream) = value {
                 let trimmed = stream.trimmed(Trim::Length(stream.len() / 2), true, None);
                 line += &format!(" {} {:?} {trimmed:?}", stream.blocks_len(), stream.newest_id());
