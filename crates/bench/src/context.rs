@@ -10,8 +10,6 @@ pub(crate) struct Context {
     pub(crate) binary: PathBuf,
     /// True for the sizes that continuous integration uses.
     pub(crate) short: bool,
-    /// `nemesis` runs the multi-key workloads too.
-    pub(crate) multi_key: bool,
     /// Overrides a run's number of rounds.
     pub(crate) rounds: Option<u64>,
     /// Overrides a run's number of operations or cases.
@@ -36,7 +34,6 @@ impl Context {
         let mut context = Context {
             binary: root.join("target/release/hypercache"),
             short: false,
-            multi_key: false,
             rounds: None,
             operations: None,
             families: Vec::new(),
@@ -50,7 +47,6 @@ impl Context {
             let mut value = || rest.next().ok_or(format!("{argument} needs a value"));
             match argument.as_str() {
                 "--short" => context.short = true,
-                "--multi-key" => context.multi_key = true,
                 "--rounds" => context.rounds = Some(value()?.parse()?),
                 "--family" => context.families.push(value()?.clone()),
                 "--operations" | "--commands" => context.operations = Some(value()?.parse()?),

@@ -1,67 +1,68 @@
-//! Commands whose keys have different primaries: what can be done with copies of the values, and how the outcome is made true.
+//! What a transaction needs to know of commands whose keys have different primaries, and how values travel between them.
 //!
-//! The node that is asked fetches every value ([`fetch`]), runs the command on a scratch partition, and answers; what the command
-//! changed there goes to the primaries of the changed keys ([`apply`]), one after the other, as effects. The values are those of
-//! slightly different moments, which every reader of several servers has to live with. Where the outcome depends on a value that is
-//! changed, the change is made only if that is still the value that was fetched; else all of it begins anew.
+//! Any such command can run on copies of its operands ([`fetch`]), after which its effects on the copies are applied to the keys
+//! ([`apply`]). One that moves a single element needs no copies ([`transfer`]).
 
 use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
+use crate::error::CommandError;
 use crate::generic::rename::destination_of_copy;
-use crate::table::{Command, lookup};
+use crate::table::{Command, KeyFlags, lookup};
 use effect::RecordBuilder;
 use protocol::Reply;
-use stdx::hash::hash64;
+use std::collections::BTreeMap;
 
-/// Seed of digests of fetched values: the same everywhere.
-const DIGEST_SEED: u64 = 0x6163_726f_7373_2121;
-/// The reply of [`apply`] when it was done.
-pub const APPLIED: &[u8] = b"+OK\r\n";
-/// The reply of [`apply`] when the value is another one by now, and nothing was done.
-pub const CHANGED: &[u8] = b"+CHANGED\r\n";
-/// The condition of [`apply`] that always holds.
-pub const ANY: &[u8] = b"";
-
-/// How a command that writes can be run on keys of different primaries.
+/// A key that a command names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Across {
-    /// It changes one key, whatever was there: the write of that key decides.
-    Store,
-    /// What it changes depends on the values: each change is made only on the value that was fetched.
-    Compare,
-    /// It takes an element from one key and adds it to another: taking decides.
-    Transfer,
-    /// It changes several keys or none: they are reserved for it meanwhile.
-    Together,
+pub struct Operand<'a> {
+    /// Its database: COPY may name another one for its destination.
+    pub db: u8,
+    /// The key.
+    pub key: &'a [u8],
+    /// The command looks at most whether it exists.
+    pub is_overwritten: bool,
 }
 
-/// How this command can be run on keys of different primaries; `None` if it cannot.
-pub fn across(command: &Command) -> Option<Across> {
-    match command.name {
-        "sinterstore" | "sunionstore" | "sdiffstore" | "zinterstore" | "zunionstore" | "zdiffstore"
-        | "zrangestore" | "geosearchstore" | "georadius" | "georadiusbymember" | "bitop" | "sort" => {
-            Some(Across::Store)
-        }
-        "pfmerge" | "rename" | "renamenx" | "copy" => Some(Across::Compare),
-        "lmove" | "rpoplpush" | "smove" | "blmove" | "brpoplpush" => Some(Across::Transfer),
-        "msetnx" => Some(Across::Together),
-        _ => None,
+/// What [`fetch`] has answered.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Fetched {
+    /// The effect that sets the key, encoded; nothing if there is no such key.
+    Value(Vec<u8>),
+    /// It takes so many bytes of memory, which is more than was asked for.
+    Large(u64),
+}
+
+/// The commands by which one element goes from the first key of a command to its second.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Transfer {
+    /// Answers with the element of a list, or whether a set has the member.
+    pub look: &'static [u8],
+    /// Where the element of a list is; `None` for a set, whose member is the command's fourth word.
+    pub index: Option<&'static [u8]>,
+    /// Answers with the length of a key, if that is of the right type.
+    pub len: &'static [u8],
+    /// Adds the element.
+    pub add: &'static [u8],
+    /// Takes it away.
+    pub take: &'static [u8],
+}
+
+/// The keys that the words of a command name, each once.
+pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a>> {
+    let other_db = if command.name == "copy" { destination_of_copy(args) } else { None };
+    let mut all: BTreeMap<(u8, &[u8]), bool> = BTreeMap::new();
+    for (at, flags) in command.keys_with_flags(args) {
+        let Some(key) = args.get(at) else { continue };
+        // Redis marks the destination of SINTERSTORE in the second way.
+        let is_overwritten = flags.has(KeyFlags::OW) || flags == KeyFlags::RW.with(KeyFlags::UPDATE);
+        *all.entry((other_db.filter(|_| is_overwritten).unwrap_or(db), key)).or_insert(true) &=
+            is_overwritten;
     }
+    all.into_iter().map(|((db, key), is_overwritten)| Operand { db, key, is_overwritten }).collect()
 }
 
-/// The keys that the words of a command name, each with its database: COPY may name another one for its destination.
-pub fn places(command: &Command, args: Args<'_>, db: u8) -> Vec<(u8, Vec<u8>)> {
-    let last = if command.name == "copy" { destination_of_copy(args) } else { None };
-    let mut places: Vec<(u8, Vec<u8>)> =
-        command.key_positions(args).map(|at| (db, args.at(at).to_vec())).collect();
-    if let (Some(db), Some(place)) = (last, places.last_mut()) {
-        place.0 = db;
-    }
-    places
-}
-
-/// The command that does the same as this one but for waiting, and has the timeout as its second word. It tries its keys one primary
-/// after the other, which this one does not.
+/// The command that does the same as this one but for waiting, and has the timeout as its second word. It can run on some of its
+/// keys, which this one cannot.
 pub fn waiting_form(command: &Command) -> Option<&'static Command> {
     let name: &[u8] = match command.name {
         "lmpop" => b"blmpop",
@@ -71,41 +72,74 @@ pub fn waiting_form(command: &Command) -> Option<&'static Command> {
     lookup(name)
 }
 
-/// Answers with the effect that sets the key in the second word, encoded; with an empty bulk if there is none.
-pub fn fetch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    reply.bulk(&encoded(ctx.db, args.at(1), |key| ctx.get(key)));
+/// How a command moves an element, or what is wrong with its arguments; `None` if it moves none.
+pub fn transfer(command: &Command, args: Args<'_>) -> Option<Result<Transfer, CommandError>> {
+    let is_left = |at: usize| match () {
+        () if args.is(at, "LEFT") => Ok(true),
+        () if args.is(at, "RIGHT") => Ok(false),
+        () => Err(CommandError::Syntax),
+    };
+    let of_lists = |pops_left: bool, pushes_left: bool| Transfer {
+        look: b"LINDEX",
+        index: Some(if pops_left { b"0" } else { b"-1" }),
+        len: b"LLEN",
+        add: if pushes_left { b"LPUSH" } else { b"RPUSH" },
+        take: if pops_left { b"LPOP" } else { b"RPOP" },
+    };
+    Some(match command.name {
+        "lmove" | "blmove" => is_left(3).and_then(|pops_left| Ok(of_lists(pops_left, is_left(4)?))),
+        "rpoplpush" | "brpoplpush" => Ok(of_lists(false, true)),
+        "smove" => {
+            Ok(Transfer { look: b"SISMEMBER", index: None, len: b"SCARD", add: b"SADD", take: b"SREM" })
+        }
+        _ => return None,
+    })
 }
 
-/// Applies the encoded effects in the fourth word to the key in the second, if the condition in the third holds.
-pub fn apply(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let (db, key, condition) = (ctx.db, args.at(1), args.get(2).unwrap_or(ANY));
-    if condition != ANY && condition != digest(&encoded(db, key, |key| ctx.get(key))) {
-        return reply.raw(CHANGED);
+/// Answers with the value of the key in the second word, unless it takes more bytes than the third says (eight bytes, lowest first).
+pub fn fetch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    let bytes_max = args.get(2).and_then(|word| word.try_into().ok()).map_or(0, u64::from_le_bytes);
+    let (db, mut record) = (ctx.db, RecordBuilder::new());
+    match ctx.get(args.at(1)) {
+        Some(entry) if entry.memory_bytes() > bytes_max => {
+            return reply.integer(i64::try_from(entry.memory_bytes()).unwrap_or(i64::MAX));
+        }
+        Some(entry) => entry.with_effect(db, &mut |effect| record.push(&effect)),
+        None => {}
     }
-    let effects: Result<Vec<_>, _> = effect::decode(args.get(3).unwrap_or_default()).collect();
+    reply.bulk(record.bytes());
+}
+
+/// Reads the reply of [`fetch`].
+pub fn fetched(reply: &[u8]) -> Option<Fetched> {
+    let effect = match reply.first()? {
+        // Not by the decoder of replies, to which a bulk has a limit.
+        b'$' => reply.strip_suffix(b"\r\n")?.splitn(2, |byte| *byte == b'\n').nth(1)?,
+        _ => {
+            return protocol::decode(reply)
+                .ok()??
+                .0
+                .as_integer()
+                .map(|bytes| Fetched::Large(bytes.unsigned_abs()));
+        }
+    };
+    Some(Fetched::Value(effect.to_vec()))
+}
+
+/// Applies the encoded effects in the third word to the key in the second.
+pub fn apply(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    let key = args.at(1);
+    let effects: Result<Vec<_>, _> = effect::decode(args.get(2).unwrap_or_default()).collect();
     let Ok(effects) = effects else { return reply.error("ERR a node sent effects that are none") };
     if effects.iter().any(|effect| effect.key() != Some(key)) {
         return reply.error("ERR a node sent effects on another key");
     }
     ctx.bury_expired(key);
     effects.into_iter().for_each(|effect| ctx.emit(effect));
-    reply.raw(APPLIED);
+    reply.ok();
 }
 
-/// The command whose effects [`apply`] is given, for their keyspace events: it is named in the fifth word.
+/// The command whose effects [`apply`] is given, for their keyspace events: it is named in the fourth word.
 pub fn origin(args: Args<'_>) -> Option<&'static Command> {
-    lookup(args.get(4)?)
-}
-
-/// The condition of [`apply`] that a value is still the one that [`fetch`] has answered.
-pub fn digest(fetched: &[u8]) -> [u8; 8] {
-    hash64(DIGEST_SEED, fetched).to_le_bytes()
-}
-
-fn encoded<'c>(db: u8, key: &[u8], look: impl FnOnce(&[u8]) -> Option<store::EntryRef<'c>>) -> Vec<u8> {
-    let mut record = RecordBuilder::new();
-    if let Some(entry) = look(key) {
-        entry.with_effect(db, &mut |effect| record.push(&effect));
-    }
-    record.take()
+    lookup(args.get(3)?)
 }

@@ -1,9 +1,8 @@
 //! The command reference as Markdown, derived from the table; `docs/commands.md` is kept equal to it by a test, which also writes
 //! it anew when `HYPERCACHE_UPDATE_DOCS` is set.
 
-use crate::across::{Across, across, waiting_form};
 use crate::syntax::syntax;
-use crate::table::{self, Blocking, Command, Find, Group, Run};
+use crate::table::{self, Command, Find, Group, Run};
 
 /// Groups in the order of the document.
 const GROUPS: &[(Group, &str)] = &[
@@ -31,7 +30,7 @@ const GROUPS: &[(Group, &str)] = &[
 const NOTES: &[(Group, &str)] = &[
     (
         Group::Generic,
-        "The keys that BY and GET of SORT name may be on any node: they are fetched first, up to 100,000 of them. A \
+        "The keys that BY and GET of SORT name may be on any node: they are fetched first, up to 4,194,304 of them. A \
         user who may not read every key may use neither. Elements are compared byte by byte, whatever the locale.\n\n\
         WAITAOF asks for the log of the node that the client is connected to; writes that were made on other nodes are in \
         theirs. Replicas count only with `appendfsync always`, where they confirm what is on their disk.",
@@ -60,8 +59,7 @@ const NOTES: &[(Group, &str)] = &[
         `BIGKEYS [PREFIXES] [COUNT count]` answers in the same way with the keys that take most memory and their bytes, or with what \
         keys begin with, up to their first colon, and the bytes of all such keys together; no name stands for keys without a colon. Each \
         node walks over its keys all the time, 6,400 of them in a second, and tells what its last whole walk has found.\n\n\
-        SWAPDB writes the keys of both databases anew, so that its cost is that of all of them; each partition swaps in one \
-        step, at most 512 MiB, and the partitions one after the other. What names a master or a replica (REPLICAOF, SYNC, \
+        SWAPDB writes the keys of both databases anew, so that its cost is that of all of them; at most 512 MiB in each partition. What names a master or a replica (REPLICAOF, SYNC, \
         FAILOVER and their like) or loads modules is refused. DEBUG has HELP, OBJECT and SLEEP, for those whom \
         `enable-debug-command` allows it; SLEEP stops one of the node's threads, not all. MONITOR shows the commands of clients of the node that \
         it is sent to, not of others.",
@@ -75,17 +73,11 @@ const NOTES: &[(Group, &str)] = &[
     ),
     (
         Group::Scripting,
-        "A script or function runs at the primary of the keys that it declares, in one step, and one at a time on each node. SCRIPT \
-        KILL and FUNCTION KILL end it from any node, over a connection that was open when it began. One that takes more than 10 ms is undone \
-        and goes on [beside everything else](design/0012-lua.md#scripts-that-take-long), for a minute at most; killed there, it leaves no trace. Where \
-        that cannot be done it is ended after 5 seconds, or after a minute if it has written by then, because half of its work stays.\n\n\
-        It may use keys of several nodes, whether it has declared them or not, and KEYS, SCAN, DBSIZE and their like: when it does, all \
-        partitions are reserved for it, so that nobody sees a part of what it does and all others wait \
-        ([how](design/0015-transactions-over-nodes.md)). After 5 seconds it is ended even if it has written, and SCRIPT KILL does not end it sooner. \
-        A hash tag that its keys share spares them that. Only who changes a value of more than 16 KiB, or \
-        publishes, and then asks for a key of another node that was neither declared nor put together with `..`, gets an error. So does whoever asks \
-        for such a key for the first time while its client has sent more commands behind it: then it has changed nothing. \
-        In a transaction a script that declares keys and asks for such a key gets the error the first time too, and what it did before stays.\n\n\
+        "A script or function may use any key at any time, declared or not, and KEYS, SCAN, DBSIZE and their like. It ends, or is \
+        undone whole ([guarantees](guarantees.md)). It is quickest where all its keys share a hash tag. Else, and after 10 ms, it locks the \
+        keys that it touches and runs [between the turns of other clients](design/0012-lua.md#scripts-that-take-long), for a minute at most. \
+        Clients that need one of these keys wait, and get `BUSY` after `forward-timeout-ms`. SCRIPT KILL and FUNCTION KILL end it from any node, \
+        also if it has written, and it leaves no trace.\n\n\
         What a script publishes reaches subscribers on every node; PUBLISH \
         returns how many there are on the node where it runs. Every command is checked against the user who runs the script, \
         wherever it runs; refusals are in the `ACL LOG` of the node that was asked.\n\n\
@@ -101,10 +93,9 @@ const NOTES: &[(Group, &str)] = &[
     ),
     (
         Group::Transactions,
-        "The keys of a transaction, and those that it watches, may be on any nodes: nobody sees a part of it. If a node fails \
-        between its commands, `EXEC` answers `INDOUBT`, and some of them may be done \
-        ([how](design/0015-transactions-over-nodes.md)). A single command in it that needs one primary \
-        still does.",
+        "The keys of a transaction, and those that it watches, may be on any nodes: no client sees a part of it, and after a failure it has \
+        happened wholly or not at all ([guarantees](guarantees.md)). Commands without keys (PUBLISH, CONFIG, FUNCTION ...) run behind those \
+        on keys, at the node that was asked; a script or function that one of them loads is known to the commands queued after it.",
     ),
     (
         Group::HyperLogLog,
@@ -133,14 +124,8 @@ const HEADER: &str = "# Commands\n\n\
     note says otherwise, those of the filters RedisBloom 2.6. *Since* is the version of Redis, or of RedisBloom, that \
     introduced the command. What is in `[ ]` may be left out, `< | >` is a choice, and `...` repeats what is before it, a group in `{ }` as a \
     whole. *Runs* says where:\n\n\
-    - **primary**: on the primary of its key;\n\
-    - **reserved**: on the primary of its keys; if it needs those of several nodes, these partitions are reserved for it, for a script all there are;\n\
-    - **gathered**: the keys may belong to several nodes. The node that is asked fetches the values, each as it is at some moment \
-    meanwhile; a change that depends on what is there is made only if that is still so, else it begins anew (`RENAME`, `RENAMENX`, \
-    `COPY`, `PFMERGE`), and others replace the destination in one write. `LMOVE` and `SMOVE` and their like reserve both \
-    partitions, as a transaction does, add the element and then take it: should a node fail in between, which `INDOUBT` tells, it may be in \
-    both keys, never in neither;\n\
-    - **spread**: the keys may belong to any number of nodes, each of which does its share;\n\
+    - **primary**: at the primary of its key;\n\
+    - **primaries**: its keys may belong to any nodes, and it is atomic all the same ([guarantees](guarantees.md));\n\
     - **cluster**: on every partition or node, the replies merged into one;\n\
     - **node**: on the node that the client is connected to.\n";
 
@@ -181,14 +166,8 @@ fn line(row: &Command) -> String {
 
 fn place(row: &Command) -> &'static str {
     match &row.run {
-        Run::Blocking(Blocking { on_some: Some(_), .. }) => "spread",
-        Run::Read(_) if may_name_several_keys(row) => "gathered",
-        Run::Write(_) if waiting_form(row).is_some() => "spread",
-        Run::Write(_) if across(row) == Some(Across::Together) => "reserved",
-        Run::Write(_) | Run::Blocking(_) if across(row).is_some() => "gathered",
-        Run::Read(_) | Run::Write(_) | Run::Blocking(_) => "primary",
-        Run::Script(_) => "reserved",
-        Run::Fanout { .. } => "spread",
+        Run::Read(_) | Run::Write(_) | Run::Blocking(_) if !may_name_several_keys(row) => "primary",
+        Run::Read(_) | Run::Write(_) | Run::Blocking(_) | Run::Script(_) | Run::Fanout { .. } => "primaries",
         Run::Partitions { .. } | Run::Scan | Run::Nodes { .. } | Run::Agree(_) => "cluster",
         Run::Session(_) | Run::Connection | Run::Container => "node",
     }

@@ -32,6 +32,29 @@ pub struct InfoData {
     pub keyspace: Vec<KeyspaceInfo>,
     /// `# HyperCache`
     pub hypercache: HyperCacheInfo,
+    /// `# Transactions`
+    pub transactions: TransactionsInfo,
+}
+
+/// Requests that could not run as one step at one primary.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TransactionsInfo {
+    /// Those that this node has coordinated.
+    pub total: u64,
+    /// Rounds of messages that they have waited for.
+    pub rounds: u64,
+    /// Commands and steps of transactions that have waited here for a lock.
+    pub waits: u64,
+    /// Attempts that were undone.
+    pub retries: u64,
+    /// Transactions that this node has ended in its partitions without their coordinator.
+    pub recoveries: u64,
+    /// Locks that are held here now.
+    pub locks: u64,
+    /// Prepared and undecided transactions, once for each partition of which this node is primary.
+    pub prepared: u64,
+    /// Prepare and outcome records in the partitions of this node, whatever its role.
+    pub records: u64,
 }
 
 /// The process.

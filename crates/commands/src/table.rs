@@ -113,6 +113,12 @@ pub enum Run {
 }
 
 impl Run {
+    /// Whether it runs on partitions, and is no script.
+    pub fn is_keyed(&self) -> bool {
+        matches!(self, Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_))
+            || self.is_everywhere()
+    }
+
     /// Whether it needs every partition there is.
     pub fn is_everywhere(&self) -> bool {
         matches!(self, Run::Partitions { .. } | Run::Scan)
@@ -330,6 +336,18 @@ impl Command {
             keys.left += 1;
         }
         keys
+    }
+
+    /// Whether it can wake a blocked client or reach a subscriber.
+    #[inline]
+    pub fn notifies(&self) -> bool {
+        match self.group {
+            Group::List | Group::SortedSet | Group::Geo => self.flags.has(Flags::DENYOOM),
+            Group::Stream => self.flags.has(Flags::WRITE),
+            Group::Generic => self.flags.has(Flags::DENYOOM) || self.name == "move",
+            Group::PubSub => self.flags.has(Flags::MAY_REPLICATE),
+            _ => false,
+        }
     }
 
     /// Whether it may look at keys that follow from the content of others.

@@ -26,6 +26,12 @@ impl RecordBuilder {
         self.count += 1;
     }
 
+    /// Appends effects that are encoded already; they count as one.
+    pub fn extend(&mut self, effects: &[u8]) {
+        self.bytes.extend_from_slice(effects);
+        self.count += usize::from(!effects.is_empty());
+    }
+
     /// Whether nothing was pushed since the last [`clear`](Self::clear) or [`take`](Self::take).
     pub fn is_empty(&self) -> bool {
         self.count == 0

@@ -13,7 +13,7 @@ use cluster::MapCommand;
 use commands::acl::Users;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
-use node::{Ended, Fragmentation, Limits, Platform, ProposalAnswer, ProposalOutcome, SoftLimit, Unread};
+use node::{Ended, Fragmentation, Limits, Platform, ProposalAnswer, ProposalOutcome, SoftLimit};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::OnceLock;
@@ -262,12 +262,6 @@ impl Platform for ServerPlatform {
         }
     }
 
-    fn unread(&self, look: &mut dyn FnMut(Unread<'_>)) {
-        if let Some((_, handle)) = self.io.get() {
-            handle.unread(look);
-        }
-    }
-
     fn limits(&self) -> Limits {
         let (directives, size) =
             (&self.directives, |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX));
@@ -296,6 +290,7 @@ impl Platform for ServerPlatform {
             tracked_keys_max: directives.tracking_table_max_keys(),
             stale_reads: directives.stale_reads(),
             redirects: directives.redirects(),
+            has_strict_pipelines: directives.has_strict_pipelines(),
         }
     }
 

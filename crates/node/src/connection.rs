@@ -7,6 +7,7 @@
 use crate::frame::Words;
 use crate::partition::WatchToken;
 use crate::tracking::Outdated;
+use crate::worker::order::Pending;
 use commands::session::{ReplyMode, Session};
 use commands::{Command, Flags};
 use protocol::{Args as ParsedArgs, Parser};
@@ -129,6 +130,8 @@ pub(crate) struct Connection {
     reply_bytes: usize,
     /// Replies that are not known yet and not held back: forwarded or gathered.
     pub(crate) in_flight: u32,
+    /// Where they have gone; see [`Connection::pending`].
+    pub(crate) sent: Pending,
     /// Map version under which those were routed.
     pub(crate) in_flight_version: u64,
     /// Commands held back.
@@ -149,6 +152,8 @@ pub(crate) struct Connection {
     pub(crate) closing: bool,
     /// Close at once: neither what is unsent nor open replies are of any use.
     pub(crate) killed: bool,
+    /// Its socket is closed; what had arrived is still executed.
+    pub(crate) is_gone: bool,
     /// Has input to look at again once it is no longer stalled.
     pub(crate) stalled: bool,
     /// In the worker's list of connections to flush.
@@ -174,6 +179,7 @@ impl Connection {
             request_bytes: 0,
             reply_bytes: FIRST_REPLY_BYTES,
             in_flight: 0,
+            sent: Pending::default(),
             in_flight_version: 0,
             held: 0,
             barrier: None,
@@ -184,6 +190,7 @@ impl Connection {
             outdated: Vec::new(),
             closing: false,
             killed: false,
+            is_gone: false,
             slow_since: None,
             stalled: false,
             flush_queued: false,
@@ -328,11 +335,6 @@ impl Connection {
     /// Whether the command with this reply is behind a [`Connection::barrier`] that still stands.
     pub(crate) fn is_barred(&self, number: u64) -> bool {
         self.barrier.is_some_and(|barrier| (self.first_slot..number).contains(&barrier))
-    }
-
-    /// Whether no command came behind the one with this reply.
-    pub(crate) fn is_last(&self, number: u64) -> bool {
-        number + 1 == self.first_slot + self.slots.len() as u64
     }
 
     /// A forwarded command comes back unexecuted and is held now, or a held one is under way again.

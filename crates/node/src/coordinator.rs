@@ -7,7 +7,6 @@
 //! precautions taken for it stay in force (a promoted learner is required, a partition handed over is held), and an
 //! `Assert` is proposed to force the epoch on.
 
-use crate::partition::Door;
 use crate::shared::Shared;
 use cluster::map::{Applied, ClusterMap, PartitionChange, PartitionOp};
 use cluster::planner;
@@ -198,10 +197,10 @@ impl Coordinator {
                     && (is_stopping || !peer.stopping)
             };
             let is_ready = state.epoch == expected
-                && state.door == Door::Open
+                && state.branches.open.iter().all(|branch| now.since(branch.opened_at) < DRAIN_MAX)
                 && state.primary().is_some_and(|primary| primary.peers().iter().any(takes_it));
             if is_ready {
-                state.door = if planted("serve-during-a-hand-over") { Door::Open } else { Door::HandingOver };
+                state.set_handing_over(!planted("serve-during-a-hand-over"));
                 let op = PartitionOp::HandOver { to };
                 let pending = Pending { expected, op, barrier: 0, proposed: false, since: now };
                 self.pending.insert(partition, pending);
@@ -213,14 +212,15 @@ impl Coordinator {
         }
     }
 
-    /// A hand-over is proposed once everything written is confirmed by all required replicas; a promotion, once
+    /// A hand-over is proposed once transactions have ended and everything written is confirmed by all required replicas; a promotion, once
     /// everything is that was written before the learner was one of them, by the learner too.
     fn is_prepared(&self, partition: PartitionId, pending: &Pending) -> bool {
         let cells = self.shared.cells();
         let Some(cell) = cells.get(partition) else { return false };
         let mut state = cell.state.lock();
+        let is_drained = state.branches.open.is_empty();
         state.primary().is_some_and(|primary| match pending.op {
-            PartitionOp::HandOver { .. } => primary.committed() == primary.last().counter,
+            PartitionOp::HandOver { .. } => is_drained && primary.committed() == primary.last().counter,
             PartitionOp::Promote(node) => primary.has_confirmed(node, pending.barrier),
             _ => true,
         })
@@ -233,7 +233,7 @@ impl Coordinator {
         let mut state = cell.state.lock();
         match pending.op {
             PartitionOp::HandOver { .. } => {
-                state.door = Door::Open;
+                state.set_handing_over(false);
                 self.hand_over_from = now + GIVEN_UP_PERIOD;
             }
             PartitionOp::Promote(node) => state.unrequire(node, &mut released),

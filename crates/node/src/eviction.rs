@@ -5,7 +5,7 @@
 //! those copies from crowding out its own keys is [`crate::allowance`].
 
 use crate::cells::Cells;
-use crate::partition::{Door, Role, State};
+use crate::partition::{Role, State};
 use crate::shared::Shared;
 use commands::context::Touched;
 use commands::events::Event;
@@ -92,7 +92,7 @@ impl Partitions for Evictable<'_> {
 
 impl State {
     fn may_evict(&self) -> bool {
-        self.door == Door::Open && matches!(self.role, Role::Primary(_))
+        !self.is_handing_over && matches!(self.role, Role::Primary(_))
     }
 
     /// Removes the key of a token; false if it cannot be removed here and now.
@@ -112,6 +112,9 @@ impl State {
             return false;
         }
         let Some((key, hash)) = self.store.key_of(token) else { return false };
+        if self.branches.locks.is_locked(hash) {
+            return false;
+        }
         let key = key.to_vec();
         let effect = effect::Effect::Remove { db: token.db(), key: &key, cause: effect::Cause::Evicted };
         self.store.apply(&effect, hash, wall);
@@ -249,7 +252,7 @@ impl Shared {
                         count += 1;
                         evicted(pump);
                     }
-                    // While a script has all partitions reserved, trying on would only make the oldest keys the newest.
+                    // While a transaction has all keys locked, trying on would only make the oldest keys the newest.
                     Attempt::GivenBack if is_near() => return Room::Enough,
                     Attempt::GivenBack | Attempt::NotThisOne => {}
                     Attempt::NothingLeft if is_enrolling => return Room::Enough,

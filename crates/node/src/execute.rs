@@ -1,16 +1,18 @@
 //! Runs one command on partitions this node is primary of: lock, check, run, log, unlock.
 //!
 //! The order of checks is what the guarantees rest on. Under the locks: this node is the primary, in the reign the
-//! command was routed under, and no hand-over is under way. Before running: the lease holds. After running: the
+//! command was routed under, no hand-over is under way, and no transaction has locked its keys.
+//! Before running: the lease holds. After running: the
 //! clock is read again and the lease checked against it (read the value, then the clock, then the lease), so that a
 //! process that was paused in the middle never answers with a value that was overwritten elsewhere meanwhile.
 
+mod admission;
 mod noting;
 mod waiting;
 
 use crate::cells::{Cells, Held, Locked};
-use crate::frame::{Pass, Route, Scope};
-use crate::partition::{Door, State};
+use crate::frame::{Route, Scope};
+use crate::partition::State;
 use crate::platform::Limits;
 use crate::pubsub::{Outgoing, Published};
 use crate::script::{Reached, Runner};
@@ -18,6 +20,8 @@ use crate::shared::Shared;
 use crate::spot::Spot;
 use crate::stats::Stats;
 use crate::target::Target;
+use crate::transaction::Mode;
+use crate::transaction::locks::{ALL_KEYS, Blocker};
 use commands::acl::Refused;
 use commands::error::TOO_MUCH;
 use commands::events::Event;
@@ -25,7 +29,6 @@ use commands::generic::scan;
 use commands::{Access, Args, Command, Flags, Gather, Placed, ReadCtx, Run, WriteCtx};
 use protocol::Reply;
 use smallvec::SmallVec;
-use std::sync::atomic::Ordering;
 use stdx::limits::COPIED_BYTES_MAX;
 use stdx::{Mono, PartitionId, Random, Wall};
 use store::Garbage;
@@ -38,14 +41,12 @@ pub(crate) enum Refusal {
     Stale,
     /// The map of this node is older than the one the command was routed by.
     Behind,
-    /// No lease, or a hand-over or somebody's transaction is under way: soon.
+    /// No lease, or a hand-over is under way: soon.
     NotNow,
-    /// The partitions were reserved for it and are no longer.
-    Over,
-    /// A script needs keys of other nodes.
-    Elsewhere,
-    /// A script takes long, and goes on beside everything else.
-    Aside,
+    /// A transaction has locked one of its keys. This worker is woken when that ends.
+    Locked(Blocker),
+    /// It has to run as a transaction.
+    NeedsTransaction,
 }
 
 /// What running a command has led to.
@@ -59,7 +60,7 @@ pub(crate) struct Executed {
     /// Whether the command changed anything.
     pub(crate) wrote: bool,
     /// What it left to be freed.
-    garbage: SmallVec<[Garbage; 1]>,
+    pub(crate) garbage: SmallVec<[Garbage; 1]>,
 }
 
 /// The things every execution needs.
@@ -68,8 +69,6 @@ pub(crate) struct Executor<'a> {
     pub(crate) cells: &'a Cells,
     pub(crate) db: u8,
     pub(crate) touch: bool,
-    /// Whose partitions it may run on.
-    pub(crate) pass: Pass,
     pub(crate) policy: Policy,
     pub(crate) now: Mono,
     pub(crate) wall: Wall,
@@ -82,6 +81,12 @@ pub(crate) struct Executor<'a> {
     /// Whether anybody wants to know what happens to keys, and what has.
     pub(crate) notes_events: bool,
     pub(crate) events: &'a mut Vec<Event>,
+    /// Whether effects are encoded even if no replica and no disk wants them.
+    pub(crate) encodes: bool,
+    /// The command that has made the effects which are being applied.
+    pub(crate) origin: Option<&'static Command>,
+    /// Workers that wait for locks which were released, each with the partition.
+    pub(crate) unlocked: &'a mut Vec<(u16, PartitionId)>,
     /// What runs scripts, made when it is first needed.
     pub(crate) engine: &'a mut Option<Box<Runner>>,
     /// Messages for subscribers here, and what scripts have published for those on other nodes.
@@ -91,6 +96,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) refused: &'a mut Vec<Refused>,
     /// Clients who wait for data and may find some now.
     pub(crate) woken: &'a mut Vec<Target>,
+    /// Whether reads are counted, and their misses told.
+    pub(crate) counts_lookups: bool,
     /// Hits and misses of reads.
     pub(crate) lookups: &'a mut (u64, u64),
     /// Where commands are counted.
@@ -100,7 +107,9 @@ pub(crate) struct Executor<'a> {
 }
 
 /// The commands of a transaction; gives back database and name of every key they name, without a name for all of a database.
-type TogetherFn<'f, 'a> = dyn FnMut(&mut Executor<'a>, &mut Reached<'a>) -> Vec<(u8, Option<Vec<u8>>)> + 'f;
+/// `None` if they have to run as a transaction.
+type TogetherFn<'f, 'a> =
+    dyn FnMut(&mut Executor<'a>, &mut Reached<'a>) -> Option<Vec<(u8, Option<Vec<u8>>)>> + 'f;
 
 impl<'a> Executor<'a> {
     /// Runs a `Read` or `Write` on the partitions of its keys. `routes` are sorted by partition, without doubles;
@@ -116,6 +125,10 @@ impl<'a> Executor<'a> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
         self.admit(routes, &states)?;
+        if routes.len() > 1 && self.writes_several(command, args) && self.shared.needs_prepare() {
+            return Err(Refusal::NeedsTransaction);
+        }
+        self.check_locks(&mut states, (command, args), Mode::of(command))?;
         if let Run::Blocking(blocking) = run {
             self.note_consumer((command, blocking), args, &mut states);
             if self.is_in_vain((command, blocking), args, &mut states) {
@@ -151,6 +164,7 @@ impl<'a> Executor<'a> {
         if states.len() != routes.len() || !states.iter().all(|(_, state)| state.has_whole_copy()) {
             return false;
         }
+        states.iter_mut().for_each(|(_, state)| state.hide_branches());
         let mut accesses: Vec<Access<'_>> =
             states.iter_mut().map(|(id, state)| access(*id, state, false)).collect();
         self.run((command, &command.run), &mut accesses, &[], args, reply);
@@ -162,10 +176,10 @@ impl<'a> Executor<'a> {
         &mut self,
         local: commands::table::PartitionFn,
         args: Args<'_>,
-        route: Route,
+        (route, mode): (Route, Mode),
         gather: &mut Gather,
     ) -> Result<Executed, Refusal> {
-        self.one(route, |db, wall, partitions, access| {
+        self.one((route, mode), |db, wall, partitions, access| {
             local(&mut WriteCtx::new(db, wall, partitions, &mut [access]), args, gather);
         })
     }
@@ -185,7 +199,7 @@ impl<'a> Executor<'a> {
         route: Route,
         read: &mut dyn FnMut(&mut ReadCtx<'_>),
     ) -> Result<Executed, Refusal> {
-        self.one(route, |db, wall, partitions, access| {
+        self.one((route, Mode::Shared), |db, wall, partitions, access| {
             read(&mut ReadCtx::new(db, wall, partitions, &mut [access]));
         })
     }
@@ -201,7 +215,8 @@ impl<'a> Executor<'a> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
         self.admit(routes, &states)?;
-        let (db, wall, count, encodes) = (self.db, self.wall, self.cells.len(), self.notes_events);
+        states.iter_mut().try_for_each(|(_, state)| self.check_lock(state, ALL_KEYS, Mode::Shared))?;
+        let (db, wall, count, encodes) = (self.db, self.wall, self.cells.len(), self.encodes);
         for (id, state) in &mut states {
             local(&mut WriteCtx::new(db, wall, count, &mut [access(*id, state, encodes)]), args, gather);
         }
@@ -212,7 +227,7 @@ impl<'a> Executor<'a> {
 
     fn one(
         &mut self,
-        route: Route,
+        (route, mode): (Route, Mode),
         run: impl FnOnce(u8, Wall, u16, Access<'_>),
     ) -> Result<Executed, Refusal> {
         let mut locked = self.lock(&[route])?;
@@ -220,7 +235,8 @@ impl<'a> Executor<'a> {
         self.admit(&[route], &states)?;
         let (db, wall, partitions) = (self.db, self.wall, self.cells.len());
         if let [(id, state)] = &mut states[..] {
-            run(db, wall, partitions, access(*id, state, self.notes_events));
+            self.check_lock(state, ALL_KEYS, mode)?;
+            run(db, wall, partitions, access(*id, state, self.encodes));
         }
         let executed = self.close(&mut states, |_, state| state.dirty_counter_of_all(db));
         drop(states);
@@ -232,12 +248,15 @@ impl<'a> Executor<'a> {
     pub(crate) fn together(
         &mut self,
         routes: &[Route],
+        has_scripts: bool,
         body: &mut TogetherFn<'_, 'a>,
     ) -> Result<Executed, Refusal> {
-        let mut reached = self.hold(routes)?;
+        let mut reached = self.hold(routes, has_scripts)?;
         let db = self.db;
         let keys = body(self, &mut reached);
         self.db = db;
+        self.keep_or_undo(&mut reached, keys.is_some())?;
+        let keys = keys.unwrap_or_default();
         let count = self.cells.len();
         let mut places: Vec<(Option<PartitionId>, u8, &[u8])> = Vec::with_capacity(keys.len());
         places.extend(keys.iter().map(|(db, key)| {
@@ -282,7 +301,7 @@ impl<'a> Executor<'a> {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {
-        let encodes = self.notes_events;
+        let encodes = self.encodes;
         match states {
             [(id, state)] => self.run(command, &mut [access(*id, state, encodes)], placed, args, reply),
             several => {
@@ -309,7 +328,7 @@ impl<'a> Executor<'a> {
                 context.policy = self.policy;
                 context.place(placed);
                 read(&mut context, args, reply);
-                let (hits, misses) = context.lookups();
+                let (hits, misses) = if self.counts_lookups { context.lookups() } else { (0, 0) };
                 if misses > 0 && self.notes_events {
                     self.note_misses(command, &context, args);
                 }
@@ -408,31 +427,6 @@ impl<'a> Executor<'a> {
         cells.lock(routes).ok_or(Refusal::Behind)
     }
 
-    /// Whether the partitions of `routes`, now locked, may run a command: right reign, primary, nothing under way, a lease.
-    pub(crate) fn admit(&self, routes: &[Route], states: &[Held<'_>]) -> Result<(), Refusal> {
-        if states.len() != routes.len() {
-            return Err(Refusal::Behind);
-        }
-        for (route, (_, state)) in routes.iter().zip(states) {
-            if state.reign < route.reign {
-                return Err(Refusal::Behind);
-            }
-            if state.reign > route.reign || !matches!(state.role, crate::partition::Role::Primary(_)) {
-                return Err(Refusal::Stale);
-            }
-            match (state.door, self.pass) {
-                (Door::Open, None) => {}
-                (Door::Reserved(holder), Some(pass)) if holder == pass => {}
-                (_, Some(_)) => return Err(Refusal::Over),
-                (_, None) => {
-                    self.shared.has_refused.store(true, Ordering::Relaxed);
-                    return Err(Refusal::NotNow);
-                }
-            }
-        }
-        if self.shared.may_serve(self.now) { Ok(()) } else { Err(Refusal::NotNow) }
-    }
-
     /// Logs what was written and registers the reply with every partition whose commits it has to wait for; `seen` names
     /// the counter of what it read.
     pub(crate) fn close(
@@ -457,9 +451,7 @@ impl<'a> Executor<'a> {
                 if let Some(unheard) = &mut state.unheard {
                     unheard.made_by(self.target);
                 }
-                if state.has_peers() && !std::mem::replace(&mut state.pump_queued, true) {
-                    self.pump.push(*id);
-                }
+                self.queue_pump(*id, state);
                 let garbage = state.store.take_garbage();
                 if !garbage.is_empty() {
                     executed.garbage.push(garbage);
@@ -480,6 +472,13 @@ impl<'a> Executor<'a> {
         }
         self.shared.note_events(self.events);
         executed
+    }
+
+    /// A partition has logged something: its replicas get it at the end of the turn.
+    pub(crate) fn queue_pump(&mut self, id: PartitionId, state: &mut State) {
+        if state.has_peers() && !std::mem::replace(&mut state.pump_queued, true) {
+            self.pump.push(id);
+        }
     }
 
     /// Unlocks and looks at the lease.

@@ -84,12 +84,18 @@ pub(crate) struct Figures {
     pub(crate) lags: Lags,
     /// Keys that clients wait for, and those among them whose end they wait for as well.
     pub(crate) blocking_keys: (u64, u64),
+    /// Its locks and records; the counters are not of partitions.
+    pub(crate) transactions: commands::info::TransactionsInfo,
 }
 
 impl Figures {
     pub(crate) fn add(&mut self, state: &mut State) {
         self.data_bytes += state.store.memory_bytes();
         add_lag(&mut self.lags, state);
+        self.transactions.locks += state.branches.locks.len() as u64;
+        self.transactions.prepared +=
+            state.branches.open.iter().filter(|branch| branch.is_prepared).count() as u64;
+        self.transactions.records += state.store.transactions().count() as u64;
         let (keys, missed) = state.blocked.keys();
         self.blocking_keys = (self.blocking_keys.0 + keys, self.blocking_keys.1 + missed);
         self.offset += match &state.role {

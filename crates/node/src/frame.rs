@@ -14,6 +14,9 @@
 //! partitions could still be executed. So every request carries the *era* of its link: how many refusals the sender has
 //! received on it. The receiver remembers the partitions and the number of such a refusal, and refuses whatever touches them
 //! too, until the sender has shown, by its era, that it knows.
+//!
+//! Once all nodes have transactions, the upper bits of the era number the client that a request is of. A request that has to wait
+//! then holds up only the later ones of its client, and one that is refused has those refused as well.
 
 mod decode;
 mod scope;
@@ -25,7 +28,6 @@ pub(crate) use crate::words::Words;
 use crate::{allowance, changes};
 use protocol::Version;
 use smallvec::SmallVec;
-use std::num::NonZeroU64;
 use stdx::{Epoch, PartitionId};
 
 /// Largest frame a node accepts: the reply to a command goes in one. Its length has four bytes; the greatest that they
@@ -38,8 +40,6 @@ const REPLICATION: u8 = 3;
 
 /// The scope of commands on keys, in a request frame.
 const KEYS: u8 = 0;
-/// Added to a scope: the pass of the request stands before its words.
-const WITH_PASS: u8 = 0x80;
 /// Bytes of a request frame of one route before its words.
 const BRIEF_HEADER_BYTES: usize = 4 + 1 + 8 + 8 + 3 + 4 + 10 + 4;
 /// What is answered in place of a reply that is longer than a frame.
@@ -47,8 +47,20 @@ const TOO_LONG: &[u8] = b"-ERR the reply is too long to be sent from node to nod
 /// Bytes of a response frame before its reply.
 const RESPONSE_HEADER_BYTES: usize = 4 + 1 + 8 + 1;
 
-/// Shows that a request may run on partitions that are reserved; see [`crate::worker`].
-pub(crate) type Pass = Option<NonZeroU64>;
+/// Bits of the era's field that are the era; those above number the client.
+const ERA_BITS: u32 = 40;
+
+/// What is added to an era to name a client, whose number has 24 bits and is not 0.
+#[inline]
+pub(crate) fn tag_of(client: u32) -> u64 {
+    u64::from(client) << ERA_BITS
+}
+
+/// The era and the client in such a field; 0 stands for all clients of the link.
+#[inline]
+pub(crate) fn split_era(field: u64) -> (u64, u32) {
+    (field & ((1 << ERA_BITS) - 1), (field >> ERA_BITS) as u32)
+}
 
 /// One partition a request touches, and the reign under which it was routed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,10 +78,12 @@ pub(crate) enum Status {
     Done,
     /// Not executed: the routes are out of date.
     Stale,
-    /// Not executed: a script that needs keys of other nodes as well.
+    /// Not executed: a script that needs keys of other nodes as well. Only a release without transactions says so.
     Elsewhere,
-    /// Not executed: a script that takes long, which is to come again as a patient one.
+    /// Not executed: a script that takes long, which is to come again as a patient one. Likewise.
     TakesLong,
+    /// No answer yet: the request waits for a lock or is part of a transaction, and its time begins anew.
+    Working,
 }
 
 impl Status {
@@ -92,8 +106,6 @@ pub(crate) struct Request {
     pub touch: bool,
     /// Partitions, when scope is `Partitions` (keys are routed from the arguments).
     pub partitions: Vec<PartitionId>,
-    /// Whose partitions it may run on.
-    pub pass: Pass,
     /// The words.
     pub words: Words,
 }
@@ -109,8 +121,6 @@ pub(crate) struct RequestRef<'a> {
     pub version: Version,
     /// As in [`Request`].
     pub touch: bool,
-    /// As in [`Request`].
-    pub pass: Pass,
     count: u32,
     words: &'a [u8],
 }
@@ -119,6 +129,11 @@ impl<'a> RequestRef<'a> {
     /// The words.
     pub(crate) fn words(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         WordIter { bytes: self.words }
+    }
+
+    /// The words as they are encoded.
+    pub(crate) fn encoded_words(&self) -> &'a [u8] {
+        self.words
     }
 
     /// A copy that outlives the frame, which named these routes.
@@ -133,7 +148,6 @@ impl<'a> RequestRef<'a> {
             version: self.version,
             touch: self.touch,
             partitions,
-            pass: self.pass,
             words: Words { count: self.count, bytes: SmallVec::from_slice(self.words) },
         }
     }
@@ -147,7 +161,6 @@ impl Request {
             db: self.db,
             version: self.version,
             touch: self.touch,
-            pass: self.pass,
             count: self.words.count,
             words: &self.words.bytes,
         }
@@ -196,7 +209,7 @@ impl<'a> Brief<'a> {
     /// The same as any other request.
     pub(crate) fn request(&self) -> RequestRef<'a> {
         let Brief { db, version, touch, count, words, .. } = *self;
-        RequestRef { scope: Scope::Keys, db, version, touch, pass: None, count, words }
+        RequestRef { scope: Scope::Keys, db, version, touch, count, words }
     }
 }
 
@@ -254,8 +267,6 @@ pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Rou
         Scope::Attempt => 5,
         Scope::Await => 6,
         Scope::Cancel => 7,
-        Scope::Fetch => 8,
-        Scope::Apply => 9,
         Scope::Event => 10,
         Scope::Wanted => 11,
         Scope::Beforehand => 12,
@@ -263,16 +274,16 @@ pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Rou
         Scope::Limited => 14,
         Scope::ShardMessage => 15,
         Scope::Refused => 16,
-        Scope::Reserve => 17,
-        Scope::Release => 18,
         Scope::Copy => 19,
-        Scope::Complete => 20,
         Scope::PassOn => 21,
         Scope::Patient => 22,
         Scope::PatientLimited => 23,
         Scope::Reattempt => 24,
+        Scope::LastAttempt => 26,
+        Scope::Transact => 25,
+        Scope::Retired => unreachable!("such a request is refused where it arrives"),
     };
-    out.push(if request.pass.is_some() { scope | WITH_PASS } else { scope });
+    out.push(scope);
     out.push(request.db);
     out.push(bits_of(request.version, request.touch));
     put_u32(out, routes.len());
@@ -280,9 +291,7 @@ pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Rou
         out.extend_from_slice(&route.partition.0.to_le_bytes());
         out.extend_from_slice(&route.reign.0.to_le_bytes());
     }
-    if let Some(pass) = request.pass {
-        out.extend_from_slice(&pass.get().to_le_bytes());
-    }
+
     out.extend_from_slice(&request.words.count.to_le_bytes());
     out.extend_from_slice(&request.words.bytes);
     end(out, start);
@@ -319,7 +328,7 @@ pub(crate) fn encode_brief(
         out.extend_from_slice(word);
     }
     let words = Words { count, bytes: SmallVec::from_slice(&out[start..]) };
-    Request { scope: Scope::Keys, db, version, touch, partitions: Vec::new(), pass: None, words }
+    Request { scope: Scope::Keys, db, version, touch, partitions: Vec::new(), words }
 }
 
 fn bits_of(version: Version, touch: bool) -> u8 {

@@ -44,6 +44,36 @@ pub(crate) struct NodeHost<'a> {
     pub(crate) held: Option<RefCell<&'a mut dyn HeldStates>>,
     /// The time at which a script stands that asks.
     pub(crate) script_time_us: Option<u64>,
+    /// The libraries as earlier commands of a MULTI will leave them, in place of those that the cluster has.
+    pub(crate) libraries: Option<Arc<scripting::Libraries>>,
+}
+
+impl<'a> NodeHost<'a> {
+    /// One for a command without a connection, which is answered at once.
+    pub(crate) fn new(
+        shared: &'a Shared,
+        worker: u16,
+        outgoing: &'a mut Vec<Outgoing>,
+        now: Mono,
+    ) -> NodeHost<'a> {
+        let (connection, later, held, script_time_us, libraries) = (None, None, None, None, None);
+        NodeHost {
+            shared,
+            worker,
+            connection,
+            outgoing,
+            now,
+            later,
+            is_late: false,
+            held,
+            script_time_us,
+            libraries,
+        }
+    }
+
+    fn current_libraries(&self) -> Arc<scripting::Libraries> {
+        self.libraries.clone().unwrap_or_else(|| self.shared.libraries.current())
+    }
 }
 
 impl NodeHost<'_> {
@@ -304,26 +334,23 @@ impl Host for NodeHost<'_> {
     }
 
     fn libraries(&self) -> Vec<LibraryInfo> {
-        libraries::describe(&self.shared.libraries.current())
+        libraries::describe(&self.current_libraries())
     }
 
     fn load_library(&self, code: &[u8], replaces: bool) -> Result<LibraryText, String> {
-        let current = self.shared.libraries.current();
+        let current = self.current_libraries();
         let loaded = libraries::load(&current, code, replaces, &self.shared.clock);
         loaded.map(|library| (library.name().to_vec(), library.to_text())).map_err(text_of)
     }
 
     fn restore_libraries(&self, codes: &[Vec<u8>], policy: Restore) -> Result<Vec<LibraryText>, String> {
-        let current = self.shared.libraries.current();
+        let current = self.current_libraries();
         let restored = libraries::restore(&current, codes, policy, &self.shared.clock).map_err(text_of)?;
         Ok(restored.iter().map(|library| (library.name().to_vec(), library.to_text())).collect())
     }
 
     fn script_kill(&mut self, is_function: bool) -> Result<(), String> {
-        self.shared
-            .script_turn
-            .kill(is_function, self.shared.clock.mono())
-            .map_err(|refusal| refusal.text().to_owned())
+        self.shared.script_turn.kill(is_function).map_err(|refusal| refusal.text().to_owned())
     }
 
     fn slowlog(&self, count: usize) -> Vec<SlowlogEntry> {

@@ -41,23 +41,29 @@ impl LibraryState {
             return;
         }
         let (is_whole, changes) = difference(&agreed, table);
-        let mut libraries = if is_whole { Libraries::new() } else { (*self.current()).clone() };
-        changes.iter().for_each(|(name, _)| {
-            libraries.delete(name);
-        });
-        for (name, text) in changes {
-            match text.map(|text| Library::from_text(&text)) {
-                Some(Some(library)) => libraries.insert(Arc::new(library)),
-                Some(None) => {
-                    let name = String::from_utf8_lossy(&name);
-                    tracing::warn!(%name, "a library of functions that this version cannot read");
-                }
-                None => {}
-            }
-        }
+        let libraries = changed(&self.current(), is_whole, changes);
         *agreed = table.clone();
         *self.libraries.write() = Arc::new(libraries);
     }
+}
+
+/// The libraries after these changes. With `is_whole` all that is there goes first.
+pub(crate) fn changed(before: &Libraries, is_whole: bool, changes: commands::agree::Entries) -> Libraries {
+    let mut libraries = if is_whole { Libraries::new() } else { before.clone() };
+    changes.iter().for_each(|(name, _)| {
+        libraries.delete(name);
+    });
+    for (name, text) in changes {
+        match text.map(|text| Library::from_text(&text)) {
+            Some(Some(library)) => libraries.insert(Arc::new(library)),
+            Some(None) => {
+                let name = String::from_utf8_lossy(&name);
+                tracing::warn!(%name, "a library of functions that this version cannot read");
+            }
+            None => {}
+        }
+    }
+    libraries
 }
 
 /// What FUNCTION LIST shows.

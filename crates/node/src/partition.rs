@@ -13,12 +13,13 @@ use crate::copy::{Chunks, Copy, apply_all};
 use crate::journal::Kept;
 use crate::live_copy::Copying;
 use crate::target::Target;
+use crate::transaction::branch::Branches;
+use crate::transaction::changes::ChangeTimes;
 use crate::watches::Watches;
 use commands::context::Touched;
 use effect::RecordBuilder;
 use replication::{ChunkSource, Follower, FollowerStage, Message, Primary};
 use std::collections::VecDeque;
-use std::num::NonZeroU64;
 use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq, Wall, planted};
 use store::{Garbage, Partition};
@@ -28,15 +29,13 @@ const WATCHED_BYTES_MAX: usize = 16 * 1024;
 /// Unconfirmed writes among which a reader looks for that of its key.
 const WRITES_LOOKED_AT_MAX: usize = 64;
 
-/// Who may run commands now, of those whom the primary serves.
+/// What a command has to look at before it runs, beside role and reign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Door {
-    /// Everybody.
+    /// Nothing.
     Open,
-    /// Nobody: a hand-over is under way.
-    HandingOver,
-    /// Who has the pass: a transaction over several primaries is under way.
-    Reserved(NonZeroU64),
+    /// Whether a hand-over is under way, and whether transactions have locked its keys.
+    Guarded,
 }
 
 /// What this node is to the partition, with the state that goes with it.
@@ -54,7 +53,7 @@ pub(crate) enum Role {
 pub(crate) struct State {
     /// Reign of the assignment this state reflects.
     pub(crate) reign: Epoch,
-    /// Whose commands are not held.
+    /// Follows from `is_handing_over` and `branches`.
     pub(crate) door: Door,
     /// Keys written but not committed: counter, database, hash.
     uncommitted: VecDeque<(u64, u8, u64)>,
@@ -62,6 +61,12 @@ pub(crate) struct State {
     pub(crate) store: Partition,
     pub(crate) record: RecordBuilder,
     pub(crate) touched: Vec<Touched>,
+    /// When keys have changed last.
+    pub(crate) change_times: ChangeTimes,
+    /// Commands are held, and transactions drained.
+    pub(crate) is_handing_over: bool,
+    /// What transactions have done and locked here.
+    pub(crate) branches: Box<Branches>,
     /// Epoch of the assignment this state reflects.
     pub(crate) epoch: Epoch,
     /// Epoch in which the data held began.
@@ -127,6 +132,9 @@ impl State {
             uncommitted: VecDeque::new(),
             watches: Watches::default(),
             door: Door::Open,
+            change_times: ChangeTimes::default(),
+            is_handing_over: false,
+            branches: Box::default(),
             pump_queued: false,
             watched: false,
             kept: None,
@@ -202,6 +210,22 @@ impl State {
         reign.is_some_and(|reign| self.serves(reign)) && self.is_settled()
     }
 
+    /// Begins or ends a hand-over.
+    pub(crate) fn set_handing_over(&mut self, is_handing_over: bool) {
+        self.is_handing_over = is_handing_over;
+        self.refresh_door();
+    }
+
+    pub(crate) fn refresh_door(&mut self) {
+        self.door =
+            if self.is_handing_over || !self.branches.open.is_empty() { Door::Guarded } else { Door::Open };
+    }
+
+    /// Whether a replica or a disk keeps what is logged here.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.kept.is_some() || matches!(&self.role, Role::Primary(primary) if primary.has_peers())
+    }
+
     /// Whether effects have to be encoded: somebody wants them.
     #[inline]
     pub(crate) fn is_logged(&self) -> bool {
@@ -239,7 +263,8 @@ impl State {
                 .all(|effect| effect.is_ok_and(|effect| effect.takes_away()))
     }
 
-    fn log(&mut self, now: Mono) -> u64 {
+    /// Logs the effects that have been noted as one record, and returns its counter.
+    pub(crate) fn log(&mut self, now: Mono) -> u64 {
         let record = &mut self.record;
         let Role::Primary(primary) = &mut self.role else {
             unreachable!("only a primary runs commands");
@@ -273,6 +298,7 @@ impl State {
         if !self.blocked.is_empty() {
             self.blocked.note(&self.touched);
         }
+        self.touched.iter().for_each(|touched| self.change_times.note(touched.place.1));
         self.touched.clear();
         self.touched.shrink_to(QUEUE_KEPT_MAX);
         counter
@@ -303,12 +329,19 @@ impl State {
     }
 
     /// A piece of a whole copy from `cursor` on, and where the next one starts.
-    pub(crate) fn piece(&self, cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
+    pub(crate) fn piece(&mut self, cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
+        self.hide_branches();
         Chunks { store: &self.store }.piece(cursor)
     }
 
     /// Sends what the peers can take.
     pub(crate) fn pump(&mut self, attach: bool, send: &mut dyn FnMut(NodeId, Message<'_>) -> bool) {
+        let copies = |peer: &replication::Peer| matches!(peer.stage, replication::Stage::Syncing { .. });
+        if self.door == Door::Guarded
+            && self.primary().is_some_and(|primary| primary.peers().iter().any(copies))
+        {
+            self.hide_branches();
+        }
         if let Role::Primary(primary) = &mut self.role {
             primary.pump(&mut Chunks { store: &self.store }, attach, send);
         }

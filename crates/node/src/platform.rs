@@ -65,8 +65,6 @@ pub trait Platform: Send + Sync {
     fn shutdown(&self, mode: ShutdownMode, asker: Option<Ended>);
     /// Takes a shutdown back; false if none is under way.
     fn abort_shutdown(&self) -> bool;
-    /// Shows what has arrived and was not read, as far as that can be seen without reading it.
-    fn unread(&self, _look: &mut dyn FnMut(Unread<'_>)) {}
     /// Frees what is slow to free; elsewhere, if there is another thread for it.
     fn discard(&self, garbage: Garbage) {
         drop(garbage);
@@ -169,6 +167,8 @@ pub struct Limits {
     pub stale_reads: bool,
     /// Whether clients are sent to the primary of a key, in place of its answer.
     pub redirects: bool,
+    /// Every command takes effect only after the earlier ones of its connection (`pipeline-order strict`).
+    pub has_strict_pipelines: bool,
 }
 
 impl Default for Limits {
@@ -195,6 +195,7 @@ impl Default for Limits {
             tracked_keys_max: 1_000_000,
             stale_reads: false,
             redirects: false,
+            has_strict_pipelines: false,
         }
     }
 }

@@ -37,6 +37,11 @@ pub(crate) struct Published {
 }
 
 impl Published {
+    pub(crate) fn append(&mut self, other: &Published) {
+        self.channels.append(&other.channels);
+        self.shards.append(&other.shards);
+    }
+
     pub(crate) fn add(&mut self, is_shard: bool, channel: &[u8], message: &[u8]) {
         let words = if is_shard { &mut self.shards } else { &mut self.channels };
         words.push(channel);

@@ -1,31 +1,28 @@
 //! Scripts and functions on this node.
 //!
-//! A script runs as one command: its effects are one record. It begins with the partitions of the keys that it declares and takes others
-//! of this node as it comes to need them, which is safe because one script runs on a node at a time, as in Redis. Every
-//! command that it calls takes the way of any other, its events included. One that needs keys of other nodes runs in another way, see
-//! `worker::wide_script`.
+//! A script is first tried as one step, whose effects are one record. It begins with the partitions of the keys that it declares and takes
+//! others of this node as it comes to need them, which is safe because one such script runs on a node at a time. If it needs a key of
+//! another node, meets a lock, writes to several partitions that have replicas or a log, or runs for more than [`INLINE_MAX`], it is undone
+//! and starts again as a transaction ([`Suspended`]). Either way every command that it calls has the events of any other.
 
 pub(crate) mod caller;
-mod dry_run;
 mod fiber;
 mod host;
-mod overheard;
 mod reached;
+mod rules;
 mod running;
-mod spread;
-mod undo;
+mod suspended;
 
-pub(crate) use dry_run::DryRun;
-pub(crate) use fiber::{Fiber, Step};
+pub(crate) use fiber::Step;
 pub(crate) use reached::Reached;
+pub(crate) use rules::Rules;
 pub(crate) use running::ScriptTurn;
-pub(crate) use spread::may_spread;
+pub(crate) use suspended::{Called, Interpreters, Question, Suspended, Verdict};
 
 use crate::execute::{Executed, Executor, Refusal};
 use crate::frame::Route;
 use crate::partition::State;
 use crate::shared::Shared;
-use crate::worker::Thought;
 use ::scripting::{
     Engine, Flags, Host, Level, Libraries, Library, Refusal as Refused, Script, ScriptError, Settings, Sha,
 };
@@ -38,8 +35,9 @@ use protocol::Reply;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use stdx::hash::hash64;
-use undo::Undo;
 
+/// Longest that a script runs as one step, with its thread and its partitions for itself.
+pub(crate) const INLINE_MAX: std::time::Duration = std::time::Duration::from_millis(10);
 /// Characters of a SHA1 digest in hexadecimal.
 pub(crate) const DIGEST_CHARS: usize = 40;
 /// Most scripts that are remembered; above it all are forgotten, and clients send them anew.
@@ -56,12 +54,8 @@ pub(crate) struct Scripts {
     by_text: HashMap<u64, Sha>,
     /// Digests of those that `SCRIPT LOAD` brought, which are on every node.
     loaded: HashSet<Sha>,
-    /// The same hashes of texts, and of names of functions, that have asked for keys of other nodes.
-    spreading: HashSet<u64>,
-    /// Those of them that had changed something by then, which it may be too late to undo the next time.
-    late: HashSet<u64>,
-    /// The same of those that took long and could not go on beside everything else.
-    alone: HashSet<u64>,
+    /// The same hashes of texts, and of names of functions, that have needed a transaction the last time.
+    transactional: HashSet<u64>,
 }
 
 /// Seed of that hash.
@@ -117,30 +111,20 @@ impl Scripts {
         self.by_digest.get(digest).filter(|script| script.body() == body)
     }
 
-    /// Notes that a script, or a function of this name, has needed keys of other nodes than its own; `is_late`: and had changed something.
-    pub(crate) fn note_spreading(&mut self, word: &[u8], is_late: bool) {
-        let noted = [Some(&mut self.spreading), is_late.then_some(&mut self.late)];
-        noted.into_iter().flatten().for_each(|noted| note(noted, word));
+    /// Notes whether a script, or a function of this name, has needed a transaction.
+    pub(crate) fn note_transactional(&mut self, word: &[u8], was_needed: bool) {
+        if self.transactional.len() >= SCRIPTS_MAX {
+            self.transactional.clear();
+        }
+        match was_needed {
+            true => self.transactional.insert(hash64(TEXT_SEED, word)),
+            false => self.transactional.remove(&hash64(TEXT_SEED, word)),
+        };
     }
 
-    /// Notes that a script, or a function of this name, takes long and has to run alone.
-    pub(crate) fn note_alone(&mut self, word: &[u8]) {
-        note(&mut self.alone, word);
-    }
-
-    /// Whether that was noted.
-    pub(crate) fn is_alone(&self, word: &[u8]) -> bool {
-        self.alone.contains(&hash64(TEXT_SEED, word))
-    }
-
-    /// Whether that was noted.
-    pub(crate) fn is_spreading(&self, word: &[u8]) -> bool {
-        !self.spreading.is_empty() && self.spreading.contains(&hash64(TEXT_SEED, word))
-    }
-
-    /// Whether it was noted that it had changed something by then.
-    pub(crate) fn is_late(&self, word: &[u8]) -> bool {
-        !self.late.is_empty() && self.late.contains(&hash64(TEXT_SEED, word))
+    /// Whether it has the last time: then it is not tried as one step.
+    pub(crate) fn is_transactional(&self, word: &[u8]) -> bool {
+        !self.transactional.is_empty() && self.transactional.contains(&hash64(TEXT_SEED, word))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -150,13 +134,6 @@ impl Scripts {
     pub(crate) fn flush(&mut self) {
         *self = Scripts::default();
     }
-}
-
-fn note(noted: &mut HashSet<u64>, word: &[u8]) {
-    if noted.len() >= SCRIPTS_MAX {
-        noted.clear();
-    }
-    noted.insert(hash64(TEXT_SEED, word));
 }
 
 /// What runs scripts and functions on one thread.
@@ -216,17 +193,13 @@ pub(crate) struct ScriptCall<'w> {
     pub(crate) caller: Option<&'w Caller>,
     /// There is no room for more data.
     pub(crate) is_full: bool,
-    /// What it has come to beside everything else.
-    pub(crate) thought: Option<&'w Thought>,
-    /// It is given up if it takes long and can be undone, to go on so.
-    pub(crate) may_go_aside: bool,
 }
 
 /// What a run has led to, apart from its reply.
 #[derive(Default)]
 pub(crate) struct Ran {
-    /// It could not have a partition that it needs; nothing has come of it.
-    refusal: Option<Refusal>,
+    /// It needs a transaction, and has to be undone.
+    pub(crate) is_given_up: bool,
     /// The databases that it has used, as bits.
     databases: u32,
 }
@@ -255,9 +228,13 @@ impl Code {
         }
     }
 
-    /// Whether it is worth a [`DryRun`], and leaves nothing of one behind: a function may have changed variables of its library.
-    pub(crate) fn may_run_dry(&self) -> bool {
-        matches!(self, Code::Script(script) if script.has_open_loop())
+    pub(crate) fn is_function(&self) -> bool {
+        matches!(self, Code::Function(..))
+    }
+
+    /// It says of itself that it writes, and so is refused as a whole while there is no room.
+    pub(crate) fn declares_writes(&self) -> bool {
+        self.flags().is_some_and(|flags| !flags.contains(Flags::NO_WRITES))
     }
 
     /// It runs although there is no room for more data, and may add some.
@@ -292,25 +269,10 @@ impl<'a> Executor<'a> {
         reply: &mut Reply<'_>,
     ) -> Result<Executed, Refusal> {
         let _turn = self.wait_for_turn();
-        let mut reached = self.hold(routes)?;
+        let mut reached = self.hold(routes, true)?;
         let before = reply.len();
-        let thought =
-            call.thought.map(|thought| thought.reply(&mut reached, (self.db, self.cells.len()), self.wall));
-        let ran = match thought {
-            Some(Some(bytes)) => {
-                reply.raw(bytes);
-                Ran { refusal: None, databases: 1 << self.db }
-            }
-            Some(None) => {
-                self.shared.scripts.lock().note_alone(Args::new(call.words).at(1));
-                self.run_script(call, &mut reached, true, reply)
-            }
-            None => self.run_script(call, &mut reached, true, reply),
-        };
-        if let Some(refusal) = ran.refusal {
-            reply.truncate(before);
-            return Err(refusal);
-        }
+        let ran = self.run_script(call, &mut reached, reply);
+        self.keep_or_undo(&mut reached, !ran.is_given_up).inspect_err(|_| reply.truncate(before))?;
         // It may have read anything.
         let seen =
             |_, state: &State| ran.databases().map(|db| state.dirty_counter_of_all(db)).max().unwrap_or(0);
@@ -329,18 +291,17 @@ impl<'a> Executor<'a> {
         })
     }
 
-    /// Runs a script and answers. Whoever runs it has the node's turn; `is_alone` says that nothing else has run on these partitions since
-    /// they were locked, so that it can be undone.
+    /// Runs a script as one step, and answers. The node's turn must have been waited for.
     pub(crate) fn run_script(
         &mut self,
         call: &ScriptCall<'_>,
         reached: &mut Reached<'a>,
-        is_alone: bool,
         reply: &mut Reply<'_>,
     ) -> Ran {
         let Run::Script(scripted) = call.command.run else { return Ran::default() };
         let (db, shared) = (self.db, self.shared);
-        let prepared = match prepare(shared, scripted, Args::new(call.words), call.is_full) {
+        let libraries = shared.libraries.current();
+        let prepared = match prepare(shared, &libraries, scripted, Args::new(call.words), call.is_full) {
             Ok(prepared) => prepared,
             Err(text) => {
                 reply.error(&text);
@@ -348,13 +309,10 @@ impl<'a> Executor<'a> {
             }
         };
         let mut runner = self.engine.take().unwrap_or_else(|| Box::new(Runner::new()));
-        let mut host = ScriptHost::new(self, reached, call, prepared.code.name());
-        host.is_read_only = prepared.is_read_only;
-        host.is_short_of_memory = call.is_full && !prepared.code.allows_full();
-        host.may_run_dry = prepared.code.may_run_dry();
-        host.undo = is_alone.then(Undo::default);
-        runner.run(&prepared, shared.libraries.current(), &mut host, reply);
-        let ran = host.end();
+        let mut host =
+            ScriptHost::new(self, reached, Rules::new(&prepared, call.caller.cloned(), call.is_full));
+        runner.run(&prepared, libraries, &mut host, reply);
+        let ran = host.ran;
         *self.engine = Some(runner);
         self.db = db;
         ran
@@ -364,6 +322,7 @@ impl<'a> Executor<'a> {
 /// What is to run, with its keys and arguments, unless it may not run now.
 pub(crate) fn prepare<'w>(
     shared: &Shared,
+    libraries: &Libraries,
     scripted: Scripted,
     args: Args<'w>,
     is_full: bool,
@@ -372,7 +331,7 @@ pub(crate) fn prepare<'w>(
     if scripted.is_by_digest() && args.at(1).len() != DIGEST_CHARS {
         return Err(Refused::NoScript.text().to_owned());
     }
-    let function = if scripted.is_function() { Some(function_of(shared, args.at(1))?) } else { None };
+    let function = if scripted.is_function() { Some(function_of(libraries, args.at(1))?) } else { None };
     let (keys, arguments) =
         scripting::keys_and_arguments(scripted, args).map_err(|error| error.to_string())?;
     let code = match function {
@@ -387,8 +346,7 @@ pub(crate) fn prepare<'w>(
     Ok(Prepared { code, keys, arguments, is_read_only })
 }
 
-fn function_of(shared: &Shared, name: &[u8]) -> Result<Code, String> {
-    let libraries = shared.libraries.current();
+fn function_of(libraries: &Libraries, name: &[u8]) -> Result<Code, String> {
     let found = libraries.function(name).and_then(|(library, function)| {
         let at = library.functions().iter().position(|known| std::ptr::eq(known, function))?;
         Some(Code::Function(Arc::clone(library), at))
@@ -419,25 +377,5 @@ fn refusal(shared: &Shared, scripted: Scripted, flags: Flags, is_full: bool) -> 
         Some(Refused::OutOfMemory)
     } else {
         None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn who_asks_for_other_nodes_first_is_not_late() {
-        let mut scripts = Scripts::default();
-        scripts.note_spreading(b"first", false);
-        scripts.note_spreading(b"last", true);
-        assert_eq!(
-            [&b"first"[..], b"last", b"never"].map(|word| scripts.is_spreading(word)),
-            [true, true, false]
-        );
-        assert_eq!(
-            [&b"first"[..], b"last", b"never"].map(|word| scripts.is_late(word)),
-            [false, true, false]
-        );
     }
 }

@@ -1,6 +1,7 @@
 //! What the workers of a node share: partitions, routing, lease, subscriptions, statistics, mailboxes.
 
 mod new_map;
+mod transactions;
 
 use crate::big_keys::BigKeys;
 use crate::cells::Cells;
@@ -10,7 +11,6 @@ use crate::hot_keys::HotKeys;
 use crate::journal::{Awaiting, HeldAnswer, Journal, Kept};
 use crate::lease::Lease;
 use crate::libraries::LibraryState;
-use crate::longest_wait::LongestWait;
 use crate::partition::{Door, Role};
 use crate::platform::Platform;
 use crate::pubsub::{Registry, Subscriber};
@@ -124,9 +124,10 @@ pub struct Shared {
     /// The node is about to stop: its coordinator hands over everything that another node has too.
     pub(crate) hands_over_all: AtomicBool,
     pub(crate) started: Mono,
-    /// Whether a command was held because of a partition that only others might use then.
-    pub(crate) has_refused: AtomicBool,
-    pub(crate) longest_wait: LongestWait,
+    /// All members have transactions.
+    has_transactions: AtomicBool,
+    /// The partitions that may have branches or outcome records, as bits.
+    transacting: Box<[AtomicU64]>,
     hash_key: u64,
     hash_seed: AtomicU64,
     pub(crate) partitions: RwLock<Arc<Cells>>,
@@ -223,8 +224,8 @@ impl Shared {
             is_fenced: AtomicBool::new(false),
             hands_over_all: AtomicBool::new(false),
             next_client: AtomicU64::new(1),
-            has_refused: AtomicBool::new(false),
-            longest_wait: LongestWait::default(),
+            has_transactions: AtomicBool::new(false),
+            transacting: transactions::no_partitions(),
             eviction: Eviction::new(),
             defrag: Mutex::default(),
             journal: RwLock::new(None),

@@ -59,6 +59,16 @@ pub enum Counter {
     SyncBytes,
     /// Bytes of keys and values that a peer was found to hold already.
     SyncBytesSpared,
+    /// Requests that have run as transactions which this node has coordinated.
+    Transactions,
+    /// Rounds of messages to their participants, those apart that this node answered at once.
+    TransactionRounds,
+    /// Commands and steps that have waited for a lock, or steps for a primary.
+    TransactionWaits,
+    /// Attempts that were undone and not the last.
+    TransactionRetries,
+    /// Transactions that participants have ended without their coordinators.
+    TransactionRecoveries,
     /// Error replies.
     Errors,
     /// Wrong passwords.

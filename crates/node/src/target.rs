@@ -1,5 +1,6 @@
 //! Where a reply goes when it cannot be written at once.
 
+use std::hash::Hasher;
 use stdx::NodeId;
 
 /// A place in a slab, with the generation that tells a reused place from the one meant.
@@ -34,6 +35,13 @@ pub(crate) struct Target {
     pub(crate) slot: u64,
 }
 
+impl Target {
+    /// Whether both are of one client. Over a link, each request is of another.
+    pub(crate) fn is_same_client(self, other: Target) -> bool {
+        self.owner == other.owner && (self.slot == other.slot || !matches!(self.owner, Owner::Link(_)))
+    }
+}
+
 /// What happens to a waiting reply.
 #[derive(Debug)]
 pub(crate) enum Delivery {
@@ -51,6 +59,26 @@ pub(crate) enum Delivery {
 /// What a client that waits for data gets when there may be some: nothing, so that it tries again.
 pub(crate) fn wakes(target: Target) -> (Target, Delivery) {
     (target, Delivery::Bytes(Vec::new()))
+}
+
+/// For keys that are ids of requests or nodes, or hashes already: one multiplication spreads them well enough.
+#[derive(Default)]
+pub(crate) struct IdHasher(u64);
+
+impl Hasher for IdHasher {
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.write_u64(u64::from(*byte));
+        }
+    }
+
+    fn write_u64(&mut self, value: u64) {
+        self.0 = stdx::hash::mix64(self.0 ^ value);
+    }
 }
 
 /// Keyed slab with generations.
@@ -117,6 +145,8 @@ pub(crate) enum Mail {
     Deliver(Vec<(Target, Delivery)>),
     /// The partition has something to send to its peers.
     Pump(stdx::PartitionId),
+    /// Locks that requests of this worker wait for were released in the partition.
+    Unlocked(stdx::PartitionId),
     /// The map, the lease or a pause changed: look at what is held.
     Changed,
     /// Messages for subscribers on this worker.

@@ -31,6 +31,12 @@ impl Words {
         self.count += 1;
     }
 
+    /// Appends those of another.
+    pub(crate) fn append(&mut self, other: &Words) {
+        self.bytes.extend_from_slice(&other.bytes);
+        self.count += other.count;
+    }
+
     /// The words, borrowed.
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
         WordIter { bytes: &self.bytes }

@@ -13,10 +13,8 @@
 //!
 //! Nothing here blocks, and nothing waits for another thread except for the short lock of a partition.
 
-mod across;
 pub(crate) mod agree;
 mod ahead;
-mod aside;
 mod awaited;
 mod away;
 mod blocking;
@@ -26,7 +24,6 @@ mod defrag;
 mod deliver;
 mod detours;
 mod dispatch;
-mod each;
 mod events;
 mod expiry;
 mod forwards;
@@ -35,12 +32,13 @@ mod held;
 mod lane;
 mod links;
 mod monitor;
+pub(crate) mod multi;
+pub(crate) mod order;
 mod outdated;
 mod peer_lane;
 mod peer_requests;
 mod reads;
 mod redirect;
-mod reserve;
 mod room;
 mod rows;
 mod sampling;
@@ -52,7 +50,7 @@ mod tracking;
 mod transaction;
 pub(crate) mod users;
 mod wait;
-mod wide_script;
+mod waiting_clients;
 
 use crate::cells::Cells;
 use crate::changes::Change;
@@ -67,17 +65,16 @@ use crate::script::caller::Callers;
 use crate::shared::Shared;
 use crate::stats::Counter;
 use crate::target::{Delivery, Key, Keyed, Mail, Owner, Target};
+use crate::transaction::locks::Blocker;
 use commands::events::Event;
 use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, VecDeque};
-use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::{Mono, NodeId, PartitionId, Random, Wall};
 
-pub(crate) use aside::{ALONE_MAX, Thought};
 pub(crate) use defrag::Defrag;
 pub(crate) use events::PUBLISHER;
 pub use links::{LinkPeer, WantedLink};
@@ -96,6 +93,8 @@ struct Held {
     request: Request,
     target: Target,
     deadline: Mono,
+    /// What it has met the last time, if that was a lock.
+    blocker: Option<Blocker>,
 }
 
 /// A command sent to another node.
@@ -146,8 +145,9 @@ pub struct Worker {
     way_changes: u64,
     forwards: Keyed<Forward>,
     gatherings: Keyed<gather::Gathering>,
-    /// Scripts that run beside everything else.
-    asides: Vec<aside::Aside>,
+    transactions: transaction::Transactions,
+    /// Connections whose clients have gone, and whose last commands are still being run.
+    departed: Vec<Key>,
     callers: Keyed<Caller>,
     /// Requests from outside that CLIENT PAUSE holds back.
     paused_calls: Vec<crate::call::Call>,
@@ -158,10 +158,11 @@ pub struct Worker {
     /// Those that are to try again soon.
     blocked_retries: Vec<Target>,
     held: VecDeque<Held>,
+    /// Some of them have come back from other nodes since they were tried last.
+    has_come_back: bool,
+
     /// How many parts of split commands, and scripts that take long, are under way to other nodes, by connection.
     parts_sent: HashMap<Key, u32>,
-    /// Links whose requests wait in `held`: later ones of the same link queue behind.
-    held_links: HashMap<Key, u32>,
     pump: Vec<PartitionId>,
     /// Room for commands parsed ahead, used again for every connection.
     ahead: Option<Box<ahead::Ahead>>,
@@ -196,9 +197,6 @@ pub struct Worker {
     waits: Vec<wait::Wait>,
     /// Connections whose records for CLIENT LIST are out of date.
     active: Vec<Key>,
-    /// Partitions that are reserved for transactions, by their passes.
-    reservations: HashMap<NonZeroU64, reserve::Reservation>,
-    line: reserve::Line,
     expiry: expiry::Expiry,
     /// There is more data than the limit allows, and some of it can be evicted.
     is_evicting: bool,
@@ -210,6 +208,7 @@ pub struct Worker {
     attach_at: Mono,
     retry_at: Mono,
     timeout_at: Mono,
+    working_at: Mono,
     idle_at: Mono,
     warn_at: Mono,
     defrag_at: Mono,
@@ -235,7 +234,8 @@ impl Worker {
             way_changes: 0,
             forwards: Keyed::new(),
             gatherings: Keyed::new(),
-            asides: Vec::new(),
+            transactions: transaction::Transactions::new(&shared, index),
+            departed: Vec::new(),
             callers: Keyed::new(),
             paused_calls: Vec::new(),
             blocked: Keyed::new(),
@@ -243,8 +243,8 @@ impl Worker {
             blocked_connections: HashMap::new(),
             blocked_retries: Vec::new(),
             held: VecDeque::new(),
+            has_come_back: false,
             parts_sent: HashMap::new(),
-            held_links: HashMap::new(),
             pump: Vec::new(),
             ahead: None,
             replies: lane::Replies::default(),
@@ -266,8 +266,6 @@ impl Worker {
             changes: Vec::new(),
             waits: Vec::new(),
             active: Vec::new(),
-            reservations: HashMap::new(),
-            line: reserve::Line::default(),
             expiry: expiry::Expiry::default(),
             is_evicting: false,
             fallen: Vec::new(),
@@ -276,6 +274,7 @@ impl Worker {
             attach_at: now,
             retry_at: now,
             timeout_at: now,
+            working_at: now,
             idle_at: now,
             warn_at: now,
             defrag_at: now,
@@ -312,6 +311,7 @@ impl Worker {
         self.replicate(false);
         self.spread_changes();
         self.uncork();
+        self.close_departed();
     }
 
     /// Replaces the content of `into` by the buffers that may have something to write and the connections that may have
@@ -340,7 +340,7 @@ impl Worker {
         if self.expiry.is_under_way() || self.is_evicting || self.enrols() {
             return self.now;
         }
-        let waits = !self.held.is_empty() || !self.waits.is_empty() || !self.asides.is_empty();
+        let waits = !self.held.is_empty() || !self.waits.is_empty() || self.transactions.is_busy();
         let mut next = if !waits && self.blocked_retries.is_empty() {
             // Without links there is nobody to attach.
             if self.peers.is_empty() { self.timeout_at } else { self.timeout_at.min(self.attach_at) }
@@ -365,8 +365,8 @@ impl Worker {
         if self.now >= self.retry_at {
             self.retry_at = self.now + RETRY_PERIOD;
             self.check_waits();
-            self.retry_asides();
             self.retry_held();
+            self.retry_transactions();
             self.retry_blocked();
         }
         if self.now >= self.timeout_at {
@@ -382,7 +382,8 @@ impl Worker {
             }
             self.distrust_without_lease();
             self.limit_tracked_keys();
-            self.end_reservations(None);
+            self.maintain_transactions();
+            self.tell_working();
             self.sweep_blocked();
             self.begin_expiry();
             self.refresh_records();
@@ -419,11 +420,13 @@ impl Worker {
         for mail in self.shared.take_mail(self.index) {
             match mail {
                 Mail::Deliver(deliveries) => self.deliveries.extend(deliveries),
+                Mail::Unlocked(partition) => self.transactions.note_unlocked(partition),
                 Mail::Pump(partition) => self.pump.push(partition),
                 Mail::Changed => {
                     self.refresh_routing();
                     self.refresh_users();
                     self.retry_held();
+                    self.retry_transactions();
                     self.resume_stalled();
                     std::mem::take(&mut self.paused_calls).into_iter().for_each(|call| self.run_call(call));
                 }
@@ -468,17 +471,9 @@ impl Worker {
         connection: Option<Key>,
         later: Option<(Target, protocol::Version)>,
     ) -> NodeHost<'_> {
-        NodeHost {
-            shared: &self.shared,
-            worker: u16::try_from(self.index).expect("workers are few"),
-            connection,
-            outgoing: &mut self.outgoing,
-            now: self.now,
-            later: later.map(|(target, version)| (&self.shared, target, version)),
-            is_late: false,
-            held: None,
-            script_time_us: None,
-        }
+        let worker = u16::try_from(self.index).expect("workers are few");
+        let later = later.map(|(target, version)| (&self.shared, target, version));
+        NodeHost { connection, later, ..NodeHost::new(&self.shared, worker, &mut self.outgoing, self.now) }
     }
 
     fn target(&self, owner: Owner, slot: u64) -> Target {
@@ -502,11 +497,22 @@ pub(crate) const FENCED: &[u8] =
 /// The reply to any command while no quorum is to be had.
 pub(crate) const NO_QUORUM: &[u8] =
     b"-CLUSTERDOWN This node has no contact with a quorum of the cluster and serves nothing until it has\r\n";
-/// Whether a reply says that the command was not executed.
-pub(crate) fn is_refusal(reply: &[u8]) -> bool {
-    [TRY_AGAIN, CLUSTER_DOWN, FENCED, NO_QUORUM].contains(&reply)
+/// The reply to a command that has waited for a lock in vain.
+pub(crate) fn locked_out(blocker: Blocker) -> &'static [u8] {
+    match blocker {
+        Blocker::Running => BUSY,
+        Blocker::Ending => b"-TRYAGAIN A key is locked by a transaction whose outcome is not known yet\r\n",
+    }
 }
+
+/// Redis's words.
+const BUSY: &[u8] =
+    b"-BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n";
+
+/// The reply to a request over several nodes while some node is of a release without transactions.
+const UPGRADING: &[u8] =
+    b"-TRYAGAIN Commands with keys on several nodes are refused until all nodes of the cluster are upgraded\r\n";
 /// The error of a command that needs room where there is none.
-const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 /// The reply to a read that was not answered in time, or that saw what was never confirmed.
 pub(crate) const TRY_AGAIN: &[u8] = b"-TRYAGAIN The node that owns the key could not answer in time\r\n";

@@ -27,14 +27,14 @@ struct Page {
 struct Book {
     pages: Mutex<BTreeMap<PartitionId, Page>>,
     given: Mutex<u64>,
-    /// The partition of the newest record.
-    latest: Mutex<Option<PartitionId>>,
+    /// The partition of each record.
+    order: Mutex<Vec<PartitionId>>,
     confirms: bool,
 }
 
 impl Book {
     fn new(confirms: bool) -> Arc<Book> {
-        Arc::new(Book { pages: Mutex::default(), given: Mutex::new(0), latest: Mutex::new(None), confirms })
+        Arc::new(Book { pages: Mutex::default(), given: Mutex::new(0), order: Mutex::default(), confirms })
     }
 }
 
@@ -65,7 +65,7 @@ impl Journal for Book {
         assert_eq!(seq.counter, page.last.counter + 1, "no record is missing or comes twice");
         page.last = seq;
         page.records.push(effects.to_vec());
-        *self.latest.lock() = Some(partition);
+        self.order.lock().push(partition);
         let mut given = self.given.lock();
         *given += 1;
         *given
@@ -245,22 +245,36 @@ fn waitaof_waits_for_the_log_of_this_node() {
     }
 }
 
-/// A crash may leave the first of two records alone.
 #[test]
-fn what_moves_is_there_before_it_is_gone() {
-    let book = Book::new(false);
-    let mut node = Node::start(&book, &BTreeMap::new());
-    for (from, to) in [("a", "b"), ("b", "a"), ("c", "d"), ("d", "c")] {
-        for line in [
-            format!("RENAME {from} {to}"),
-            format!("LMOVE {from} {to} LEFT LEFT"),
-            format!("SMOVE {from} {to} m"),
-        ] {
-            let make = if line.starts_with('S') { "SADD" } else { "RPUSH" };
-            node.run(&["FLUSHALL", &format!("{make} {from} m n")]);
-            node.run(&[&line]);
-            assert_eq!(*book.latest.lock(), Some(PartitionId::of_key(from.as_bytes(), 256)), "{line}");
+fn rule_14_a_crash_after_any_record_leaves_what_moves_in_one_place() {
+    for (make, line, count) in [
+        ("RPUSH a m", "RENAME a b", "LLEN"),
+        ("RPUSH a m", "LMOVE a b LEFT LEFT", "LLEN"),
+        ("SADD a m", "SMOVE a b m", "SCARD"),
+    ] {
+        let book = Book::new(false);
+        let mut node = Node::start(&book, &BTreeMap::new());
+        node.run(&[make]);
+        book.order.lock().clear();
+        node.run(&[line]);
+        let (mut pages, mut order) = (book.pages.lock().clone(), book.order.lock().clone());
+        let mut found = Vec::new();
+        loop {
+            let next = Book::new(false);
+            next.pages.lock().clone_from(&pages);
+            let mut again = Node::start(&next, &pages);
+            for _ in 0..5 {
+                again.shared.clock().advance(Duration::from_millis(100));
+                again.worker.tick();
+                again.worker.end_turn();
+            }
+            found.push(again.run(&[&format!("{count} a"), &format!("{count} b")]));
+            let Some(page) = order.pop().and_then(|partition| pages.get_mut(&partition)) else { break };
+            page.records.pop();
+            page.last.counter -= 1;
         }
+        found.dedup();
+        assert_eq!(found, [":0\r\n:1\r\n", ":1\r\n:0\r\n"], "{line}");
     }
 }
 

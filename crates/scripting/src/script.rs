@@ -30,7 +30,6 @@ pub struct Script {
     flags: Option<Flags>,
     /// Where the code begins: at the end of a `#!` line, so that lines keep their numbers.
     code_at: usize,
-    has_open_loop: bool,
 }
 
 impl Script {
@@ -41,9 +40,7 @@ impl Script {
     pub fn new(body: impl Into<Arc<[u8]>>) -> Result<Script, ScriptError> {
         let body = body.into();
         let (flags, code_at) = read_first_line(&body)?;
-        let has_open_loop =
-            ["while", "repeat"].iter().any(|word| memchr::memmem::find(&body, word.as_bytes()).is_some());
-        Ok(Script { sha: sha1_hex(&body), has_open_loop, body, flags, code_at })
+        Ok(Script { sha: sha1_hex(&body), body, flags, code_at })
     }
 
     /// The text as it was given.
@@ -60,11 +57,6 @@ impl Script {
     /// commands is judged on its own and keys may be of several slots.
     pub fn flags(&self) -> Option<Flags> {
         self.flags
-    }
-
-    /// Whether its text has `while` or `repeat`, be it in a comment: the loops that become endless by mistake.
-    pub fn has_open_loop(&self) -> bool {
-        self.has_open_loop
     }
 
     /// What is compiled.

@@ -143,4 +143,82 @@ pub const BUGS: &[Bug] = &[
         what: "a replica removes expired keys by its own clock",
         seed: None,
     },
+    Bug {
+        name: "release-before-commit",
+        what: "a participant unlocks its keys when it prepares",
+        seed: None,
+    },
+    Bug {
+        name: "forget-a-prepare-at-failover",
+        what: "a new primary does not take over prepared transactions",
+        seed: None,
+    },
+    Bug {
+        name: "recover-without-locks",
+        what: "a new primary serves keys of transactions that are undecided",
+        seed: None,
+    },
+    Bug { name: "skip-the-watch", what: "a transaction runs although a watched key has changed", seed: None },
+    Bug {
+        name: "skip-validation",
+        what: "a transaction ends although a participant has lost its locks",
+        seed: None,
+    },
+    Bug {
+        name: "trust-an-unlocked-read",
+        what: "a read of several nodes counts although its keys have just changed",
+        seed: None,
+    },
+    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: None },
+    Bug {
+        name: "run-a-command-through-locks",
+        what: "a command outside of transactions ignores locks",
+        seed: None,
+    },
+    Bug {
+        name: "share-an-exclusive-lock",
+        what: "a transaction writes a key that another has locked for reading",
+        seed: None,
+    },
+    Bug { name: "abort-without-undo", what: "an attempt that fails leaves its changes behind", seed: None },
+    Bug {
+        name: "abort-what-is-in-doubt",
+        what: "a coordinator starts again although all participants may have prepared",
+        seed: None,
+    },
+    Bug {
+        name: "abort-a-prepare-alone",
+        what: "a participant aborts a prepared transaction without asking the others",
+        seed: None,
+    },
+    Bug {
+        name: "commit-without-all-votes",
+        what: "a participant commits although others have not answered",
+        seed: None,
+    },
+    Bug {
+        name: "commit-without-prepare",
+        what: "a primary logs a write to several partitions without a prepare",
+        seed: None,
+    },
+    Bug {
+        name: "acknowledge-an-unconfirmed-prepare",
+        what: "a prepare counts before the replicas have it",
+        seed: None,
+    },
+    Bug {
+        name: "forget-the-outcome-at-once",
+        what: "a participant keeps no record that it has committed",
+        seed: None,
+    },
+    Bug {
+        name: "prepare-behind-the-fence",
+        what: "a participant prepares what it has promised not to",
+        seed: None,
+    },
+    Bug {
+        name: "copy-what-is-not-committed",
+        what: "a copy of a partition has changes of open transactions",
+        seed: None,
+    },
 ];

@@ -17,7 +17,7 @@ use workload::{Anomaly, Figures};
 #[global_allocator]
 static ALLOCATOR: Mimalloc = Mimalloc;
 
-const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all] [--multi-key] \
+const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all]  \
      [--one-slot PERCENT] | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
@@ -32,7 +32,6 @@ struct Arguments {
     bugs: Vec<Bug>,
     /// Nodes of one large cluster, a third of which dies.
     scale: Option<usize>,
-    multi_key: bool,
     one_slot_share: Option<f64>,
     traces: bool,
 }
@@ -41,7 +40,6 @@ impl Arguments {
     fn setup(&self, seed: u64) -> Setup {
         let usual = Setup::of_seed(seed, self.nodes);
         Setup {
-            multi_key: usual.multi_key || self.multi_key,
             one_slot_share: self.one_slot_share.unwrap_or(usual.one_slot_share),
             traces: self.traces,
             ..usual
@@ -72,10 +70,6 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
     let mut arguments = Arguments { seeds: 1_000, nodes: 5, ..Arguments::default() };
     let mut words = words.iter();
     while let Some(name) = words.next() {
-        if name == "--multi-key" {
-            arguments.multi_key = true;
-            continue;
-        }
         let value = words.next().ok_or_else(|| format!("{name} wants a value"))?;
         let number = || value.parse::<u64>().map_err(|_| format!("{name} {value}: not a number"));
         match name.as_str() {

@@ -100,10 +100,8 @@ impl World {
 
     /// Plans a burst that is under way when a fault happens `at` that time.
     pub(crate) fn plan_burst_before(&mut self, at: Mono) {
-        if self.setup.multi_key {
-            let ahead = self.delay().as_nanos() as u64 * (1 + self.random.below(DELAYS_BEFORE_FAULT_MAX));
-            self.plan(Mono(at.0.saturating_sub(ahead)), Event::Burst { repeats: false });
-        }
+        let ahead = self.delay().as_nanos() as u64 * (1 + self.random.below(DELAYS_BEFORE_FAULT_MAX));
+        self.plan(Mono(at.0.saturating_sub(ahead)), Event::Burst { repeats: false });
     }
 
     /// Every client that does not wait begins a few operations; one that has waited too long gives up.

@@ -82,9 +82,7 @@ fn phases(world: &mut World) -> Result<(), String> {
         return Err(format!("the cluster did not form: {}", state(world)));
     }
     world.begin_clients();
-    if world.setup.multi_key {
-        world.begin_multi_key_clients(ANSWERS_WITHIN)?;
-    }
+    world.begin_multi_key_clients(ANSWERS_WITHIN)?;
     world.begin_faults();
     world.until(world.setup.trouble, |_| false);
     world.makes_faults = false;
@@ -102,12 +100,10 @@ fn phases(world: &mut World) -> Result<(), String> {
     if !world.until(HEALS_WITHIN, is_well) {
         return Err(format!("the cluster is not whole again: {}", state(world)));
     }
-    if world.setup.multi_key {
-        world.await_no_locks(LOCKS_END_WITHIN)?;
-        world.read_all_groups(ANSWERS_WITHIN)?;
-        // Those reads were transactions too.
-        world.await_no_locks(LOCKS_END_WITHIN)?;
-    }
+    world.await_no_locks(LOCKS_END_WITHIN)?;
+    world.read_all_groups(ANSWERS_WITHIN)?;
+    // Those reads were transactions too.
+    world.await_no_locks(LOCKS_END_WITHIN)?;
     if !world.read_all(ANSWERS_WITHIN) {
         return Err(format!("a key cannot be read: {}", state(world)));
     }

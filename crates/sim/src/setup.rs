@@ -28,8 +28,6 @@ pub struct Setup {
     pub forward_timeout: Duration,
     /// Nodes keep what they have on disk, and acknowledge nothing before it is there.
     pub keeps: bool,
-    /// More clients run the multi-key workloads.
-    pub multi_key: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
     pub one_slot_share: f64,
     /// The chronicle lists every operation of every client too.
@@ -53,7 +51,6 @@ impl Setup {
             trouble: Duration::from_secs(5),
             forward_timeout: Duration::from_millis(600),
             keeps: (drawn >> 32).is_multiple_of(4),
-            multi_key: false,
             one_slot_share: 0.1,
             traces: false,
         }

@@ -42,7 +42,7 @@ fn every_multi_key_command_succeeds() {
     let mut seeds = 0..COVERAGE_SEEDS_MAX;
     while !figures.never_succeeded().is_empty() {
         let Some(seed) = seeds.next() else { panic!("never succeeded: {:?}", figures.never_succeeded()) };
-        let report = run(Setup { multi_key: true, ..Setup::of_seed(seed, NODES) });
+        let report = run(Setup::of_seed(seed, NODES));
         figures.add(&report.multi_key);
     }
     assert!(figures.successes.contains_key("sunionstore") && figures.multi_key > 100, "{figures:?}");

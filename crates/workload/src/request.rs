@@ -120,8 +120,6 @@ pub(crate) fn interpret(form: Form, replies: &[Value]) -> Result<(Outcome, Vec<V
         },
         (_, Form::Script(script), _, Some(error)) => match code(&error) {
             "NOSCRIPT" if script.command.starts_with("EVALSHA") => Outcome::Refused(error),
-            // A node that is starting does not have the cluster's libraries yet.
-            _ if error == "ERR Function not found" => Outcome::Refused(error),
             _ if script.stops_at_error => Outcome::Stopped(error),
             _ => return Err(unexpected()),
         },

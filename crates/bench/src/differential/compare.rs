@@ -60,13 +60,7 @@ impl Judge {
             && theirs.len() == queued.len()
             && ours.len() == queued.len()
         {
-            let verdict = self.judge_all(&queued, theirs, ours, rules);
-            let is_about_functions = queued.iter().any(is_about_functions);
-            return if is_about_functions && verdict != Verdict::Same {
-                rules.used_to_part("transaction-functions")
-            } else {
-                verdict
-            };
+            return self.judge_all(&queued, theirs, ours, rules);
         }
         // What fails inside a transaction does not end it.
         if theirs.error().is_some() && !ends_transaction(words) {
@@ -153,10 +147,6 @@ fn explained(
         Some(_) => Verdict::Same,
         None => Verdict::Differs(format!("{check:?}")),
     }
-}
-
-fn is_about_functions(words: &Words) -> bool {
-    words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"FUNCTION"))
 }
 
 fn ends_transaction(words: &Words) -> bool {

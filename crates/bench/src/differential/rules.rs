@@ -75,17 +75,6 @@ fn by_hand(_: &Call<'_>) -> bool {
 
 /// All rules.
 pub(super) const RULES: &[Rule] = &[
-    Rule {
-        name: "script-keys",
-        parts: true,
-        explains: |call| {
-            call.ours_is_error(&[
-                "ERR Script attempted to access a non local key",
-                "ERR This command spans the nodes",
-            ])
-        },
-    },
-    Rule { name: "transaction-functions", parts: true, explains: by_hand },
     Rule { name: "sorted-set-sized", parts: false, explains: by_hand },
     Rule { name: "hyperloglog-estimate", parts: false, explains: by_hand },
     Rule {

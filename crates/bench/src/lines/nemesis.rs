@@ -72,23 +72,19 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         let registers =
             Registers::tagged(&format!("nemesis:{nodes}"), WRITERS * LANES_PER_WRITER, Vec::new(), BATCH);
         let contenders = Contenders::new(&format!("contested:{nodes}"));
-        let multi_key = context.multi_key.then(|| MultiKey::new(seed ^ nodes as u64));
+        let multi_key = MultiKey::new(seed ^ nodes as u64);
         let load = Load { registers, contenders, multi_key, operations_per_round };
         let played =
             network.at_clients(|| play(context, (&network, nodes), rounds, &load, &mut random, &mut seen));
         judge(&mut report, nodes, &load.registers, played);
         judge_order(&mut report, nodes, &load.contenders);
-        if let Some(multi_key) = &load.multi_key {
-            figures.add(&multi_key.judge(&mut report, nodes, &context.artefacts())?);
-        }
+        figures.add(&load.multi_key.judge(&mut report, nodes, &context.artefacts())?);
     }
-    if context.multi_key {
-        report.at_least("multi-key operations", figures.multi_key as f64, operations as f64, "");
-        if operations >= COVERAGE_OPERATIONS_MIN {
-            let missing = figures.never_succeeded();
-            missing.iter().for_each(|name| report.note(format!("{name} never succeeded")));
-            report.exactly("multi-key commands that never succeeded", missing.len() as u64, 0);
-        }
+    report.at_least("multi-key operations", figures.multi_key as f64, operations as f64, "");
+    if operations >= COVERAGE_OPERATIONS_MIN {
+        let missing = figures.never_succeeded();
+        missing.iter().for_each(|name| report.note(format!("{name} never succeeded")));
+        report.exactly("multi-key commands that never succeeded", missing.len() as u64, 0);
     }
     report.note(format!("{} kinds of faults, {} pairs", seen.kinds.len(), seen.pairs.len()));
     Ok(report)
@@ -98,7 +94,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 struct Load {
     registers: Registers,
     contenders: Contenders,
-    multi_key: Option<MultiKey>,
+    multi_key: MultiKey,
     /// A round lasts until it has had its share of the multi-key operations.
     operations_per_round: u64,
 }
@@ -163,9 +159,7 @@ fn play(
     options.machines = true;
     let mut cluster = Cluster::formed(&context.binary, &options)?;
     let addresses = cluster.addresses();
-    if multi_key.is_some() {
-        MultiKey::load_library(&addresses[0])?;
-    }
+    MultiKey::load_library(&addresses[0])?;
     let stop = AtomicBool::new(false);
     let played: Result<Duration> = thread::scope(|scope| {
         for writer in 0..WRITERS {
@@ -182,12 +176,9 @@ fn play(
                 (Random::seeded(random.next_u64()), &stop, &addresses[session % addresses.len()]);
             scope.spawn(move || contenders.contend_until((session, node), stop, PACE, random));
         }
-        if let Some(multi_key) = multi_key {
-            for number in 0..multi_key::CLIENTS.len() {
-                let (random, stop, nodes) =
-                    (Random::seeded(!(context.seed + number as u64)), &stop, &addresses);
-                scope.spawn(move || multi_key.work_until(number, nodes, stop, random));
-            }
+        for number in 0..multi_key::CLIENTS.len() {
+            let (random, stop, nodes) = (Random::seeded(!(context.seed + number as u64)), &stop, &addresses);
+            scope.spawn(move || multi_key.work_until(number, nodes, stop, random));
         }
         let start = random.below(FAULTS.len() as u64) as usize;
         let mut stage = Stage { cluster: &mut cluster, network, nodes, seen };
@@ -196,11 +187,9 @@ fn play(
             let healed =
                 stage.play_round(fault, random).map_err(|error| format!("round {round}: {error}"))?;
             registers.verify_closed(&addresses);
-            if let Some(multi_key) = multi_key {
-                // First the audit: the limit for locks counts from the moment when the cluster is whole.
-                multi_key.audit(&addresses)?;
-                multi_key.await_operations((round + 1) * operations_per_round)?;
-            }
+            // First the audit: the limit for locks counts from the moment when the cluster is whole.
+            multi_key.audit(&addresses)?;
+            multi_key.await_operations((round + 1) * operations_per_round)?;
             Ok(slowest.max(healed))
         });
         stop.store(true, Relaxed);
@@ -209,7 +198,7 @@ fn play(
     registers.verify_all(&addresses);
     contenders.decide_all(&addresses[0]);
     let slowest = played?;
-    multi_key.iter().try_for_each(|multi_key| multi_key.audit(&addresses))?;
+    multi_key.audit(&addresses)?;
     Ok(slowest)
 }
 

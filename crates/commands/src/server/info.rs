@@ -29,6 +29,7 @@ enum Section {
     Cluster,
     Keyspace,
     HyperCache,
+    Transactions,
 }
 
 /// Name in the command, heading, and whether it is printed without being asked for.
@@ -47,6 +48,7 @@ const SECTIONS: &[(Section, &str, &str, bool)] = &[
     (Section::Cluster, "cluster", "Cluster", true),
     (Section::Keyspace, "keyspace", "Keyspace", true),
     (Section::HyperCache, "hypercache", "HyperCache", true),
+    (Section::Transactions, "transactions", "Transactions", true),
 ];
 
 /// What the default sections take, and some more.
@@ -152,6 +154,7 @@ fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoD
             }
         }
         Section::HyperCache => hypercache(out, data),
+        Section::Transactions => transactions(out, data),
     }
 }
 
@@ -375,6 +378,18 @@ fn latency_stats(out: &mut Text, stats: &CommandStats) {
             format_args!("p50={p50:.3},p99={p99:.3},p99.9={p999:.3}"),
         );
     }
+}
+
+fn transactions(out: &mut Text, data: &InfoData) {
+    let transactions = &data.transactions;
+    out.field("transactions", transactions.total);
+    out.field("transaction_rounds", transactions.rounds);
+    out.field("transaction_waits", transactions.waits);
+    out.field("transaction_retries", transactions.retries);
+    out.field("transaction_recoveries", transactions.recoveries);
+    out.field("transaction_locks", transactions.locks);
+    out.field("transactions_prepared", transactions.prepared);
+    out.field("transaction_records", transactions.records);
 }
 
 fn hypercache(out: &mut Text, data: &InfoData) {

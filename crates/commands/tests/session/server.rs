@@ -62,7 +62,7 @@ fn info_sections() {
         text.split("\r\n").filter_map(|line| line.strip_prefix("# ")).map(str::to_owned).collect()
     };
     assert_eq!(headings(client.text("INFO keyspace CLIENTS")), ["Clients", "Keyspace"]);
-    assert_eq!(headings(client.text("INFO default commandstats")).len(), 13);
+    assert_eq!(headings(client.text("INFO default commandstats")).len(), 14);
     let all = headings(client.text("INFO all"));
     assert_eq!(all, headings(client.text("INFO everything")));
     assert_eq!(
@@ -81,7 +81,8 @@ fn info_sections() {
             "Latencystats",
             "Cluster",
             "Keyspace",
-            "HyperCache"
+            "HyperCache",
+            "Transactions"
         ]
     );
     assert_eq!(client.text("INFO modules keyspace"), "# Modules\r\n\r\n# Keyspace\r\n");

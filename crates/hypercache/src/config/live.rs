@@ -134,6 +134,11 @@ impl Directives {
         self.read().value(const { index_of("cluster-on-quorum-loss") }) == &Value::Word("stale-reads")
     }
 
+    /// Whether every command of a pipeline waits for the earlier ones.
+    pub fn has_strict_pipelines(&self) -> bool {
+        self.read().value(const { index_of("pipeline-order") }) == &Value::Word("strict")
+    }
+
     /// Whether clients are sent to the primary of a key, in place of its answer.
     pub fn redirects(&self) -> bool {
         self.read().value(const { index_of("redirect") }) == &Value::Word("moved")

@@ -277,6 +277,10 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Cluster, "redirect", Kind::Enum(&["no", "moved"]), "no",
         "What a client gets that asks this node for a key of another one: the answer, or `MOVED`, as from a node of a Redis cluster. \
          `moved` is for cluster clients alone: it saves a hop after every change of the map, and INFO says `cluster_enabled:1`.").live(),
+    Directive::new(Cluster, "pipeline-order", Kind::Enum(&["relaxed", "strict"]), "relaxed",
+        "Which commands of a pipeline wait until the earlier ones have taken effect on other nodes. `relaxed`: those with several keys, \
+         scripts, and those that can wake or notify another client. `strict`: all, at the price of a round trip wherever the next key is on \
+         another node.").live(),
     Directive::new(Cluster, "zone", Kind::Name, "",
         "Failure domain of this node. Copies of a partition are kept in different zones where there are several."),
     Directive::new(Cluster, "weight", Kind::Number { min: 1, max: 1_000 }, "100",

@@ -44,7 +44,7 @@ impl Failure {
         let status = match code {
             "OOM" => StatusCode::INSUFFICIENT_STORAGE,
             // Not executed, and safe to send again (rule 9 of the design).
-            "CLUSTERDOWN" | "TRYAGAIN" | "NOREPLICAS" | "LOADING" => StatusCode::SERVICE_UNAVAILABLE,
+            "CLUSTERDOWN" | "TRYAGAIN" | "NOREPLICAS" | "BUSY" | "LOADING" => StatusCode::SERVICE_UNAVAILABLE,
             // Executed, but unconfirmed.
             "INDOUBT" => StatusCode::GATEWAY_TIMEOUT,
             "NOPERM" => StatusCode::FORBIDDEN,

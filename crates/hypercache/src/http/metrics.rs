@@ -27,6 +27,7 @@ pub(crate) fn response(server: &Server) -> Response<Body> {
     write_overview(&mut text, server, &figures);
     write_traffic(&mut text, &figures);
     write_routing(&mut text, &figures);
+    write_transactions(&mut text, &figures);
     write_operations(&mut text, &figures.commands);
     write_commands(&mut text, &figures.commands);
     write_cluster(&mut text, &figures);
@@ -171,6 +172,52 @@ fn write_routing(text: &mut Text, figures: &Figures) {
         "Reads answered from copies while the quorum was lost.",
         own.stale_reads,
     );
+}
+
+/// Requests that could not run as one step at one primary.
+fn write_transactions(text: &mut Text, figures: &Figures) {
+    let (own, counter) = (&figures.info.transactions, Kind::Counter);
+    for (name, kind, help, value) in [
+        (
+            "hypercache_transactions_total",
+            counter,
+            "Requests that this node has coordinated as transactions.",
+            own.total,
+        ),
+        (
+            "hypercache_transaction_rounds_total",
+            counter,
+            "Rounds of messages that they have waited for.",
+            own.rounds,
+        ),
+        (
+            "hypercache_transaction_waits_total",
+            counter,
+            "Commands and steps that have waited for a lock.",
+            own.waits,
+        ),
+        (
+            "hypercache_transaction_retries_total",
+            counter,
+            "Attempts at transactions that were undone.",
+            own.retries,
+        ),
+        (
+            "hypercache_transaction_recoveries_total",
+            counter,
+            "Transactions ended here without their coordinator.",
+            own.recoveries,
+        ),
+        ("hypercache_transaction_locks", Kind::Gauge, "Key locks that transactions hold here.", own.locks),
+        (
+            "hypercache_transactions_prepared",
+            Kind::Gauge,
+            "Prepared, undecided transactions, once per partition.",
+            own.prepared,
+        ),
+    ] {
+        text.one(name, kind, help, value);
+    }
 }
 
 fn write_operations(text: &mut Text, commands: &[CommandFigures]) {

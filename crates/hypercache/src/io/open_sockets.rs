@@ -1,5 +1,4 @@
-//! The sockets of all io threads, for the one thread that has to look at what has arrived for others: a script that runs long
-//! listens for the command that ends it.
+//! The sockets of all io threads, for a thread that has to look at what has arrived for others, or to close them.
 
 use super::sockets::Place;
 use node::Unread;

@@ -6,8 +6,8 @@ use node::Limits;
 use std::time::Duration;
 use stdx::Clock;
 
-/// Has its thread for itself, however long it runs: it has published something, which cannot be undone.
-const ALONE: [&[u8]; 3] = [b"EVAL", b"redis.call('PUBLISH', 'c', 'm') while true do end", b"0"];
+/// An endless script whose message never leaves.
+const ENDLESS: [&[u8]; 3] = [b"EVAL", b"redis.call('PUBLISH', 'c', 'm') while true do end", b"0"];
 
 #[test]
 fn who_comes_during_a_long_script_is_served() {
@@ -17,7 +17,7 @@ fn who_comes_during_a_long_script_is_served() {
             // Each time another thread has it.
             let mut busy = server.client();
             busy.check(&[b"PING"], b"+PONG\r\n");
-            busy.send(&ALONE);
+            busy.send(&ENDLESS);
             std::thread::sleep(Duration::from_millis(400));
             let began = clock.mono();
             for _ in 0..4 {
@@ -52,7 +52,7 @@ fn a_long_script_holds_nobody_up() {
         assert!(reply.starts_with("-ERR Script killed by user with SCRIPT KILL"), "{reply}");
         busy.expect(b"+PONG\r\n");
         other.check(&[b"SCRIPT", b"KILL"], b"-NOTBUSY No scripts in execution right now.\r\n");
-        // Its client is gone, and it ends.
+        // Its client is killed, and it ends.
         busy.send(&[b"CLIENT", b"ID"]);
         let id = busy.line().trim().trim_start_matches(':').to_owned();
         busy.send(&[b"EVAL", b"while true do end", b"0"]);
@@ -64,24 +64,25 @@ fn a_long_script_holds_nobody_up() {
 }
 
 #[test]
-fn an_endless_script_that_writes_holds_nobody_up_and_leaves_no_trace() {
+fn an_endless_script_that_writes_holds_up_only_its_keys_and_leaves_no_trace() {
     let scripts: [&[u8]; 3] = [
         b"redis.call('DEL', KEYS[1]) redis.call('SET', 'new', 'x') while true do end",
         b"while true do redis.call('INCR', KEYS[1]) end",
         b"while redis.call('RPOPLPUSH', 'list', 'list') do redis.call('PERSIST', 'n') end",
     ];
     on_each(1, Limits::default(), |server| {
-        let (mut busy, mut other) = (server.client(), server.client());
+        let (mut busy, mut other, mut waiting) = (server.client(), server.client(), server.client());
         other.check(&[b"SET", b"n", b"1", b"EXAT", b"9999999999"], b"+OK\r\n");
         other.check(&[b"RPUSH", b"list", b"a", b"b", b"c"], b":3\r\n");
         for script in scripts {
             busy.send(&[b"EVAL", script, b"1", b"n"]);
             std::thread::sleep(Duration::from_millis(100));
-            other.check(&[b"GET", b"n"], &bulk(b"1"));
+            waiting.send(&[b"GET", b"n"]);
+            other.check(&[b"GET", b"free"], b"$-1\r\n");
             other.check(&[b"SCRIPT", b"KILL"], b"+OK\r\n");
             let reply = busy.line();
             assert!(reply.starts_with("-ERR Script killed by user with SCRIPT KILL"), "{reply}");
-            other.check(&[b"GET", b"n"], &bulk(b"1"));
+            waiting.expect(&bulk(b"1"));
             other.check(&[b"EXPIRETIME", b"n"], b":9999999999\r\n");
             other.check(&[b"LINDEX", b"list", b"0"], &bulk(b"a"));
             other.check(&[b"DBSIZE"], b":2\r\n");
@@ -91,7 +92,7 @@ fn an_endless_script_that_writes_holds_nobody_up_and_leaves_no_trace() {
 
 #[test]
 fn a_long_script_that_ends_has_written_once() {
-    // The first ends only if it reads what it has written; the second has more keys than a dry run takes.
+    // The first ends only if it reads what it has written; the second locks many keys.
     const COUNT: &[u8] = b"local n = 1 while redis.call('INCR', KEYS[1]) < 30000 do n = n + 1 end return n";
     const FILL: &[u8] = b"local n = 0 repeat n = n + redis.call('INCR', 'k' .. n) until n >= 30000 return n";
     on_each(1, Limits::default(), |server| {
@@ -137,7 +138,7 @@ fn a_long_script_sees_one_moment() {
 }
 
 #[test]
-fn a_script_hears_that_it_is_to_end() {
+fn a_script_is_killed_through_any_thread() {
     for threads in [1, 2] {
         on_each(threads, Limits::default(), |server| {
             let clock = Clock::system();
@@ -147,7 +148,7 @@ fn a_script_hears_that_it_is_to_end() {
             others.iter_mut().for_each(|client| client.check(&[b"PING"], b"+PONG\r\n"));
             for other in &mut others {
                 let began = clock.mono();
-                busy.send(&ALONE);
+                busy.send(&ENDLESS);
                 std::thread::sleep(Duration::from_millis(50));
                 other.check(&[b"SCRIPT", b"KILL"], b"+OK\r\n");
                 let reply = busy.line();

@@ -6,7 +6,7 @@ use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
 use hypercache::config::IoBackend;
 use hypercache::io::{Backend, Handle, Settings, Threads};
-use node::{Ended, Limits, NodeConfig, Platform, ProposalAnswer, ProposalOutcome, Shared, Unread};
+use node::{Ended, Limits, NodeConfig, Platform, ProposalAnswer, ProposalOutcome, Shared};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, OnceLock};
@@ -38,12 +38,6 @@ impl Platform for TestPlatform {
 
     fn propose(&self, _command: MapCommand, answer: ProposalAnswer) {
         answer(ProposalOutcome::Failed("there is nobody to agree with".to_owned()));
-    }
-
-    fn unread(&self, look: &mut dyn FnMut(Unread<'_>)) {
-        if let Some(io) = self.io.get() {
-            io.unread(look);
-        }
     }
 
     fn limits(&self) -> Limits {

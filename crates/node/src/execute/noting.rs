@@ -1,8 +1,6 @@
 //! Commands while somebody wants to know what happens to keys (`notify-keyspace-events`).
 
 use super::Executor;
-use crate::frame::Scope;
-use commands::across;
 use commands::events::{Before, Event, events_of};
 use commands::table::WriteFn;
 use commands::{Args, Command, ReadCtx, WriteCtx};
@@ -30,8 +28,7 @@ impl Executor<'_> {
             |context| keys_of(command, args).for_each(|key| context.bury_expired(key)),
             |effects| events_of(command, args, effects, self.events),
         );
-        let is_part = matches!(self.scope, Scope::Apply | Scope::Complete);
-        let origin = is_part.then(|| across::origin(args)).flatten().unwrap_or(command);
+        let origin = self.origin.unwrap_or(command);
         let before = Before::of(command, args, context, self.shared.events());
         let (mut events, start) = (Vec::new(), reply.len());
         context.noting_effects(

@@ -38,7 +38,7 @@ impl Executor<'_> {
 
     /// Whether this is an attempt that finds nothing without being run: others come first, or its client is waiting already and
     /// there is nothing of the kind that it waits for.
-    pub(super) fn is_in_vain(
+    pub(crate) fn is_in_vain(
         &self,
         (command, blocking): (&Command, &Blocking),
         args: Args<'_>,
@@ -47,18 +47,18 @@ impl Executor<'_> {
         if self.scope.is_attempt() && blocking.takes && !self.may_take(command, args, states) {
             return true;
         }
-        self.scope == Scope::Reattempt && blocking.kind.is_some() && !self.is_ready(blocking, args, states)
+        self.scope.is_reattempt() && blocking.kind.is_some() && !self.is_ready(blocking, args, states)
     }
 
     /// Notes that a consumer of a group has come for what it was woken for. Unlike the elements of a list, that is not kept from one that
     /// has just begun: its first attempt also makes it a consumer, or tells it what is wrong.
-    pub(super) fn note_consumer(
+    pub(crate) fn note_consumer(
         &self,
         (command, blocking): (&Command, &Blocking),
         args: Args<'_>,
         states: &mut [Held<'_>],
     ) {
-        if let (Scope::Reattempt, Some(group)) = (self.scope, blocking.group) {
+        if let (true, Some(group)) = (self.scope.is_reattempt(), blocking.group) {
             let group = group(args);
             self.each_key(command, args, states, |state, place, _| {
                 state.blocked.has_come(place, group, self.target);
@@ -68,7 +68,7 @@ impl Executor<'_> {
 
     fn is_ready(&self, blocking: &Blocking, args: Args<'_>, states: &mut [Held<'_>]) -> bool {
         let mut accesses: Vec<Access<'_>> =
-            states.iter_mut().map(|(id, state)| access(*id, state, self.notes_events)).collect();
+            states.iter_mut().map(|(id, state)| access(*id, state, self.encodes)).collect();
         let mut context = ReadCtx::new(self.db, self.wall, self.cells.len(), &mut accesses);
         context.touch = false;
         (blocking.ready)(&mut context, args)
@@ -76,11 +76,11 @@ impl Executor<'_> {
 
     /// Whether an attempt finds something that nobody was woken for: who has come later waits, as he would have if the others had been
     /// served at once.
-    fn may_take(&self, command: &Command, args: Args<'_>, states: &mut [Held<'_>]) -> bool {
+    pub(crate) fn may_take(&self, command: &Command, args: Args<'_>, states: &mut [Held<'_>]) -> bool {
         if states.iter().all(|(_, state)| state.blocked.is_empty()) {
             return true;
         }
-        let mut may_take = false;
+        let mut may_take = self.scope == Scope::LastAttempt;
         self.each_key(command, args, states, |state, place, _| {
             may_take |= state.blocked.may_take(place, self.target);
         });

@@ -2,14 +2,16 @@
 
 use super::{
     BRIEF_HEADER_BYTES, Brief, FRAME_BYTES_MAX, Frame, KEYS, Malformed, REPLICATION, REQUEST, RESPONSE,
-    RequestRef, Route, Scope, Status, WITH_PASS,
+    RequestRef, Route, Scope, Status,
 };
 use crate::words::WordIter;
 use crate::{allowance, changes};
 use protocol::Version;
 use smallvec::SmallVec;
-use std::num::NonZeroU64;
 use stdx::{Epoch, PartitionId};
+
+/// Added to a scope by a release without transactions: eight more bytes stand before the words.
+const WITH_PASS: u8 = 0x80;
 
 fn versions_of(bits: u8) -> (Version, bool) {
     (if bits & 1 == 1 { Version::Resp3 } else { Version::Resp2 }, bits & 2 != 0)
@@ -64,6 +66,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
                 1 => Status::Stale,
                 2 => Status::Elsewhere,
                 3 => Status::TakesLong,
+                4 => Status::Working,
                 _ => return Err(Malformed),
             };
             Frame::Response { id, status, reply: reader.bytes }
@@ -87,7 +90,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     let era = reader.u64()?;
     let scope = reader.u8()?;
     let has_pass = scope & WITH_PASS != 0;
-    let scope = match scope & !WITH_PASS {
+    let scope = match scope {
         KEYS => Scope::Keys,
         1 => Scope::Partitions,
         2 => Scope::Node,
@@ -96,8 +99,6 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         5 => Scope::Attempt,
         6 => Scope::Await,
         7 => Scope::Cancel,
-        8 => Scope::Fetch,
-        9 => Scope::Apply,
         10 => Scope::Event,
         11 => Scope::Wanted,
         12 => Scope::Beforehand,
@@ -105,14 +106,14 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         14 => Scope::Limited,
         15 => Scope::ShardMessage,
         16 => Scope::Refused,
-        17 => Scope::Reserve,
-        18 => Scope::Release,
         19 => Scope::Copy,
-        20 => Scope::Complete,
         21 => Scope::PassOn,
         22 => Scope::Patient,
         23 => Scope::PatientLimited,
         24 => Scope::Reattempt,
+        26 => Scope::LastAttempt,
+        25 => Scope::Transact,
+        8 | 9 | 17 | 18 | 20 | WITH_PASS.. => Scope::Retired,
         _ => return Err(Malformed),
     };
     let db = reader.u8()?;
@@ -131,7 +132,9 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         }
         routes.push(route);
     }
-    let pass = if has_pass { Some(NonZeroU64::new(reader.u64()?).ok_or(Malformed)?) } else { None };
+    if has_pass {
+        reader.u64()?;
+    }
     let count = reader.u32()?;
     let words = reader.bytes;
     let (mut left, mut seen) = (0u32, 0usize);
@@ -142,7 +145,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     if left != count || seen != words.len() || count == 0 {
         return Err(Malformed);
     }
-    let request = RequestRef { scope, db, version, touch, pass, count, words };
+    let request = RequestRef { scope, db, version, touch, count, words };
     Ok(Frame::Request { id, era, routes, request })
 }
 

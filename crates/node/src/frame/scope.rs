@@ -7,7 +7,7 @@ pub(crate) enum Scope {
     Keys,
     /// A script that runs for a user with limited permissions: behind its words stand those of [`crate::script::caller`].
     Limited,
-    /// As [`Scope::Keys`], a script that takes long: its client has nothing else under way until it is answered.
+    /// As [`Scope::Keys`], a script that a release without transactions has found to take long: its client has nothing else under way until it is answered.
     Patient,
     /// The same for a user with limited permissions.
     PatientLimited,
@@ -23,13 +23,13 @@ pub(crate) enum Scope {
     Attempt,
     /// The same for a client that has begun to wait: a key that has become one of another kind since has nothing for it, and is no error.
     Reattempt,
+    /// The same when its time is over. It also takes what others were woken for, since they may never come.
+    LastAttempt,
     /// What a command that may wait finds out about one key before its first attempt: see [`commands::table::Beforehand`].
     Beforehand,
     /// Answered with nothing as soon as an attempt of this command may find something. Its last word is not the command's,
     /// but when the client began to wait.
     Await,
-    /// The value of one key, as an effect: see [`commands::across::fetch`].
-    Fetch,
     /// Messages of keyspace events and scripts: channels and messages in turns.
     Event,
     /// Messages of shard channels, in the same way.
@@ -38,37 +38,37 @@ pub(crate) enum Scope {
     Refused,
     /// Which keyspace events are wanted, as letters.
     Wanted,
-    /// Effects on one key that another node has made: see [`commands::across::apply`].
-    Apply,
-    /// The same, after a first one that has decided the outcome: not refused for want of memory.
-    Complete,
     /// Nobody waits any longer for the request with this id, an `Await` or a script that takes long. Never answered otherwise than with
     /// nothing.
     Cancel,
     /// Answered as soon as the node follows the version, in the first word, of the cluster's users or libraries, as the
     /// second says.
     Follow,
-    /// Reserves partitions for those who have the pass, if the keys that the words name are as they were when they were watched.
-    Reserve,
-    /// Ends what [`Scope::Reserve`] began.
-    Release,
     /// A read of whatever copies the node has, while there is no quorum.
     Copy,
     /// A request for another node: its id, and the request as it would stand in its frame.
     PassOn,
+    /// A message between the coordinator and the participants of a transaction: see [`crate::transaction::message`].
+    Transact,
+    /// A step by which a release without transactions runs a command over several nodes. It is refused.
+    Retired,
 }
 
 impl Scope {
     /// Whether a request of this scope is not made again when its link breaks: who waits for it finds out by itself, or
     /// nobody does.
     pub(crate) fn is_fleeting(self) -> bool {
-        matches!(self, Scope::Await | Scope::Cancel | Scope::Follow | Scope::Reserve | Scope::Release)
-            || self.is_message()
+        matches!(self, Scope::Await | Scope::Cancel | Scope::Follow) || self.is_message()
     }
 
     /// Whether its reply is empty if there is no data.
     pub(crate) fn is_attempt(self) -> bool {
-        matches!(self, Scope::Attempt | Scope::Reattempt)
+        self == Scope::Attempt || self.is_reattempt()
+    }
+
+    /// Whether its client has blocked already.
+    pub(crate) fn is_reattempt(self) -> bool {
+        matches!(self, Scope::Reattempt | Scope::LastAttempt)
     }
 
     /// Whether the words of [`crate::script::caller`] stand behind the script's own.
@@ -91,13 +91,8 @@ impl Scope {
         matches!(self, Scope::Event | Scope::ShardMessage | Scope::Refused | Scope::Wanted)
     }
 
-    /// Whether it belongs to something that is decided, so that a full node has to take it.
-    pub(crate) fn is_decided(self) -> bool {
-        self == Scope::Complete
-    }
-
     /// Whether it is for a node, whatever it owns.
     pub(crate) fn is_for_node(self) -> bool {
-        matches!(self, Scope::Node | Scope::Follow | Scope::Release | Scope::Copy) || self.is_message()
+        matches!(self, Scope::Node | Scope::Follow | Scope::Copy) || self.is_message()
     }
 }

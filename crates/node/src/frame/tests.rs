@@ -10,7 +10,6 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
         version: Version::Resp3,
         touch: true,
         partitions: Vec::new(),
-        pass: NonZeroU64::new(77),
         words: Words::copy_of(&[b"SET", b"", b"\0\r\n"]),
     };
     let routes = [Route { partition: PartitionId(7), reign: Epoch(9) }];
@@ -21,7 +20,7 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
     };
     assert_eq!((id, len, &decoded[..]), (42, bytes.len(), &routes[..]));
     assert_eq!(got.words().collect::<Vec<_>>(), [&b"SET"[..], b"", b"\0\r\n"]);
-    assert_eq!((got.db, got.version, got.touch, got.pass), (3, Version::Resp3, true, request.pass));
+    assert_eq!((got.db, got.version, got.touch), (3, Version::Resp3, true));
     for cut in 0..bytes.len() {
         assert!(matches!(decode(&bytes[..cut]), Ok(None)), "cut at {cut}");
     }

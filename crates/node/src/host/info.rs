@@ -35,6 +35,14 @@ impl Shared {
         self.fill_clients(&mut info);
         (info.clients.blocking_keys, info.clients.blocking_keys_on_nokey) = figures.blocking_keys;
         self.fill_stats(&mut info);
+        info.transactions = commands::info::TransactionsInfo {
+            total: self.stats.total(Counter::Transactions),
+            rounds: self.stats.total(Counter::TransactionRounds),
+            waits: self.stats.total(Counter::TransactionWaits),
+            retries: self.stats.total(Counter::TransactionRetries),
+            recoveries: self.stats.total(Counter::TransactionRecoveries),
+            ..figures.transactions
+        };
         self.fill_hypercache(&mut info, &routing, now);
         info.replication = self.replication(&figures);
         for (db, (keys, expires)) in (0..).zip(figures.keys) {

@@ -18,6 +18,7 @@ impl State {
     ) -> usize {
         let mut due: Vec<(u8, Vec<u8>, u64)> = Vec::new();
         self.store.expired(wall, budget, &mut |db, key, hash| due.push((db, key.to_vec(), hash)));
+        due.retain(|(_, _, hash)| !self.branches.locks.is_locked(*hash));
         let log = self.is_logged();
         for (db, key, hash) in &due {
             let effect = Effect::Remove { db: *db, key, cause: Cause::Expired };
@@ -42,7 +43,8 @@ impl State {
         budget: usize,
         events: Option<&mut Vec<Event>>,
     ) -> usize {
-        let due = self.store.expired_fields(wall, budget);
+        let mut due = self.store.expired_fields(wall, budget);
+        due.retain(|due| !self.branches.locks.is_locked(due.hash));
         if due.is_empty() {
             return 0;
         }

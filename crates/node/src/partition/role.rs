@@ -1,10 +1,11 @@
 //! Changes of role: what becomes of a partition's data, log and waiting replies when the map gives it a new assignment.
 
-use super::{Aftermath, Door, Role, State, note_uncommitted};
+use super::{Aftermath, Role, State, note_uncommitted};
 use crate::journal::Kept;
 use crate::watches::Watches;
 use cluster::map::{Assignment, Role as MapRole};
 use replication::{Follower, FollowerStage, Log, Primary};
+use stdx::Wall;
 use stdx::{Epoch, Mono, NodeId, planted};
 
 impl State {
@@ -16,7 +17,7 @@ impl State {
         me: NodeId,
         assignment: &Assignment,
         (keep, is_alone): (bool, bool),
-        now: Mono,
+        (now, wall): (Mono, Wall),
     ) -> Aftermath {
         let mut aftermath = Aftermath::default();
         let role = assignment.role_of(me);
@@ -29,6 +30,10 @@ impl State {
         self.born = assignment.born;
         if new_reign || role != self.map_role() {
             self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut aftermath);
+            if role == MapRole::Primary {
+                self.change_times.note(commands::context::TOUCHED_ALL);
+                self.recover_branches(now, wall);
+            }
         } else if role == MapRole::None && !keep {
             aftermath.garbage = self.drop_unowned();
             return aftermath;
@@ -51,9 +56,7 @@ impl State {
             aftermath.pump = primary.has_peers();
             self.settle(&mut aftermath.released);
         }
-        if new_reign || self.door == Door::HandingOver {
-            self.door = Door::Open;
-        }
+        self.set_handing_over(false);
         aftermath
     }
 
@@ -73,6 +76,7 @@ impl State {
         {
             return;
         }
+        self.drop_branches();
         let mut had_data = true;
         let (mut log, mut stage) = match std::mem::replace(&mut self.role, Role::None) {
             Role::None => {

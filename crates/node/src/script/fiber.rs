@@ -12,6 +12,17 @@ use std::thread::ThreadId;
 /// As much as a thread has.
 const STACK_BYTES: usize = 2 * 1024 * 1024;
 
+/// Room for the frames of one function at a time.
+pub(crate) struct Stack(DefaultStack);
+
+impl Stack {
+    /// # Errors
+    /// When there is no memory for it.
+    pub(crate) fn new() -> io::Result<Stack> {
+        DefaultStack::new(STACK_BYTES).map(Stack)
+    }
+}
+
 /// How far a function has come.
 pub(crate) enum Step<Q, R> {
     /// It stands still until it is answered.
@@ -32,16 +43,20 @@ unsafe impl<Q, A, R> Send for Fiber<Q, A, R> {}
 impl<Q, A, R> Fiber<Q, A, R> {
     /// A function that begins with the first [`Fiber::resume`]. It asks by what it is given; an answer of `None` tells it to come to
     /// its end without asking again.
-    ///
-    /// # Errors
-    /// When there is no memory for a stack.
     pub(crate) fn new(
+        stack: Stack,
         run: impl FnOnce(&dyn Fn(Q) -> Option<A>) -> R + 'static,
-    ) -> io::Result<Fiber<Q, A, R>> {
-        let stack = DefaultStack::new(STACK_BYTES)?;
+    ) -> Fiber<Q, A, R> {
         let coroutine =
-            Coroutine::with_stack(stack, move |yielder, _| run(&|question| yielder.suspend(question)));
-        Ok(Fiber { coroutine: ManuallyDrop::new(coroutine), thread: std::thread::current().id() })
+            Coroutine::with_stack(stack.0, move |yielder, _| run(&|question| yielder.suspend(question)));
+        Fiber { coroutine: ManuallyDrop::new(coroutine), thread: std::thread::current().id() }
+    }
+
+    /// The stack of one that has returned.
+    pub(crate) fn into_stack(self) -> Stack {
+        let mut fiber = ManuallyDrop::new(self);
+        // SAFETY: the fiber is not dropped, and not used again.
+        Stack(unsafe { ManuallyDrop::take(&mut fiber.coroutine) }.into_stack())
     }
 
     /// Lets it go on until it asks or returns. It must not have returned already.
@@ -76,11 +91,10 @@ mod tests {
 
     #[test]
     fn questions_are_answered_in_turn() {
-        let mut fiber = Fiber::new(|ask: &dyn Fn(u32) -> Option<u32>| {
+        let mut fiber = Fiber::new(Stack::new().expect("a stack"), |ask: &dyn Fn(u32) -> Option<u32>| {
             let first = ask(1).unwrap_or(0);
             first + ask(2).unwrap_or(0)
-        })
-        .expect("a stack");
+        });
         assert!(matches!(fiber.resume(None), Step::Asks(1)));
         assert!(matches!(fiber.resume(Some(10)), Step::Asks(2)));
         assert!(matches!(fiber.resume(Some(20)), Step::Ended(30)));
@@ -91,11 +105,10 @@ mod tests {
         let held = Arc::new(());
         let make = || {
             let held = Arc::clone(&held);
-            Fiber::new(move |ask: &dyn Fn(()) -> Option<()>| {
+            Fiber::new(Stack::new().expect("a stack"), move |ask: &dyn Fn(()) -> Option<()>| {
                 while ask(()).is_some() {}
                 drop(held);
             })
-            .expect("a stack")
         };
         let (unused, mut asking) = (make(), make());
         assert!(matches!(asking.resume(None), Step::Asks(())));

@@ -4,14 +4,26 @@ use crate::cells::{Held, Locked};
 use crate::execute::{Executor, Refusal};
 use crate::frame::Route;
 use crate::partition::State;
+use crate::pubsub::Published;
 use smallvec::SmallVec;
 use stdx::PartitionId;
+use store::Undo;
 
 /// Locked partitions on which commands may run.
 pub(crate) struct Reached<'a> {
     pub(crate) locked: Locked<'a>,
     /// Ascending.
     routes: SmallVec<[Route; 2]>,
+    /// While changes are recorded so that they can be undone: what was to be told before.
+    before: Option<Untold>,
+}
+
+/// What a worker has yet to publish.
+struct Untold {
+    events: usize,
+    outgoing: usize,
+    refused: usize,
+    published: Published,
 }
 
 impl Reached<'_> {
@@ -46,11 +58,51 @@ impl Reached<'_> {
 }
 
 impl<'a> Executor<'a> {
-    /// Locks partitions on which commands are to run together.
-    pub(crate) fn hold(&self, routes: &[Route]) -> Result<Reached<'a>, Refusal> {
-        let mut reached = Reached { locked: self.lock(routes)?, routes: SmallVec::from_slice(routes) };
+    /// Locks partitions on which commands are to run together. What `is_undoable` has to end with [`Executor::keep_or_undo`].
+    pub(crate) fn hold(&mut self, routes: &[Route], is_undoable: bool) -> Result<Reached<'a>, Refusal> {
+        let mut reached =
+            Reached { locked: self.lock(routes)?, routes: SmallVec::from_slice(routes), before: None };
         self.admit(routes, &reached.all())?;
+        if is_undoable {
+            reached.all().into_iter().for_each(|(_, state)| state.store.begin_undo(Undo::default()));
+            let (events, outgoing, refused) = (self.events.len(), self.outgoing.len(), self.refused.len());
+            reached.before =
+                Some(Untold { events, outgoing, refused, published: std::mem::take(self.published) });
+        }
         Ok(reached)
+    }
+
+    /// Keeps what the commands have done if they `have_ended` and one step may do so much; else nothing is left of it.
+    pub(crate) fn keep_or_undo(
+        &mut self,
+        reached: &mut Reached<'a>,
+        have_ended: bool,
+    ) -> Result<(), Refusal> {
+        let Some(before) = reached.before.take() else {
+            return if have_ended { Ok(()) } else { Err(Refusal::NeedsTransaction) };
+        };
+        let mut states = reached.all();
+        let writes_several = states.iter().filter(|(_, state)| !state.touched.is_empty()).count() > 1;
+        let is_kept = have_ended && !(writes_several && self.shared.needs_prepare());
+        let published = std::mem::replace(self.published, before.published);
+        for (_, state) in &mut states {
+            let undo = state.store.end_undo();
+            if is_kept {
+                state.store.discard_undo(undo);
+            } else {
+                state.store.roll_back(undo, self.wall);
+                state.record.clear();
+                state.touched.clear();
+            }
+        }
+        if is_kept {
+            self.published.append(&published);
+            return Ok(());
+        }
+        self.events.truncate(before.events);
+        self.outgoing.truncate(before.outgoing);
+        self.refused.truncate(before.refused);
+        Err(Refusal::NeedsTransaction)
     }
 
     /// Adds a partition: only for the script that has the node's turn.
@@ -59,6 +111,10 @@ impl<'a> Executor<'a> {
         self.admit(&[route], &reached.locked.states(&[route]))?;
         if let Err(at) = reached.routes.binary_search_by_key(&route.partition, |held| held.partition) {
             reached.routes.insert(at, route);
+            reached
+                .one(route.partition)
+                .into_iter()
+                .for_each(|state| state.store.begin_undo(Undo::default()));
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use super::Shared;
 use crate::partition::Aftermath;
 use crate::routing::Routing;
 use crate::target::{Delivery, Mail, Target};
+use cluster::FeatureLevel;
 use cluster::map::{Assignment, ClusterMap, MemberState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,6 +32,7 @@ impl Shared {
         if !is_sole {
             self.is_sole_member.store(false, Ordering::Release);
         }
+        self.has_transactions.store(map.feature_level() >= FeatureLevel::TRANSACTIONS, Ordering::Relaxed);
         self.take_roles(&before, &map, is_sole, &mut mail);
         *self.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
         self.is_sole_member.store(is_sole, Ordering::SeqCst);
@@ -79,7 +81,10 @@ impl Shared {
                 garbage.into_iter().for_each(|garbage| self.free(garbage));
                 continue;
             }
-            let aftermath = state.assign(self.me(), assignment, (keep, is_alone), now);
+            let aftermath = state.assign(self.me(), assignment, (keep, is_alone), (now, self.clock.wall()));
+            if state.store.transactions().next().is_some() {
+                self.note_transactions(cell.id);
+            }
             let pump = aftermath.pump && !std::mem::replace(&mut state.pump_queued, true);
             drop(state);
             self.watch_by_role(cell.id);

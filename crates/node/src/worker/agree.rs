@@ -100,7 +100,6 @@ impl Worker {
             version: Version::Resp2,
             touch: false,
             partitions: Vec::new(),
-            pass: None,
             words: Words::copy_of(&[version.to_string().as_bytes(), name_of(subject).as_bytes()]),
         };
         let deadline = self.deadline();

@@ -3,10 +3,10 @@
 //! What goes over the link and what is remembered of it is as for any other forwarded command; see `dispatch`.
 
 use super::links::Link;
-use super::peer_requests::IdHasher;
 use super::{Flush, Forward};
 use crate::frame;
 use crate::routing::Routing;
+use crate::target::IdHasher;
 use crate::target::{Key, Keyed, Target};
 use protocol::Version;
 use smallvec::{SmallVec, smallvec};
@@ -25,6 +25,8 @@ pub(super) struct Away<'w> {
     pub(super) forwards: &'w mut Keyed<Forward>,
     pub(super) flush: &'w mut Vec<Flush>,
     pub(super) deadline: Mono,
+    /// What is added to the era of each request: see [`frame::tag_of`].
+    pub(super) tag: u64,
     /// Links that are up, of nodes that commands of this run were sent to.
     pub(super) known: SmallVec<[(NodeId, Key); 4]>,
     /// Commands sent.
@@ -47,7 +49,7 @@ impl Away<'_> {
         let link = self.links.get_mut(link_key)?;
         let (route, key) = (self.routing.route(partition), self.forwards.next_key());
         let id = u64::from(key.index) << 32 | u64::from(key.generation);
-        let (era, deadline) = (link.era, self.deadline);
+        let (era, deadline) = (link.era | self.tag, self.deadline);
         let request = frame::encode_brief(&mut link.output, (id, era), route, (db, version, touch), words);
         if !std::mem::replace(&mut link.flush_queued, true) {
             self.flush.push(Flush::Link(link_key));

@@ -1,8 +1,8 @@
 //! Commands that wait for data (BLPOP and its like).
 //!
 //! ```text
-//!  (first, for XREAD: what `$` stands for; for XREADGROUP over several nodes: whether all groups are there)
-//!  attempt: the keys of one primary after the other  -- found something -->  the reply
+//!  (first, for XREAD: what `$` stands for)
+//!  attempt: all keys, as a transaction if need be    -- found something -->  the reply
 //!     ^                    | nothing at all
 //!     |                    v
 //!     +---- woken ---- await: at every primary of the keys, until one of them is ready
@@ -16,21 +16,22 @@ mod beforehand;
 mod end;
 
 use super::dispatch::{Meta, Outcome, Routes};
-use super::gather::{append_elements, meta_of};
+use super::gather::meta_of;
 use super::{Worker, unconfirmed};
 use crate::blocked::Client;
+use crate::execute::Refusal;
 use crate::frame::{Request, Scope, Words};
 use crate::routing::Destination;
 use crate::target::{Delivery, Key, Owner, Target};
+use crate::transaction::plan::parts_by_primary;
 use beforehand::{must_find_out, questions_of};
-use commands::across::across;
 use commands::table::{Blocking, Wait};
-use commands::{Args, Command, Flags};
+use commands::{Args, Command};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::time::Duration;
-use stdx::{Mono, PartitionId};
+use stdx::Mono;
 
 /// Longest that an await is under way at another node before it is made anew.
 const AWAIT_MAX: Duration = Duration::from_secs(30);
@@ -54,10 +55,8 @@ pub(super) struct Blocked {
     began: Mono,
     /// Which attempt is under way, or has been made: what belongs to another is out of date.
     round: u64,
-    /// The same command on the keys of one primary each, in the order of the keys.
+    /// The same command on the keys of one primary each, in the order of the keys: what is awaited.
     parts: Vec<Words>,
-    /// What attempts of this round have found so far, as one reply.
-    found: Vec<u8>,
     /// What has to be known beforehand: the positions of keys, and the command that asks for one of them, the last one first.
     questions: Vec<(usize, Words)>,
     /// What is known of it, by position.
@@ -70,22 +69,23 @@ pub(super) struct Blocked {
 enum State {
     /// What has to be known beforehand is being asked, one after the other.
     FindingOut,
-    /// An attempt at the part of this number is under way.
-    Attempting(usize),
+    /// An attempt is under way.
+    Attempting,
     /// What was found waits for so many commits.
     Gated { reply: Vec<u8>, gates: u32, by: By },
     /// Waiting for data: requests to other nodes, and parts here.
     Awaiting { forwards: Vec<Key>, here: Vec<usize> },
 }
 
-/// What has found something: an attempt at the part of this number, or a question of [`State::FindingOut`].
+/// What has found something: an attempt, or a question of [`State::FindingOut`].
 enum By {
-    Attempt(usize),
+    Attempt,
     Question,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
+    TimedOut,
     Nothing,
     Error,
 }
@@ -113,17 +113,14 @@ impl Worker {
         let partitions = self.partitions_of(command, args, meta)?;
         match self.routing.destination(&partitions) {
             Destination::Nowhere => return None,
-            Destination::Split if blocking.on_some.is_none() && across(command).is_none() => {
-                Reply::new(out, meta.version).error(super::dispatch::CROSS_SLOT);
-                return Some(Outcome::Ready);
-            }
-            Destination::Here if must_find_out(command, blocking, args, false).is_empty() => {
+            Destination::Here if must_find_out(command, blocking, args).is_empty() => {
                 let mark = out.len();
                 let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
                 let meta = Meta { scope: Scope::Attempt, ..*meta };
-                let outcome = self.run_here(command, args, &meta, &routes, target, out).ok()?;
-                if out.len() > mark {
-                    return Some(outcome);
+                match self.run_one_step(command, args, &meta, &routes, target, out) {
+                    Ok(outcome) if out.len() > mark => return Some(outcome),
+                    Ok(_) | Err(Refusal::Locked(_) | Refusal::NeedsTransaction) => {}
+                    Err(_) => return None,
                 }
             }
             Destination::Here | Destination::There(_) | Destination::Split => {}
@@ -132,7 +129,7 @@ impl Worker {
     }
 
     /// Begins the first round; after `until` nothing is waited for.
-    pub(super) fn block(
+    fn block(
         &mut self,
         command: &'static Command,
         blocking: &'static Blocking,
@@ -141,7 +138,6 @@ impl Worker {
         until: Option<Mono>,
         target: Target,
     ) -> Outcome {
-        let is_split = self.is_split(command, args);
         let blocked = Blocked {
             command,
             blocking,
@@ -152,8 +148,7 @@ impl Worker {
             began: self.now,
             round: 0,
             parts: Vec::new(),
-            found: Vec::new(),
-            questions: questions_of(command, blocking, args, is_split),
+            questions: questions_of(command, blocking, args),
             answers: Vec::new(),
             state: State::FindingOut,
             end: None,
@@ -182,12 +177,11 @@ impl Worker {
         }
     }
 
-    /// Routes the keys anew and attempts the first part.
+    /// Routes the keys anew and makes an attempt.
     fn begin_round(&mut self, key: Key) {
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         (blocked.round, blocked.began) = (blocked.round + 1, self.now);
         blocked.parts.clear();
-        blocked.found.clear();
         let (command, blocking, blocked_for) = (blocked.command, blocked.blocking, blocked.target);
         let request = blocked.request.clone();
         let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
@@ -198,63 +192,13 @@ impl Worker {
             return self.answer_blocked(key, out);
         }
         let parts = match blocking.on_some {
-            Some(on_some) => self.parts_of(command, args, on_some),
+            Some(on_some) => parts_by_primary(&self.routing, command, args, on_some),
             None => vec![request.words.clone()],
         };
-        if let Some(blocked) = self.blocked.get_mut(key) {
-            blocked.parts = parts;
-        }
-        self.attempt_part(key, 0);
-    }
-
-    /// The command on the keys of one primary each: neighbours together, so that their order stays.
-    fn parts_of(&self, command: &Command, args: Args<'_>, on_some: commands::table::OnSomeFn) -> Vec<Words> {
-        let count = self.routing.partitions();
-        let mut parts: Vec<(Option<stdx::NodeId>, Vec<usize>)> = Vec::new();
-        for position in command.key_positions(args) {
-            let primary = match count {
-                0 => None,
-                count => self.routing.primary(PartitionId::of_key(args.at(position), count)),
-            };
-            match parts.last_mut() {
-                Some((last, positions)) if *last == primary => positions.push(position),
-                _ => parts.push((primary, vec![position])),
-            }
-        }
-        let words = parts.iter().map(|(_, positions)| {
-            let words = on_some(args, positions);
-            Words::copy_of(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())
-        });
-        words.collect()
-    }
-
-    fn attempt_part(&mut self, key: Key, part: usize) {
-        let deadline = self.deadline();
         let Some(blocked) = self.blocked.get_mut(key) else { return };
-        let Some(words) = blocked.parts.get(part).cloned() else {
-            return match std::mem::take(&mut blocked.found) {
-                nothing if nothing.is_empty() => self.await_data(key),
-                found => self.answer_blocked(key, found),
-            };
-        };
-        blocked.state = State::Attempting(part);
+        (blocked.parts, blocked.state) = (parts, State::Attempting);
         let round = blocked.round;
-        let request = Request { words, ..blocked.request.clone() };
-        self.send_part(key, round, &request, deadline);
-    }
-
-    /// An attempt has found something. Whoever takes nothing away (XREAD) gets what there is of all keys.
-    fn take_found(&mut self, key: Key, part: usize, reply: Vec<u8>) {
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
-        let is_error = reply.first() == Some(&b'-');
-        if !is_error {
-            append_elements(&mut blocked.found, reply);
-        } else if blocked.found.is_empty() || !blocked.command.flags.has(Flags::WRITE) {
-            blocked.found = reply;
-        }
-        // Else it is told the next time: what was read for a consumer group would be lost on it.
-        let next = if is_error || blocked.blocking.takes { blocked.parts.len() } else { part + 1 };
-        self.attempt_part(key, next);
+        self.send_part(key, round, &request, self.deadline());
     }
 
     /// Runs a request of a blocked client here or elsewhere; the answer is delivered to it.
@@ -280,7 +224,7 @@ impl Worker {
         self.blocked.get(key).is_none_or(|blocked| matches!(blocked.state, State::Awaiting { .. }))
     }
 
-    /// All attempts of the round have found nothing.
+    /// The attempt has found nothing.
     fn await_data(&mut self, key: Key) {
         if let Some(Owner::Connection(connection)) = self.blocked.get(key).map(|blocked| blocked.target.owner)
         {
@@ -289,8 +233,8 @@ impl Worker {
         }
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         let is_over = blocked.until.is_some_and(|until| until <= self.now);
-        if let Some(end) = blocked.end.or(is_over.then_some(End::Nothing)) {
-            return self.answer_nothing(key, end);
+        if let Some(end) = blocked.end.or(is_over.then_some(End::TimedOut)) {
+            return self.stop_waiting(key, end);
         }
         blocked.request.scope = Scope::Reattempt;
         let (command, blocking, round) = (blocked.command, blocked.blocking, blocked.round);
@@ -359,14 +303,8 @@ impl Worker {
             return;
         }
         match (&mut blocked.state, delivery) {
-            (State::Attempting(part), Delivery::Bytes(reply)) if reply.is_empty() => {
-                let next = *part + 1;
-                self.attempt_part(key, next);
-            }
-            (State::Attempting(part), Delivery::Bytes(reply)) => {
-                let part = *part;
-                self.take_found(key, part, reply);
-            }
+            (State::Attempting, Delivery::Bytes(reply)) if reply.is_empty() => self.await_data(key),
+            (State::Attempting, Delivery::Bytes(reply)) => self.answer_blocked(key, reply),
             (State::FindingOut, Delivery::Bytes(reply)) => self.found_out(key, reply),
             (State::Awaiting { .. }, Delivery::Bytes(_)) => {
                 self.cancel_awaits(key);
@@ -383,10 +321,7 @@ impl Worker {
                         blocked.state = State::FindingOut;
                         self.found_out(key, reply);
                     }
-                    By::Attempt(part) => {
-                        let part = *part;
-                        self.take_found(key, part, reply);
-                    }
+                    By::Attempt => self.answer_blocked(key, reply),
                 }
             }
             (State::Gated { .. }, Delivery::Unconfirmed { wrote }) => {

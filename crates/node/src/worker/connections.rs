@@ -119,8 +119,27 @@ impl Worker {
         }
     }
 
-    /// The connection is gone: forgets it and all it was subscribed to.
+    /// The socket of a connection is closed. Commands that have arrived whole are still executed, unless the client was killed.
     pub fn closed(&mut self, key: Key) {
+        let is_over = self.is_closing(key) || self.is_answered(key);
+        let Some(Some(connection)) = self.connections.get_mut(key).filter(|_| !is_over) else {
+            return self.forget_connection(key);
+        };
+        connection.is_gone = true;
+        self.shared.clients.lock().remove(&connection.session.id);
+        self.departed.push(key);
+    }
+
+    /// Throws away the replies to clients that have gone, and forgets those whose commands have all been run.
+    pub(super) fn close_departed(&mut self) {
+        for key in std::mem::take(&mut self.departed) {
+            self.output(key).into_iter().for_each(Vec::clear);
+            self.closed(key);
+        }
+    }
+
+    /// Forgets a connection and all it was subscribed to.
+    fn forget_connection(&mut self, key: Key) {
         let Some(Some(connection)) = self.connections.remove(key) else { return };
         self.shared.clients.lock().remove(&connection.session.id);
         let who = Subscriber { worker: u16::try_from(self.index).expect("workers are few"), connection: key };
@@ -137,9 +156,6 @@ impl Worker {
             paused.clients.remove(&(who.worker, key));
         }
         self.forget_blocked(key);
-        if connection.held > 0 {
-            self.forget_long_scripts(key);
-        }
     }
 
     pub(super) fn kill(&mut self, key: Key) {
@@ -154,7 +170,7 @@ impl Worker {
     /// to come: those of several nodes become known one after the other, and each write costs more than the command.
     pub(super) fn queue_flush(&mut self, key: Key) {
         let Some(Some(connection)) = self.connections.get_mut(key) else { return };
-        if connection.flush_queued {
+        if connection.flush_queued || connection.is_gone {
             return;
         }
         // Behind the last reply there may be one that takes for ever.
@@ -179,7 +195,7 @@ impl Worker {
     pub(super) fn flush_now(&mut self, key: Key) {
         let Some(Some(connection)) = self.connections.get_mut(key) else { return };
         connection.corked = None;
-        if !std::mem::replace(&mut connection.flush_queued, true) {
+        if !connection.is_gone && !std::mem::replace(&mut connection.flush_queued, true) {
             self.flush.push(Flush::Connection(key));
         }
     }

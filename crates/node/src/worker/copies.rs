@@ -32,7 +32,7 @@ impl Worker {
         target: Target,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
-        let is_wanted = self.limits.stale_reads && meta.scope == Scope::Keys && meta.pass.is_none();
+        let is_wanted = self.limits.stale_reads && meta.scope == Scope::Keys;
         if !is_wanted || !only_reads(command) {
             return None;
         }

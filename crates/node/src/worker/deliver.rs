@@ -15,9 +15,11 @@ impl Worker {
                 for message in std::mem::take(&mut self.outgoing) {
                     self.show(&message);
                 }
+            } else if self.retry_unlocked() {
+                // Before connections go on, and take the same locks again.
             } else if let Some(key) = self.ready.pop() {
                 self.process(key);
-            } else {
+            } else if !self.start_ready() {
                 return;
             }
         }

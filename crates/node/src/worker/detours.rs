@@ -114,6 +114,9 @@ impl Worker {
         let inner = words.next().and_then(|frame| frame::decode(frame).ok().flatten());
         let link = node.filter(|_| !self.overtakes(from, &routes)).and_then(|node| self.link_to(node));
         match (link, inner) {
+            (_, Some((Frame::Request { request, .. }, _))) if request.scope == Scope::Retired => {
+                self.respond(from, id, Status::Done, super::UPGRADING);
+            }
             (Some(link), Some((Frame::Request { request, .. }, _))) => {
                 let request = request.to_request(&routes.routes);
                 let target = self.target(Owner::Link(from), id);
@@ -134,7 +137,6 @@ pub(super) fn wrapped(node: NodeId, routes: &[frame::Route], request: &Request) 
         version: Version::Resp2,
         touch: false,
         partitions: Vec::new(),
-        pass: None,
         words: Words::copy_of(&[&node.0.to_le_bytes(), &inner]),
     }
 }

@@ -1,27 +1,25 @@
 //! Where a command runs: here, on another node, on several, or later.
 //!
-//! One attempt either executes the command, sends it on, or finds that it cannot run now. In the last case nothing
+//! One attempt either executes the command, sends it on, makes it a transaction, or finds that it cannot run now. In the last case nothing
 //! has happened yet, so it is held and tried again when the map, the lease or a link has changed, until its deadline.
 //! That is how clients see neither a fail-over nor a migration unless it takes too long.
 
 mod here;
 
-use super::each::can_try_each;
-use super::{CLUSTER_DOWN, Held, NO_QUORUM, TRY_AGAIN, Worker};
-use crate::execute::Refusal;
-use crate::frame::{Pass, Request, Route, Scope, Words};
+use super::transaction::Hints;
+use super::{CLUSTER_DOWN, Held, NO_QUORUM, Worker};
+use crate::frame::{Request, Route, Scope, Words};
 use crate::routing::Destination;
 use crate::spot::Spot;
 use crate::stats::Counter;
 use crate::target::{Owner, Target};
+use commands::Merge;
 use commands::generic::sort;
 use commands::{Args, Command, Gather, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use stdx::{Mono, PartitionId, Random};
 
-/// Keys of different primaries where one primary is needed.
-pub(super) const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 /// Most commands held back by one worker; above it they are refused at once.
 const HELD_MAX: usize = 100_000;
 
@@ -35,8 +33,6 @@ pub(super) struct Meta<'a> {
     pub(super) partitions: &'a [PartitionId],
     /// Where its keys are, in their order, as far as that is known.
     pub(super) spots: &'a [Spot],
-    /// Whose partitions it may run on.
-    pub(super) pass: Pass,
     /// When it is given up, wherever it waits: kept when it is held or sent again.
     pub(super) deadline: Mono,
 }
@@ -65,7 +61,6 @@ impl Meta<'_> {
             version: self.version,
             touch: self.touch,
             partitions: self.partitions.to_vec(),
-            pass: self.pass,
             words: Words::copy_of(args.as_slice()),
         }
     }
@@ -107,7 +102,6 @@ impl Worker {
             touch: true,
             partitions: &[],
             spots: &[],
-            pass: None,
             deadline: self.deadline(),
         }
     }
@@ -119,10 +113,9 @@ impl Worker {
 
     pub(super) fn hold(&mut self, request: Request, target: Target, deadline: Mono) {
         self.stat(Counter::HeldBack, 1);
-        if let Owner::Link(link) = target.owner {
-            *self.held_links.entry(link).or_insert(0) += 1;
-        }
-        self.held.push_back(Held { request, target, deadline });
+        let blocker = self.transactions.take_blocker();
+        self.stat(Counter::TransactionWaits, u64::from(blocker.is_some()));
+        self.held.push_back(Held { request, target, deadline, blocker });
     }
 
     /// One attempt; `None` if the command cannot run now and nothing has happened.
@@ -149,6 +142,15 @@ impl Worker {
                         nothing.finish(merge, &mut Reply::new(out, meta.version));
                         return Some(Outcome::Ready);
                     }
+                    if self.needs_transaction(&partitions, merge) {
+                        return Some(self.begin_transaction(
+                            (command, args),
+                            meta,
+                            Hints::default(),
+                            target,
+                            out,
+                        ));
+                    }
                     let meta = Meta { scope: Scope::Partitions, partitions: &partitions, ..*meta };
                     self.scatter_partitions(command, args, &meta, merge, target, out)
                 }
@@ -161,8 +163,7 @@ impl Worker {
             (Scope::Keys | Scope::Partitions, Run::Scan) => {
                 self.attempt_scan(command, args, meta, target, out)
             }
-            // In a transaction nothing waits.
-            (Scope::Keys, Run::Blocking(blocking)) if meta.pass.is_none() => {
+            (Scope::Keys, Run::Blocking(blocking)) => {
                 self.attempt_blocking(command, blocking, args, meta, target, out)
             }
             (
@@ -189,16 +190,11 @@ impl Worker {
                 | Scope::Partitions
                 | Scope::Attempt
                 | Scope::Reattempt
-                | Scope::Beforehand
-                | Scope::Fetch
-                | Scope::Apply
-                | Scope::Complete
-                | Scope::Reserve,
+                | Scope::LastAttempt
+                | Scope::Beforehand,
                 _,
             ) => self.attempt_routed(command, args, meta, target, out),
-            (Scope::Node | Scope::Follow | Scope::Release, _) => {
-                self.run_here(command, args, meta, &[], target, out).ok()
-            }
+            (Scope::Node | Scope::Follow, _) => self.run_here(command, args, meta, &[], target, out).ok(),
             (Scope::Copy, _) => {
                 self.attempt(command, args, &Meta { scope: Scope::Keys, ..*meta }, target, out)
             }
@@ -210,9 +206,23 @@ impl Worker {
                 | Scope::ShardMessage
                 | Scope::Refused
                 | Scope::Wanted
-                | Scope::PassOn,
+                | Scope::PassOn
+                | Scope::Transact
+                | Scope::Retired,
                 _,
             ) => Some(Outcome::Ready),
+        }
+    }
+
+    /// Whether a command over these partitions is a transaction. One that only counts runs as one step where one node has them all,
+    /// and a client that knows the cluster asks each node for its own.
+    fn needs_transaction(&self, partitions: &[PartitionId], merge: Merge) -> bool {
+        let (destination, is_count) =
+            (self.routing.destination(partitions), matches!(merge, Merge::Sum | Merge::AnyOne));
+        match destination {
+            _ if partitions.is_empty() || partitions.len() < usize::from(self.routing.partitions()) => false,
+            Destination::Here => !is_count,
+            _ => self.shared.has_transactions(),
         }
     }
 
@@ -225,63 +235,31 @@ impl Worker {
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         let mut partitions = self.partitions_of(command, args, meta)?;
-        // With one partition all keys are where its own is.
-        if meta.scope == Scope::Keys
-            && self.routing.partitions() > 1
-            && command.derives_keys()
-            && sort::derives_keys(args)
-        {
-            let all = self.routing.all();
-            if self.routing.destination(&all) != Destination::Here {
-                return self.attempt_across(command, args, meta, target, out);
-            }
-            partitions = SmallVec::from_vec(all);
+        let derives_keys = meta.scope == Scope::Keys && command.derives_keys() && sort::derives_keys(args);
+        if derives_keys {
+            partitions = SmallVec::from_vec(self.routing.all());
         }
-        if meta.scope == Scope::Reserve && self.is_outdated(args) {
-            out.extend_from_slice(TRY_AGAIN);
-            return Some(Outcome::Ready);
-        }
-        match self.routing.destination(&partitions) {
-            Destination::Here => {
-                let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
-                let mark = out.len();
-                match self.run_here(command, args, meta, &routes, target, out) {
-                    Err(Refusal::Over) => {
-                        out.truncate(mark);
-                        out.extend_from_slice(TRY_AGAIN);
-                        Some(Outcome::Ready)
-                    }
-                    result => result.ok(),
-                }
-            }
-            Destination::There(node) => {
+        let destination = match (target.owner, self.routing.destination(&partitions)) {
+            (Owner::Connection(key), _) if self.has_open_group(key) => Destination::Split,
+            (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
+            (_, destination) => destination,
+        };
+        let routes =
+            |worker: &Worker| partitions.iter().map(|id| worker.routing.route(*id)).collect::<Routes>();
+        match (destination, command.run) {
+            (Destination::Here, _) => self.run_here(command, args, meta, &routes(self), target, out).ok(),
+            (Destination::There(node), _) => {
                 let way = self.way_to(node, target)?;
-                let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
-                self.forward(way, routes, meta.request(args), target, meta.deadline);
+                self.forward(way, routes(self), meta.request(args), target, meta.deadline);
                 Some(Outcome::Elsewhere)
             }
-            Destination::Nowhere => None,
-            Destination::Split => match (meta.scope, command.run) {
-                (Scope::Keys, Run::Fanout { group, merge, .. }) => {
-                    self.scatter_keys(command, args, meta, (usize::from(group), merge), target)
-                }
-                // Its keys had one primary when it was sent. It has found nothing, and is routed anew.
-                (Scope::Attempt | Scope::Reattempt, Run::Blocking(blocking))
-                    if blocking.on_some.is_some() =>
-                {
-                    Some(Outcome::Ready)
-                }
-                (Scope::Keys, _) if can_try_each(command) => {
-                    Some(self.try_each(command, args, meta, target, out))
-                }
-                (Scope::Keys, Run::Read(_) | Run::Write(_) | Run::Blocking(_))
-                | (Scope::Attempt | Scope::Reattempt, Run::Blocking(_)) => {
-                    self.attempt_across(command, args, meta, target, out)
-                }
-                (Scope::Transaction, _) => self.attempt_reserved(args, meta, target, out),
-                (_, Run::Script(_)) => self.attempt_reserved(args, meta, target, out),
-                _ => Some(refuse(CROSS_SLOT, meta, out)),
-            },
+            (Destination::Nowhere, _) => None,
+            (Destination::Split, Run::Fanout { group, merge, .. }) if !self.shared.has_transactions() => {
+                self.scatter_keys(command, args, meta, (usize::from(group), merge), target)
+            }
+            (Destination::Split, _) => {
+                Some(self.begin_transaction((command, args), meta, Hints::default(), target, out))
+            }
         }
     }
 

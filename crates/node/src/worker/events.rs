@@ -118,7 +118,7 @@ impl Worker {
     /// Sends a request for whose answer nobody waits.
     pub(super) fn tell(&mut self, link: Key, scope: Scope, words: Words) {
         let (version, partitions) = (Version::Resp2, Vec::new());
-        let request = Request { scope, db: 0, version, touch: false, partitions, pass: None, words };
+        let request = Request { scope, db: 0, version, touch: false, partitions, words };
         let nobody = self.nobody();
         self.forward(link, Routes::new(), request, nobody, self.deadline());
     }

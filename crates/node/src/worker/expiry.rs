@@ -13,7 +13,7 @@
 
 use super::Worker;
 use crate::cells::Cell;
-use crate::partition::{Door, State};
+use crate::partition::State;
 use crate::stats::Counter;
 use crate::target::wakes;
 use std::sync::Arc;
@@ -114,8 +114,12 @@ impl Worker {
             self.expiry.is_impatient = true;
             return 0;
         };
-        if state.primary().is_none() || state.door != Door::Open {
+        if state.primary().is_none() || state.is_handing_over {
             return 0;
+        }
+        if self.routing.map.members.len() > 1 {
+            // Where there are replicas, this has been done with every write.
+            state.change_times.stamp(|| self.shared.clock.mono());
         }
         let mut notes = self.shared.events().is_on().then_some(&mut self.events);
         let removed = state.expire(self.wall, self.now, keys_max, notes.as_deref_mut());

@@ -1,6 +1,5 @@
 //! Commands sent to other nodes: until their responses come, their links break or their time is over.
 
-use super::aside::ASIDE_MAX;
 use super::detours::{self, Way};
 use super::dispatch::Routes;
 use super::rows::find;
@@ -9,18 +8,22 @@ use super::{Forward, Held, IN_DOUBT, NO_QUORUM, TRY_AGAIN, Worker, tracking};
 use crate::frame::{self, Request, Scope, Status};
 use crate::stats::Counter;
 use crate::target::{Delivery, Key, Owner, Target};
-use ::scripting::Refusal as Refused;
 use commands::{Args, Flags};
-use protocol::Reply;
 use smallvec::SmallVec;
 use std::collections::HashMap;
 use std::time::Duration;
 use stdx::{Mono, planted};
 
+/// Longest that a release without transactions runs a script that takes long.
+const PATIENT_MAX: Duration = Duration::from_secs(60);
+/// Numbers of clients that are no connections have these bits.
+const OF_CALL: u32 = 1 << 23;
+const OF_LINK: u32 = 3 << 22;
+
 impl Forward {
     /// Whether it is given up by now.
     fn is_over(&self, now: Mono) -> bool {
-        let more = if self.request.scope.is_patient() { ASIDE_MAX } else { Duration::ZERO };
+        let more = if self.request.scope.is_patient() { PATIENT_MAX } else { Duration::ZERO };
         self.deadline + more <= now
     }
 }
@@ -40,6 +43,7 @@ impl Worker {
             Way::Detour(link, node) => (link, Some(node)),
         };
         let part_of = match (target.owner, self.root(target).owner) {
+            _ if request.scope == Scope::Transact => None,
             (Owner::Gathering(_), Owner::Connection(connection)) => Some(connection),
             (Owner::Connection(connection), _) if request.scope.is_patient() => Some(connection),
             _ => None,
@@ -50,22 +54,51 @@ impl Worker {
         let key = self.forwards.insert(Forward { request, routes, target, link, deadline, part_of, detour });
         let id = u64::from(key.index) << 32 | u64::from(key.generation);
         self.note_part(tracking::Part::Request(id), target);
+        let tag = self.tag_of(target);
         let Some(forward) = self.forwards.get(key) else { return };
         if let Some(link) = self.links.get_mut(link) {
             let wrapped = detour.map(|node| detours::wrapped(node, &forward.routes, &forward.request));
             let request = wrapped.as_ref().unwrap_or(&forward.request);
-            frame::encode_request(&mut link.output, id, link.era, &forward.routes, request);
+            frame::encode_request(&mut link.output, id, link.era | tag, &forward.routes, request);
         }
         self.stat(Counter::Forwarded, 1);
         self.queue_link_flush(link);
     }
 
+    /// What tells another node whose request this is; nothing while some node would not understand.
+    #[inline]
+    pub(super) fn tag_of(&self, target: Target) -> u64 {
+        if !self.shared.has_transactions() {
+            return 0;
+        }
+        frame::tag_of(match self.root(self.client_of(self.root(target))).owner {
+            Owner::Connection(key) => key.index % (OF_CALL - 1) + 1,
+            Owner::Link(key) => OF_LINK | (key.index % (1 << 22)),
+            Owner::Call(key) | Owner::Gathering(key) | Owner::Blocked(key) => {
+                OF_CALL | (key.index % (1 << 22))
+            }
+        })
+    }
+
+    /// The node that has a request still works on it.
+    fn extend_forward(&mut self, key: Key) {
+        let deadline = self.deadline();
+        let Some(forward) = self.forwards.get_mut(key) else { return };
+        forward.deadline = deadline;
+        if let Target { owner: Owner::Link(link), slot, .. } = forward.target {
+            self.respond(link, slot, Status::Working, &[]);
+        }
+    }
+
     /// The response to a forwarded command.
     pub(super) fn forwarded(&mut self, id: u64, status: Status, reply: &[u8]) {
         let key = Key { index: (id >> 32) as u32, generation: id as u32 };
+        if status == Status::Working {
+            return self.extend_forward(key);
+        }
         let Some(forward) = self.take_forward(key) else { return };
         match status {
-            Status::Done => {
+            Status::Done | Status::Working => {
                 self.deliveries.push_back((forward.target, Delivery::Bytes(reply.to_vec())));
             }
             Status::Stale => {
@@ -74,7 +107,10 @@ impl Worker {
                 }
                 self.come_back(forward);
             }
-            Status::Elsewhere => self.spread(forward),
+            Status::Elsewhere => match forward.target {
+                Target { owner: Owner::Link(link), slot, .. } => self.respond(link, slot, status, &[]),
+                target => self.deliveries.push_back((target, Delivery::Bytes(super::UPGRADING.to_vec()))),
+            },
             Status::TakesLong => self.be_patient(forward),
         }
     }
@@ -87,51 +123,6 @@ impl Worker {
         }
         forward.request.scope = forward.request.scope.patient();
         self.come_back(forward);
-    }
-
-    /// Ends the scripts elsewhere for which this client has waited; whether there was one.
-    pub(super) fn forget_patient(&mut self, client: Key) -> bool {
-        let mut was_any = false;
-        for key in self.forwards.keys() {
-            let is_its = |forward: &Forward| {
-                forward.request.scope.is_patient() && forward.target.owner == Owner::Connection(client)
-            };
-            if self.forwards.get(key).is_some_and(is_its)
-                && let Some(mut forward) = self.take_forward(key)
-            {
-                // In the place of when a client began to wait.
-                forward.request.words.push(&[0; 8]);
-                self.cancel_forward(key, &forward);
-                was_any = true;
-            }
-        }
-        was_any
-    }
-
-    /// A script has asked for keys of other nodes, and was undone: it is run over all of them, unless its client has sent more behind it that
-    /// may have been executed. The next time nothing is sent behind it.
-    fn spread(&mut self, mut forward: Forward) {
-        let target = self.root(forward.target);
-        if let Some(word) = forward.request.words.iter().nth(1) {
-            self.shared.scripts.lock().note_spreading(word, false);
-        }
-        let is_last = match target.owner {
-            Owner::Link(link) => {
-                return self.respond(link, target.slot, Status::Elsewhere, &[]);
-            }
-            Owner::Connection(key) => {
-                matches!(self.connections.get(key), Some(Some(connection)) if connection.is_last(target.slot))
-            }
-            _ => true,
-        };
-        // Of a patient client nothing that came behind has been executed.
-        if is_last || forward.request.scope.is_patient() {
-            forward.request.partitions = self.routing.all();
-            return self.come_back(forward);
-        }
-        let mut reply = Vec::new();
-        Reply::new(&mut reply, forward.request.version).error(Refused::NotLocal.text());
-        self.deliveries.push_back((forward.target, Delivery::Bytes(reply)));
     }
 
     /// A forwarded command is under way no longer.
@@ -157,6 +148,10 @@ impl Worker {
         if let Owner::Link(link) = target.owner {
             return self.refuse_for_link(link, target.slot, &routes, Status::Stale);
         }
+        if request.scope == Scope::Transact {
+            // Its coordinator starts again.
+            return self.deliveries.push_back((target, Delivery::Bytes(TRY_AGAIN.to_vec())));
+        }
         if request.scope.is_patient() {
             // How long it has run does not count.
             deadline = self.deadline();
@@ -169,9 +164,10 @@ impl Worker {
             && let Some(Some(connection)) = self.connections.get_mut(key)
         {
             connection.set_held(root.slot, true);
+            self.has_come_back = true;
         }
         self.stat(Counter::HeldBack, 1);
-        self.held.push_back(Held { request, target, deadline });
+        self.held.push_back(Held { request, target, deadline, blocker: None });
     }
 
     /// A link broke, and nobody knows what of the commands under way on it was executed.
@@ -207,7 +203,9 @@ impl Worker {
         if request.scope.is_fleeting() {
             return self.come_back(forward);
         }
-        let reply = if request.scope == Scope::Node || planted("deny-what-is-in-doubt") {
+        let reply = if request.scope == Scope::Transact {
+            IN_DOUBT
+        } else if request.scope == Scope::Node || planted("deny-what-is-in-doubt") {
             TRY_AGAIN
         } else if writes(request) && !planted("retry-what-is-in-doubt") {
             self.stat(Counter::InDoubt, 1);

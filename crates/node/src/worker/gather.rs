@@ -1,19 +1,19 @@
 //! Commands that span nodes: split by primary, run in parts, merged into one reply.
 
-use super::across::AcrossPlan;
 use super::dispatch::{Meta, Outcome, Routes};
-use super::reserve::ReservePlan;
-use super::scan::ScanPlan;
-use super::transaction::ExecPlan;
-use super::wide_script::WidePlan;
+use super::multi::ExecPlan;
+use super::transaction::Recovery;
 use super::{IN_DOUBT, TRY_AGAIN, Worker, tracking, unconfirmed};
 use crate::connection::Watched;
 use crate::frame::{Request, Scope, Words};
+use crate::merge::{ScanPlan, merge_parts};
 use crate::routing::Destination;
 use crate::target::{Delivery, Key, Owner, Target};
+use crate::transaction::TransactionId;
+use crate::transaction::message::Response;
 use commands::top_keys::count_asked;
 use commands::{Args, Command, Flags, Merge};
-use protocol::{Reply, Value, Version};
+use protocol::{Reply, Version};
 use std::collections::BTreeMap;
 use stdx::{Mono, NodeId, PartitionId};
 
@@ -29,14 +29,14 @@ pub(super) enum Kind {
     Followers { reply: Vec<u8> },
     /// Tokens of watched keys, in the order of the parts.
     Watch { connection: Key, keys: Vec<(u8, Vec<u8>)> },
-    /// Values of keys of different primaries; or what became of a change that was made with them.
-    Across(Box<AcrossPlan>),
-    /// Partitions that are being reserved, or the commands that run on them.
-    Reserve(Box<ReservePlan>),
+    /// The steps of one round of a transaction. It ends with the first that fails.
+    Round(Key),
+    /// The participants of a transaction, in these partitions, commit it.
+    Commit(TransactionId, Vec<PartitionId>),
+    /// They are asked what has become of it.
+    Recovery(Box<Recovery>),
     /// Steps of a walk over the keys.
     Scan(ScanPlan),
-    /// Commands that a script has called; `None` while it runs.
-    Script(Option<Box<WidePlan>>),
     /// A transaction: part 0 is its keyed commands, the others follow.
     Exec(ExecPlan),
 }
@@ -65,7 +65,7 @@ impl Gathering {
 }
 
 impl Worker {
-    /// Splits a command by the primaries of its keys.
+    /// Splits a command by the primaries of its keys, without a transaction: only while some node is of a release that has none.
     pub(super) fn scatter_keys(
         &mut self,
         command: &'static Command,
@@ -236,9 +236,11 @@ impl Worker {
             }
             (Delivery::Released, Part::Waiting) => return,
         };
+        let is_round = matches!(gathering.kind, Kind::Round(_));
+        let has_failed = is_round && !matches!(Response::decode(&done), Response::Done { .. });
         *place = Part::Done(done);
         gathering.open -= 1;
-        if gathering.open == 0 {
+        if gathering.open == 0 || has_failed {
             self.finish_gathering(key);
         }
     }
@@ -269,19 +271,9 @@ impl Worker {
             Kind::Scan(plan) => plan.merge(&parts, &mut reply),
             Kind::Followers { reply: prepared } => reply.raw(&prepared),
             Kind::Watch { connection, keys } => self.finish_watch(connection, keys, &parts, &mut reply),
-            Kind::Across(plan) => {
-                self.go_on_across(*plan, target, parts);
-                return;
-            }
-            Kind::Reserve(plan) => {
-                self.go_on_reserved(*plan, target, parts);
-                return;
-            }
-            Kind::Script(plan) => {
-                let plan = plan.expect("it stands still, or has ended");
-                self.answer_script(plan, target, parts);
-                return;
-            }
+            Kind::Round(transaction) => return self.round_ended(transaction, parts),
+            Kind::Commit(id, partitions) => return self.commit_ended(id, &partitions, &parts),
+            Kind::Recovery(recovery) => return self.recovery_ended(&recovery, &parts),
             Kind::Exec(plan) => {
                 self.finish_exec(plan, target, version, parts);
                 return;
@@ -302,7 +294,7 @@ impl Worker {
         }
         let mut watched = Vec::new();
         for ((db, key), part) in keys.into_iter().zip(parts) {
-            match super::transaction::wire::decode_token(part) {
+            match super::multi::wire::decode_token(part) {
                 Some(token) => watched.push(Watched { db, key, token }),
                 None => {
                     reply.raw(part);
@@ -327,7 +319,6 @@ pub(super) fn meta_of(request: &Request, deadline: Mono) -> Meta<'_> {
         touch: request.touch,
         partitions: &request.partitions,
         spots: &[],
-        pass: request.pass,
         deadline,
     }
 }
@@ -337,115 +328,4 @@ pub(super) fn meta_of(request: &Request, deadline: Mono) -> Meta<'_> {
 fn half_done(parts: &[Vec<u8>]) -> bool {
     let failed = |part: &Vec<u8>| part.first() == Some(&b'-');
     parts.iter().any(failed) && parts.iter().any(|part| !failed(part) || part == IN_DOUBT)
-}
-
-/// Merges encoded replies. `lenient` leaves out parts that are errors, unless all are; otherwise the first error is the reply.
-fn merge_parts(merge: Merge, parts: &[Vec<u8>], places: &[Vec<usize>], lenient: bool, reply: &mut Reply<'_>) {
-    let mut values = Vec::with_capacity(parts.len());
-    let failed = |part: &Vec<u8>| part.first() == Some(&b'-');
-    let lenient = lenient && !parts.iter().all(failed);
-    for part in parts {
-        if part.first() == Some(&b'-') {
-            if lenient {
-                continue;
-            }
-            reply.raw(part);
-            return;
-        }
-        match protocol::decode(part) {
-            Ok(Some((value, _))) => values.push(value),
-            Ok(None) | Err(_) => {
-                reply.error("ERR a node answered with something that is not a reply");
-                return;
-            }
-        }
-    }
-    match merge {
-        Merge::Sum => reply.integer(values.iter().filter_map(Value::as_integer).sum()),
-        Merge::Ok => reply.ok(),
-        Merge::PerKey => per_key(values, places).encode(reply),
-        Merge::Concat => Value::Array(values.into_iter().flat_map(elements).collect()).encode(reply),
-        Merge::Union => {
-            let mut all: Vec<Value> = values.into_iter().flat_map(elements).collect();
-            all.sort_by(|a, b| a.as_bytes().cmp(&b.as_bytes()));
-            all.dedup_by(|a, b| a.as_bytes() == b.as_bytes());
-            Value::Array(all).encode(reply);
-        }
-        Merge::SumPairs => sum_pairs(values).encode(reply),
-        Merge::Greatest(most) => greatest(values, most).encode(reply),
-        Merge::AnyOne => {
-            // The order of parts is the order of node ids; the caller's random choice is enough for a cache.
-            let mut found: Vec<Value> =
-                values.into_iter().filter(|value| !matches!(value, Value::Null | Value::NullArray)).collect();
-            let index = (stdx::random::entropy_u64() % found.len().max(1) as u64) as usize;
-            if found.is_empty() { reply.null() } else { found.swap_remove(index).encode(reply) }
-        }
-    }
-}
-
-/// Appends the elements of an array or a map to those of another, if there is one.
-pub(super) fn append_elements(whole: &mut Vec<u8>, more: Vec<u8>) {
-    let head = |reply: &[u8]| {
-        let end = reply.iter().position(|byte| *byte == b'\n')? + 1;
-        Some((protocol::parse_i64(reply.get(1..end - 2)?)?, end))
-    };
-    match (head(whole), head(&more)) {
-        (Some((count, end)), Some((added, from))) => {
-            let sum = format!("{}{}\r\n", char::from(whole[0]), count + added);
-            whole.splice(..end, sum.into_bytes());
-            whole.extend_from_slice(&more[from..]);
-        }
-        _ => *whole = more,
-    }
-}
-
-fn elements(value: Value) -> Vec<Value> {
-    match value {
-        Value::Array(items) | Value::Set(items) | Value::Push(items) => items,
-        Value::Map(pairs) => pairs.into_iter().flat_map(|(key, value)| [key, value]).collect(),
-        _ => Vec::new(),
-    }
-}
-
-fn per_key(values: Vec<Value>, places: &[Vec<usize>]) -> Value {
-    let total = places.iter().map(Vec::len).sum();
-    let mut all: Vec<Value> = (0..total).map(|_| Value::Null).collect();
-    for (value, places) in values.into_iter().zip(places) {
-        for (item, place) in elements(value).into_iter().zip(places) {
-            if let Some(slot) = all.get_mut(*place) {
-                *slot = item;
-            }
-        }
-    }
-    Value::Array(all)
-}
-
-/// Pairs of the greatest sums, `most` of them.
-fn greatest(values: Vec<Value>, most: usize) -> Value {
-    let mut sums = BTreeMap::new();
-    for part in values.into_iter().map(elements) {
-        for pair in part.chunks_exact(2) {
-            if let (Some(name), Some(number)) = (pair[0].as_bytes(), pair[1].as_integer()) {
-                *sums.entry(name.to_vec()).or_insert(0) += number;
-            }
-        }
-    }
-    let mut pairs: Vec<(Vec<u8>, i64)> = sums.into_iter().collect();
-    pairs.sort_by_key(|(_, sum)| std::cmp::Reverse(*sum));
-    pairs.truncate(most);
-    Value::Array(pairs.into_iter().flat_map(|(name, sum)| [Value::bulk(name), Value::Integer(sum)]).collect())
-}
-
-/// Every part has the same names in the same order.
-fn sum_pairs(values: Vec<Value>) -> Value {
-    let mut parts = values.into_iter().map(elements);
-    let mut sums = parts.next().unwrap_or_default();
-    for part in parts {
-        for (sum, item) in sums.iter_mut().zip(part) {
-            if let (Value::Integer(sum), Value::Integer(number)) = (sum, item) {
-                *sum += number;
-            }
-        }
-    }
-    Value::Array(sums)
 }

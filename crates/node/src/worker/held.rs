@@ -2,36 +2,86 @@
 
 use super::dispatch::Outcome;
 use super::gather::meta_of;
+use super::locked_out;
+use super::order::Path;
 use super::rows::find;
 use super::{CLUSTER_DOWN, FENCED, Held, NO_QUORUM, Worker};
+use crate::frame::{Request, Scope};
 use crate::target::{Delivery, Owner, Target};
 use commands::Args;
+use commands::Run;
 use protocol::Reply;
 use smallvec::SmallVec;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 impl Worker {
-    /// Tries held commands again, in order. Later ones of the same connection or link wait behind one that is still held.
+    /// Tries held commands again, in order. Later ones of the same client wait behind one that is still held.
     pub(super) fn retry_held(&mut self) {
+        if std::mem::take(&mut self.has_come_back) {
+            self.sort_held();
+        }
         // By who waits: whether its commands may go on in this pass.
-        let mut may_go: HashMap<Owner, bool> = HashMap::new();
+        let mut may_go: HashMap<(Owner, u32), bool> = HashMap::new();
+        let mut blocked: HashSet<(Owner, u32)> = HashSet::new();
         for _ in 0..self.held.len() {
-            let Some(held) = self.held.pop_front() else { break };
-            let Target { owner, slot, .. } = self.root(held.target);
-            let goes =
-                *may_go.entry(owner).or_insert_with(|| self.is_quiet(owner)) && !self.is_barred(owner, slot);
-            if !goes && held.deadline > self.now {
+            let Some(mut held) = self.held.pop_front() else { break };
+            let root = self.root(held.target);
+            let client = (root.owner, self.client_on_link(root));
+            if let Owner::Link(link) = root.owner
+                && (blocked.contains(&client)
+                    || self.links.get(link).is_some_and(|link| link.waiting.is_in_transaction(client.1)))
+            {
+                // Its time begins when what is before it has stopped waiting for a transaction.
+                held.deadline = self.deadline_for_link();
+                self.held.push_back(held);
+                continue;
+            }
+            let goes = may_go.entry(client).or_insert_with(|| self.is_quiet(root.owner));
+            *goes = *goes && !self.is_barred(root.owner, root.slot) && !self.would_overtake_again(&held);
+            if !*goes && held.deadline > self.now {
                 self.held.push_back(held);
                 continue;
             }
             let (count, is_patient) = (self.held.len(), held.request.scope.is_patient());
             if let Some(held) = self.retry(held) {
+                blocked.extend(held.blocker.map(|_| client));
+
                 self.held.push_back(held);
             }
             if self.held.len() > count || is_patient {
                 // It, or a part that it was split into, is held or waited for: nothing may overtake it.
-                may_go.insert(owner, false);
+                may_go.insert(client, false);
             }
+        }
+    }
+
+    /// Puts the commands of each connection in their order: one that has come back may be older than those that were held.
+    fn sort_held(&mut self) {
+        let mut held = std::mem::take(&mut self.held);
+        held.make_contiguous().sort_by_key(|held| match self.root(held.target) {
+            Target { owner: Owner::Connection(_), slot, .. } => slot,
+            _ => 0,
+        });
+        self.held = held;
+    }
+
+    /// Whether a command that has come back has to wait for earlier ones of its connection that are under way again.
+    fn would_overtake_again(&self, held: &Held) -> bool {
+        let Owner::Connection(key) = held.target.owner else { return false };
+        let Some(Some(connection)) = self.connections.get(key) else { return false };
+        let (is_ordered, path) =
+            if connection.in_flight == 0 { return false } else { self.order_of(&held.request) };
+        !connection.pending().admits(is_ordered, || path)
+    }
+
+    /// Whether a request must not overtake others, and where it goes.
+    fn order_of(&self, request: &Request) -> (bool, Path) {
+        let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
+        match find(request.scope, Args::new(&words)).filter(|_| request.scope != Scope::Transaction) {
+            Some(command) => {
+                (self.is_ordered(command, Args::new(&words)), self.path_of(command, Args::new(&words)))
+            }
+            None => (true, self.path_to(&request.partitions)),
         }
     }
 
@@ -45,14 +95,6 @@ impl Worker {
             }
         }
         root
-    }
-
-    /// Whether an earlier command of the same connection is held.
-    pub(super) fn is_behind_held(&self, target: Target) -> bool {
-        let own = self.client_of(self.root(target));
-        let mut others = self.held.iter().map(|held| self.root(held.target));
-        matches!(own.owner, Owner::Connection(_))
-            && others.any(|other| other.owner == own.owner && other.slot < own.slot)
     }
 
     /// Whether an earlier command of a connection has come to take several steps, and is not answered yet.
@@ -71,16 +113,20 @@ impl Worker {
     }
 
     fn retry(&mut self, held: Held) -> Option<Held> {
-        let Held { request, target, deadline } = held;
-        if let Owner::Link(link) = target.owner {
-            return self.retry_for_link(link, request, target, deadline);
+        if let Owner::Link(link) = held.target.owner {
+            return self.retry_for_link(link, held);
         }
+        let Held { request, target, deadline, blocker } = held;
         let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
         let args = Args::new(&words);
         let meta = meta_of(&request, deadline);
         let mut out = Vec::new();
-        let outcome = if self.now >= deadline && !self.is_aside(target) {
-            out.extend_from_slice(if self.shared.is_fenced() { FENCED } else { CLUSTER_DOWN });
+        let outcome = if self.now >= deadline {
+            out.extend_from_slice(if self.shared.is_fenced() {
+                FENCED
+            } else {
+                blocker.map_or(CLUSTER_DOWN, locked_out)
+            });
             Some(Outcome::Ready)
         } else if let Some(error) = self.refusal_of_stranger(target) {
             Reply::new(&mut out, request.version).error(error);
@@ -92,8 +138,6 @@ impl Worker {
                         Reply::new(&mut out, request.version).error(&error);
                         Some(Outcome::Ready)
                     }
-                    // A pause may have begun while it ran aside.
-                    None if self.is_aside(target) && self.paused(command, args, None) => None,
                     None => self.attempt(command, args, &meta, target, &mut out),
                 },
                 None => Some(Outcome::Ready),
@@ -105,7 +149,7 @@ impl Worker {
             }
             None => {
                 drop(words);
-                return Some(Held { request, target, deadline });
+                return Some(Held { request, target, deadline, blocker: self.transactions.take_blocker() });
             }
             Some(Outcome::Ready) => self.deliveries.push_back((target, Delivery::Bytes(out))),
             Some(Outcome::Gated(gates)) => {
@@ -121,17 +165,19 @@ impl Worker {
                 }
             }
             Some(Outcome::Elsewhere) => {
-                let version = self.way_version();
+                let (version, (_, path)) = (self.way_version(), self.order_of(&request));
+                let may_be_script = request.scope == Scope::Transaction
+                    || find(request.scope, args).is_some_and(|it| matches!(it.run, Run::Script(_)));
                 if let Owner::Connection(key) = target.owner
                     && let Some(Some(connection)) = self.connections.get_mut(key)
                 {
+                    connection.note_sent(path, may_be_script);
                     connection.set_held(target.slot, false);
                     connection.in_flight_version = version;
                 }
                 self.wake_connection(target);
             }
         }
-        self.forget_aside(target);
         None
     }
 

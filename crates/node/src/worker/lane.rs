@@ -20,6 +20,7 @@ pub(super) use self::tally::Tally;
 use super::Worker;
 use super::ahead::{Ahead, FEW_WORDS, Step, Words};
 use super::away::Away;
+use super::order::{Path, Pending};
 use crate::cells::{Cells, Wandering};
 use crate::connection::{Connection, RepliesToCome};
 use crate::execute::access;
@@ -100,7 +101,8 @@ impl Worker {
         let started = self.now;
         let mut replies = std::mem::take(&mut self.replies);
         replies.clear();
-        self.run_brief(key, connection, ahead, (input, steps.clone()), (&mut out, &mut replies));
+        connection.sent =
+            self.run_brief(key, connection, ahead, (input, steps.clone()), (&mut out, &mut replies));
         let ran = replies.len;
         if ran > 0 && !self.shared.may_still_serve(self.now) {
             self.withhold(key, to_come, base, &mut out, &mut replies);
@@ -136,7 +138,7 @@ impl Worker {
         ran
     }
 
-    /// Runs brief commands as long as nothing is unusual, then reads the clock.
+    /// Runs brief commands as long as nothing is unusual, then reads the clock. Gives what the connection has under way then.
     // long function: one loop, with all that it borrows before it and what that has gathered behind it.
     fn run_brief(
         &mut self,
@@ -145,12 +147,14 @@ impl Worker {
         ahead: &Ahead,
         (input, steps): (&[u8], Range<usize>),
         (out, replies): (&mut Vec<u8>, &mut Replies),
-    ) {
+    ) -> Pending {
         let stats = self.shared.stats.of(self.index);
         let mut tally = Tally::new(stats);
         let target = self.target(Owner::Connection(key), connection.next_slot());
         let knows_cluster = self.knows_cluster(connection);
+        let (mut pending, is_strict) = (connection.pending(), self.limits.has_strict_pipelines);
         let mut away = Away {
+            tag: if self.peers.is_empty() { 0 } else { self.tag_of(target) },
             routing: &self.routing,
             peers: &self.peers,
             links: &mut self.links,
@@ -180,6 +184,14 @@ impl Worker {
         };
         let mut steps = ahead.several(steps);
         while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.brief) {
+            if !pending.is_empty() {
+                let is_ordered = is_strict
+                    || step.express == Express::GetMany
+                    || step.command.is_some_and(Command::notifies);
+                if !pending.admits(is_ordered, || path_of(&self.routing, ahead.spots(step))) {
+                    break;
+                }
+            }
             let start = out.len();
             if step.express == Express::Get && replies.all_known() {
                 let ran = lane.get_run(&self.routing, ahead, steps, input, out);
@@ -196,7 +208,10 @@ impl Worker {
             steps = rest;
             let closed = match ahead.spots(step) {
                 [spot] if !spot.here && knows_cluster => None,
-                [spot] if !spot.here => lane.send_on(&mut away, ahead, step, spot, input),
+                [spot] if !spot.here => {
+                    let sent = lane.send_on(&mut away, ahead, step, spot, input);
+                    sent.inspect(|_| pending.add(path_of(&self.routing, &[*spot]), false))
+                }
                 _ => lane.step(&self.routing, ahead, step, input, out),
             };
             let Some(closed) = closed else { break };
@@ -224,6 +239,7 @@ impl Worker {
             tally.close(self.now.0 - started.0, lookups, Stats::ran);
             stats.add(Counter::Commands, replies.len as u64);
         }
+        pending
     }
 
     /// Session, slow log and latency events of a run whose last command was the step `last`.
@@ -244,6 +260,15 @@ impl Worker {
             ahead.words(last, input, &mut words);
             self.log_if_slow(connection, command, Args::new(&words), self.now.0 - started.0);
         }
+    }
+}
+
+/// Where a command of the lane goes.
+#[inline(always)]
+fn path_of(routing: &Routing, spots: &[Spot]) -> Path {
+    match spots {
+        [spot] if !spot.here => routing.primary(spot.partition).map_or(Path::Other, Path::Link),
+        _ => Path::Other,
     }
 }
 

@@ -6,6 +6,7 @@
 use super::connections::{CHOKE_BYTES, TURN_TIME};
 use super::peer_lane::FrameRun;
 use super::peer_requests::{GatedReplies, HeldRoutes};
+use super::waiting_clients::WaitingClients;
 use super::{Flush, Worker};
 use crate::cells::{Cells, Wandering};
 use crate::changes;
@@ -59,6 +60,8 @@ pub(super) struct Link {
     pub(super) gated: GatedReplies,
     /// Routes of held requests, by request id.
     pub(super) held_routes: HashMap<u64, HeldRoutes>,
+    /// The clients whose requests are held, or part of a transaction.
+    pub(super) waiting: WaitingClients,
     /// Room for one reply, used again for each.
     pub(super) scratch: Vec<u8>,
     /// Refusals received on it, sent along with every request; see [`frame`].
@@ -67,6 +70,8 @@ pub(super) struct Link {
     pub(super) refusals: u64,
     /// Partitions of requests that were refused although a later one on them could be executed, with the number of the refusal.
     pub(super) refused: HashMap<PartitionId, u64>,
+    /// The same of the clients whose requests were refused.
+    pub(super) refused_clients: HashMap<u32, u64>,
     /// The memory that this node may use, as the other has said last.
     pub(super) allowed_bytes: u64,
     pub(super) closing: bool,
@@ -96,6 +101,8 @@ impl Worker {
             era: 0,
             refusals: 0,
             refused: HashMap::new(),
+            refused_clients: HashMap::new(),
+            waiting: WaitingClients::default(),
             allowed_bytes: u64::MAX,
             closing: false,
             flush_queued: false,
@@ -165,6 +172,7 @@ impl Worker {
         let input = std::mem::take(&mut link.input);
         let mut released = std::mem::take(&mut self.released);
         let (mut run, mut at, began) = (FrameRun::default(), 0, self.shared.clock.mono());
+        self.now = began;
         while let Some(bytes) = input.get(at..) {
             if let Some((request, len)) = frame::decode_brief(bytes) {
                 if !run.takes_request(&request) {
@@ -246,9 +254,8 @@ impl Worker {
     pub fn link_closed(&mut self, key: Key) {
         self.now = self.shared.clock.mono();
         let Some(link) = self.links.remove(key) else { return };
-        self.held_links.remove(&key);
         self.shared.listen(self.listener(Some(key)), false);
-        self.end_reservations(Some(key));
+        self.lose_coordinators(key);
         if link.peer.outbound && self.peers.get(&link.peer.node) == Some(&key) {
             self.peers.remove(&link.peer.node);
             self.miss_link(link.peer.node);
@@ -264,7 +271,6 @@ impl Worker {
             let worker = u16::try_from(self.index).expect("workers are few");
             self.cells.iter().for_each(|cell| cell.state.lock().blocked.forget_link(worker, key));
         }
-        self.forget_asides(Owner::Link(key));
         self.lose_all(key);
         self.settle();
     }
@@ -344,6 +350,10 @@ impl Worker {
     ) {
         let Some(state) = lock.go(cells, partition) else { return };
         state.pump_queued = false;
+        // A worker reads the clock after every command, but does not know when others have.
+        state
+            .change_times
+            .stamp(|| if self.shared.config.workers == 1 { self.now } else { self.shared.clock.mono() });
         if let Some(unheard) = &mut state.unheard {
             unheard.take(&mut self.changes);
         }
@@ -402,7 +412,7 @@ impl Worker {
         match frame {
             Frame::Request { id, era, routes, request } => {
                 self.handle_run(key, peer, run, released);
-                self.serve_request(key, id, HeldRoutes { era, routes }, request);
+                self.serve_request(key, id, HeldRoutes::new(era, routes), request);
             }
             Frame::Response { id, status, reply } => {
                 if !run.is_empty() {

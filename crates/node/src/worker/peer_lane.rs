@@ -128,7 +128,7 @@ impl Worker {
                 continue;
             }
             let Some(request) = rest.first() else { return };
-            let routes = HeldRoutes { era: request.era, routes: smallvec![request.route] };
+            let routes = HeldRoutes::new(request.era, smallvec![request.route]);
             self.serve_request(key, request.id, routes, request.request());
             next += 1;
         }
@@ -136,11 +136,17 @@ impl Worker {
 
     /// Runs the first requests that may go together, and says how many.
     fn run_requests(&mut self, key: Key, requests: &[Brief<'_>], spots: &[Spot]) -> usize {
-        let may_serve = !self.held_links.contains_key(&key) && self.shared.may_serve(self.now);
+        let may_serve = self.shared.may_serve(self.now);
         // The ordinary way says so to those that need room.
         let may_serve = may_serve && !self.wanted_events().tells_commands() && self.has_room();
-        let link = self.links.get_mut(key).filter(|link| may_serve && link.refused.is_empty());
+        let link = self
+            .links
+            .get_mut(key)
+            .filter(|link| may_serve && link.refused.is_empty() && link.refused_clients.is_empty());
         let Some(link) = link else { return 0 };
+        let waits = |request: &Brief<'_>| link.waiting.has(frame::split_era(request.era).1);
+        let first_waiting = if link.waiting.is_empty() { None } else { requests.iter().position(waits) };
+        let requests = &requests[..first_waiting.unwrap_or(requests.len())];
         let mut out = std::mem::take(&mut link.scratch);
         let mut replies: SmallVec<[(usize, Closed); FRAMES_MAX]> = SmallVec::new();
         self.run_brief_requests(key, requests, spots, &mut out, &mut replies);

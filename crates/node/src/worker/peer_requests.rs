@@ -2,22 +2,26 @@
 
 use super::dispatch::{Meta, Outcome};
 use super::rows::find;
-use super::{Held, OUT_OF_MEMORY, TRY_AGAIN, Worker};
+use super::{Held, OUT_OF_MEMORY, Worker};
 use crate::connection::HeldReply;
 use crate::execute::Refusal;
-use crate::frame::{self, Request, RequestRef, Route, Scope, Status};
+use crate::frame::{self, RequestRef, Route, Scope, Status};
+use crate::target::IdHasher;
 use crate::target::{Delivery, Key, Owner, Target};
-use commands::{Args, Command, Flags};
+use commands::{Args, Flags};
 use protocol::Reply;
 use smallvec::SmallVec;
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::hash::{BuildHasherDefault, Hasher};
-use std::num::NonZeroU64;
+use std::collections::{HashMap, HashSet};
+use std::hash::BuildHasherDefault;
+use std::time::Duration;
 use stdx::Mono;
 
 /// Room for a reply that a link keeps for the next one.
 pub(super) const SCRATCH_KEEP_BYTES: usize = 16 * 1024;
+
+/// How often other nodes are told that their requests are still being worked on, as a share of their time-out.
+const WORKING_SHARE: u32 = 8;
 
 /// Replies that wait for so many commits, by request id.
 pub(super) type GatedReplies = HashMap<u64, (HeldReply, u32), BuildHasherDefault<IdHasher>>;
@@ -25,28 +29,16 @@ pub(super) type GatedReplies = HashMap<u64, (HeldReply, u32), BuildHasherDefault
 /// How a request came that is held.
 #[derive(Default)]
 pub(super) struct HeldRoutes {
-    pub(super) era: u64,
+    era: u64,
+    client: u32,
     pub(super) routes: SmallVec<[Route; 1]>,
 }
 
-/// Ids of requests are a place and a running number at the sender, a node that has proved to be one: spread well enough
-/// by one multiplication.
-#[derive(Default)]
-pub(super) struct IdHasher(u64);
-
-impl Hasher for IdHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.write_u64(u64::from(*byte));
-        }
-    }
-
-    fn write_u64(&mut self, value: u64) {
-        self.0 = stdx::hash::mix64(self.0 ^ value);
+impl HeldRoutes {
+    /// `era` as it stands in the frame.
+    pub(super) fn new(era: u64, routes: SmallVec<[Route; 1]>) -> HeldRoutes {
+        let (era, client) = frame::split_era(era);
+        HeldRoutes { era, client, routes }
     }
 }
 
@@ -54,26 +46,68 @@ impl Worker {
     /// A request of the peer: run it here, under exactly the reigns it was routed by.
     pub(super) fn serve_request(&mut self, key: Key, id: u64, routes: HeldRoutes, request: RequestRef<'_>) {
         let target = self.target(Owner::Link(key), id);
-        if request.scope == Scope::PassOn {
-            return self.pass_on(key, id, routes, request);
+        match request.scope {
+            Scope::PassOn => return self.pass_on(key, id, routes, request),
+            Scope::Transact => {
+                return self.take_remote_message(request.encoded_words(), routes.routes, target);
+            }
+            Scope::Retired => return self.respond(key, id, Status::Done, super::UPGRADING),
+            _ => {}
         }
-        // Behind a request that is held, all of its link queue, but for those that others may be held for. Whoever only asks for a
-        // reservation holds nobody up yet, and must find what its client did before.
-        let may_go =
-            is_granted(request) || request.scope == Scope::Copy || !self.held_links.contains_key(&key);
-        if may_go && self.try_for_link(key, &routes, request, target) {
+        let is_behind = self.links.get(key).is_some_and(|link| link.waiting.has(routes.client));
+        if (request.scope == Scope::Copy || !is_behind) && self.try_for_link(key, &routes, request, target) {
             return;
         }
-        let request = request.to_request(&routes.routes);
-        if self.is_aside(target) {
-            return self.await_aside(target, request, routes);
+        if is_behind {
+            // It has not been tried, so that is another's.
+            self.transactions.take_blocker();
         }
+        let request = request.to_request(&routes.routes);
         if let Some(link) = self.links.get_mut(key) {
+            link.waiting.hold(routes.client);
             link.held_routes.insert(id, routes);
         }
-        // Given back well before the sender gives it up, so that it learns that nothing was executed.
-        let deadline = self.now + self.shared.config.forward_timeout / 2;
-        self.hold(request, target, deadline);
+        self.hold(request, target, self.deadline_for_link());
+    }
+
+    /// When a request of another node is given back: well before the sender gives it up, so that it learns that nothing was executed.
+    pub(super) fn deadline_for_link(&self) -> Mono {
+        self.now + self.shared.config.forward_timeout / 2
+    }
+
+    /// The number of the client whose held request this is; 0 unless it has come over a link.
+    pub(super) fn client_on_link(&self, target: Target) -> u32 {
+        let Owner::Link(link) = target.owner else { return 0 };
+        self.links
+            .get(link)
+            .and_then(|link| link.held_routes.get(&target.slot))
+            .map_or(0, |routes| routes.client)
+    }
+
+    /// Tells other nodes which of their requests wait here for transactions, so that they do not take them for lost.
+    pub(super) fn tell_working(&mut self) {
+        if self.now < self.working_at {
+            return;
+        }
+        self.working_at = self.now + self.shared.config.forward_timeout / WORKING_SHARE;
+        let blocked = self.held.iter().filter(|held| held.blocker.is_some());
+        let blocked: HashSet<(Owner, u32)> =
+            blocked.map(|held| (held.target.owner, self.client_on_link(held.target))).collect();
+        for key in self.links.keys() {
+            let Some(link) = self.links.get(key) else { continue };
+            let waits = |client: u32| {
+                blocked.contains(&(Owner::Link(key), client)) || link.waiting.is_in_transaction(client)
+            };
+            let held = link.held_routes.iter().map(|(id, routes)| (*id, routes.client));
+            // Only a node that numbers its clients understands.
+            let mut ids: Vec<u64> = held
+                .chain(link.waiting.in_transactions())
+                .filter(|(_, client)| *client != 0 && waits(*client))
+                .map(|(id, _)| id)
+                .collect();
+            ids.sort_unstable();
+            ids.into_iter().for_each(|id| self.respond(key, id, Status::Working, &[]));
+        }
     }
 
     /// One attempt at a request of a peer; false if it cannot run now.
@@ -93,19 +127,16 @@ impl Worker {
             touch: request.touch,
             partitions: &[],
             spots: &[],
-            pass: request.pass,
             deadline: self.now,
         };
         let mut out =
             self.links.get_mut(key).map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
         let started = self.now;
         let result = match find(request.scope, args) {
-            // Of a patient client nothing else is under way, nor of one whose reservation is granted.
-            _ if !request.scope.is_patient() && !is_granted(request) && self.overtakes(key, routes) => {
-                Err(Refusal::Stale)
-            }
+            // Of a patient client nothing else is under way.
+            _ if !request.scope.is_patient() && self.overtakes(key, routes) => Err(Refusal::Stale),
             // The node that was asked has looked at its own memory only.
-            Some(command) if self.denies(command, request) => {
+            Some(command) if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() => {
                 Reply::new(&mut out, request.version).error(OUT_OF_MEMORY);
                 Ok(Outcome::Ready)
             }
@@ -127,7 +158,7 @@ impl Worker {
                 Ok(Outcome::Ready)
             }
         };
-        let is_taken = self.answer_link((key, target.slot), &routes.routes, result, &out);
+        let is_taken = self.answer_link((key, target.slot), routes, result, &out);
         self.give_scratch_back(key, out);
         is_taken
     }
@@ -136,7 +167,7 @@ impl Worker {
     fn answer_link(
         &mut self,
         (key, id): (Key, u64),
-        routes: &[Route],
+        routes: &HeldRoutes,
         result: Result<Outcome, Refusal>,
         out: &[u8],
     ) -> bool {
@@ -149,26 +180,24 @@ impl Worker {
                     link.gated.insert(id, (HeldReply::from_slice(out), gates));
                 }
             }
-            Ok(Outcome::Elsewhere | Outcome::Held) => {}
-            Err(Refusal::Stale) => {
-                if routes.len() > 1 {
-                    self.remember_refusal(key, routes);
+            Ok(Outcome::Elsewhere) => {}
+            Ok(Outcome::Held) => {
+                if let Some(link) = self.links.get_mut(key) {
+                    link.waiting.begin_transaction(id, routes.client);
                 }
+            }
+            Err(Refusal::Stale) => {
+                if routes.routes.len() > 1 {
+                    self.remember_refusal(key, &routes.routes);
+                }
+                self.refuse_client(key, routes.client);
                 self.respond(key, id, Status::Stale, &[]);
             }
-            Err(Refusal::Over) => self.respond(key, id, Status::Done, TRY_AGAIN),
-            Err(Refusal::Elsewhere) => self.respond(key, id, Status::Elsewhere, &[]),
-            Err(Refusal::Aside) => self.refuse_long_script(key, id),
-            Err(Refusal::Behind | Refusal::NotNow) => return false,
+            Err(Refusal::Behind | Refusal::NotNow | Refusal::Locked(_) | Refusal::NeedsTransaction) => {
+                return false;
+            }
         }
         true
-    }
-
-    /// Whether there is no room for what the command may add, and it is no part of something that has begun.
-    fn denies(&mut self, command: &Command, request: RequestRef<'_>) -> bool {
-        let reservation = request.pass.and_then(|pass| self.reservations.get(&pass));
-        let has_begun = request.scope.is_decided() || reservation.is_some_and(|it| it.is_whole);
-        !has_begun && command.flags.has(Flags::DENYOOM) && self.is_out_of_memory()
     }
 
     fn give_scratch_back(&mut self, key: Key, mut out: Vec<u8>) {
@@ -180,59 +209,46 @@ impl Worker {
     }
 
     /// Tries a held request of a peer again.
-    pub(super) fn retry_for_link(
-        &mut self,
-        key: Key,
-        request: Request,
-        target: Target,
-        deadline: Mono,
-    ) -> Option<super::Held> {
-        let routes = self.links.get_mut(key).and_then(|link| link.held_routes.remove(&target.slot));
-        let Some(routes) = routes else {
-            self.unhold_link(key);
-            return None;
-        };
-        if self.now >= deadline || self.shared.is_cut_off() {
-            self.unhold_link(key);
-            self.forget_aside(target);
-            self.refuse_for_link(key, target.slot, &routes.routes, Status::Stale);
-            return None;
+    pub(super) fn retry_for_link(&mut self, key: Key, mut held: Held) -> Option<Held> {
+        let (id, timeout) = (held.target.slot, self.shared.config.forward_timeout);
+        let routes = self.links.get_mut(key)?.held_routes.remove(&id)?;
+        // For a lock it waits as long as a client of this node would: its sender is told meanwhile.
+        let is_over = self.now >= held.deadline + held.blocker.map_or(Duration::ZERO, |_| timeout / 2);
+        match held.blocker {
+            Some(blocker) if is_over => self.respond(key, id, Status::Done, super::locked_out(blocker)),
+            _ if is_over || self.shared.is_cut_off() => {
+                self.refuse_client(key, routes.client);
+                self.refuse_for_link(key, id, &routes.routes, Status::Stale);
+            }
+            _ if self.try_for_link(key, &routes, held.request.as_ref(), held.target) => {}
+            _ => {
+                held.blocker = self.transactions.take_blocker();
+                self.links.get_mut(key)?.held_routes.insert(id, routes);
+                return Some(held);
+            }
         }
-        if self.try_for_link(key, &routes, request.as_ref(), target) {
-            self.unhold_link(key);
-            return None;
-        }
-        if self.is_aside(target) {
-            self.unhold_link(key);
-            self.await_aside(target, request, routes);
-            return None;
-        }
-        if let Some(link) = self.links.get_mut(key) {
-            link.held_routes.insert(target.slot, routes);
-        }
-        Some(super::Held { request, target, deadline })
+        self.links.get_mut(key)?.waiting.unhold(routes.client);
+        None
     }
 
-    /// A reservation that was given up while it was held is not made any more: nobody would end it.
-    pub(super) fn forget_reservation(&mut self, pass: NonZeroU64) {
-        let is_it = |held: &Held| held.request.scope == Scope::Reserve && held.request.pass == Some(pass);
-        while let Some(held) = self.held.iter().position(is_it).and_then(|at| self.held.remove(at)) {
-            let Owner::Link(key) = held.target.owner else { continue };
-            if let Some(link) = self.links.get_mut(key) {
-                link.held_routes.remove(&held.target.slot);
-            }
-            self.unhold_link(key);
-            self.respond(key, held.target.slot, Status::Stale, &[]);
+    /// A request of a client is about to be refused: so are its later ones, until the sender knows.
+    fn refuse_client(&mut self, key: Key, client: u32) {
+        if let Some(link) = self.links.get_mut(key).filter(|_| client != 0) {
+            link.refused_clients.insert(client, link.refusals + 1);
         }
     }
 
     /// Whether a request would overtake one that was refused and whose sender does not know it yet.
     pub(super) fn overtakes(&mut self, key: Key, routes: &HeldRoutes) -> bool {
         let Some(link) = self.links.get_mut(key) else { return false };
-        if !link.refused.is_empty() {
-            link.refused.retain(|_, refusal| *refusal > routes.era);
+        let is_unknown = |refusal: &u64| *refusal > routes.era;
+        // A request that is held may have been sent in an earlier era than this one.
+        if link.waiting.is_empty() {
+            link.refused.retain(|_, refusal| is_unknown(refusal));
+            link.refused_clients.retain(|_, refusal| is_unknown(refusal));
         }
-        routes.routes.iter().any(|route| link.refused.contains_key(&route.partition))
+        link.refused_clients.get(&routes.client).is_some_and(is_unknown)
+            || routes.routes.iter().any(|route| link.refused.get(&route.partition).is_some_and(is_unknown))
     }
 
     /// A request on these partitions is about to be refused, and a later one could be executed before the sender knows.
@@ -255,15 +271,6 @@ impl Worker {
         self.refuse_for_link(link, id, &routes, Status::TakesLong);
     }
 
-    fn unhold_link(&mut self, key: Key) {
-        if let Some(count) = self.held_links.get_mut(&key) {
-            *count -= 1;
-            if *count == 0 {
-                self.held_links.remove(&key);
-            }
-        }
-    }
-
     pub(super) fn respond(&mut self, key: Key, id: u64, status: Status, reply: &[u8]) {
         if let Some(link) = self.links.get_mut(key) {
             link.refusals += u64::from(status.is_refusal());
@@ -274,7 +281,12 @@ impl Worker {
 
     pub(super) fn deliver_to_link(&mut self, key: Key, id: u64, delivery: Delivery) {
         let reply = match delivery {
-            Delivery::Bytes(bytes) => HeldReply::from_vec(bytes),
+            Delivery::Bytes(bytes) => {
+                if self.links.get_mut(key).is_some_and(|link| link.waiting.answered(id)) {
+                    self.transactions.retry_soon();
+                }
+                HeldReply::from_vec(bytes)
+            }
             Delivery::Unconfirmed { wrote } => {
                 if let Some(link) = self.links.get_mut(key) {
                     link.gated.remove(&id);
@@ -295,11 +307,6 @@ impl Worker {
         };
         self.respond(key, id, Status::Done, &reply);
     }
-}
-
-/// Whether partitions have been reserved for a request.
-fn is_granted(request: RequestRef<'_>) -> bool {
-    request.pass.is_some() && request.scope != Scope::Reserve
 }
 
 /// Whether a request counts as failed here. Whether an attempt ends the waiting is up to the node that makes it.

@@ -9,7 +9,7 @@ use commands::{Args, Command};
 pub(super) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
     match scope {
         Scope::Transaction => lookup(b"exec"),
-        Scope::Watch | Scope::Reserve | Scope::Release => lookup(b"watch"),
+        Scope::Watch => lookup(b"watch"),
         Scope::Follow => lookup(b"acl|setuser"),
         Scope::Keys
         | Scope::Patient
@@ -17,14 +17,12 @@ pub(super) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         | Scope::Node
         | Scope::Attempt
         | Scope::Reattempt
+        | Scope::LastAttempt
         | Scope::Beforehand
         | Scope::Copy => commands::find(args).ok(),
-        // Their key is where those have theirs.
-        Scope::Fetch => lookup(b"dump"),
-        Scope::Apply | Scope::Complete => lookup(b"restore"),
         Scope::Event | Scope::ShardMessage | Scope::Refused | Scope::Wanted => lookup(b"publish"),
-        // It is for another node to run.
-        Scope::PassOn => None,
+        // These are no commands, or for another node to run.
+        Scope::PassOn | Scope::Transact | Scope::Retired => None,
         // With some words more than the command has.
         Scope::Await | Scope::Cancel | Scope::Limited | Scope::PatientLimited => {
             let more = match scope {

@@ -9,26 +9,18 @@ use super::gather::Kind;
 use crate::cells::Wandering;
 use crate::execute::{Executed, Refusal};
 use crate::frame::{Route, Scope};
+use crate::merge::ScanPlan;
 use crate::routing::Destination;
 use crate::target::{Owner, Target};
 use commands::generic::scan;
 use commands::{Args, Command};
-use protocol::{Reply, Value};
+use protocol::Reply;
 use stdx::PartitionId;
 
 /// How many of its own partitions a node looks at to tell how many keys the others may have.
 const SAMPLED_MAX: usize = 64;
 /// A partition that lasts for so many steps is looked at by itself: that the last of them finds fewer keys costs less than to plan for others.
 const STEPS_ALONE_MIN: u64 = 4;
-
-/// A step that several primaries take together.
-pub(super) struct ScanPlan {
-    /// The last partition of each part.
-    lasts: Vec<PartitionId>,
-    /// Where the walk goes on if all of them were finished.
-    next: u64,
-    partitions: u16,
-}
 
 impl Worker {
     pub(super) fn attempt_scan(
@@ -149,36 +141,5 @@ impl Worker {
         }
         scan::reply_scan(cursor, &keys, &mut Reply::new(out, meta.version));
         Ok(total)
-    }
-}
-
-impl ScanPlan {
-    /// Writes what was found up to the first partition that was not finished; what is behind it, the next step finds again.
-    pub(super) fn merge(&self, parts: &[Vec<u8>], reply: &mut Reply<'_>) {
-        let (mut next, mut found) = (u64::MAX, Vec::new());
-        for (last, part) in self.lasts.iter().zip(parts) {
-            let decoded = protocol::decode(part);
-            let Ok(Some((Value::Array(items), _))) = decoded else {
-                // An error, as it is.
-                return reply.raw(part);
-            };
-            let mut items = items.into_iter();
-            let cursor = items.next().as_ref().and_then(Value::as_bytes).and_then(protocol::parse_i64);
-            let cursor = cursor.and_then(|cursor| u64::try_from(cursor).ok()).unwrap_or(0);
-            if cursor != 0 && scan::split_cursor(cursor).0 <= *last {
-                next = next.min(cursor);
-            }
-            if let Some(Value::Array(keys)) = items.next() {
-                found.extend(keys);
-            }
-        }
-        let (end, inner) = scan::split_cursor(next);
-        let is_before = |key: &&[u8]| {
-            let partition = PartitionId::of_key(key, self.partitions);
-            partition < end || (partition == end && inner != 0)
-        };
-        let keys: Vec<Vec<u8>> =
-            found.iter().filter_map(Value::as_bytes).filter(is_before).map(<[u8]>::to_vec).collect();
-        scan::reply_scan(if next == u64::MAX { self.next } else { next }, &keys, reply);
     }
 }

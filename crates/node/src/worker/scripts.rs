@@ -2,19 +2,27 @@
 
 use super::Worker;
 use super::dispatch::{Meta, Outcome};
+use super::multi::Entry;
 use crate::connection::{Connection, Queued};
 use crate::execute::{Executed, Refusal};
 use crate::frame::{Route, Scope, Words};
-use crate::script::{DIGEST_CHARS, ScriptCall, caller, may_spread};
-use crate::target::{Key, Owner, Target};
+use crate::host::NodeHost;
+use crate::libraries;
+use crate::script::{DIGEST_CHARS, ScriptCall, caller};
+use crate::target::{Key, Target};
+use ::scripting::Libraries;
 use ::scripting::{Flags, Refusal as Refused, Script};
 use commands::acl::User;
-use commands::generic::sort;
+use commands::agree::Plan;
+use commands::table::Group;
 use commands::table::{Scripted, lookup};
 use commands::{Args, Command, Run, scripting};
 use protocol::Reply;
 use std::sync::Arc;
 use stdx::PartitionId;
+
+/// In the place of the digest of a script that is not known: no node knows this one either.
+const NO_DIGEST: &[u8] = &[b'-'; DIGEST_CHARS];
 
 impl Worker {
     /// Tells a node that may have been started just now which scripts every node has.
@@ -41,6 +49,10 @@ impl Worker {
     ) -> Option<Outcome> {
         let (own, _) = caller::split(args.as_slice(), meta.scope.has_caller());
         if let Err(text) = self.check_script(scripted, Args::new(own)) {
+            // Without a lease this node may lack the newest libraries, as when it has just started.
+            if text == Refused::NoFunction.text() && !self.shared.may_serve(self.now) {
+                return None;
+            }
             Reply::new(out, meta.version).error(&text);
             return Some(Outcome::Ready);
         }
@@ -66,16 +78,9 @@ impl Worker {
         target: Target,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
-        match meta.pass {
-            // All partitions are reserved for it.
-            Some(_) => Some(self.start_wide_script(command, args, meta, target, out)),
-            // What follows must find what it does, wherever that is.
-            None => match self.attempt_routed(command, args, meta, target, out)? {
-                Outcome::Elsewhere if meta.scope.is_patient() || self.may_spread(command, args) => {
-                    Some(Outcome::Held)
-                }
-                outcome => Some(outcome),
-            },
+        match self.attempt_routed(command, args, meta, target, out)? {
+            Outcome::Elsewhere if meta.scope.is_patient() => Some(Outcome::Held),
+            outcome => Some(outcome),
         }
     }
 
@@ -86,27 +91,30 @@ impl Worker {
         all.find(|id| self.routing.own_reign(*id).is_some()).unwrap_or(PartitionId(0))
     }
 
-    /// Whether a script may come to need keys of other nodes.
-    fn may_spread(&self, command: &Command, args: Args<'_>) -> bool {
-        self.routing.map.members.len() > 1 && may_spread(&self.shared, command, args)
-    }
-
-    /// Whether a command of a transaction needs every partition, or may come to.
-    pub(super) fn queued_needs_all(&self, queued: &Queued) -> bool {
-        let Queued { command, words, .. } = queued;
-        let is_script = matches!(command.run, Run::Script(_));
-        if !is_script && !command.derives_keys() {
-            return command.run.is_everywhere();
+    /// The libraries as each command of a MULTI will find them, if one of them changes any and a function is called.
+    pub(super) fn libraries_of(&mut self, entries: &[Entry]) -> Vec<Option<Arc<Libraries>>> {
+        let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
+        for entry in entries {
+            match entry {
+                Entry::Keyed { is_function } => all.push(changed.clone().filter(|_| *is_function)),
+                Entry::Here {
+                    command: Command { run: Run::Agree(plan), group: Group::Scripting, .. },
+                    words,
+                    ..
+                } => {
+                    let words: Vec<&[u8]> = words.iter().collect();
+                    let before = changed.clone().unwrap_or_else(|| self.shared.libraries.current());
+                    let host = NodeHost { libraries: Some(Arc::clone(&before)), ..self.host(None) };
+                    // What is wrong with it is answered in its place, when it runs.
+                    if let Ok(Plan { change, .. }) = plan(&host, Args::new(&words)) {
+                        changed =
+                            Some(Arc::new(libraries::changed(&before, change.replaces, change.entries)));
+                    }
+                }
+                Entry::Here { .. } | Entry::Refused(_) => {}
+            }
         }
-        let words: Vec<&[u8]> = words.iter().collect();
-        let args = Args::new(&words);
-        let declares_no_keys = || command.key_positions(args).next().is_none();
-        // A script cannot be undone in the midst of others, so what it may look for is there from the beginning.
-        if is_script {
-            declares_no_keys() || self.may_spread(command, args)
-        } else {
-            sort::derives_keys(args)
-        }
+        if all.iter().any(Option::is_some) { all } else { Vec::new() }
     }
 
     /// Whether the script or function of a command says of itself that it writes nothing.
@@ -159,18 +167,33 @@ impl Worker {
     /// Gives the scripts of a transaction all that their primary needs to know: the script in place of its digest, and whom
     /// it runs for; whether that is somebody with limited permissions.
     pub(super) fn complete_scripts(&mut self, connection: &Connection, queue: &mut [Queued]) -> bool {
-        let mut caller = None;
+        let (mut caller, mut loaded, mut is_flushed) = (None, Vec::<Script>::new(), false);
         for queued in queue {
+            // These run behind the commands on keys, which must find what they will have done.
+            match queued.command.name {
+                "script|flush" => (loaded, is_flushed) = (Vec::new(), true),
+                "script|load" => {
+                    loaded.extend(queued.words.iter().nth(2).and_then(|body| Script::new(body).ok()));
+                }
+                "eval" | "eval_ro" if is_flushed => {
+                    loaded.extend(queued.words.iter().nth(1).and_then(|body| Script::new(body).ok()));
+                }
+                _ => {}
+            }
             let Run::Script(scripted) = queued.command.run else { continue };
             let caller = caller.get_or_insert_with(|| self.caller_of(connection));
             let mut words: Vec<&[u8]> = queued.words.iter().collect();
             // What is wrong with it is answered in its place, by whoever runs it.
             let is_sound = self.check_script(scripted, Args::new(&words)).is_ok();
-            let script = (is_sound && scripted.is_by_digest())
-                .then(|| self.shared.scripts.lock().get(words[1]).cloned())
-                .flatten();
-            if let Some(script) = &script {
-                (words[0], words[1]) = (whole(scripted), script.body());
+            let known = || self.shared.scripts.lock().get(words[1]).cloned().filter(|_| !is_flushed);
+            let queued_before =
+                || loaded.iter().find(|script| script.sha().eq_ignore_ascii_case(words[1])).cloned();
+            let script =
+                if is_sound && scripted.is_by_digest() { queued_before().or_else(known) } else { None };
+            match &script {
+                Some(script) => (words[0], words[1]) = (whole(scripted), script.body()),
+                None if is_sound && scripted.is_by_digest() => words[1] = NO_DIGEST,
+                None => {}
             }
             words.extend(caller.iter().flat_map(Words::iter));
             let words = Words::copy_of(&words);
@@ -192,39 +215,17 @@ impl Worker {
         let is_limited = meta.scope.has_caller();
         let (words, behind) = caller::split(args.as_slice(), is_limited);
         let caller = is_limited.then(|| self.script_callers.read(behind));
-        let is_full = self.is_out_of_memory();
-        let thought = self.take_thought(target)?;
-        let call = ScriptCall {
-            command,
-            words,
-            caller: caller.as_ref(),
-            is_full,
-            thought: thought.as_ref().map(|(thought, _)| thought),
-            may_go_aside: thought.is_none()
-                && matches!(target.owner, Owner::Connection(_) | Owner::Link(_))
-                && self.has_room_aside(),
-        };
+        let writes_several = routes.len() > 1 && may_write(command) && self.shared.needs_prepare();
+        if writes_several || self.shared.scripts.lock().is_transactional(args.at(1)) {
+            self.executor(meta, target, |executor| executor.check(routes))?;
+            return Err(Refusal::NeedsTransaction);
+        }
+        let call = ScriptCall { command, words, caller: caller.as_ref(), is_full: self.is_out_of_memory() };
         // Without keys it was sent to any partition, which it may not need.
         let has_keys = command.key_positions(Args::new(words)).next().is_some();
         let routes = if has_keys { routes } else { &[] };
-        let before = out.len();
         let mut reply = Reply::new(out, meta.version);
-        let executed = self.executor(meta, target, |executor| executor.script(&call, routes, &mut reply));
-        match (&executed, thought, target.owner) {
-            // What its client has sent behind it must not overtake it: see `forwards`.
-            (Err(Refusal::Aside), _, Owner::Link(_)) if !meta.scope.is_patient() => {}
-            (Err(Refusal::Aside), _, _) => {
-                self.set_aside(command, (words, caller), meta, routes, target);
-                return Err(Refusal::NotNow);
-            }
-            (Ok(_), Some((_, started)), Owner::Connection(key)) => {
-                let nanos = self.now.0 - started.0;
-                let reply = out.get(before..).unwrap_or_default();
-                self.account_late(key, (command, &Words::copy_of(words)), nanos, reply);
-            }
-            _ => {}
-        }
-        executed
+        self.executor(meta, target, |executor| executor.script(&call, routes, &mut reply))
     }
 }
 

@@ -7,7 +7,7 @@ use super::ahead::{Ahead, Tail};
 use super::connections::changes_record;
 use super::connections::limit_output;
 use super::dispatch::{Meta, Outcome};
-use super::{Worker, ahead, transaction};
+use super::{Worker, ahead, multi};
 use crate::connection::Connection;
 use crate::frame::Scope;
 use crate::spot::Spot;
@@ -43,7 +43,7 @@ impl Worker {
         }
         let (mut at, mut missing) = (0, 0);
         while !connection.closing {
-            if self.must_wait(&connection) {
+            if self.must_wait(key, &connection) {
                 connection.stalled = true;
                 break;
             }
@@ -105,7 +105,7 @@ impl Worker {
     ) -> bool {
         let mut next = steps.start;
         while let Some(step) = ahead.step(next).filter(|_| next < steps.end && !connection.closing) {
-            if next > steps.start && self.must_wait(connection) {
+            if next > steps.start && self.must_wait(key, connection) {
                 connection.stalled = true;
                 return false;
             }
@@ -146,8 +146,8 @@ impl Worker {
     }
 
     /// Whether the next command has to wait for replies of earlier ones.
-    fn must_wait(&self, connection: &Connection) -> bool {
-        connection.held > 0
+    fn must_wait(&self, key: Key, connection: &Connection) -> bool {
+        (connection.held > 0 && !self.may_extend_group(key, connection))
             || connection.is_saturated()
             || (connection.in_flight > 0 && connection.in_flight_version != self.way_version())
     }
@@ -197,7 +197,7 @@ impl Worker {
                     if connection.watches_to_come > 0 {
                         return Next::Wait;
                     }
-                    transaction::end_transaction(connection);
+                    multi::end_transaction(connection);
                 } else if let Some(transaction) = &mut connection.transaction {
                     transaction.spoiled = true;
                 }
@@ -205,7 +205,10 @@ impl Worker {
                 return Next::Continue;
             }
         };
-        if self.paused(command, args, Some((key, connection))) || is_hasty(command, connection) {
+        if self.paused(command, args, Some((key, connection)))
+            || is_hasty(command, connection)
+            || self.would_overtake(key, connection, command, args)
+        {
             return Next::Wait;
         }
         if connection.transaction.is_some() && !is_immediate(command) {
@@ -224,7 +227,7 @@ impl Worker {
         self.await_reads(key, connection, (command, args), reads);
         self.show_command(&connection.session, connection.session.db, command, args);
         self.stat(Counter::Commands, commands_before);
-        self.account((key, connection), command, args, started, failed);
+        self.account(connection, command, args, started, failed);
         Next::Continue
     }
 
@@ -312,20 +315,22 @@ impl Worker {
             touch: !session.no_touch,
             partitions: &[],
             spots,
-            pass: None,
             deadline: self.deadline(),
         };
         let outcome = match self.answer_in_place(connection, (command, args), &meta, target, &mut out) {
             true => Outcome::Ready,
             false => self.submit(command, args, &meta, target, &mut out),
         };
+        if outcome == Outcome::Elsewhere {
+            connection.note_sent(self.path_of(command, args), matches!(command.run, Run::Script(_)));
+        }
         self.take_outcome(key, connection, outcome, (out, mark, direct), mode)
     }
 
     /// Statistics and slow log of a command that has just run.
     fn account(
         &mut self,
-        (key, connection): (Key, &mut Connection),
+        connection: &mut Connection,
         command: &'static Command,
         args: Args<'_>,
         started: stdx::Mono,
@@ -337,10 +342,10 @@ impl Worker {
         }
         let ended = self.now;
         let nanos = ended.0 - started.0;
-        // Whoever waits for data, or for a script that goes on aside, has not run yet; see `account_late`.
+        // Whoever waits for data, or for a script that has become a transaction, has not run yet; see `account_late`.
         let waits = match command.run {
             Run::Blocking(_) => connection.session.blocked,
-            Run::Script(_) => self.has_aside(key),
+            Run::Script(_) => connection.held > 0 && self.transactions.is_busy(),
             _ => false,
         };
         if !waits {

@@ -1,419 +1,137 @@
-//! MULTI, EXEC, DISCARD, WATCH and UNWATCH; and which other commands a connection handles itself.
-//!
-//! A transaction is queued where the client is connected and executed, in one step under the locks of all its
-//! partitions, by their common primary; if they have several, see [`super::reserve`]. Those about all keys
-//! (FLUSHDB, DBSIZE ...) make all partitions its own. Commands without keys (PING, PUBLISH, CONFIG ...) are run by the node that was
-//! asked, one after the other behind those on keys: their replies take their places, but they are not part of the atomic step.
-//! WATCH asks the primary for a token; EXEC hands the tokens in, and the primary compares.
+//! A worker's part in transactions ([`crate::transaction`]): as their coordinator, as a participant, and in their recovery.
 
-pub(super) mod wire;
+mod coordinator;
+mod execution;
+mod participant;
+mod recovery;
+mod scheduling;
+mod scripts;
 
-mod run;
-mod watch;
+pub(super) use self::recovery::Recovery;
+pub(super) use self::scheduling::Hints;
 
+use self::participant::WaitingStep;
 use super::Worker;
-use super::dispatch::Meta;
-use super::gather::{Gathering, Kind};
-use crate::connection::{Connection, Queued};
-use crate::frame::{Request, Scope, Words};
-use crate::target::{Delivery, Key, Owner, Target};
-use commands::acl::{LogContext, check_command};
-use commands::session::ReplyMode;
-use commands::table::lookup;
-use commands::{Args, Command, Run, transaction as texts};
-use protocol::{Reply, Version};
-use smallvec::SmallVec;
-use std::sync::atomic::Ordering;
+use crate::script::Interpreters;
+use crate::shared::Shared;
+use crate::target::{IdHasher, Key, Keyed};
+use crate::transaction::TransactionId;
+use crate::transaction::group::Group;
+use crate::transaction::locks::Blocker;
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::hash::BuildHasherDefault;
 use stdx::PartitionId;
-use wire::{command_header, encode_watches, split_array};
+use stdx::hash::mix64;
 
-/// What EXEC still has to do when its keyed commands have been run.
-pub(super) struct ExecPlan {
-    connection: Key,
-    /// The queue in order: keyed ones, which run first and together, and those to be run here.
-    entries: Vec<Entry>,
-    /// Their replies, once there are any.
-    keyed: Option<Vec<Vec<u8>>>,
-    /// Replies of those that have been run here, and where to look for the next of them.
-    rest: Vec<Vec<u8>>,
-    looked_at: usize,
+/// The transactions of one worker.
+pub(super) struct Transactions {
+    /// Of the last attempt that it has coordinated.
+    last_id: TransactionId,
+    /// Those that it coordinates; `None` while one is being run.
+    groups: Keyed<Option<Box<Group>>>,
+    /// Those that start at the end of this turn.
+    ready: VecDeque<Key>,
+    /// Those whose scripts wait for a time slice.
+    yielded: VecDeque<Key>,
+    /// The newest one that names a key, by the key's hash.
+    by_key: HashMap<u64, Key, BuildHasherDefault<IdHasher>>,
+    /// The one that the next requests of a connection's pipeline may join, and how many have.
+    by_connection: HashMap<Key, (Key, u32)>,
+    interpreters: Interpreters,
+    /// Outcome records that no participant needs any more.
+    forgettable: Vec<(PartitionId, TransactionId)>,
+    /// Steps that wait at this participant.
+    waiting: Vec<WaitingStep>,
+    /// Those whose participants are being asked.
+    recovering: BTreeSet<TransactionId>,
+    /// Partitions in which locks that this worker waits for were released.
+    unlocked: Vec<PartitionId>,
+    /// Held requests may be able to go on.
+    should_retry: bool,
+    /// What the request that was tried last has met, if that was a lock.
+    blocker: Option<Blocker>,
 }
 
-enum Entry {
-    Keyed,
-    /// No longer allowed: the error.
-    Refused(String),
-    Here {
-        command: &'static Command,
-        db: u8,
-        words: Words,
-    },
-}
-
-impl ExecPlan {
-    /// The next command to be run here, with its database and words.
-    fn next(&mut self) -> Option<(&'static Command, u8, Words)> {
-        let ahead = self.entries.get_mut(self.looked_at..)?;
-        ahead.iter_mut().find_map(|entry| {
-            self.looked_at += 1;
-            match entry {
-                Entry::Here { command, db, words } => Some((*command, *db, std::mem::take(words))),
-                _ => None,
-            }
-        })
+impl Transactions {
+    pub(super) fn new(shared: &Shared, worker: usize) -> Transactions {
+        let started = mix64(shared.wall_origin) ^ shared.started.0;
+        let coordinator = mix64(mix64(mix64(shared.me().0) ^ worker as u64) ^ started);
+        Transactions {
+            last_id: TransactionId { coordinator, sequence: 0 },
+            groups: Keyed::new(),
+            ready: VecDeque::new(),
+            yielded: VecDeque::new(),
+            by_key: HashMap::default(),
+            by_connection: HashMap::new(),
+            interpreters: Interpreters::default(),
+            forgettable: Vec::new(),
+            waiting: Vec::new(),
+            recovering: BTreeSet::new(),
+            unlocked: Vec::new(),
+            should_retry: false,
+            blocker: None,
+        }
     }
 
-    /// All replies, in the order of the queue.
-    fn reply(self, version: Version) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        let mut reply = Reply::new(&mut bytes, version);
-        reply.array(self.entries.len());
-        let (mut keyed, mut rest) = (self.keyed.into_iter().flatten(), self.rest.into_iter());
-        for entry in &self.entries {
-            let part = match entry {
-                Entry::Keyed => keyed.next(),
-                Entry::Here { .. } => rest.next(),
-                Entry::Refused(text) => {
-                    reply.error(text);
-                    continue;
-                }
-            };
-            reply.raw(&part.unwrap_or_default());
-        }
-        bytes
+    /// Whether anything may have to be retried soon.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.groups.is_empty() || !self.waiting.is_empty()
+    }
+
+    /// Whether a script waits for its next time slice.
+    pub(super) fn has_yielded(&self) -> bool {
+        !self.yielded.is_empty()
+    }
+
+    /// Locks that this worker waits for were released in a partition.
+    pub(super) fn note_unlocked(&mut self, partition: PartitionId) {
+        self.unlocked.push(partition);
+    }
+
+    /// Has held requests tried again before the turn ends.
+    pub(super) fn retry_soon(&mut self) {
+        self.should_retry = true;
+    }
+
+    pub(super) fn note_blocker(&mut self, blocker: Blocker) {
+        self.blocker = Some(blocker);
+    }
+
+    /// What the request that was tried last has met, if that was a lock.
+    pub(super) fn take_blocker(&mut self) -> Option<Blocker> {
+        self.blocker.take()
     }
 }
 
 impl Worker {
-    /// Runs a command of `Run::Connection`; `None` if it has to wait, else whether it answered with an error.
-    pub(super) fn run_connection(
-        &mut self,
-        key: Key,
-        connection: &mut Connection,
-        command: &'static Command,
-        args: Args<'_>,
-        mode: ReplyMode,
-    ) -> Option<bool> {
-        match command.name {
-            "multi" if connection.transaction.is_some() => {
-                self.answer(connection, Err(texts::MULTI_NESTED), mode)
-            }
-            "multi" => {
-                let db = connection.session.db;
-                connection.transaction = Some(crate::connection::Transaction { db, ..Default::default() });
-                (connection.session.in_multi, connection.session.multi_len) = (true, 0);
-                self.answer(connection, Ok(()), mode)
-            }
-            "discard" if connection.transaction.is_none() => {
-                self.answer(connection, Err(texts::DISCARD_WITHOUT_MULTI), mode)
-            }
-            // Tokens of a pipelined WATCH that come later would outlive them.
-            "discard" | "unwatch" if connection.watches_to_come > 0 => None,
-            "discard" => {
-                end_transaction(connection);
-                self.answer(connection, Ok(()), mode)
-            }
-            "unwatch" => {
-                connection.watches.clear();
-                connection.session.watching = 0;
-                self.answer(connection, Ok(()), mode)
-            }
-            "watch" if connection.transaction.is_some() => {
-                self.answer(connection, Err(texts::WATCH_INSIDE_MULTI), mode)
-            }
-            "watch" => self.watch(key, connection, args, mode),
-            "exec" => self.exec(key, connection, mode),
-            "wait" | "waitaof" => self.wait(key, connection, command, args, mode),
-            // Whoever listens already hears nothing of a second MONITOR.
-            "monitor" if connection.session.monitoring => Some(false),
-            "monitor" => {
-                self.begin_monitoring(key, connection);
-                self.answer(connection, Ok(()), mode)
-            }
-            _ => self.answer(connection, Err("ERR this command is not available here"), mode),
+    /// Retries what has waited for locks that are free now; false if there is nothing.
+    pub(super) fn retry_unlocked(&mut self) -> bool {
+        if self.transactions.unlocked.is_empty() && !std::mem::take(&mut self.transactions.should_retry) {
+            return false;
         }
-    }
-
-    pub(super) fn answer(
-        &mut self,
-        connection: &mut Connection,
-        result: Result<(), &str>,
-        mode: ReplyMode,
-    ) -> Option<bool> {
-        let mut bytes = Vec::new();
-        let mut reply = Reply::new(&mut bytes, connection.session.version);
-        match result {
-            Ok(()) => reply.ok(),
-            Err(text) => {
-                reply.error(text);
-                self.shared.stats.of(self.index).error(text.as_bytes());
+        let (me, mut followers) = (self.nobody().worker, Vec::new());
+        for partition in std::mem::take(&mut self.transactions.unlocked) {
+            if let Some(cell) = self.cells.get(partition) {
+                cell.state.lock().branches.locks.unmark(me, |worker| followers.push((worker, partition)));
             }
         }
-        if !connection.discards(mode) {
-            connection.reply(&bytes);
-        }
-        Some(result.is_err())
+        self.retry_held();
+        self.retry_steps();
+        self.wake_workers(followers);
+        true
     }
 
-    pub(super) fn in_flight_version(&self, connection: &Connection) -> u64 {
-        if connection.in_flight == 0 { self.way_version() } else { connection.in_flight_version }
+    /// Retries steps and transactions that wait for something that nobody announces.
+    pub(super) fn retry_transactions(&mut self) {
+        self.retry_steps();
+        self.start_overdue();
     }
 
-    /// Shows the commands of a transaction to clients that listen to commands.
-    fn show_queue(&mut self, connection: &Connection, queue: &[Queued]) {
-        if !self.shared.is_monitored.load(Ordering::Acquire) {
-            return;
-        }
-        for Queued { command, db, words } in queue {
-            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
-            self.show_script(&connection.session, *db, command, Args::new(&list));
-            self.show_command(&connection.session, *db, command, Args::new(&list));
-        }
+    /// What is due some twenty times a second.
+    pub(super) fn maintain_transactions(&mut self) {
+        self.send_heartbeats();
+        self.send_forgettable();
+        self.sweep_branches();
+        self.transactions.interpreters.shrink();
     }
-
-    fn exec(&mut self, key: Key, connection: &mut Connection, mode: ReplyMode) -> Option<bool> {
-        if connection.transaction.is_none() {
-            return self.answer(connection, Err(texts::EXEC_WITHOUT_MULTI), mode);
-        }
-        // Tokens of a pipelined WATCH have to be here first; and a process that has just begun may be about to join its cluster.
-        let has_begun = || self.now.since(self.shared.started) < self.shared.config.forward_timeout;
-        if connection.watches_to_come > 0 || (self.routing.partitions() == 0 && has_begun()) {
-            return None;
-        }
-        let mut transaction = connection.transaction.take().unwrap_or_default();
-        let watches = std::mem::take(&mut connection.watches);
-        end_transaction(connection);
-        if transaction.spoiled {
-            return self.answer(connection, Err(texts::EXEC_ABORTED), mode);
-        }
-        self.show_queue(connection, &transaction.queue);
-        let has_callers = self.complete_scripts(connection, &mut transaction.queue);
-        let count = self.routing.partitions();
-        if count == 0 {
-            return self.answer(connection, Err("CLUSTERDOWN The cluster has not been formed yet"), mode);
-        }
-        let mut partitions: Vec<PartitionId> =
-            watches.iter().map(|watched| PartitionId::of_key(&watched.key, count)).collect();
-        if transaction.queue.iter().any(|queued| self.queued_needs_all(queued)) {
-            partitions.extend((0..count).map(PartitionId));
-        }
-        let mut words = encode_watches(&watches);
-        let keyed = (&mut partitions, &mut words);
-        let refusal = |command: &Command, args: Args<'_>| {
-            let denial = check_command(&connection.session.user, command, args).err()?;
-            self.note_denial(connection, &denial, LogContext::Multi);
-            Some(denial.error_in_exec())
-        };
-        let entries = entries_of(transaction.queue, count, keyed, has_callers, refusal);
-        // A command that names no keys after all runs anywhere.
-        if partitions.is_empty() && entries.iter().any(|entry| matches!(entry, Entry::Keyed)) {
-            partitions.push(PartitionId(0));
-        }
-        partitions.sort_unstable();
-        partitions.dedup();
-        if !partitions.is_empty() && entries.iter().all(|entry| matches!(entry, Entry::Keyed)) {
-            return Some(self.exec_keyed(key, connection, &words, &partitions, mode));
-        }
-        self.exec_in_parts(key, connection, entries, (words, partitions), mode);
-        Some(false)
-    }
-
-    /// Runs a transaction whose commands all have keys: what their primary answers is the whole reply, and may be an error.
-    fn exec_keyed(
-        &mut self,
-        key: Key,
-        connection: &mut Connection,
-        words: &Words,
-        partitions: &[PartitionId],
-        mode: ReplyMode,
-    ) -> bool {
-        let words: Vec<&[u8]> = words.iter().collect();
-        let target = self.target(Owner::Connection(key), connection.next_slot());
-        let meta = Meta {
-            scope: Scope::Transaction,
-            db: connection.session.db,
-            version: connection.session.version,
-            touch: !connection.session.no_touch,
-            partitions,
-            spots: &[],
-            pass: None,
-            deadline: self.deadline(),
-        };
-        let (mut out, mark, direct) = Self::room_for_reply(connection);
-        let command = lookup(b"exec").expect("EXEC is in the table");
-        let outcome = self.submit(command, Args::new(&words), &meta, target, &mut out);
-        self.take_outcome(key, connection, outcome, (out, mark, direct), mode)
-    }
-
-    /// Runs the commands that have keys, and behind them the others one by one.
-    fn exec_in_parts(
-        &mut self,
-        key: Key,
-        connection: &mut Connection,
-        entries: Vec<Entry>,
-        (words, partitions): (Words, Vec<PartitionId>),
-        mode: ReplyMode,
-    ) {
-        let target = self.target(Owner::Connection(key), connection.next_slot());
-        let command = lookup(b"exec").expect("EXEC is in the table");
-        connection.in_flight_version = self.way_version();
-        let discard = connection.discards(mode);
-        // What follows must find the database that the transaction chooses, the users that it makes, and what runs behind its
-        // keyed commands done.
-        let has_rest = entries.iter().any(|entry| matches!(entry, Entry::Here { .. }));
-        connection.await_reply(has_rest, discard);
-        let version = connection.session.version;
-        let plan = ExecPlan { connection: key, entries, keyed: None, rest: Vec::new(), looked_at: 0 };
-        let gathering = self.gatherings.insert(Gathering::new(target, version, Kind::Exec(plan), 1));
-        if partitions.is_empty() {
-            let part = self.target(Owner::Gathering(gathering), 0);
-            self.deliveries.push_back((part, Delivery::Bytes(b"*0\r\n".to_vec())));
-            return;
-        }
-        let request = Request {
-            scope: Scope::Transaction,
-            db: connection.session.db,
-            version,
-            touch: !connection.session.no_touch,
-            partitions,
-            pass: None,
-            words,
-        };
-        if self.start_part(gathering, 0, command, request, self.deadline()) {
-            connection.set_held(target.slot, true);
-        }
-    }
-
-    /// A part of a transaction has been answered: first that of all commands on keys, then one after the other.
-    pub(super) fn finish_exec(
-        &mut self,
-        mut plan: ExecPlan,
-        target: Target,
-        version: Version,
-        parts: Vec<Vec<u8>>,
-    ) {
-        let answer = parts.into_iter().next().unwrap_or_default();
-        if plan.keyed.is_some() {
-            plan.rest.push(answer);
-        } else if let Some(keyed) = split_array(&answer) {
-            plan.keyed = Some(keyed);
-        } else {
-            // Aborted, or an error: that is the whole reply.
-            self.deliveries.push_back((target, Delivery::Bytes(answer)));
-            return;
-        }
-        self.run_rest(plan, target, version);
-    }
-
-    /// Runs what has no keys, until something has to be waited for; puts the reply together when all is done.
-    fn run_rest(&mut self, mut plan: ExecPlan, target: Target, version: Version) {
-        while let Some((command, db, words)) = plan.next() {
-            let (connection, started) = (plan.connection, self.shared.clock.mono());
-            if matches!(command.run, Run::Session(_) | Run::Connection | Run::Container) {
-                let reply = self.run_late(connection, command, &words);
-                let nanos = self.shared.clock.mono().0 - started.0;
-                self.account_late(connection, (command, &words), nanos, &reply);
-                // It is a part of another reply, and not counted with that.
-                self.note_late_error(&reply);
-                plan.rest.push(reply);
-                continue;
-            }
-            let gathering = self.gatherings.insert(Gathering::new(target, version, Kind::Exec(plan), 1));
-            let request = Request {
-                scope: Scope::Keys,
-                db,
-                version,
-                touch: true,
-                partitions: Vec::new(),
-                pass: None,
-                words,
-            };
-            let held = self.start_part(gathering, 0, command, request, self.deadline());
-            if held && let Some(Some(connection)) = self.connections.get_mut(connection) {
-                connection.set_held(target.slot, true);
-            }
-            let nanos = self.shared.clock.mono().0 - started.0;
-            self.shared.stats.of(self.index).ran(command.index(), 1, nanos, 0);
-            return;
-        }
-        self.deliveries.push_back((target, Delivery::Bytes(plan.reply(version))));
-    }
-
-    /// Runs a session command of a transaction when its turn has come.
-    fn run_late(&mut self, key: Key, command: &'static Command, words: &Words) -> Vec<u8> {
-        let Some(mut connection) = self.connections.get_mut(key).and_then(Option::take) else {
-            return Vec::new();
-        };
-        let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
-        let mut bytes = Vec::new();
-        let mut reply = Reply::new(&mut bytes, connection.session.version);
-        match command.run {
-            Run::Session(run) => {
-                let mut host = self.host(Some(key));
-                let mut ctx =
-                    commands::session::SessionCtx { session: &mut connection.session, host: &mut host };
-                run(&mut ctx, Args::new(&list), &mut reply);
-            }
-            _ if command.name == "unwatch" => reply.ok(),
-            _ if command.name == "monitor" => reply.error(commands::server::monitor::DENIED),
-            // Nothing may wait here: how it is at this moment.
-            _ => match self.wanted(command, Args::new(&list)) {
-                Ok((wanted, _)) => self.reply_wait(wanted, &mut reply),
-                Err(error) => reply.error(&error),
-            },
-        }
-        connection.closing |= connection.session.close_after_reply;
-        self.follow_tracking(key, &connection);
-        if let Some(place) = self.connections.get_mut(key) {
-            *place = Some(connection);
-        }
-        bytes
-    }
-}
-
-pub(super) fn end_transaction(connection: &mut Connection) {
-    connection.transaction = None;
-    connection.watches.clear();
-    (connection.session.in_multi, connection.session.multi_len) = (false, 0);
-    connection.session.watching = 0;
-}
-
-/// What is to be done for each queued command: those on keys go to their primary, as `words`, with the `partitions` of their keys.
-/// `refusal` gives the error of one that is no longer allowed; scripts may have callers.
-fn entries_of(
-    queue: Vec<Queued>,
-    count: u16,
-    (partitions, words): (&mut Vec<PartitionId>, &mut Words),
-    has_callers: bool,
-    refusal: impl Fn(&Command, Args<'_>) -> Option<String>,
-) -> Vec<Entry> {
-    let mut entries = Vec::with_capacity(queue.len());
-    for Queued { command, db, words: queued } in queue {
-        let list: SmallVec<[&[u8]; 16]> = queued.iter().collect();
-        let args = Args::new(&list);
-        let incomplete = || command.check_words(args.len()).err().map(|error| error.to_string());
-        if let Some(error) = refusal(command, args).or_else(incomplete) {
-            entries.push(Entry::Refused(error));
-            continue;
-        }
-        if !is_keyed(command) {
-            drop(list);
-            entries.push(Entry::Here { command, db, words: queued });
-            continue;
-        }
-        let keys = command.key_positions(args).filter_map(|index| args.get(index));
-        partitions.extend(keys.map(|key| PartitionId::of_key(key, count)));
-        let has_caller = has_callers && matches!(command.run, Run::Script(_));
-        words.push(&command_header(db, has_caller, list.len()));
-        list.iter().for_each(|word| words.push(word));
-        entries.push(Entry::Keyed);
-    }
-    entries
-}
-
-fn is_keyed(command: &Command) -> bool {
-    matches!(
-        command.run,
-        Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_) | Run::Script(_)
-    ) || command.run.is_everywhere()
 }

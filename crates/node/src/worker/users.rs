@@ -1,7 +1,7 @@
 //! Connections whose users have changed, and commands that were refused to users.
 
 use super::Worker;
-use super::transaction::wire::decode_transaction;
+use super::multi::wire::decode_transaction;
 use crate::connection::Connection;
 use crate::frame::{Scope, Words};
 use crate::script::caller;

@@ -84,6 +84,11 @@ impl Cluster {
         self.nodes[client.node].workers[client.worker].closed(client.key);
     }
 
+    /// Whether its node has read all that a client has written.
+    pub(crate) fn has_arrived(&self, client: ClientId) -> bool {
+        self.clients[client.0].outgoing.is_empty()
+    }
+
     /// Whether its node wants the connection of a client to be closed.
     pub(crate) fn is_closed(&self, client: ClientId) -> bool {
         let client = &self.clients[client.0];

@@ -42,6 +42,9 @@ pub(crate) struct Setup {
     /// Nodes answer reads from copies while there is no quorum.
     pub(crate) stale_reads: bool,
     pub(crate) redirects: bool,
+    pub(crate) has_strict_pipelines: bool,
+    /// The feature level is that of a cluster with nodes of the first release.
+    pub(crate) is_mixed: bool,
     /// The slow log takes every command.
     pub(crate) logs_all: bool,
     /// What a client may leave unread; 0 for no limit.
@@ -62,6 +65,8 @@ impl Default for Setup {
             others_limit: 0,
             stale_reads: false,
             redirects: false,
+            has_strict_pipelines: false,
+            is_mixed: false,
             logs_all: false,
             output_bytes_max: 0,
         }
@@ -143,7 +148,10 @@ impl Cluster {
             setup,
         };
         let (partitions, copies) = (setup.partitions, setup.copies);
-        cluster.commit(&MapCommand::Bootstrap { cluster_id: 1, partitions, replication_factor: copies });
+        cluster.commit(&match setup.is_mixed {
+            true => MapCommand::BootstrapBase { cluster_id: 1, partitions, replication_factor: copies },
+            false => MapCommand::Bootstrap { cluster_id: 1, partitions, replication_factor: copies },
+        });
         for index in 0..setup.nodes {
             cluster.commit(&MapCommand::Register { member: member(index) });
         }
@@ -310,6 +318,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         redirects,
         slowlog_slower_than_us,
         copy_delay: COPY_DELAY,
+        has_strict_pipelines: setup.has_strict_pipelines,
         output_bytes_max_normal: setup.output_bytes_max,
         ..Limits::default()
     };

@@ -45,6 +45,10 @@ pub(crate) struct Net {
     stalled: Vec<Vec<bool>>,
     /// Longest one-way delay.
     pub(crate) delay_max: Duration,
+    /// The one delay of everything, in place of a random one.
+    pub(crate) fixed_delay: Option<Duration>,
+    /// Bytes that all nodes have sent.
+    pub(crate) bytes_sent: usize,
 }
 
 impl Net {
@@ -55,6 +59,8 @@ impl Net {
             severed: vec![vec![false; nodes]; nodes],
             stalled: vec![vec![false; nodes]; nodes],
             delay_max: Duration::from_micros(800),
+            fixed_delay: None,
+            bytes_sent: 0,
         }
     }
 
@@ -162,6 +168,7 @@ impl Net {
         let Some(link) = self.links.iter_mut().find(|link| link.ends.iter().any(is_end)) else { return };
         let side = usize::from(!is_end(&link.ends[0]));
         let bytes = worker.link_output(key).map(std::mem::take).unwrap_or_default();
+        self.bytes_sent += bytes.len();
         if !bytes.is_empty() && !link.cut {
             let other = &mut link.ends[1 - side];
             other.last_arrival = other.last_arrival.max(now + delay);
@@ -177,7 +184,8 @@ impl Net {
     }
 
     fn delay(&self, random: &mut Random) -> Duration {
-        Duration::from_nanos(random.below(self.delay_max.as_nanos() as u64).max(1))
+        self.fixed_delay
+            .unwrap_or_else(|| Duration::from_nanos(random.below(self.delay_max.as_nanos() as u64).max(1)))
     }
 }
 

@@ -351,9 +351,10 @@ fn nothing_is_lost_on_the_way_to_or_from_a_full_node() {
     }
     cluster.check(client, &format!("DEL {own}"), "(1)");
     cluster.check(client, &format!("SADD {own} 1 2"), "(2)");
-    let reply = text(&cluster.call(client, &format!("SMOVE {own} {full} 1")));
-    assert!(reply.contains(oom), "{reply}");
-    cluster.check(client, &format!("SCARD {own}"), "(2)");
+    // Redis does not refuse it either: it needs no more room than it frees.
+    cluster.check(client, &format!("SMOVE {own} {full} 1"), "(1)");
+    cluster.check(client, &format!("SMEMBERS {own}"), "[\"2\"]");
+    cluster.check(client, &format!("SMEMBERS {full}"), "[\"1\"]");
     cluster.check(client, &format!("RENAME {kept} {own}"), "OK");
     cluster.check(client, &format!("GET {own}"), "\"v\"");
     cluster.check(client, &format!("EXISTS {kept}"), "(0)");

@@ -145,19 +145,20 @@ fn rule_9_a_forwarded_write_whose_link_breaks_is_in_doubt_and_a_read_is_repeated
 }
 
 #[test]
-fn rule_9_half_of_a_write_is_in_doubt() {
+fn rule_9_a_write_that_cannot_reach_all_its_keys_changes_none() {
     let mut cluster =
         Cluster::settled(Setup { forward_timeout: Duration::from_millis(300), ..Setup::default() });
     let (here, there) = (cluster.key_on(0, "a"), cluster.key_on(1, "b"));
     let client = cluster.connect(0);
     sever(&mut cluster, 0, 1);
     cluster.run(Duration::from_millis(50));
-    // Node 1 is not reached at all; whether node 0 can commit its half depends on where the replicas are.
+    // Node 1 is not reached at all; node 0 could commit its half.
     if cluster.replicas_of(&here) == [1] {
         cluster.change(&here, PartitionOp::DropInSync(id(1)));
     }
     let both = cluster.call(client, &format!("MSET {here} 1 {there} 2"));
-    assert_eq!(code(&both), "INDOUBT");
+    assert_eq!(code(&both), "CLUSTERDOWN");
+    cluster.check(client, &format!("GET {here}"), "nil");
     let alone = cluster.call(client, &format!("SET {there} 2"));
     assert_eq!(code(&alone), "CLUSTERDOWN", "never sent: safe to retry");
 }

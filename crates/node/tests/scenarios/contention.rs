@@ -1,4 +1,4 @@
-//! More clients want partitions of several nodes reserved than can be served in time.
+//! Many clients want the same keys of several nodes at once.
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup, id};
@@ -35,7 +35,7 @@ fn outcome(cluster: &mut Cluster, client: ClientId) -> String {
 }
 
 #[test]
-fn transactions_that_wait_for_each_other_do_not_hold_up_their_link() {
+fn transactions_on_the_same_keys_commit_together() {
     let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
     let (first, second) = (cluster.key_on(0, "k"), cluster.key_on(1, "k"));
     let clients: Vec<_> = (0..50).map(|_| cluster.connect(2)).collect();
@@ -44,7 +44,7 @@ fn transactions_that_wait_for_each_other_do_not_hold_up_their_link() {
     let reader = cluster.connect(2);
     let seen: u32 =
         text(&cluster.call(reader, &format!("GET {first}"))).trim_matches('"').parse().expect("a count");
-    assert!(seen < 10, "the reader came behind {seen} transactions");
+    assert_eq!(seen, 50, "one after the other they would take 50 round trips");
     clients.iter().for_each(|client| assert!(outcome(&mut cluster, *client).starts_with('[')));
 }
 

@@ -92,6 +92,23 @@ fn misses_and_new_keys_are_told_to_whoever_asks() {
 }
 
 #[test]
+fn a_destination_on_another_node_is_no_miss() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, listener) = (cluster.connect(0), cluster.connect(1));
+    cluster.check(client, "CONFIG SET notify-keyspace-events Em", "OK");
+    cluster.call(listener, "PSUBSCRIBE *");
+    let (from, to) = (cluster.key_on(1, "from"), cluster.key_on(2, "to"));
+    for line in ["RENAME $a $b", "COPY $a $b", "SMOVE $a $b m", "SUNIONSTORE $b $a", "MSETNX $a 1 $b 1"] {
+        cluster.call(client, &format!("DEL {from} {to}"));
+        cluster.check(client, &format!("SADD {from} m"), "(1)");
+        cluster.call(client, &line.replace("$a", &from).replace("$b", &to));
+        assert_eq!(heard(&mut cluster, listener), [""; 0], "{line}");
+    }
+    cluster.call(client, &format!("SUNION {from} {to}"));
+    assert!(heard(&mut cluster, listener).contains(&message("keymiss", &to)));
+}
+
+#[test]
 fn two_keys_and_transactions_have_their_events() {
     let mut cluster = Cluster::settled(Setup::default());
     let (client, listener) = (cluster.connect(0), cluster.connect(1));

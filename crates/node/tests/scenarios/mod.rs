@@ -2,6 +2,7 @@
 
 mod across;
 mod any_node;
+mod atomic;
 mod blocking;
 mod chaos;
 mod clients;

@@ -21,6 +21,8 @@ const KEEPS: Setup = Setup {
     others_limit: 0,
     stale_reads: false,
     redirects: false,
+    has_strict_pipelines: false,
+    is_mixed: false,
     logs_all: false,
     output_bytes_max: 0,
 };
@@ -181,7 +183,8 @@ fn content_of(shared: &node::Shared, partition: PartitionId) -> Vec<String> {
 /// A little was sent, and most was not.
 #[track_caller]
 fn check_is_cheap(syncs: SyncInfo) {
-    assert!(syncs.by_difference >= 1 && syncs.whole == 0, "{syncs:?}");
+    // Empty partitions that have taken part in the FLUSHDB may be sent whole.
+    assert!(syncs.by_difference >= 1, "{syncs:?}");
     assert!(syncs.bytes_spared > 250_000 && syncs.bytes_sent * 8 < syncs.bytes_spared, "{syncs:?}");
 }
 

@@ -100,13 +100,13 @@ fn keys_that_were_not_declared_work_where_they_are() {
             assert_eq!(eval(&mut cluster, client, script, keys), "[\"v\" [\"v\" nil]]");
         }
     }
-    // What is too large to be kept meanwhile stays changed; whoever puts names together is asked to begin anew before.
+    // However large the value that it has changed by then.
     let client = cluster.connect(1);
     cluster.send_words(client, &[b"SETRANGE", here.as_bytes(), b"20000", b"x"]);
     cluster.wait(client);
     let script = "redis.call('append', KEYS[1], 'y'); return redis.call('get', ARGV[1])";
     let reply = eval(&mut cluster, client, script, &[&here, "|", &there]);
-    assert!(reply.starts_with("-ERR Script attempted to access a non local key"), "{reply}");
+    assert_eq!(reply, "nil");
     cluster.check(client, &format!("STRLEN {here}"), "(20002)");
     let reply = eval(&mut cluster, client, &format!("{script} .. ''"), &[&here, "|", &near]);
     assert_eq!(reply, "\"v\"");
@@ -114,6 +114,18 @@ fn keys_that_were_not_declared_work_where_they_are() {
 }
 
 /// What a client sends behind a script without waiting for its reply comes after it, wherever the script has to run.
+#[test]
+fn time_stands_still_in_a_script() {
+    let mut cluster = Cluster::settled(Setup::default());
+    cluster.net.fixed_delay = Some(std::time::Duration::from_millis(5));
+    let (client, from, to) = (cluster.connect(0), cluster.key_on(1, "from"), cluster.key_on(2, "to"));
+    // Each call is a round trip of 10 ms.
+    let script = "redis.call('set', ARGV[1], 'v', 'px', 100) for i = 1, 30 do redis.call('exists', ARGV[1]) end \
+                  redis.call('rename', ARGV[1], ARGV[2]) return {redis.call('get', ARGV[2]), redis.call('pttl', ARGV[2]) > 90}";
+    assert_eq!(eval(&mut cluster, client, script, &["|", &from, &to]), "[\"v\" (1)]");
+    cluster.check(client, &format!("EXISTS {from} {to}"), "(0)");
+}
+
 #[test]
 fn nothing_overtakes_a_script_that_begins_anew() {
     let mut cluster = Cluster::settled(Setup::default());
@@ -129,10 +141,6 @@ fn nothing_overtakes_a_script_that_begins_anew() {
     let reads = "return redis.call('exists', KEYS[1], ARGV[1])";
     for (command, script, expected) in [("EVAL", writes, ["(1)", "(2)"]), ("EVAL_RO", reads, ["(0)", "(0)"])]
     {
-        // Nobody knew that it would: what came behind it was on its way.
-        let [reply, deleted] = both(command, script);
-        assert!(reply.starts_with("-ERR Script attempted to access a non local key"), "{reply}");
-        assert_eq!(deleted, "(0)");
         for _ in 0..3 {
             assert_eq!(both(command, script), expected);
         }

@@ -284,7 +284,7 @@ fn it_goes_on_while_partitions_move() {
 }
 
 #[test]
-fn a_node_that_fails_leaves_nothing_reserved() {
+fn a_node_that_fails_leaves_nothing_locked() {
     for seed in 0..12 {
         let mut cluster = Cluster::settled(Setup { seed, copies: 3, ..Setup::default() });
         let [a, b, c] = keys(&cluster);
@@ -363,19 +363,24 @@ fn a_watch_is_not_renewed_by_others() {
 }
 
 #[test]
-fn a_transaction_that_gets_no_turn_says_so() {
+fn a_transaction_whose_participants_do_not_answer_is_in_doubt_and_whole() {
     let mut cluster = Cluster::settled(Setup::default());
     let [a, b, c] = keys(&cluster);
     let client = cluster.connect(0);
     for other in [1, 2] {
         cluster.net.stall(other, 0, true);
     }
-    let commands = [a, b, c].map(|key| format!("SET {key} 1"));
+    let commands = [&a, &b, &c].map(|key| format!("SET {key} 1"));
     send(&mut cluster, client, &commands);
     cluster.send(client, "ECHO next");
     let refused = text(&outcome(&mut cluster, client, &commands));
-    assert!(refused.starts_with("-TRYAGAIN "), "{refused}");
+    assert!(refused.starts_with("-INDOUBT "), "{refused}");
     assert_eq!(text(&cluster.wait(client)), "\"next\"");
+    for other in [1, 2] {
+        cluster.net.stall(other, 0, false);
+    }
+    let found = text(&cluster.call(client, &format!("EXISTS {a} {b} {c}")));
+    assert!(["(0)", "(3)"].contains(&found.as_str()), "{found}");
 }
 
 #[test]

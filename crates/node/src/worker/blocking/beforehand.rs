@@ -33,10 +33,10 @@ impl Worker {
             return self.begin_round(key);
         };
         blocked.state = State::FindingOut;
-        let Request { db, version, touch, pass, .. } = blocked.request;
+        let Request { db, version, touch, .. } = blocked.request;
         let (scope, words) = (Scope::Beforehand, words.clone());
         let partitions = blocked.request.partitions.clone();
-        let request = Request { scope, db, version, touch, partitions, pass, words };
+        let request = Request { scope, db, version, touch, partitions, words };
         let round = blocked.round;
         self.send_part(key, round, &request, deadline);
     }
@@ -54,13 +54,8 @@ impl Worker {
 }
 
 /// The questions: positions of keys, and the command that asks for one of them. Takes time in proportion to the words.
-pub(super) fn questions_of(
-    command: &Command,
-    blocking: &Blocking,
-    args: Args<'_>,
-    is_split: bool,
-) -> Vec<(usize, Words)> {
-    let positions = must_find_out(command, blocking, args, is_split);
+pub(super) fn questions_of(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<(usize, Words)> {
+    let positions = must_find_out(command, blocking, args);
     let (Some(on_some), Some(first)) = (blocking.on_some, positions.first()) else { return Vec::new() };
     let keys = command.key_positions(args).count();
     // The one for the first key ends with it and what stands in the place of the answer; so do the others.
@@ -74,15 +69,10 @@ pub(super) fn questions_of(
 }
 
 /// The positions of the keys about which something has to be found out before the first attempt, the last one first.
-pub(super) fn must_find_out(
-    command: &Command,
-    blocking: &Blocking,
-    args: Args<'_>,
-    is_split: bool,
-) -> Vec<usize> {
+pub(super) fn must_find_out(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<usize> {
     let Some(beforehand) = blocking.beforehand else { return Vec::new() };
     let positions: Vec<usize> = command.key_positions(args).collect();
     let is_needed =
-        |at: &usize| args.get(at + positions.len()).is_some_and(|id| (beforehand.is_needed)(id, is_split));
+        |at: &usize| args.get(at + positions.len()).is_some_and(|id| (beforehand.is_needed)(id, false));
     positions.iter().copied().rev().filter(is_needed).collect()
 }

@@ -25,7 +25,7 @@ impl Worker {
         if let Some(blocked) = self.blocked.get_mut(key) {
             let by = match &mut blocked.state {
                 State::FindingOut => By::Question,
-                State::Attempting(part) => By::Attempt(*part),
+                State::Attempting => By::Attempt,
                 _ => return,
             };
             blocked.state = State::Gated { reply, gates, by };
@@ -55,21 +55,26 @@ impl Worker {
     fn end_blocked(&mut self, key: Key, end: End) {
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         match blocked.state {
-            State::Awaiting { .. } => self.answer_nothing(key, end),
-            State::Attempting(_) | State::FindingOut | State::Gated { by: By::Question, .. } => {
-                blocked.end = Some(end);
+            State::Awaiting { .. } => self.stop_waiting(key, end),
+            State::Attempting | State::FindingOut | State::Gated { by: By::Question, .. } => {
+                blocked.end = blocked.end.filter(|_| end == End::TimedOut).or(Some(end));
             }
-            State::Gated { by: By::Attempt(_), .. } => {}
+            State::Gated { by: By::Attempt, .. } => {}
         }
     }
 
-    pub(super) fn answer_nothing(&mut self, key: Key, end: End) {
+    /// Answers that there is nothing, after a last attempt if the client may have stood back for another.
+    pub(super) fn stop_waiting(&mut self, key: Key, end: End) {
         self.cancel_awaits(key);
         let Some(blocked) = self.blocked.get_mut(key) else { return };
+        if end == End::TimedOut && blocked.blocking.takes && self.shared.has_transactions() {
+            (blocked.request.scope, blocked.end) = (Scope::LastAttempt, Some(End::Nothing));
+            return self.begin_round(key);
+        }
         let mut out = Vec::new();
         let mut reply = Reply::new(&mut out, blocked.request.version);
         match end {
-            End::Nothing => (blocked.blocking.nothing)(&mut reply, true),
+            End::TimedOut | End::Nothing => (blocked.blocking.nothing)(&mut reply, true),
             End::Error => reply.error(UNBLOCKED),
         }
         self.answer_blocked(key, out);
@@ -120,7 +125,7 @@ impl Worker {
                 return;
             }
             self.blocked_until.pop();
-            self.end_blocked(Key { index, generation }, End::Nothing);
+            self.end_blocked(Key { index, generation }, End::TimedOut);
         }
     }
 

@@ -4,17 +4,49 @@ use super::{Meta, Outcome, refuse};
 use crate::execute::{Executed, Executor, Refusal};
 use crate::frame::{Route, Scope};
 use crate::stats::Counter;
-use crate::target::{Delivery, Owner, Target, wakes};
+use crate::target::{Delivery, Target, wakes};
+use crate::transaction::Mode;
+use crate::worker::transaction::Hints;
 use crate::worker::{IN_DOUBT, TRY_AGAIN, Worker};
-use commands::across;
 use commands::table::Blocking;
 use commands::{Args, Command, Gather, Merge, Run};
 use protocol::Reply;
 use stdx::Random;
 
 impl Worker {
-    /// Runs a command on partitions of this node. `Err` if it was not run.
+    /// Runs a request on partitions of this node: as one step, or else as a transaction. `Err` if it was not run.
     pub(in crate::worker) fn run_here(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Result<Outcome, Refusal> {
+        let mark = out.len();
+        let has_several_keys = || {
+            matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
+                && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
+        };
+        match self.run_one_step(command, args, meta, routes, target, out) {
+            // One key is free sooner or later. Several might never be at the same time.
+            Err(Refusal::Locked(blocker)) if !has_several_keys() => {
+                self.transactions.note_blocker(blocker);
+                Err(Refusal::Locked(blocker))
+            }
+            Err(refusal @ (Refusal::Locked(_) | Refusal::NeedsTransaction)) => {
+                out.truncate(mark);
+                let hints = Hints { refusal: Some(refusal), ..Hints::default() };
+                Ok(self.begin_transaction((command, args), meta, hints, target, out))
+            }
+            ran => ran,
+        }
+    }
+
+    /// Runs a request under the mutexes of its partitions. `Err` if it was not run.
+    // long function: one arm for each kind of request.
+    pub(in crate::worker) fn run_one_step(
         &mut self,
         command: &'static Command,
         args: Args<'_>,
@@ -61,7 +93,7 @@ impl Worker {
                 let mut total = Executed::default();
                 for route in routes {
                     let done = match self.executor(meta, target, |executor| {
-                        executor.partition(local, args, *route, &mut gather)
+                        executor.partition(local, args, (*route, Mode::of(command)), &mut gather)
                     }) {
                         Ok(done) => done,
                         Err(refusal) if !total.wrote && total.gates == 0 => return Err(refusal),
@@ -81,21 +113,11 @@ impl Worker {
             (Scope::Partitions, Run::Scan) => self.run_scan(args, meta, routes, target, out)?,
             (Scope::Transaction, _) => self.run_transaction(args, meta, routes, target, out)?,
             (Scope::Watch, _) => self.run_watch(args, meta, routes, out)?,
-            (Scope::Reserve, _) => return self.run_reserve(args, meta, routes, target, out),
-            (Scope::Release, _) => {
-                if let Some(pass) = meta.pass {
-                    self.forget_reservation(pass);
-                    self.end_reservation(pass);
-                }
-                return Ok(Outcome::Ready);
-            }
             (Scope::Await, Run::Blocking(blocking)) => {
                 return self.run_await(command, blocking, args, meta, routes, target);
             }
-            (Scope::Cancel, Run::Script(_)) => {
-                self.cancel_aside(args, target);
-                return Ok(Outcome::Ready);
-            }
+            // A script runs to its end, whether its client waits or not.
+            (Scope::Cancel, Run::Script(_)) => return Ok(Outcome::Ready),
             (Scope::Cancel, _) => {
                 return self.run_cancel(command, args, meta, routes, target);
             }
@@ -104,26 +126,7 @@ impl Worker {
                     let mut reply = Reply::new(out, meta.version);
                     executor.keys(command, &Run::Read(beforehand.find), (args, &[]), routes, &mut reply)
                 })?,
-            (_, Run::Script(_)) => match self.run_script(command, args, meta, routes, target, out) {
-                Err(Refusal::Elsewhere) => {
-                    out.truncate(mark);
-                    // The node that was asked begins anew: there it comes behind what its client has sent before.
-                    if matches!(target.owner, Owner::Link(_)) {
-                        return Err(Refusal::Elsewhere);
-                    }
-                    let meta = Meta { deadline: self.deadline(), ..*meta };
-                    return self.attempt_reserved(args, &meta, target, out).ok_or(Refusal::NotNow);
-                }
-                ran => ran?,
-            },
-            (Scope::Fetch, _) => self.executor(meta, target, |executor| {
-                let mut reply = Reply::new(out, meta.version);
-                executor.keys(command, &Run::Read(across::fetch), (args, &[]), routes, &mut reply)
-            })?,
-            (Scope::Apply | Scope::Complete, _) => self.executor(meta, target, |executor| {
-                let mut reply = Reply::new(out, meta.version);
-                executor.keys(command, &Run::Write(across::apply), (args, &[]), routes, &mut reply)
-            })?,
+            (_, Run::Script(_)) => self.run_script(command, args, meta, routes, target, out)?,
             (_, Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_)) => {
                 let mut reply = Reply::new(out, meta.version);
                 self.executor(meta, target, |executor| {
@@ -159,19 +162,22 @@ impl Worker {
         run: impl FnOnce(&mut Executor<'_>) -> T,
     ) -> T {
         let (mut lookups, mut woken, mut refused) = ((0, 0), Vec::new(), Vec::new());
+        let (mut unlocked, notes_events) = (Vec::new(), self.shared.events().is_on());
         let mut executor = Executor {
             shared: &self.shared,
             cells: &self.cells,
             db: meta.db,
             touch: meta.touch,
-            pass: meta.pass,
             policy: self.limits.eviction,
             scope: meta.scope,
             now: self.now,
             wall: self.wall,
             target,
             pump: &mut self.pump,
-            notes_events: self.shared.events().is_on(),
+            notes_events,
+            encodes: notes_events,
+            origin: None,
+            unlocked: &mut unlocked,
             events: &mut self.events,
             engine: &mut self.engine,
             outgoing: &mut self.outgoing,
@@ -179,12 +185,16 @@ impl Worker {
             refused: &mut refused,
             woken: &mut woken,
             lookups: &mut lookups,
+            counts_lookups: true,
             limits: &self.limits,
             stats: self.shared.stats.of(self.index),
         };
         let result = run(&mut executor);
         let now = executor.now;
         self.now = now;
+        if !unlocked.is_empty() {
+            self.wake_workers(unlocked);
+        }
         self.has_woken |= !woken.is_empty();
         self.deliveries.extend(woken.into_iter().map(wakes));
         refused.into_iter().for_each(|refused| self.note_refused_script(target, refused));

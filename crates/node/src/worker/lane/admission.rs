@@ -40,6 +40,7 @@ impl Worker {
         session.authenticated
             && session.users_seen == self.shared.users.generation()
             && connection.transaction.is_none()
+            && connection.held == 0
             && matches!(session.reply_mode, ReplyMode::On)
             && !session.restricted_by_subscription()
             && !(0..TIMED_RUN_US).contains(&slow_us)

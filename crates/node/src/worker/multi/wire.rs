@@ -3,6 +3,7 @@
 use crate::frame::Words;
 use crate::partition::WatchToken;
 use crate::script::caller;
+use crate::transaction::Mode;
 use commands::{Args, Command, FindError, Flags, Run};
 use stdx::Epoch;
 
@@ -11,22 +12,22 @@ const TOKEN_BYTES: usize = 25;
 
 /// Transaction on the wire, as words: number of watches; per watch its token and key; per command a header with its
 /// database, whether it is a script with a caller, and its number of words; and the words.
-pub(in crate::worker) struct WirePlan<'a> {
-    pub(in crate::worker) watches: Vec<(u8, &'a [u8], WatchToken)>,
-    pub(in crate::worker) commands: Vec<WireCommand<'a>>,
+pub(crate) struct WirePlan<'a> {
+    pub(crate) watches: Vec<(u8, &'a [u8], WatchToken)>,
+    pub(crate) commands: Vec<WireCommand<'a>>,
 }
 
-pub(in crate::worker) struct WireCommand<'a> {
-    pub(in crate::worker) db: u8,
-    pub(in crate::worker) has_caller: bool,
-    pub(in crate::worker) words: &'a [&'a [u8]],
+pub(crate) struct WireCommand<'a> {
+    pub(crate) db: u8,
+    pub(crate) has_caller: bool,
+    pub(crate) words: &'a [&'a [u8]],
     /// What its own words are.
-    pub(in crate::worker) command: Result<&'static Command, FindError>,
+    pub(crate) command: Result<&'static Command, FindError>,
 }
 
 impl<'a> WireCommand<'a> {
     /// The command of these words, of which there is at least one.
-    pub(in crate::worker) fn new(db: u8, has_caller: bool, words: &'a [&'a [u8]]) -> WireCommand<'a> {
+    pub(crate) fn new(db: u8, has_caller: bool, words: &'a [&'a [u8]]) -> WireCommand<'a> {
         let command = commands::find(Args::new(caller::split(words, has_caller).0));
         WireCommand { db, has_caller, words, command }
     }
@@ -51,19 +52,25 @@ pub(super) fn command_header(db: u8, has_caller: bool, words: usize) -> [u8; 10]
 
 impl WirePlan<'_> {
     /// Whether one of its commands is refused while memory is full.
-    pub(in crate::worker) fn needs_room(&self) -> bool {
+    pub(crate) fn needs_room(&self) -> bool {
         self.commands
             .iter()
             .any(|queued| queued.command.as_ref().is_ok_and(|it| it.flags.has(Flags::DENYOOM)))
     }
 
-    pub(in crate::worker) fn has_scripts(&self) -> bool {
+    pub(crate) fn writes(&self) -> bool {
+        self.commands
+            .iter()
+            .any(|queued| queued.command.as_ref().is_ok_and(|it| Mode::of(it) == Mode::Exclusive))
+    }
+
+    pub(crate) fn has_scripts(&self) -> bool {
         let mut found = self.commands.iter().filter_map(|queued| queued.command.as_ref().ok());
         found.any(|command| matches!(command.run, Run::Script(_)))
     }
 }
 
-pub(in crate::worker) fn decode_transaction(args: Args<'_>) -> Option<WirePlan<'_>> {
+pub(crate) fn decode_transaction(args: Args<'_>) -> Option<WirePlan<'_>> {
     let mut rest = args.as_slice();
     let (head, tail) = rest.split_first()?;
     let count = u64::from_le_bytes((*head).try_into().ok()?);
@@ -90,7 +97,7 @@ pub(in crate::worker) fn decode_transaction(args: Args<'_>) -> Option<WirePlan<'
     Some(WirePlan { watches, commands })
 }
 
-pub(in crate::worker) fn encode_token(token: &WatchToken) -> [u8; TOKEN_BYTES] {
+pub(crate) fn encode_token(token: &WatchToken) -> [u8; TOKEN_BYTES] {
     let mut bytes = [0; TOKEN_BYTES];
     bytes[..8].copy_from_slice(&token.reign.0.to_le_bytes());
     bytes[8..16].copy_from_slice(&token.counter.to_le_bytes());
@@ -99,7 +106,7 @@ pub(in crate::worker) fn encode_token(token: &WatchToken) -> [u8; TOKEN_BYTES] {
     bytes
 }
 
-pub(in crate::worker) fn token_from(bytes: &[u8]) -> Option<WatchToken> {
+pub(crate) fn token_from(bytes: &[u8]) -> Option<WatchToken> {
     let (reign, rest) = bytes.split_first_chunk::<8>()?;
     let (counter, rest) = rest.split_first_chunk::<8>()?;
     let (&has_content, content) = rest.split_first()?;
@@ -112,7 +119,7 @@ pub(in crate::worker) fn token_from(bytes: &[u8]) -> Option<WatchToken> {
 }
 
 /// The token in a reply of a primary.
-pub(in crate::worker) fn decode_token(reply: &[u8]) -> Option<WatchToken> {
+pub(crate) fn decode_token(reply: &[u8]) -> Option<WatchToken> {
     let (value, _) = protocol::decode(reply).ok().flatten()?;
     token_from(value.as_bytes()?)
 }

@@ -1,11 +1,13 @@
 //! A transaction at the primary of its keys: all queued commands under the same locks.
 
+use super::wire::WirePlan;
 use super::wire::{WireCommand, decode_transaction};
 use crate::execute::{Executed, Executor, Refusal};
 use crate::frame::Route;
 use crate::script::caller::{self, Caller};
 use crate::script::{Reached, ScriptCall};
 use crate::target::{Owner, Target};
+use crate::transaction::Mode;
 use crate::worker::dispatch::Meta;
 use crate::worker::{OUT_OF_MEMORY, Worker};
 use commands::transaction::EXEC_REFUSED;
@@ -38,35 +40,63 @@ impl Worker {
         let count = self.cells.len();
         let has_scripts = plan.has_scripts();
         let is_full = has_scripts && self.is_out_of_memory();
+        let is_atomic = routes.len() == 1 || !plan.writes() || !self.shared.needs_prepare();
         self.executor(meta, target, |executor| {
             let _turn = has_scripts.then(|| executor.wait_for_turn());
-            executor.together(routes, &mut |executor, reached| {
+            executor.together(routes, has_scripts, &mut |executor, reached| {
+                (is_atomic && is_unlocked(executor, reached, &plan)).then_some(())?;
                 let mut reply = Reply::new(out, meta.version);
                 let intact = plan.watches.iter().all(|(db, key, token)| {
-                    let states = reached.some(&[PartitionId::of_key(key, count)]);
-                    states.first().is_some_and(|(_, state)| state.unchanged(*db, key, token, executor.wall))
+                    let state = reached.one(PartitionId::of_key(key, count));
+                    state.is_some_and(|state| state.unchanged(*db, key, token, executor.wall))
                 });
                 if !intact {
                     reply.null_array();
-                    return Vec::new();
+                    return Some(Vec::new());
                 }
                 reply.array(plan.commands.len());
                 // A script may come to need other partitions.
                 let is_settled = !has_scripts && reached.all().iter().all(|(_, state)| state.is_settled());
                 // Each begins when the one before it has ended.
-                let mut started = executor.shared.clock.mono();
-                let run = |command: &WireCommand<'_>| {
+                let (mut started, mut keys) = (executor.shared.clock.mono(), Vec::new());
+                for command in &plan.commands {
                     let scripts = (caller.as_ref(), is_full);
-                    run_queued(executor, reached, command, scripts, !is_settled, &mut started, &mut reply)
-                };
-                plan.commands.iter().flat_map(run).collect()
+                    keys.extend(run_queued(
+                        executor,
+                        reached,
+                        command,
+                        scripts,
+                        !is_settled,
+                        &mut started,
+                        &mut reply,
+                    )?);
+                }
+                Some(keys)
             })
         })
     }
 }
 
+/// Whether no transaction has locked what is watched or named. Scripts look as they go.
+fn is_unlocked(executor: &Executor<'_>, reached: &mut Reached<'_>, plan: &WirePlan<'_>) -> bool {
+    let are_watched_free = plan.watches.iter().all(|(_, key, _)| {
+        let state = reached.one(PartitionId::of_key(key, executor.cells.len()));
+        state.is_none_or(|state| executor.check_lock(state, state.store.hash(key), Mode::Shared).is_ok())
+    });
+    let mut states = reached.all();
+    let mut keyed = plan
+        .commands
+        .iter()
+        .filter_map(|queued| Some((*queued.command.as_ref().ok()?, Args::new(queued.words))));
+    are_watched_free
+        && keyed.all(|(command, args)| {
+            !command.run.is_keyed()
+                || executor.check_locks(&mut states, (command, args), Mode::of(command)).is_ok()
+        })
+}
+
 /// Runs a command of a transaction, which begins at `started` and leaves there when it has ended; gives back what
-/// [`Executor::together`] wants to know of it, if it does.
+/// [`Executor::together`] wants to know of it, if it does, or `None` if it needs a transaction.
 fn run_queued<'a>(
     executor: &mut Executor<'a>,
     reached: &mut Reached<'a>,
@@ -75,7 +105,7 @@ fn run_queued<'a>(
     names_keys: bool,
     started: &mut Mono,
     reply: &mut Reply<'_>,
-) -> Vec<(u8, Option<Vec<u8>>)> {
+) -> Option<Vec<(u8, Option<Vec<u8>>)>> {
     let db = queued.db;
     executor.db = db;
     let (words, _) = caller::split(queued.words, queued.has_caller);
@@ -84,18 +114,21 @@ fn run_queued<'a>(
         Ok(command) => *command,
         Err(error) => {
             reply.error(&error.to_string());
-            return Vec::new();
+            return Some(Vec::new());
         }
     };
     let before = reply.len();
     if matches!(command.run, Run::Script(_)) {
         let caller = caller.filter(|_| queued.has_caller);
-        let call = ScriptCall { command, words, caller, is_full, thought: None, may_go_aside: false };
-        let ran = executor.run_script(&call, reached, false, reply);
+        let call = ScriptCall { command, words, caller, is_full };
+        let ran = executor.run_script(&call, reached, reply);
+        if ran.is_given_up {
+            return None;
+        }
         let nanos = executor.count(command, *started, &reply.buffer()[before..]);
         started.0 += nanos;
         executor.log_if_slow(command, args, nanos);
-        return ran.databases().map(|db| (db, None)).collect();
+        return Some(ran.databases().map(|db| (db, None)).collect());
     }
     executor.run_on_held(command, reached, args, reply);
     let answered = &reply.buffer()[before..];
@@ -106,9 +139,9 @@ fn run_queued<'a>(
     }
     executor.log_if_slow(command, args, nanos);
     if !names_keys {
-        return Vec::new();
+        return Some(Vec::new());
     }
     let named = command.key_positions(args).filter_map(|index| args.get(index));
     let others = (command.derives_keys() || command.run.is_everywhere()).then_some((db, None));
-    named.map(|key| (db, Some(key.to_vec()))).chain(others).collect()
+    Some(named.map(|key| (db, Some(key.to_vec()))).chain(others).collect())
 }

@@ -4,11 +4,13 @@ use super::wire::encode_token;
 use crate::connection::{Connection, Watched};
 use crate::execute::{Executed, Refusal};
 use crate::frame::{Request, Route, Scope, Words};
-use crate::partition::{Door, WatchToken};
+use crate::partition::WatchToken;
 use crate::target::{Key, Owner};
+use crate::transaction::Mode;
 use crate::worker::Worker;
 use crate::worker::dispatch::Meta;
 use crate::worker::gather::{Gathering, Kind};
+use crate::worker::order::Path;
 use commands::Args;
 use commands::session::ReplyMode;
 use commands::table::lookup;
@@ -35,6 +37,7 @@ impl Worker {
         connection.in_flight_version = self.in_flight_version(connection);
         connection.watches_to_come += 1;
         let discard = connection.discards(mode);
+        connection.note_sent(Path::Other, false);
         connection.await_reply(false, discard);
         let parts = keys.len();
         let words: Vec<Words> = keys.iter().map(|(_, name)| Words::copy_of(&[b"watch", name])).collect();
@@ -50,7 +53,6 @@ impl Worker {
                 version: Version::Resp2,
                 touch: false,
                 partitions: Vec::new(),
-                pass: None,
                 words,
             };
             if self.start_part(gathering, part, command, request, deadline) {
@@ -94,10 +96,11 @@ impl Worker {
         if state.reign > route.reign || state.primary().is_none() {
             return Err(Refusal::Stale);
         }
-        if state.door != Door::Open || !self.shared.may_serve(self.now) {
-            self.shared.has_refused.store(true, std::sync::atomic::Ordering::Relaxed);
+        if state.is_handing_over || !self.shared.may_serve(self.now) {
             return Err(Refusal::NotNow);
         }
+        let (hash, worker) = (state.store.hash(key), self.nobody().worker);
+        state.branches.locks.check(hash, Mode::Shared, worker, self.now).map_err(Refusal::Locked)?;
         Ok(state.watch(db, key, self.wall))
     }
 }

@@ -1,0 +1,81 @@
+//! Whether a command may run as one step, now that the mutexes of its partitions are held.
+
+use super::{Executor, Refusal};
+use crate::cells::Held;
+use crate::frame::Route;
+use crate::partition::{Door, Role, State};
+use crate::transaction::Mode;
+use crate::transaction::locks::ALL_KEYS;
+use commands::table::KeyFlags;
+use commands::{Args, Command};
+use stdx::{PartitionId, planted};
+
+impl Executor<'_> {
+    /// Whether the partitions of `routes` may run a command: right reign, primary, no hand-over, a lease.
+    pub(crate) fn admit(&self, routes: &[Route], states: &[Held<'_>]) -> Result<(), Refusal> {
+        self.is_primary(routes, states)?;
+        let is_handing_over = states.iter().any(|(_, state)| state.is_handing_over);
+        if !is_handing_over && self.shared.may_serve(self.now) { Ok(()) } else { Err(Refusal::NotNow) }
+    }
+
+    /// Whether this node is the primary that the routes mean.
+    pub(crate) fn is_primary(&self, routes: &[Route], states: &[Held<'_>]) -> Result<(), Refusal> {
+        if states.len() != routes.len() {
+            return Err(Refusal::Behind);
+        }
+        for (route, (_, state)) in routes.iter().zip(states) {
+            if state.reign < route.reign {
+                return Err(Refusal::Behind);
+            }
+            if state.reign > route.reign || !matches!(state.role, Role::Primary(_)) {
+                return Err(Refusal::Stale);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether no transaction has locked a key that a command needs among these partitions.
+    pub(crate) fn check_locks(
+        &self,
+        states: &mut [Held<'_>],
+        (command, args): (&Command, Args<'_>),
+        mode: Mode,
+    ) -> Result<(), Refusal> {
+        if states.iter().all(|(_, state)| state.door == Door::Open) {
+            return Ok(());
+        }
+        if command.run.is_everywhere()
+            || (command.derives_keys() && commands::generic::sort::derives_keys(args))
+        {
+            return states.iter_mut().try_for_each(|(_, state)| self.check_lock(state, ALL_KEYS, mode));
+        }
+        for key in command.key_positions(args).filter_map(|at| args.get(at)) {
+            let id = PartitionId::of_key(key, self.cells.len());
+            if let Ok(at) = states.binary_search_by_key(&id, |(id, _)| *id) {
+                let state = &mut *states[at].1;
+                self.check_lock(state, state.store.hash(key), mode)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The same for the key of this hash.
+    pub(crate) fn check_lock(&self, state: &mut State, key: u64, mode: Mode) -> Result<(), Refusal> {
+        if state.door == Door::Open || planted("run-a-command-through-locks") {
+            return Ok(());
+        }
+        state.branches.locks.check(key, mode, self.target.worker, self.now).map_err(Refusal::Locked)
+    }
+
+    /// Whether a command may change keys of several partitions.
+    pub(super) fn writes_several(&self, command: &Command, args: Args<'_>) -> bool {
+        let is_written = |flags: KeyFlags| !flags.has(KeyFlags::RO);
+        // XREADGROUP writes, and calls all its keys read-only.
+        let names_some = command.keys_with_flags(args).any(|(_, flags)| is_written(flags));
+        let written = command.keys_with_flags(args).filter(|(_, flags)| !names_some || is_written(*flags));
+        let mut partitions =
+            written.filter_map(|(at, _)| Some(PartitionId::of_key(args.get(at)?, self.cells.len())));
+        Mode::of(command) == Mode::Exclusive
+            && partitions.next().is_some_and(|first| partitions.any(|other| other != first))
+    }
+}

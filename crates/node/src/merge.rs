@@ -1,0 +1,164 @@
+//! The replies of several primaries or nodes become one.
+
+use commands::Merge;
+use commands::generic::scan;
+use protocol::{Reply, Value};
+use std::collections::BTreeMap;
+use stdx::PartitionId;
+
+/// A step that several primaries take together.
+pub(crate) struct ScanPlan {
+    /// The last partition of each part.
+    pub(crate) lasts: Vec<PartitionId>,
+    /// Where the walk goes on if all of them were finished.
+    pub(crate) next: u64,
+    pub(crate) partitions: u16,
+}
+
+impl ScanPlan {
+    /// Writes what was found up to the first partition that was not finished; what is behind it, the next step finds again.
+    pub(crate) fn merge(&self, parts: &[Vec<u8>], reply: &mut Reply<'_>) {
+        let (mut next, mut found) = (u64::MAX, Vec::new());
+        for (last, part) in self.lasts.iter().zip(parts) {
+            let decoded = protocol::decode(part);
+            let Ok(Some((Value::Array(items), _))) = decoded else {
+                // An error, as it is.
+                return reply.raw(part);
+            };
+            let mut items = items.into_iter();
+            let cursor = items.next().as_ref().and_then(Value::as_bytes).and_then(protocol::parse_i64);
+            let cursor = cursor.and_then(|cursor| u64::try_from(cursor).ok()).unwrap_or(0);
+            if cursor != 0 && scan::split_cursor(cursor).0 <= *last {
+                next = next.min(cursor);
+            }
+            if let Some(Value::Array(keys)) = items.next() {
+                found.extend(keys);
+            }
+        }
+        let (end, inner) = scan::split_cursor(next);
+        let is_before = |key: &&[u8]| {
+            let partition = PartitionId::of_key(key, self.partitions);
+            partition < end || (partition == end && inner != 0)
+        };
+        let keys: Vec<Vec<u8>> =
+            found.iter().filter_map(Value::as_bytes).filter(is_before).map(<[u8]>::to_vec).collect();
+        scan::reply_scan(if next == u64::MAX { self.next } else { next }, &keys, reply);
+    }
+}
+
+/// Merges encoded replies. `lenient` leaves out parts that are errors, unless all are; otherwise the first error is the reply.
+pub(crate) fn merge_parts(
+    merge: Merge,
+    parts: &[Vec<u8>],
+    places: &[Vec<usize>],
+    lenient: bool,
+    reply: &mut Reply<'_>,
+) {
+    let mut values = Vec::with_capacity(parts.len());
+    let failed = |part: &Vec<u8>| part.first() == Some(&b'-');
+    let lenient = lenient && !parts.iter().all(failed);
+    for part in parts {
+        if part.first() == Some(&b'-') {
+            if lenient {
+                continue;
+            }
+            reply.raw(part);
+            return;
+        }
+        match protocol::decode(part) {
+            Ok(Some((value, _))) => values.push(value),
+            Ok(None) | Err(_) => {
+                reply.error("ERR a node answered with something that is not a reply");
+                return;
+            }
+        }
+    }
+    match merge {
+        Merge::Sum => reply.integer(values.iter().filter_map(Value::as_integer).sum()),
+        Merge::Ok => reply.ok(),
+        Merge::PerKey => per_key(values, places).encode(reply),
+        Merge::Concat => Value::Array(values.into_iter().flat_map(elements).collect()).encode(reply),
+        Merge::Union => {
+            let mut all: Vec<Value> = values.into_iter().flat_map(elements).collect();
+            all.sort_by(|a, b| a.as_bytes().cmp(&b.as_bytes()));
+            all.dedup_by(|a, b| a.as_bytes() == b.as_bytes());
+            Value::Array(all).encode(reply);
+        }
+        Merge::SumPairs => sum_pairs(values).encode(reply),
+        Merge::Greatest(most) => greatest(values, most).encode(reply),
+        Merge::AnyOne => {
+            // The order of parts is the order of node ids; the caller's random choice is enough for a cache.
+            let mut found: Vec<Value> =
+                values.into_iter().filter(|value| !matches!(value, Value::Null | Value::NullArray)).collect();
+            let index = (stdx::random::entropy_u64() % found.len().max(1) as u64) as usize;
+            if found.is_empty() { reply.null() } else { found.swap_remove(index).encode(reply) }
+        }
+    }
+}
+
+/// Appends the elements of an array or a map to those of another, if there is one.
+pub(crate) fn append_elements(whole: &mut Vec<u8>, more: Vec<u8>) {
+    let head = |reply: &[u8]| {
+        let end = reply.iter().position(|byte| *byte == b'\n')? + 1;
+        Some((protocol::parse_i64(reply.get(1..end - 2)?)?, end))
+    };
+    match (head(whole), head(&more)) {
+        (Some((count, end)), Some((added, from))) => {
+            let sum = format!("{}{}\r\n", char::from(whole[0]), count + added);
+            whole.splice(..end, sum.into_bytes());
+            whole.extend_from_slice(&more[from..]);
+        }
+        _ => *whole = more,
+    }
+}
+
+fn elements(value: Value) -> Vec<Value> {
+    match value {
+        Value::Array(items) | Value::Set(items) | Value::Push(items) => items,
+        Value::Map(pairs) => pairs.into_iter().flat_map(|(key, value)| [key, value]).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn per_key(values: Vec<Value>, places: &[Vec<usize>]) -> Value {
+    let total = places.iter().map(Vec::len).sum();
+    let mut all: Vec<Value> = (0..total).map(|_| Value::Null).collect();
+    for (value, places) in values.into_iter().zip(places) {
+        for (item, place) in elements(value).into_iter().zip(places) {
+            if let Some(slot) = all.get_mut(*place) {
+                *slot = item;
+            }
+        }
+    }
+    Value::Array(all)
+}
+
+/// Pairs of the greatest sums, `most` of them.
+fn greatest(values: Vec<Value>, most: usize) -> Value {
+    let mut sums = BTreeMap::new();
+    for part in values.into_iter().map(elements) {
+        for pair in part.chunks_exact(2) {
+            if let (Some(name), Some(number)) = (pair[0].as_bytes(), pair[1].as_integer()) {
+                *sums.entry(name.to_vec()).or_insert(0) += number;
+            }
+        }
+    }
+    let mut pairs: Vec<(Vec<u8>, i64)> = sums.into_iter().collect();
+    pairs.sort_by_key(|(_, sum)| std::cmp::Reverse(*sum));
+    pairs.truncate(most);
+    Value::Array(pairs.into_iter().flat_map(|(name, sum)| [Value::bulk(name), Value::Integer(sum)]).collect())
+}
+
+/// Every part has the same names in the same order.
+fn sum_pairs(values: Vec<Value>) -> Value {
+    let mut parts = values.into_iter().map(elements);
+    let mut sums = parts.next().unwrap_or_default();
+    for part in parts {
+        for (sum, item) in sums.iter_mut().zip(part) {
+            if let (Value::Integer(sum), Value::Integer(number)) = (sum, item) {
+                *sum += number;
+            }
+        }
+    }
+    Value::Array(sums)
+}

@@ -1,0 +1,53 @@
+//! What the workers of a node share about transactions: whether the cluster has them, and where some are under way.
+
+use super::Shared;
+use std::sync::atomic::{AtomicU64, Ordering};
+use stdx::PartitionId;
+
+const BITS: u16 = u64::BITS as u16;
+/// A partition has at least one slot.
+const PARTITIONS_MAX: u16 = 16_384;
+
+pub(super) fn no_partitions() -> Box<[AtomicU64]> {
+    (0..PARTITIONS_MAX / BITS).map(|_| AtomicU64::new(0)).collect()
+}
+
+impl Shared {
+    /// Whether every member understands the messages and records of transactions.
+    #[inline]
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.has_transactions.load(Ordering::Relaxed)
+    }
+
+    /// Whether a write to several partitions has to be a transaction: a failure could keep the record of one and lose another's.
+    pub(crate) fn needs_prepare(&self) -> bool {
+        self.has_transactions()
+            && (!self.is_sole_member.load(Ordering::Acquire) || self.journal.read().is_some())
+    }
+
+    /// A partition has a branch or an outcome record. Its mutex must be held.
+    pub(crate) fn note_transactions(&self, partition: PartitionId) {
+        let (word, bit) = self.bit_of(partition);
+        if word.load(Ordering::Relaxed) & bit == 0 {
+            word.fetch_or(bit, Ordering::Relaxed);
+        }
+    }
+
+    /// It has none. Its mutex must be held.
+    pub(crate) fn note_no_transactions(&self, partition: PartitionId) {
+        let (word, bit) = self.bit_of(partition);
+        word.fetch_and(!bit, Ordering::Relaxed);
+    }
+
+    /// The partitions that may have some, ascending.
+    pub(crate) fn partitions_with_transactions(&self) -> impl Iterator<Item = PartitionId> {
+        let words = (0..).zip(&self.transacting).map(|(at, word)| (at, word.load(Ordering::Relaxed)));
+        words.filter(|(_, bits)| *bits != 0).flat_map(|(at, bits)| {
+            (0..BITS).filter(move |bit| bits >> bit & 1 == 1).map(move |bit| PartitionId(at * BITS + bit))
+        })
+    }
+
+    fn bit_of(&self, partition: PartitionId) -> (&AtomicU64, u64) {
+        (&self.transacting[usize::from(partition.0 / BITS)], 1 << (partition.0 % BITS))
+    }
+}

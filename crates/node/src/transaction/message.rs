@@ -1,0 +1,406 @@
+//! What coordinators and participants tell each other: the arguments of a request of `Scope::Transact`, and its reply.
+//!
+//! ```text
+//! argument 0   kind u8 | id 16 | age u64 | flags u8 | patience in ms u32 | elapsed ms u32   (little-endian)
+//! of a step    argument 1: the participants, u16 each; then for each operation
+//!              kind u8 | database u8 | flags u8 | member u16 | count u32, and so many arguments
+//! of Forget    for each record: id 16 | partition u16
+//! reply        code u8 | for a step that ran: unchanged for ns u64, and one argument for each operation
+//! ```
+//!
+//! The routes of the frame name the partitions that a message is about. A reply that begins with `-` is an error of the link.
+
+use super::branch::Votes;
+use super::locks::Blocker;
+use super::{Mode, TransactionId};
+use crate::words::{WordIter, Words};
+use protocol::Version;
+use smallvec::SmallVec;
+use std::time::Duration;
+use stdx::PartitionId;
+
+const HEADER_BYTES: usize = 34;
+/// Bytes of the reply to a step before its results.
+const DONE_BYTES: usize = 9;
+/// See [`Header::is_long`].
+const LONG: Duration = Duration::from_millis(50);
+
+/// What a message asks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    /// Run operations, then do this.
+    Step(End),
+    /// All participants are prepared.
+    Commit,
+    /// Not all of them ever will be.
+    Abort,
+    /// The coordinator does not know the outcome, and leaves it to the participants.
+    Abandon,
+    /// The coordinator is still at work.
+    Heartbeat,
+    /// Answer with [`Votes`].
+    Query,
+    /// No participant will ask for these outcomes.
+    Forget,
+}
+
+/// What follows the operations of a step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum End {
+    /// More steps.
+    Continue,
+    /// Log prepare records.
+    Prepare,
+    /// This node has all participants: commit at once if one record is enough, else prepare.
+    Decide,
+    /// The transaction only reads: confirm that its locks are still held, and release them.
+    Validate,
+    /// The operations ran without locks: say for how long their keys have not changed.
+    Unlocked,
+}
+
+const KINDS: [Kind; 11] = [
+    Kind::Step(End::Continue),
+    Kind::Step(End::Prepare),
+    Kind::Step(End::Decide),
+    Kind::Step(End::Validate),
+    Kind::Step(End::Unlocked),
+    Kind::Commit,
+    Kind::Abort,
+    Kind::Abandon,
+    Kind::Heartbeat,
+    Kind::Query,
+    Kind::Forget,
+];
+
+/// The first argument of every message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Header {
+    pub(crate) kind: Kind,
+    pub(crate) id: TransactionId,
+    pub(crate) age_us: u64,
+    /// The transaction may hold locks before this step, or take some elsewhere meanwhile.
+    pub(crate) holds_locks: bool,
+    /// No step of this round takes a new lock.
+    pub(crate) has_all_locks: bool,
+
+    /// A node at `maxmemory` refuses the step.
+    pub(crate) needs_room: bool,
+    /// How long the step may wait.
+    pub(crate) patience: Duration,
+    /// How long the attempt has been under way. Its operations see the time at which it began.
+    pub(crate) elapsed: Duration,
+}
+
+impl Header {
+    /// Of a message that is no step.
+    pub(crate) fn of(kind: Kind, id: TransactionId) -> Header {
+        let (holds_locks, has_all_locks, needs_room, patience, elapsed) = Default::default();
+        Header { kind, id, age_us: 0, holds_locks, has_all_locks, needs_room, patience, elapsed }
+    }
+
+    /// Whether the attempt has lasted so long that it is not undone for the sake of a hand-over or a waiting request.
+    pub(crate) fn is_long(&self) -> bool {
+        self.elapsed >= LONG
+    }
+
+    /// A message that has nothing more yet.
+    pub(crate) fn message(&self) -> Words {
+        let mut bytes = [0; HEADER_BYTES];
+        bytes[0] = place_in(&KINDS, self.kind);
+        bytes[1..17].copy_from_slice(&self.id.to_bytes());
+        bytes[17..25].copy_from_slice(&self.age_us.to_le_bytes());
+        bytes[25] = bits([self.holds_locks, self.has_all_locks, self.needs_room, false]);
+        let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).to_le_bytes();
+        bytes[26..30].copy_from_slice(&millis(self.patience));
+        bytes[30..].copy_from_slice(&millis(self.elapsed));
+        Words::copy_of(&[&bytes])
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Header> {
+        let (kind, rest) = bytes.split_first()?;
+        let (id, rest) = rest.split_first_chunk()?;
+        let (age_us, rest) = rest.split_first_chunk()?;
+        let (flags, rest) = rest.split_first()?;
+        let (patience, elapsed) = rest.split_first_chunk()?;
+        let [holds_locks, has_all_locks, needs_room, _] = flags_of(*flags);
+        let time = |millis: [u8; 4]| Duration::from_millis(u32::from_le_bytes(millis).into());
+        Some(Header {
+            kind: *KINDS.get(usize::from(*kind))?,
+            id: TransactionId::from_bytes(*id),
+            age_us: u64::from_le_bytes(*age_us),
+            holds_locks,
+            has_all_locks,
+            needs_room,
+            patience: time(*patience),
+            elapsed: time(elapsed.try_into().ok()?),
+        })
+    }
+}
+
+/// What an operation does with its arguments.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Action {
+    /// Only takes a lock: [`Conflict`].
+    Lock,
+    /// Compares a key with the token of its WATCH, which comes first. The result is empty if it has changed.
+    Watch,
+    /// Runs a command as MULTI would.
+    Run,
+    /// The same with copies of the keys that other nodes have, which come first; see [`super::operands`].
+    RunWithCopies,
+    /// Runs a blocking command. The result is empty if there is nothing.
+    Try,
+    /// The same for a client that would block, and so comes after those that were woken.
+    Attempt,
+    /// The same for a client that has blocked.
+    Reattempt,
+    LastAttempt,
+    /// Runs a read for a client that would block. The result is empty if others were woken for the key.
+    Peek,
+    /// What a blocking command finds out about one key before it runs.
+    Beforehand,
+    /// [`commands::across::fetch`].
+    Fetch,
+    /// [`commands::across::apply`].
+    Apply,
+}
+
+const ACTIONS: [Action; 12] = [
+    Action::Lock,
+    Action::Watch,
+    Action::Run,
+    Action::RunWithCopies,
+    Action::Try,
+    Action::Attempt,
+    Action::Reattempt,
+    Action::LastAttempt,
+    Action::Peek,
+    Action::Beforehand,
+    Action::Fetch,
+    Action::Apply,
+];
+
+/// An operation without its arguments.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Operation {
+    pub(crate) action: Action,
+    pub(crate) db: u8,
+    /// How its keys are locked.
+    pub(crate) mode: Mode,
+    pub(crate) version: Version,
+    pub(crate) touch: bool,
+    /// It looks at a key for a command that writes, which counts no hits and misses.
+    pub(crate) is_uncounted: bool,
+
+    /// Which request of the group it is of.
+    pub(crate) member: u16,
+}
+
+impl Operation {
+    pub(crate) fn encode(&self, arguments: &[&[u8]], out: &mut Words) {
+        let flags = bits([
+            self.mode == Mode::Exclusive,
+            self.version == Version::Resp3,
+            self.touch,
+            self.is_uncounted,
+        ]);
+        let mut head = [place_in(&ACTIONS, self.action), self.db, flags, 0, 0, 0, 0, 0, 0];
+        head[3..5].copy_from_slice(&self.member.to_le_bytes());
+        let count = u32::try_from(arguments.len()).expect("a command has fewer arguments");
+        head[5..].copy_from_slice(&count.to_le_bytes());
+        out.push(&head);
+        arguments.iter().for_each(|argument| out.push(argument));
+    }
+
+    /// Takes the next one with its arguments, of which it has at least one.
+    pub(crate) fn decode<'a>(words: &mut WordIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
+        let ([action, db, flags, low, high], count) = words.next()?.split_first_chunk()?;
+        let [is_exclusive, is_resp3, touch, is_uncounted] = flags_of(*flags);
+        let operation = Operation {
+            action: *ACTIONS.get(usize::from(*action))?,
+            db: Some(*db).filter(|db| *db < stdx::limits::DATABASES)?,
+            mode: Mode::exclusive_if(is_exclusive),
+            version: if is_resp3 { Version::Resp3 } else { Version::Resp2 },
+            touch,
+            is_uncounted,
+            member: u16::from_le_bytes([*low, *high]),
+        };
+        let count = u32::from_le_bytes(count.try_into().ok()?) as usize;
+        let arguments: SmallVec<[&[u8]; 8]> = words.take(count).collect();
+        (count > 0 && arguments.len() == count).then_some((operation, arguments))
+    }
+}
+
+/// A lock that an older transaction holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Conflict {
+    pub(crate) partition: PartitionId,
+    pub(crate) key: u64,
+}
+
+impl Conflict {
+    pub(crate) fn to_bytes(self) -> [u8; 10] {
+        let mut bytes = [0; 10];
+        bytes[..2].copy_from_slice(&self.partition.0.to_le_bytes());
+        bytes[2..].copy_from_slice(&self.key.to_le_bytes());
+        bytes
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Conflict> {
+        let (partition, key) = bytes.split_first_chunk()?;
+        let key = u64::from_le_bytes(key.try_into().ok()?);
+        Some(Conflict { partition: PartitionId(u16::from_le_bytes(*partition)), key })
+    }
+}
+
+/// Why a participant has not done what it was asked for, and never will.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Refused {
+    /// Waiting might have been a deadlock.
+    Conflict(Conflict),
+    /// It has waited for a lock for as long as it might.
+    TimedOut(Blocker),
+    /// A read without locks has met one, or a change.
+    NeedsLocks,
+    /// The node is at `maxmemory`.
+    Full,
+    /// The changes of one partition do not fit into a record.
+    TooLarge,
+    /// It is not the primary, has no lease, hands the partition over, or has lost the branch.
+    Unavailable,
+}
+
+/// A participant's reply.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Response<'a> {
+    /// Done as asked.
+    Done {
+        is_committed: bool,
+        unchanged_for: Duration,
+        results: &'a [u8],
+    },
+    Refused(Refused),
+    Votes(Votes),
+    /// No reply has come, or the replicas have not confirmed it.
+    Unknown,
+}
+
+impl Response<'_> {
+    /// The reply to a step, to which its results are added as to [`Words`].
+    pub(crate) fn begin() -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(64);
+        bytes.extend_from_slice(&[b'D'; DONE_BYTES]);
+        bytes
+    }
+
+    /// Completes what [`Response::begin`] has made.
+    pub(crate) fn complete(bytes: &mut [u8], is_committed: bool, unchanged_for: Duration) {
+        bytes[0] = if is_committed { b'C' } else { b'D' };
+        let nanos = u64::try_from(unchanged_for.as_nanos()).unwrap_or(u64::MAX);
+        bytes[1..DONE_BYTES].copy_from_slice(&nanos.to_le_bytes());
+    }
+
+    pub(crate) fn refusal(refused: Refused) -> Vec<u8> {
+        match refused {
+            Refused::Conflict(conflict) => [&b"x"[..], &conflict.to_bytes()].concat(),
+            Refused::TimedOut(Blocker::Running) => b"r".to_vec(),
+            Refused::TimedOut(Blocker::Ending) => b"e".to_vec(),
+            Refused::NeedsLocks => b"n".to_vec(),
+            Refused::Full => b"f".to_vec(),
+            Refused::TooLarge => b"l".to_vec(),
+            Refused::Unavailable => b"u".to_vec(),
+        }
+    }
+
+    pub(crate) fn votes(votes: Votes) -> Vec<u8> {
+        vec![b'v', votes.0]
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Response<'_> {
+        let refused = match bytes {
+            [code @ (b'C' | b'D'), rest @ ..] => {
+                let Some((nanos, results)) = rest.split_first_chunk() else { return Response::Unknown };
+                let unchanged_for = Duration::from_nanos(u64::from_le_bytes(*nanos));
+                return Response::Done { is_committed: *code == b'C', unchanged_for, results };
+            }
+            [b'v', votes] => return Response::Votes(Votes(*votes)),
+            [b'x', conflict @ ..] => Conflict::decode(conflict).map(Refused::Conflict),
+            b"r" => Some(Refused::TimedOut(Blocker::Running)),
+            b"e" => Some(Refused::TimedOut(Blocker::Ending)),
+            b"n" => Some(Refused::NeedsLocks),
+            b"f" => Some(Refused::Full),
+            b"l" => Some(Refused::TooLarge),
+            b"u" => Some(Refused::Unavailable),
+            _ => None,
+        };
+        refused.map_or(Response::Unknown, Response::Refused)
+    }
+}
+
+/// The argument that names the participants of a transaction.
+pub(crate) fn encode_partitions(partitions: impl Iterator<Item = PartitionId>) -> SmallVec<[u8; 16]> {
+    partitions.flat_map(|partition| partition.0.to_le_bytes()).collect()
+}
+
+pub(crate) fn decode_partitions(bytes: &[u8]) -> SmallVec<[PartitionId; 8]> {
+    bytes.as_chunks().0.iter().map(|id| PartitionId(u16::from_le_bytes(*id))).collect()
+}
+
+/// An argument of [`Kind::Forget`].
+pub(crate) fn encode_outcome(partition: PartitionId, id: TransactionId) -> [u8; 18] {
+    let mut bytes = [0; 18];
+    bytes[..16].copy_from_slice(&id.to_bytes());
+    bytes[16..].copy_from_slice(&partition.0.to_le_bytes());
+    bytes
+}
+
+pub(crate) fn decode_outcome(bytes: &[u8]) -> Option<(PartitionId, TransactionId)> {
+    let (id, partition) = bytes.split_first_chunk()?;
+    Some((PartitionId(u16::from_le_bytes(partition.try_into().ok()?)), TransactionId::from_bytes(*id)))
+}
+
+fn place_in<T: PartialEq>(all: &[T], one: T) -> u8 {
+    all.iter().position(|other| *other == one).expect("the list has every variant") as u8
+}
+
+fn bits(flags: [bool; 4]) -> u8 {
+    flags.iter().rev().fold(0, |bits, flag| bits << 1 | u8::from(*flag))
+}
+
+fn flags_of(bits: u8) -> [bool; 4] {
+    std::array::from_fn(|at| bits >> at & 1 == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_message_is_read_as_it_was_written() {
+        let id = TransactionId { coordinator: u64::MAX - 1, sequence: 7 };
+        for (kind, action) in KINDS.into_iter().zip(ACTIONS) {
+            let patience = Duration::from_millis(3_750);
+            let header = Header { age_us: 9, elapsed: patience * 2, patience, ..Header::of(kind, id) };
+            let (mode, version) = (Mode::Exclusive, Version::Resp3);
+            let operation =
+                Operation { action, db: 15, mode, version, touch: false, is_uncounted: true, member: 300 };
+            let mut words = header.message();
+            operation.encode(&[b"GET", b""], &mut words);
+            let mut read = WordIter { bytes: &words.bytes };
+            assert_eq!(read.next().and_then(Header::decode), Some(header));
+            assert_eq!(Operation::decode(&mut read), Some((operation, [&b"GET"[..], b""][..].into())));
+            assert_eq!(Operation::decode(&mut read), None);
+        }
+    }
+
+    #[test]
+    fn an_error_of_the_link_is_no_refusal() {
+        let conflict = Refused::Conflict(Conflict { partition: PartitionId(3), key: 99 });
+        assert_eq!(Response::decode(&Response::refusal(conflict)), Response::Refused(conflict));
+        assert_eq!(Response::decode(&Response::votes(Votes(5))), Response::Votes(Votes(5)));
+        for bytes in [&b"-INDOUBT x\r\n"[..], b"", b"D1", b"x1"] {
+            assert_eq!(Response::decode(bytes), Response::Unknown);
+        }
+    }
+}

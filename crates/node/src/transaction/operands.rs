@@ -1,0 +1,95 @@
+//! Commands that run on copies of keys which other nodes have.
+//!
+//! The copies are the effects that set the keys ([`commands::across::fetch`]), made under locks that the transaction still
+//! holds. What a command changes in them goes back to their primaries as effects.
+
+use commands::context::Touched;
+use commands::{Access, Args, Command, ReadCtx, Run, WriteCtx};
+use effect::RecordBuilder;
+use protocol::Reply;
+use stdx::{PartitionId, Wall};
+use store::Partition;
+
+/// A stand-in for a partition of another node.
+pub(crate) struct Scratch {
+    id: PartitionId,
+    pub(crate) store: Partition,
+    record: RecordBuilder,
+    touched: Vec<Touched>,
+}
+
+impl Scratch {
+    /// One for each of `ids`, which ascend, with the copies that belong to it in a cluster of so many partitions. `None` if
+    /// these are corrupt, or belong to none.
+    pub(crate) fn filled(
+        ids: impl Iterator<Item = PartitionId>,
+        copies: &[u8],
+        (partitions, hash_seed, now): (u16, u64, Wall),
+    ) -> Option<Vec<Scratch>> {
+        let empty = |id| Scratch {
+            id,
+            store: Partition::new(hash_seed),
+            record: RecordBuilder::new(),
+            touched: Vec::new(),
+        };
+        let mut all: Vec<Scratch> = ids.map(empty).collect();
+        for effect in effect::decode(copies) {
+            let effect = effect.ok()?;
+            let key = effect.key()?;
+            let at = all.binary_search_by_key(&PartitionId::of_key(key, partitions), |it| it.id).ok()?;
+            let store = &mut all[at].store;
+            store.apply(&effect, store.hash(key), now).then_some(())?;
+        }
+        Some(all)
+    }
+
+    /// One that has all copies.
+    pub(crate) fn single(copies: &[u8], hash_seed: u64, now: Wall) -> Option<Scratch> {
+        Scratch::filled([PartitionId(0)].into_iter(), copies, (1, hash_seed, now))?.pop()
+    }
+
+    pub(crate) fn access(&mut self) -> Access<'_> {
+        let Scratch { id, store, record, touched } = self;
+        Access { id: *id, store, record, touched, log: true }
+    }
+
+    /// What has been changed in it.
+    pub(crate) fn effects(&self) -> &[u8] {
+        self.record.bytes()
+    }
+
+    /// Runs a command all of whose keys are here. A blocking one that finds nothing writes no reply.
+    pub(crate) fn run(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+        (db, now): (u8, Wall),
+        reply: &mut Reply<'_>,
+    ) {
+        let run = match command.run {
+            Run::Blocking(blocking) => blocking.attempt,
+            Run::Fanout { local, .. } => *local,
+            run => run,
+        };
+        let accesses = &mut [self.access()];
+        match run {
+            Run::Read(read) => read(&mut ReadCtx::new(db, now, 1, accesses), args, reply),
+            Run::Write(write) => write(&mut WriteCtx::new(db, now, 1, accesses), args, reply),
+            _ => unreachable!("only commands on keys have operands"),
+        }
+    }
+}
+
+/// The reply and the effects in the result of a command that ran with copies: the effects stand last, and behind them their length.
+pub(crate) fn split_result(result: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (rest, len) = result.split_last_chunk()?;
+    rest.split_at_checked(rest.len().checked_sub(usize::try_from(u64::from_le_bytes(*len)).ok()?)?)
+}
+
+/// Appends the effects to the reply.
+pub(crate) fn append_effects(scratches: &[Scratch], out: &mut Vec<u8>) {
+    let start = out.len();
+    scratches.iter().for_each(|scratch| out.extend_from_slice(scratch.effects()));
+    let len = (out.len() - start) as u64;
+    out.extend_from_slice(&len.to_le_bytes());
+}

@@ -1,0 +1,236 @@
+//! How a command becomes operations at the primaries of its keys.
+//!
+//! | the command | its operations |
+//! |---|---|
+//! | has one primary | itself |
+//! | works on any subset of its keys (MGET, DEL), or on all keys | itself, on each primary's share |
+//! | moves one element (LMOVE, SMOVE) | a look at both keys, then a push and a pop: [`moves`] |
+//! | takes from, or reads, whichever key has something (BLPOP, XREAD) | itself, key by key: [`each`] |
+//! | any other | the small operands go to the primary of the large ones, and the effects back: [`copies`] |
+
+mod copies;
+mod each;
+mod moves;
+
+pub(crate) use self::each::parts_by_primary;
+
+use super::Mode;
+use super::message::{Action, Operation};
+use super::round::{Rounds, Slot};
+use crate::frame::Scope;
+use crate::merge::{ScanPlan, merge_parts};
+use crate::routing::Routing;
+use commands::generic::{scan, sort};
+use commands::table::Blocking;
+use commands::{Args, Command, Merge, Run};
+use protocol::{Reply, Version};
+use smallvec::SmallVec;
+use stdx::{PartitionId, Wall};
+
+/// A command that is being planned, and where its operations go.
+pub(crate) struct Planner<'a> {
+    pub(crate) rounds: &'a mut Rounds,
+    pub(crate) routing: &'a Routing,
+    pub(crate) wall: Wall,
+    pub(crate) hash_seed: u64,
+    pub(crate) command: &'static Command,
+    pub(crate) args: Args<'a>,
+    /// Whether a blocking command is an attempt of a client that would block.
+    pub(crate) scope: Scope,
+    /// What its operations have in common.
+    pub(crate) operation: Operation,
+}
+
+/// A command whose next operations depend on results.
+pub(crate) enum Plan {
+    Copies(Box<copies::Copies>),
+    Each(each::Each),
+    Move(Box<moves::Move>),
+}
+
+/// A command that needs no further operations.
+pub(crate) enum Answer {
+    Known(Vec<u8>),
+    Result(Slot),
+    /// For [`Merge::PerKey`], with the places of each result's elements.
+    Merged(Merge, SmallVec<[Slot; 4]>, Vec<Vec<usize>>),
+    /// Arrays or maps that are joined, or the reply if all are empty.
+    Joined(Vec<Slot>, Vec<u8>),
+    Scan(ScanPlan, Vec<Slot>),
+}
+
+/// How far a command has come.
+pub(crate) enum Next {
+    /// It goes on after the next round.
+    Wait(Plan),
+    Done(Answer),
+}
+
+impl Answer {
+    /// The reply, once the operations have run.
+    pub(crate) fn resolve(self, rounds: &mut Rounds, version: Version) -> Vec<u8> {
+        let mut take = |slots: &[Slot]| slots.iter().map(|slot| rounds.take(*slot)).collect::<Vec<_>>();
+        let mut bytes = Vec::new();
+        let reply = &mut Reply::new(&mut bytes, version);
+        match self {
+            Answer::Known(known) => return known,
+            Answer::Result(slot) => return rounds.take(slot),
+            Answer::Merged(merge, slots, places) => merge_parts(merge, &take(&slots), &places, false, reply),
+            Answer::Joined(slots, nothing) => return each::join(take(&slots)).unwrap_or(nothing),
+            Answer::Scan(plan, slots) => plan.merge(&take(&slots), reply),
+        }
+        bytes
+    }
+}
+
+impl Planner<'_> {
+    /// Adds the first operations of the command.
+    pub(crate) fn begin(&mut self) -> Next {
+        let (command, args) = (self.command, self.args);
+        self.rounds.takes_locks = true;
+        if command.run.is_everywhere() {
+            return self.everywhere();
+        }
+        if let Run::Blocking(blocking) = command.run
+            && let Err(text) = (blocking.wait)(args)
+        {
+            return self.error(&text);
+        }
+        let derives_keys = command.derives_keys() && sort::derives_keys(args);
+        let (rounds, routing) = (&*self.rounds, self.routing);
+        let partitions = partitions_of(routing, command, args);
+        let mut primaries = partitions.iter().map(|partition| rounds.primary(routing, *partition));
+        let has_one_primary = primaries.next().is_some_and(|first| primaries.all(|other| other == first));
+        match command.run {
+            _ if has_one_primary && !derives_keys => {
+                let (participant, action) = (self.include(&partitions)[0], self.action_or(Action::Run));
+                Next::Done(Answer::Result(self.run(participant, action, args.as_slice())))
+            }
+            Run::Fanout { group, merge, .. } if !partitions.is_empty() => {
+                let participants = self.include(&partitions);
+                self.fan_out(&participants, usize::from(group), merge)
+            }
+            _ => moves::begin(self)
+                .or_else(|| each::begin(self))
+                .unwrap_or_else(|| copies::begin(self, derives_keys)),
+        }
+    }
+
+    /// Goes on with the results of the last round.
+    pub(crate) fn resume(&mut self, plan: Plan) -> Next {
+        match plan {
+            Plan::Copies(copies) => copies.resume(self),
+            Plan::Each(each) => each.resume(self),
+            Plan::Move(moved) => moved.resume(self),
+        }
+    }
+
+    /// Adds a command on one key whose reply is known whatever the key holds.
+    pub(crate) fn write_blindly(&mut self) {
+        let participant = self.participant_of(self.args.at(1));
+        (self.rounds.takes_locks, self.rounds.has_writes) = (true, true);
+        self.rounds.push_blind(participant, self.operation, self.args.as_slice());
+    }
+
+    fn participant_of(&mut self, key: &[u8]) -> usize {
+        self.rounds.include(self.routing, PartitionId::of_key(key, self.routing.partitions()))
+    }
+
+    /// The participant of each partition.
+    fn include(&mut self, partitions: &[PartitionId]) -> SmallVec<[usize; 4]> {
+        partitions.iter().map(|partition| self.rounds.include(self.routing, *partition)).collect()
+    }
+
+    /// Adds an operation that writes if the command does.
+    fn run(&mut self, participant: usize, action: Action, arguments: &[&[u8]]) -> Slot {
+        self.rounds.has_writes |= Mode::of(self.command) == Mode::Exclusive;
+        self.read(participant, action, arguments)
+    }
+
+    /// Adds one that changes nothing, though it locks as the command does.
+    fn read(&mut self, participant: usize, action: Action, arguments: &[&[u8]]) -> Slot {
+        self.rounds.push(participant, Operation { action, ..self.operation }, arguments)
+    }
+
+    fn action_or(&self, plain: Action) -> Action {
+        match self.scope {
+            Scope::Attempt => Action::Attempt,
+            Scope::Reattempt => Action::Reattempt,
+            Scope::LastAttempt => Action::LastAttempt,
+            _ => plain,
+        }
+    }
+
+    fn reply(&self, write: impl FnOnce(&mut Reply<'_>)) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        write(&mut Reply::new(&mut bytes, self.operation.version));
+        bytes
+    }
+
+    fn error(&self, text: &str) -> Next {
+        Next::Done(Answer::Known(self.reply(|reply| reply.error(text))))
+    }
+
+    /// The reply of a blocking command that has found nothing: none for an attempt.
+    fn nothing(&self, blocking: &Blocking) -> Vec<u8> {
+        if self.scope.is_attempt() {
+            Vec::new()
+        } else {
+            self.reply(|reply| (blocking.nothing)(reply, false))
+        }
+    }
+
+    /// Each primary runs the command on its keys, which come with so many arguments each.
+    fn fan_out(&mut self, participants: &[usize], group: usize, merge: Merge) -> Next {
+        let (args, mut slots, mut places) = (self.args, SmallVec::new(), Vec::new());
+        for participant in 0..self.rounds.participants.len() {
+            let own = || (0..participants.len()).filter(|place| participants[*place] == participant);
+            let mut words: SmallVec<[&[u8]; 16]> = SmallVec::from_elem(args.name(), 1);
+            own().for_each(|place| words.extend(args.tail(1 + place * group).iter().take(group).copied()));
+            if words.len() > 1 {
+                slots.push(self.run(participant, Action::Run, &words));
+                places.extend((merge == Merge::PerKey).then(|| own().collect()));
+            }
+        }
+        Next::Done(Answer::Merged(merge, slots, places))
+    }
+
+    /// Every primary runs the command on all its partitions.
+    fn everywhere(&mut self) -> Next {
+        let args = self.args;
+        let checked = match self.command.run {
+            Run::Partitions { validate, .. } => validate(args),
+            _ => scan::parse_scan(args).map(drop),
+        };
+        if let Err(text) = checked {
+            return self.error(&text);
+        }
+        for partition in self.routing.all() {
+            self.rounds.include(self.routing, partition);
+        }
+        let all = 0..self.rounds.participants.len();
+        let slots: Vec<Slot> =
+            all.map(|participant| self.run(participant, Action::Run, args.as_slice())).collect();
+        Next::Done(match self.command.run {
+            Run::Partitions { merge, .. } => Answer::Merged(merge, slots.into(), Vec::new()),
+            _ => {
+                let lasts =
+                    self.rounds.participants.iter().filter_map(|it| Some(it.routes.last()?.partition));
+                Answer::Scan(
+                    ScanPlan { lasts: lasts.collect(), next: 0, partitions: self.routing.partitions() },
+                    slots,
+                )
+            }
+        })
+    }
+}
+
+/// The partition of each key of a command.
+fn partitions_of(routing: &Routing, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
+    let keys = command.key_positions(args).filter_map(|at| args.get(at));
+    keys.map(|key| PartitionId::of_key(key, routing.partitions())).collect()
+}
+
+fn is_error(reply: &[u8]) -> bool {
+    reply.first() == Some(&b'-')
+}

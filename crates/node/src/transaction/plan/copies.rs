@@ -1,0 +1,207 @@
+//! Any command on keys of several primaries: its own handler runs where all operands can be had cheaply.
+//!
+//! The first round locks the keys and fetches those that are small. If all are, the command runs at the coordinator. Else it runs
+//! at the primary that has most of the large ones, which gets copies of the rest. Changes of copies are then applied to the keys.
+
+use super::{Answer, Next, Plan, Planner};
+use crate::transaction::message::{Action, Operation};
+use crate::transaction::operands::{Scratch, split_result};
+use crate::transaction::round::Slot;
+use commands::Run;
+use commands::across::{self, Fetched};
+use commands::generic::sort;
+use effect::{Effect, RecordBuilder};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Most memory of a value that is fetched before it is known where the command runs.
+const SMALL_BYTES_MAX: u64 = 16 * 1024;
+/// Most keys that follow from the content of others (SORT with BY or GET).
+const DERIVED_KEYS_MAX: usize = 4 * 1024 * 1024;
+const TOO_MANY_KEYS: &str = "ERR BY and GET of SORT name too many keys of other slots";
+const CORRUPT: &str = "ERR a node sent a value that is corrupt";
+
+/// Such a command under way.
+#[derive(Default)]
+pub(crate) struct Copies {
+    operands: Vec<Operand>,
+    /// The keys that follow from the first one's content have not been fetched yet.
+    derives_keys: bool,
+    /// The participant that runs it, once that is known, unless the coordinator does.
+    host: Option<usize>,
+    /// Its result there.
+    ran: Option<Slot>,
+}
+
+struct Operand {
+    db: u8,
+    key: Vec<u8>,
+    participant: usize,
+    /// Only whether it exists matters.
+    is_overwritten: bool,
+    value: Value,
+}
+
+enum Value {
+    Asked(Slot),
+    /// The effect that sets it; nothing if it does not exist.
+    Copy(Vec<u8>),
+    /// Its bytes of memory.
+    Large(u64),
+}
+
+pub(super) fn begin(planner: &mut Planner<'_>, derives_keys: bool) -> Next {
+    let mut copies = Box::new(Copies { derives_keys, ..Copies::default() });
+    for across::Operand { db, key, is_overwritten } in
+        across::operands(planner.command, planner.args, planner.operation.db)
+    {
+        let bytes_max = if derives_keys && !is_overwritten { u64::MAX } else { SMALL_BYTES_MAX };
+        copies.add(planner, (db, key.to_vec()), is_overwritten, bytes_max);
+    }
+    if copies.operands.is_empty() { copies.resume(planner) } else { Next::Wait(Plan::Copies(copies)) }
+}
+
+impl Copies {
+    pub(super) fn resume(mut self: Box<Self>, planner: &mut Planner<'_>) -> Next {
+        if let Some(slot) = self.ran {
+            let result = planner.rounds.take(slot);
+            let Some((reply, effects)) = split_result(&result) else { return planner.error(CORRUPT) };
+            return finish(planner, reply.to_vec(), effects);
+        }
+        for operand in &mut self.operands {
+            let Value::Asked(slot) = operand.value else { continue };
+            operand.value = match across::fetched(&planner.rounds.take(slot)) {
+                Some(Fetched::Value(effect)) => Value::Copy(effect),
+                Some(Fetched::Large(bytes)) => Value::Large(bytes),
+                None => return planner.error(CORRUPT),
+            };
+        }
+        if std::mem::take(&mut self.derives_keys) {
+            if let Err(text) = self.add_derived(planner) {
+                return planner.error(text);
+            }
+            if self.operands.iter().any(|operand| matches!(operand.value, Value::Asked(_))) {
+                return Next::Wait(Plan::Copies(self));
+            }
+        }
+        self.host = self.host.or_else(|| self.choose_host());
+        let Some(host) = self.host else { return self.run_here(planner) };
+        let is_missing = |it: &Operand| it.participant != host && it.large_bytes().is_some();
+        if self.operands.iter().any(is_missing) {
+            for operand in self.operands.iter_mut().filter(|operand| is_missing(operand)) {
+                operand.value = fetch(planner, operand.participant, (operand.db, &operand.key), u64::MAX);
+            }
+        } else {
+            let copies = self.copies();
+            let words = [&[&copies[..]], planner.args.as_slice()].concat();
+            self.ran = Some(planner.run(host, Action::RunWithCopies, &words));
+        }
+        Next::Wait(Plan::Copies(self))
+    }
+
+    fn add(
+        &mut self,
+        planner: &mut Planner<'_>,
+        (db, key): (u8, Vec<u8>),
+        is_overwritten: bool,
+        bytes_max: u64,
+    ) {
+        let participant = planner.participant_of(&key);
+        let value = fetch(planner, participant, (db, &key), bytes_max);
+        self.operands.push(Operand { db, key, participant, is_overwritten, value });
+    }
+
+    fn add_derived(&mut self, planner: &mut Planner<'_>) -> Result<(), &'static str> {
+        let (db, source) = (planner.operation.db, planner.args.at(1));
+        let scratch = Scratch::single(&self.copies(), planner.hash_seed, planner.wall).ok_or(CORRUPT)?;
+        let entry = scratch.store.peek(db, source, scratch.store.hash(source), planner.wall);
+        let mut derived: BTreeSet<Vec<u8>> = sort::derived_keys(planner.args, entry).into_iter().collect();
+        if derived.len() > DERIVED_KEYS_MAX {
+            return Err(TOO_MANY_KEYS);
+        }
+        // The destination may be among them, and then its value matters.
+        self.operands.retain(|it| matches!(it.value, Value::Copy(_)) || !derived.contains(&it.key));
+        for operand in &self.operands {
+            derived.remove(&operand.key);
+        }
+        planner.rounds.takes_locks = true;
+        derived.into_iter().for_each(|key| self.add(planner, (db, key), false, u64::MAX));
+        Ok(())
+    }
+
+    /// The participant with the most bytes of large operands, if there are any.
+    fn choose_host(&self) -> Option<usize> {
+        let mut bytes: BTreeMap<usize, u64> = BTreeMap::new();
+        for (participant, large) in
+            self.operands.iter().filter_map(|it| Some((it.participant, it.large_bytes()?)))
+        {
+            *bytes.entry(participant).or_default() += large;
+        }
+        bytes.into_iter().max_by_key(|(_, bytes)| *bytes).map(|(participant, _)| participant)
+    }
+
+    /// The operands that the host does not have. An empty string stands for a large one that is only overwritten.
+    fn copies(&self) -> Vec<u8> {
+        let mut record = RecordBuilder::new();
+        for Operand { db, key, value, .. } in
+            self.operands.iter().filter(|it| Some(it.participant) != self.host)
+        {
+            match value {
+                Value::Copy(effect) => record.extend(effect),
+                _ => record.push(&Effect::SetString { db: *db, key, value: b"", expire_at: None }),
+            }
+        }
+        record.take()
+    }
+
+    fn run_here(&self, planner: &mut Planner<'_>) -> Next {
+        let Some(mut scratch) = Scratch::single(&self.copies(), planner.hash_seed, planner.wall) else {
+            return planner.error(CORRUPT);
+        };
+        let at = (planner.operation.db, planner.wall);
+        let reply = planner.reply(|reply| scratch.run(planner.command, planner.args, at, reply));
+        let reply = match planner.command.run {
+            Run::Blocking(blocking) if reply.is_empty() => planner.nothing(blocking),
+            _ => reply,
+        };
+        finish(planner, reply, scratch.effects())
+    }
+}
+
+impl Operand {
+    /// Its memory, if it is large and the command reads it.
+    fn large_bytes(&self) -> Option<u64> {
+        if let (Value::Large(bytes), false) = (&self.value, self.is_overwritten) {
+            Some(*bytes)
+        } else {
+            None
+        }
+    }
+}
+
+fn fetch(planner: &mut Planner<'_>, participant: usize, (db, key): (u8, &[u8]), bytes_max: u64) -> Value {
+    let operation = Operation { action: Action::Fetch, db, ..planner.operation };
+    Value::Asked(planner.rounds.push(participant, operation, &[b"FETCH", key, &bytes_max.to_le_bytes()]))
+}
+
+/// Has the primaries apply what the command has changed in the copies.
+fn finish(planner: &mut Planner<'_>, reply: Vec<u8>, effects: &[u8]) -> Next {
+    let mut changes: Vec<((u8, &[u8]), RecordBuilder)> = Vec::new();
+    for effect in effect::decode(effects) {
+        let Some((effect, key)) = effect.ok().and_then(|effect| Some((effect, effect.key()?))) else {
+            return planner.error(CORRUPT);
+        };
+        let place = (effect.db(), key);
+        if changes.last().is_none_or(|(last, _)| *last != place) {
+            changes.push((place, RecordBuilder::new()));
+        }
+        changes.last_mut().into_iter().for_each(|(_, record)| record.push(&effect));
+    }
+    for ((db, key), record) in changes {
+        let participant = planner.participant_of(key);
+        let operation = Operation { action: Action::Apply, db, ..planner.operation };
+        let words = [b"APPLY", key, record.bytes(), planner.command.name.as_bytes()];
+        planner.rounds.push_blind(participant, operation, &words);
+        planner.rounds.has_writes = true;
+    }
+    Next::Done(Answer::Known(reply))
+}

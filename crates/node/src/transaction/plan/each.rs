@@ -1,0 +1,140 @@
+//! Commands that take from the first of their keys that has something (BLPOP, LMPOP), or read all that have (XREAD).
+//!
+//! They run on neighbouring keys of one primary at a time. The keys that were found empty stay locked.
+
+use super::{Answer, Next, Plan, Planner, is_error, partitions_of};
+use crate::merge::append_elements;
+use crate::routing::Routing;
+use crate::transaction::message::Action;
+use crate::transaction::round::Slot;
+use crate::words::Words;
+use commands::across::waiting_form;
+use commands::table::{Blocking, OnSomeFn};
+use commands::{Args, Command, Run};
+use protocol::Value;
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+use stdx::PartitionId;
+
+/// Such a command under way.
+pub(crate) struct Each {
+    command: &'static Command,
+    blocking: &'static Blocking,
+    on_some: OnSomeFn,
+    stage: Stage,
+}
+
+enum Stage {
+    /// What has to be known first, with the position that each answer takes among these arguments.
+    Asking(Words, Vec<(usize, Slot)>),
+    /// One part runs, and these are left.
+    Taking(Slot, VecDeque<Words>),
+}
+
+/// `None` if the command is none of them.
+pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
+    let waiting = waiting_form(planner.command);
+    let command = waiting.unwrap_or(planner.command);
+    let Run::Blocking(blocking @ Blocking { on_some: Some(on_some), .. }) = command.run else { return None };
+    let words = match waiting {
+        Some(waiting) => [&[waiting.name.as_bytes(), b"0"], planner.args.tail(1)].concat(),
+        None => planner.args.as_slice().to_vec(),
+    };
+    let args = Args::new(&words);
+    if let Err(text) = (blocking.wait)(args) {
+        return Some(planner.error(&text));
+    }
+    let positions: Vec<usize> = command.key_positions(args).collect();
+    if positions.is_empty() {
+        return None;
+    }
+    let mut questions = Vec::new();
+    for at in positions.iter().copied() {
+        let id = at + positions.len();
+        if blocking.beforehand.zip(args.get(id)).is_some_and(|(it, id)| (it.is_needed)(id, true)) {
+            let (participant, one) = (planner.participant_of(args.at(at)), on_some(args, &[at]));
+            let one: Vec<&[u8]> = one.iter().map(Vec::as_slice).collect();
+            questions.push((id, planner.read(participant, Action::Beforehand, &one)));
+        }
+    }
+    let is_ready = questions.is_empty();
+    let each = Each {
+        command,
+        blocking,
+        on_some: *on_some,
+        stage: Stage::Asking(Words::copy_of(&words), questions),
+    };
+    Some(if is_ready { each.resume(planner) } else { Next::Wait(Plan::Each(each)) })
+}
+
+impl Each {
+    pub(super) fn resume(mut self, planner: &mut Planner<'_>) -> Next {
+        let mut parts = match &mut self.stage {
+            Stage::Asking(words, questions) => {
+                let mut words: Vec<Vec<u8>> = words.iter().map(<[u8]>::to_vec).collect();
+                for (at, slot) in questions {
+                    let answer = planner.rounds.take(*slot);
+                    let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&answer) else {
+                        return Next::Done(Answer::Known(answer));
+                    };
+                    words[*at] = id;
+                }
+                let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+                parts_by_primary(planner.routing, self.command, Args::new(&words), self.on_some).into()
+            }
+            Stage::Taking(slot, parts) => match planner.rounds.take(*slot) {
+                nothing if nothing.is_empty() => std::mem::take(parts),
+                found => return Next::Done(Answer::Known(found)),
+            },
+        };
+        planner.rounds.takes_locks = true;
+        let nothing = planner.nothing(self.blocking);
+        if !self.blocking.takes || parts.len() == 1 {
+            return Next::Done(Answer::Joined(
+                parts.iter().map(|part| self.run(planner, part, planner.action_or(Action::Try))).collect(),
+                nothing,
+            ));
+        }
+        let Some(first) = parts.pop_front() else { return Next::Done(Answer::Known(nothing)) };
+        // It does not leave an element to a client that was woken for it, only to take from a later key.
+        let action = if planner.scope.is_reattempt() { Action::LastAttempt } else { Action::Try };
+        self.stage = Stage::Taking(self.run(planner, &first, action), parts);
+        Next::Wait(Plan::Each(self))
+    }
+
+    fn run(&self, planner: &mut Planner<'_>, part: &Words, action: Action) -> Slot {
+        let words: SmallVec<[&[u8]; 16]> = part.iter().collect();
+        let args = Args::new(&words);
+        let partitions = partitions_of(planner.routing, self.command, args);
+        let participant = *planner.include(&partitions).first().expect("a part has keys");
+        planner.run(participant, action, &words)
+    }
+}
+
+/// The command on the keys of one primary each: neighbours together, so that their order stays.
+pub(crate) fn parts_by_primary(
+    routing: &Routing,
+    command: &Command,
+    args: Args<'_>,
+    on_some: OnSomeFn,
+) -> Vec<Words> {
+    let primary_of =
+        |at: &usize| routing.primary(PartitionId::of_key(args.at(*at), routing.partitions().max(1)));
+    let positions: Vec<usize> = command.key_positions(args).collect();
+    let part = |positions: &[usize]| {
+        Words::copy_of(&on_some(args, positions).iter().map(Vec::as_slice).collect::<Vec<_>>())
+    };
+    positions.chunk_by(|a, b| primary_of(a) == primary_of(b)).map(part).collect()
+}
+
+/// What the parts have found, as one reply, or the first error; `None` if there is nothing.
+pub(super) fn join(parts: Vec<Vec<u8>>) -> Option<Vec<u8>> {
+    let mut whole = Vec::new();
+    for part in parts.into_iter().filter(|part| !part.is_empty()) {
+        if is_error(&part) {
+            return Some(part);
+        }
+        append_elements(&mut whole, part);
+    }
+    Some(whole).filter(|whole| !whole.is_empty())
+}

@@ -1,0 +1,95 @@
+//! LMOVE, SMOVE and their like between two primaries: only the element travels, however large the collections are.
+
+use super::{Answer, Next, Plan, Planner, is_error};
+use crate::frame::Scope;
+use crate::transaction::message::{Action, Operation};
+use crate::transaction::round::Slot;
+use commands::Run;
+use commands::across::{Transfer, transfer};
+use protocol::Value;
+
+/// The keys are being looked at.
+pub(crate) struct Move {
+    transfer: Transfer,
+    /// The element of a list, or whether the set has it.
+    found: Answer,
+    /// The lengths of destination and source, or WRONGTYPE.
+    destination: Option<Slot>,
+    source: Option<Slot>,
+}
+
+/// `None` if the command moves no element.
+pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
+    let args = planner.args;
+    let transfer = match transfer(planner.command, args)? {
+        Ok(transfer) => transfer,
+        Err(text) => return Some(planner.error(&text.to_string())),
+    };
+    let from = planner.participant_of(args.at(1));
+    let look =
+        if matches!(planner.scope, Scope::Attempt | Scope::Reattempt) { Action::Peek } else { Action::Run };
+    let found =
+        planner.read(from, look, &[transfer.look, args.at(1), transfer.index.unwrap_or_else(|| args.at(3))]);
+    // Idle consumers ask again and again, and need nothing of the destination for that.
+    let destination = (!planner.scope.is_attempt()).then(|| look_at_destination(planner, &transfer));
+    let source =
+        transfer.index.is_none().then(|| planner.read(from, Action::Run, &[transfer.len, args.at(1)]));
+    Some(Next::Wait(Plan::Move(Box::new(Move {
+        transfer,
+        found: Answer::Result(found),
+        destination,
+        source,
+    }))))
+}
+
+fn look_at_destination(planner: &mut Planner<'_>, transfer: &Transfer) -> Slot {
+    let (args, to) = (planner.args, planner.participant_of(planner.args.at(2)));
+    planner.read(to, Action::Run, &[transfer.len, args.at(2)])
+}
+
+impl Move {
+    pub(super) fn resume(self, planner: &mut Planner<'_>) -> Next {
+        let found = self.found.resolve(planner.rounds, planner.operation.version);
+        let has_source = self.source.is_some_and(|slot| planner.rounds.take(slot) != b":0\r\n");
+        let decoded = protocol::decode(&found).ok().flatten().map(|(value, _)| value);
+        let args = planner.args;
+        let element = match (&decoded, planner.command.run) {
+            (Some(Value::Bulk(element)), _) => Some(&element[..]),
+            (Some(Value::Integer(1)), _) => Some(args.at(3)),
+            // To a client that has blocked, a key of another type is one that has nothing.
+            (Some(Value::Error(_)), _) if !planner.scope.is_reattempt() => {
+                return Next::Done(Answer::Known(found));
+            }
+            (_, Run::Blocking(blocking)) => return Next::Done(Answer::Known(planner.nothing(blocking))),
+            _ => None,
+        };
+        let Some(destination) = self.destination.map(|slot| planner.rounds.take(slot)) else {
+            planner.rounds.takes_locks = true;
+            let destination = Some(look_at_destination(planner, &self.transfer));
+            return Next::Wait(Plan::Move(Box::new(Move {
+                found: Answer::Known(found),
+                destination,
+                ..self
+            })));
+        };
+        // The type of the destination matters if there is a source, though that may lack the element.
+        if is_error(&destination) && (element.is_some() || has_source) {
+            return Next::Done(Answer::Known(destination));
+        }
+        if let Some(element) = element {
+            let (from, to) = (planner.participant_of(args.at(1)), planner.participant_of(args.at(2)));
+            let (operation, take) = (
+                Operation { action: Action::Run, ..planner.operation },
+                [self.transfer.take, args.at(1), element],
+            );
+            planner.rounds.push_blind(to, operation, &[self.transfer.add, args.at(2), element]);
+            planner.rounds.push_blind(
+                from,
+                operation,
+                &take[..if self.transfer.index.is_some() { 2 } else { 3 }],
+            );
+            planner.rounds.has_writes = true;
+        }
+        Next::Done(Answer::Known(found))
+    }
+}

@@ -1,0 +1,159 @@
+//! A coordinator's view of one attempt: its participants, the operations of the next round, and the results so far.
+//!
+//! Operations are only collected until a result is needed. So requests whose parts do not depend on each other are one round,
+//! which ends with the prepare.
+
+use super::message::{End, Header, Kind, Operation, encode_partitions};
+use crate::frame::Route;
+use crate::routing::Routing;
+use crate::words::{WordIter, Words};
+use smallvec::SmallVec;
+use stdx::{NodeId, PartitionId};
+
+/// Where the result of an operation will be.
+pub(crate) type Slot = usize;
+
+/// A node that is primary of partitions of the transaction.
+pub(crate) struct Participant {
+    pub(crate) node: NodeId,
+    /// Ascending, each under the reign in which it was first used.
+    pub(crate) routes: SmallVec<[Route; 1]>,
+    /// Those of the next round, or of the one under way.
+    operations: Words,
+    slots: SmallVec<[Option<Slot>; 4]>,
+    has_room: bool,
+}
+
+impl Participant {
+    fn place_of(&self, partition: PartitionId) -> Result<usize, usize> {
+        self.routes.binary_search_by_key(&partition, |route| route.partition)
+    }
+}
+
+/// The rounds of one attempt.
+#[derive(Default)]
+pub(crate) struct Rounds {
+    pub(crate) participants: Vec<Participant>,
+    results: Vec<Vec<u8>>,
+    /// Rounds that have been sent.
+    pub(crate) sent: u32,
+    pub(crate) has_writes: bool,
+    /// Every participant has to be below `maxmemory`.
+    pub(crate) needs_room: bool,
+    /// An operation of the next round may take a lock that the transaction does not hold.
+    pub(crate) takes_locks: bool,
+    /// A partition has no primary.
+    pub(crate) is_unavailable: bool,
+    queued_bytes: usize,
+}
+
+impl Rounds {
+    /// The node that the transaction asks about a partition.
+    pub(crate) fn primary(&self, routing: &Routing, partition: PartitionId) -> Option<NodeId> {
+        let known = self.participants.iter().find(|it| it.place_of(partition).is_ok());
+        known.map(|it| it.node).or_else(|| routing.primary(partition))
+    }
+
+    /// Makes a partition part of the transaction, which has to lock something there; gives the place of its participant.
+    pub(crate) fn include(&mut self, routing: &Routing, partition: PartitionId) -> usize {
+        if let Some(at) = self.participants.iter().position(|it| it.place_of(partition).is_ok()) {
+            return at;
+        }
+        self.is_unavailable |= routing.primary(partition).is_none();
+        let node = routing.primary(partition).unwrap_or(routing.me);
+        let at = self.participants.iter().position(|it| it.node == node).unwrap_or_else(|| {
+            let (routes, operations, slots) = Default::default();
+            self.participants.push(Participant { node, routes, operations, slots, has_room: false });
+            self.participants.len() - 1
+        });
+        let participant = &mut self.participants[at];
+        let (Ok(place) | Err(place)) = participant.place_of(partition);
+        participant.routes.insert(place, routing.route(partition));
+        at
+    }
+
+    /// Adds an operation to the next round.
+    pub(crate) fn push(&mut self, participant: usize, operation: Operation, arguments: &[&[u8]]) -> Slot {
+        self.results.push(Vec::new());
+        self.add(participant, operation, arguments, Some(self.results.len() - 1));
+        self.results.len() - 1
+    }
+
+    /// The same for one whose result is known, or of no interest.
+    pub(crate) fn push_blind(&mut self, participant: usize, operation: Operation, arguments: &[&[u8]]) {
+        self.add(participant, operation, arguments, None);
+    }
+
+    fn add(&mut self, participant: usize, operation: Operation, arguments: &[&[u8]], slot: Option<Slot>) {
+        let participant = &mut self.participants[participant];
+        let before = participant.operations.len_bytes();
+        operation.encode(arguments, &mut participant.operations);
+        participant.slots.push(slot);
+        self.queued_bytes += participant.operations.len_bytes() - before;
+    }
+
+    /// Bytes of the operations of the next round.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.queued_bytes
+    }
+
+    /// Whether the next round may take a lock.
+    pub(crate) fn takes_more_locks(&self) -> bool {
+        self.takes_locks && self.queued_bytes > 0
+    }
+
+    /// All partitions of the transaction.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        self.participants.iter().flat_map(|it| it.routes.iter().map(|route| route.partition))
+    }
+
+    /// The participants that take part in a round with this end: in the last one, all.
+    pub(crate) fn addressed(&self, end: End) -> SmallVec<[usize; 4]> {
+        let is_addressed = |at: &usize| end != End::Continue || !self.participants[*at].slots.is_empty();
+        (0..self.participants.len()).filter(is_addressed).collect()
+    }
+
+    /// The step of one participant.
+    pub(crate) fn step(&mut self, participant: usize, header: Header) -> Words {
+        let is_last = matches!(header.kind, Kind::Step(End::Prepare | End::Decide));
+        let partitions = if is_last { encode_partitions(self.partitions()) } else { SmallVec::new() };
+        let participant = &mut self.participants[participant];
+        let needs_room = self.needs_room && !std::mem::replace(&mut participant.has_room, true);
+        let mut words = Header { needs_room, ..header }.message();
+        words.push(&partitions);
+        words.append(&std::mem::take(&mut participant.operations));
+        words
+    }
+
+    /// All steps of a round have been made.
+    pub(crate) fn round_sent(&mut self) {
+        (self.sent, self.queued_bytes, self.takes_locks) = (self.sent + 1, 0, false);
+    }
+
+    /// Takes the results of a participant's step; false if some are missing.
+    pub(crate) fn take_results(&mut self, participant: usize, results: &[u8]) -> bool {
+        let mut results = WordIter { bytes: results };
+        for slot in std::mem::take(&mut self.participants[participant].slots) {
+            let Some(result) = results.next() else { return false };
+            if let Some(slot) = slot {
+                self.results[slot] = result.to_vec();
+            }
+        }
+        true
+    }
+
+    /// A result that has come; it can be taken once.
+    pub(crate) fn take(&mut self, slot: Slot) -> Vec<u8> {
+        std::mem::take(&mut self.results[slot])
+    }
+
+    /// The slot of the next operation.
+    pub(crate) fn next_slot(&self) -> Slot {
+        self.results.len()
+    }
+
+    /// The results from this slot on have all been taken.
+    pub(crate) fn free_from(&mut self, slot: Slot) {
+        self.results.truncate(slot);
+    }
+}

@@ -1,0 +1,394 @@
+//! A coordinator sends the rounds of a transaction, and acts on what comes of them: go on, commit, start again or give up.
+
+use super::execution::Pause;
+use crate::frame::{Request, Route, Scope, Words};
+use crate::stats::Counter;
+use crate::target::{Delivery, Key, Owner, Target};
+use crate::transaction::TransactionId;
+use crate::transaction::group::{Attempt, Group, Phase};
+use crate::transaction::member::Member;
+use crate::transaction::message::{End, Header, Kind, Refused, Response};
+use crate::transaction::round::Rounds;
+use crate::worker::gather::{self, Gathering};
+use crate::worker::{CLUSTER_DOWN, FENCED, IN_DOUBT, NO_QUORUM, TRY_AGAIN, UPGRADING, Worker, locked_out};
+use commands::error::TOO_MUCH;
+use protocol::Version;
+use smallvec::SmallVec;
+use std::time::Duration;
+use stdx::{Mono, NodeId, PartitionId, planted};
+
+/// How long scripts run at a time when their transaction starts, or a round has ended.
+const SLICE: Duration = Duration::from_millis(1);
+/// Longest that the requests of several clients wait for a lock together, or for the scripts among them.
+const SHARED_PATIENCE: Duration = Duration::from_millis(100);
+const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
+/// How often a request gets new time because an attempt has failed after a long run.
+const EXTENSIONS_MAX: u8 = 3;
+/// The clocks of two nodes may differ in speed by this share.
+const DRIFT_SHARE: u32 = 10;
+
+/// What is next for a transaction.
+enum Turn {
+    Plan,
+    /// The responses of a round with this end have come.
+    Responses(End, Vec<Vec<u8>>),
+    Wait(Phase),
+    /// The attempt is undone, and another one made if that is of use.
+    Retry(Refused),
+    /// It is undone, and its requests get this reply.
+    Fail(Vec<u8>),
+    Ended,
+}
+
+impl Worker {
+    pub(super) fn start(&mut self, key: Key) {
+        let Some(mut group) = self.take_group(key) else { return };
+        self.close_group(key, &group);
+        let turn = self.begin_attempt(&mut group);
+        self.drive(key, group, turn, self.now + SLICE);
+    }
+
+    /// The round of a transaction is over, or one participant has refused it.
+    pub(in crate::worker) fn round_ended(&mut self, key: Key, responses: Vec<Vec<u8>>) {
+        let Some(group) = self.take_group(key) else { return };
+        let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
+        self.now = self.shared.clock.mono();
+        self.drive(key, group, Turn::Responses(end, responses), self.now + SLICE);
+    }
+
+    /// Lets a script that has yielded run until `until`.
+    pub(super) fn resume(&mut self, key: Key, until: Mono) {
+        if let Some(group) = self.take_group(key) {
+            self.drive(key, group, Turn::Plan, until);
+        }
+    }
+
+    fn take_group(&mut self, key: Key) -> Option<Box<Group>> {
+        self.transactions.groups.get_mut(key)?.take()
+    }
+
+    fn drive(&mut self, key: Key, mut group: Box<Group>, mut turn: Turn, until: Mono) {
+        loop {
+            turn = match turn {
+                Turn::Plan => self.plan(key, &mut group, until),
+                Turn::Responses(end, responses) => self.take_responses(&mut group, end, &responses),
+                Turn::Retry(refused) => self.retry_group(&mut group, refused),
+                Turn::Fail(reply) => {
+                    self.abort(&mut group, Kind::Abort);
+                    self.answer_all(&mut group, &reply)
+                }
+                Turn::Ended => return self.remove_group(key, &group),
+                Turn::Wait(phase) => {
+                    if phase == Phase::Yielded {
+                        self.transactions.yielded.push_back(key);
+                    }
+                    group.phase = phase;
+                    *self.transactions.groups.get_mut(key).expect("it is removed only here") = Some(group);
+                    return;
+                }
+            };
+        }
+    }
+
+    fn begin_attempt(&mut self, group: &mut Group) -> Turn {
+        self.transactions.last_id.sequence += 1;
+        group.attempt = Attempt {
+            id: self.transactions.last_id,
+            began_at: self.now,
+            began_us: self.shared.clock.wall_us(),
+            heartbeat_at: self.now + HEARTBEAT_PERIOD,
+            is_unlocked: !group.needs_locks && group.members.iter().all(Member::may_go_unlocked),
+            ..Attempt::default()
+        };
+        if self.shared.is_cut_off() {
+            return Turn::Fail(NO_QUORUM.to_vec());
+        }
+        if group.members.iter().any(Member::has_scripts) && !self.transactions.interpreters.has_room() {
+            if self.now < group.members[0].deadline {
+                return Turn::Wait(Phase::BackingOff);
+            }
+            return Turn::Fail(locked_out(crate::transaction::locks::Blocker::Running).to_vec());
+        }
+        Turn::Plan
+    }
+
+    fn plan(&mut self, key: Key, group: &mut Group, until: Mono) -> Turn {
+        let planned = self.plan_group(group, until);
+        let Attempt { rounds, is_unlocked, script_time, began_at, .. } = &group.attempt;
+        let is_slow = !script_time.is_zero() && self.now.since(*began_at) > SHARED_PATIENCE;
+        let end = match planned {
+            Err(_) if is_slow && group.client().is_none() => return Turn::Retry(Refused::Unavailable),
+            Err(Pause::Failed(_)) if group.client().is_none() => return Turn::Retry(Refused::Unavailable),
+            Err(Pause::Failed(reply)) => return Turn::Fail(reply),
+            Err(Pause::Yield) => return Turn::Wait(Phase::Yielded),
+            Ok(()) if rounds.participants.is_empty() => return self.succeed(group, false),
+            Ok(()) if *is_unlocked && rounds.sent > 0 && rounds.queued_bytes() == 0 => {
+                return self.succeed(group, false);
+            }
+            _ if *is_unlocked && rounds.sent > 0 => return Turn::Retry(Refused::NeedsLocks),
+            _ if *is_unlocked => End::Unlocked,
+            Err(Pause::Round) => End::Continue,
+            // No lock is released before the last one has been taken.
+            Ok(()) if !rounds.has_writes && rounds.takes_more_locks() && rounds.participants.len() > 1 => {
+                End::Continue
+            }
+            Ok(()) if !rounds.has_writes => End::Validate,
+            Ok(()) if rounds.participants.len() == 1 => End::Decide,
+            Ok(()) => End::Prepare,
+        };
+        self.send_round(key, group, end)
+    }
+
+    fn send_round(&mut self, key: Key, group: &mut Group, end: End) -> Turn {
+        let (me, client) = (self.routing.me, group.client());
+        let rounds = &group.attempt.rounds;
+        if !self.shared.has_transactions() && rounds.participants.iter().any(|it| it.node != me) {
+            return Turn::Fail(UPGRADING.to_vec());
+        }
+        // This node first: what it refuses, the others need not hear of.
+        let mut addressed = rounds.addressed(end);
+        addressed.sort_by_key(|at| rounds.participants[*at].node != me);
+        let asker = client.unwrap_or_else(|| self.nobody());
+        let mut nodes = addressed.iter().map(|at| rounds.participants[*at].node);
+        if rounds.is_unavailable || !nodes.all(|node| node == me || self.way_to(node, asker).is_some()) {
+            return Turn::Retry(Refused::Unavailable);
+        }
+        let header = Header {
+            age_us: group.age_us,
+            holds_locks: rounds.sent > 0 || addressed.len() > 1,
+            has_all_locks: !rounds.takes_locks || end == End::Decide,
+            elapsed: self.now.since(group.attempt.began_at),
+            patience: if client.is_some() {
+                self.shared.config.forward_timeout * 3 / 4
+            } else {
+                SHARED_PATIENCE
+            },
+            ..Header::of(Kind::Step(end), group.attempt.id)
+        };
+        let gathering = self.gatherings.insert(Gathering::new(
+            asker,
+            Version::Resp2,
+            gather::Kind::Round(key),
+            addressed.len(),
+        ));
+        let is_alone = addressed.len() == 1;
+        group.attempt.addressed.clone_from(&addressed);
+        for (part, at) in addressed.into_iter().enumerate() {
+            let words = group.attempt.rounds.step(at, header);
+            let participant = &group.attempt.rounds.participants[at];
+            let (node, routes) = (participant.node, participant.routes.clone());
+            let target = self.target(Owner::Gathering(gathering), part as u64);
+            if node != me {
+                self.send_message(node, routes, words, target);
+                continue;
+            }
+            let clients = group.members.iter().map(|member| member.target).collect();
+            match self.take_local_message(&words, routes, clients, target) {
+                Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
+                    self.gatherings.remove(gathering);
+                    group.attempt.rounds.round_sent();
+                    return Turn::Responses(end, vec![response]);
+                }
+                Some(response) => self.deliveries.push_back((target, Delivery::Bytes(response))),
+                None => {}
+            }
+        }
+        self.stat(Counter::TransactionRounds, 1);
+        group.attempt.rounds.round_sent();
+        Turn::Wait(Phase::Round(end))
+    }
+
+    fn take_responses(&mut self, group: &mut Group, end: End, responses: &[Vec<u8>]) -> Turn {
+        let attempt = &mut group.attempt;
+        let (mut is_unknown, mut is_committed, mut unchanged) = (false, false, Duration::MAX);
+        for (at, bytes) in attempt.addressed.iter().zip(responses) {
+            match response_of(bytes) {
+                Response::Refused(refused) => return Turn::Retry(refused),
+                Response::Done { is_committed: has_committed, unchanged_for, results } => {
+                    is_unknown |= !attempt.rounds.take_results(*at, results);
+                    (is_committed, unchanged) = (has_committed, unchanged.min(unchanged_for));
+                }
+                Response::Unknown | Response::Votes(_) => is_unknown = true,
+            }
+        }
+        let round_trip = self.now.since(attempt.began_at);
+        match end {
+            End::Prepare | End::Decide if is_unknown && !planted("abort-what-is-in-doubt") => {
+                self.stat(Counter::InDoubt, group.members.len() as u64);
+                self.abort(group, Kind::Abandon);
+                self.answer_all(group, IN_DOUBT)
+            }
+            _ if is_unknown => Turn::Retry(Refused::Unavailable),
+            End::Unlocked
+                if unchanged <= round_trip + round_trip / DRIFT_SHARE
+                    && !planted("trust-an-unlocked-read") =>
+            {
+                Turn::Retry(Refused::NeedsLocks)
+            }
+            End::Continue | End::Unlocked => Turn::Plan,
+            End::Validate => self.succeed(group, false),
+            End::Prepare | End::Decide => self.succeed(group, !is_committed),
+        }
+    }
+
+    /// The transaction has committed. If it `is_prepared`, its participants have yet to hear of that.
+    fn succeed(&mut self, group: &mut Group, is_prepared: bool) -> Turn {
+        if is_prepared {
+            self.send_commit(group);
+        }
+        self.outgoing.append(&mut group.attempt.outgoing);
+        self.published.append(&group.attempt.published);
+        for member in &mut group.members {
+            let stats = self.shared.stats.of(self.index);
+            let reply = member.reply(&mut group.attempt.rounds, |statement, reply| {
+                stats.ran(statement.command.index(), 1, 0, u64::from(reply.starts_with(b"-")));
+                reply.strip_prefix(b"-").into_iter().for_each(|error| stats.error(error));
+            });
+            self.note_script_outcome(member, &group.attempt, is_prepared);
+            self.answer_member(member, reply);
+        }
+        Turn::Ended
+    }
+
+    fn send_commit(&mut self, group: &Group) {
+        let Attempt { id, rounds, .. } = &group.attempt;
+        let kind = gather::Kind::Commit(*id, rounds.partitions().collect());
+        let asker = group.client().unwrap_or_else(|| self.nobody());
+        let gathering =
+            self.gatherings.insert(Gathering::new(asker, Version::Resp2, kind, rounds.participants.len()));
+        for (part, participant) in (0..).zip(&rounds.participants) {
+            let (words, target) =
+                (Header::of(Kind::Commit, *id).message(), self.target(Owner::Gathering(gathering), part));
+            self.note_part(crate::worker::tracking::Part::Gathering(gathering), target);
+            self.send_message(participant.node, participant.routes.clone(), words, target);
+        }
+    }
+
+    /// The participants have answered a commit. If all have it on their replicas, none will ask for the outcome.
+    pub(in crate::worker) fn commit_ended(
+        &mut self,
+        id: TransactionId,
+        partitions: &[PartitionId],
+        responses: &[Vec<u8>],
+    ) {
+        if responses.iter().all(|bytes| matches!(Response::decode(bytes), Response::Done { .. })) {
+            self.transactions.forgettable.extend(partitions.iter().map(|partition| (*partition, id)));
+        }
+    }
+
+    fn retry_group(&mut self, group: &mut Group, refused: Refused) -> Turn {
+        let has_run_long = self.now.since(group.attempt.began_at) >= self.shared.config.forward_timeout / 2
+            && !group.attempt.script_time.is_zero();
+        self.abort(group, Kind::Abort);
+        self.stat(Counter::TransactionRetries, 1);
+        group.needs_locks |= refused == Refused::NeedsLocks;
+        match refused {
+            Refused::Conflict(conflict) => (group.conflict, group.locks_exclusively) = (Some(conflict), true),
+            Refused::NeedsLocks => {}
+            _ if group.client().is_none() => {
+                for part in group.split() {
+                    let key = self.transactions.groups.insert(Some(Box::new(part)));
+                    self.transactions.ready.push_back(key);
+                }
+                return Turn::Ended;
+            }
+            Refused::Full => group.members.iter_mut().for_each(|member| member.is_full = true),
+            Refused::TooLarge => return self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes()),
+            Refused::TimedOut(blocker) => return self.answer_all(group, locked_out(blocker)),
+            Refused::Unavailable if has_run_long && group.extensions < EXTENSIONS_MAX => {
+                (group.members[0].deadline, group.extensions) = (self.deadline(), group.extensions + 1);
+                return Turn::Wait(Phase::BackingOff);
+            }
+            Refused::Unavailable if self.now < group.members[0].deadline => {
+                return Turn::Wait(Phase::BackingOff);
+            }
+            Refused::Unavailable => {
+                return self.answer_all(group, if self.shared.is_fenced() { FENCED } else { CLUSTER_DOWN });
+            }
+        }
+        self.begin_attempt(group)
+    }
+
+    /// Ends an attempt that has not committed, or may not have.
+    fn abort(&mut self, group: &mut Group, kind: Kind) {
+        for member in &mut group.members {
+            if let Some(script) = std::mem::take(&mut member.progress).script {
+                self.abandon_script(*script);
+            }
+        }
+        let rounds = std::mem::take(&mut group.attempt.rounds);
+        if rounds.sent > 0 && !group.attempt.is_unlocked {
+            self.tell_participants(&rounds, Header::of(kind, group.attempt.id));
+        }
+    }
+
+    fn answer_all(&mut self, group: &mut Group, reply: &[u8]) -> Turn {
+        group.members.iter().for_each(|member| self.answer_member(member, reply.to_vec()));
+        Turn::Ended
+    }
+
+    fn answer_member(&mut self, member: &Member, reply: Vec<u8>) {
+        if let (Owner::Connection(connection), [script]) = (member.target.owner, &member.statements[..])
+            && script.is_script()
+            && member.scope != Scope::Transaction
+        {
+            let (words, nanos) = (Words::copy_of(&script.arguments()), self.now.0 - member.arrived_at.0);
+            self.account_late(connection, (script.command, &words), nanos, &reply);
+        }
+        self.deliveries.push_back((member.target, Delivery::Bytes(reply)));
+    }
+
+    /// Keeps participants from taking a transaction that lasts long for one whose coordinator has failed.
+    pub(super) fn send_heartbeats(&mut self) {
+        for key in self.transactions.groups.keys() {
+            let Some(mut group) = self.take_group(key) else { continue };
+            let attempt = &mut group.attempt;
+            if attempt.rounds.sent > 0 && !attempt.is_unlocked && self.now >= attempt.heartbeat_at {
+                attempt.heartbeat_at = self.now + HEARTBEAT_PERIOD;
+                self.tell_participants(&attempt.rounds, Header::of(Kind::Heartbeat, attempt.id));
+            }
+            *self.transactions.groups.get_mut(key).expect("it was there a moment ago") = Some(group);
+        }
+    }
+
+    /// Sends a message whose reply is of no interest: participants recover from its loss.
+    fn tell_participants(&mut self, rounds: &Rounds, header: Header) {
+        for participant in &rounds.participants {
+            if participant.node == self.routing.me || self.shared.has_transactions() {
+                self.send_message(
+                    participant.node,
+                    participant.routes.clone(),
+                    header.message(),
+                    self.nobody(),
+                );
+            }
+        }
+    }
+
+    /// Sends a message to a participant, which may be this node. Its response is delivered to `target`.
+    pub(super) fn send_message(
+        &mut self,
+        node: NodeId,
+        routes: SmallVec<[Route; 1]>,
+        words: Words,
+        target: Target,
+    ) {
+        let response = if node == self.routing.me {
+            self.take_local_message(&words, routes, SmallVec::new(), target)
+        } else if let Some(way) = self.way_to(node, target) {
+            let (version, partitions) = (Version::Resp2, Vec::new());
+            let request = Request { scope: Scope::Transact, db: 0, version, touch: false, partitions, words };
+            self.forward(way, routes, request, target, self.deadline());
+            None
+        } else {
+            Some(TRY_AGAIN.to_vec())
+        };
+        self.deliveries.extend(response.map(|response| (target, Delivery::Bytes(response))));
+    }
+}
+
+/// A participant's response, or what the link says in its place. Only a step that was never run gets TRYAGAIN, or one that has not
+/// written.
+fn response_of(bytes: &[u8]) -> Response<'_> {
+    if bytes == TRY_AGAIN { Response::Refused(Refused::Unavailable) } else { Response::decode(bytes) }
+}

@@ -1,0 +1,165 @@
+//! A coordinator turns the requests of a transaction into operations, as far as it can without results.
+
+use crate::frame::Scope;
+use crate::target::Target;
+use crate::transaction::Mode;
+use crate::transaction::group::{Attempt, Group};
+use crate::transaction::member::Member;
+use crate::transaction::message::{Action, Operation};
+use crate::transaction::plan::{Next, Planner};
+use crate::transaction::round::Rounds;
+use crate::worker::multi::wire::encode_token;
+use crate::worker::{OUT_OF_MEMORY, Worker};
+use commands::transaction::EXEC_REFUSED;
+use commands::{Args, Command};
+use protocol::Reply;
+use stdx::{Mono, PartitionId, Wall};
+
+/// Why planning has stopped.
+pub(super) enum Pause {
+    /// Results are needed, or enough operations have collected.
+    Round,
+    /// A script has used up its time slice.
+    Yield,
+    /// A script was killed, or cannot run: the request is undone and answered so.
+    Failed(Vec<u8>),
+}
+
+/// What the operations of one request have in common.
+#[derive(Clone, Copy)]
+pub(super) struct Context {
+    pub(super) operation: Operation,
+    pub(super) scope: Scope,
+    pub(super) target: Target,
+    pub(super) is_full: bool,
+    /// When the attempt began: time stands still for it.
+    pub(super) wall: Wall,
+    /// The end of the time slice.
+    pub(super) until: Mono,
+}
+
+impl Worker {
+    /// Plans as far as possible; `Ok` if nothing but the last round is left.
+    pub(super) fn plan_group(&mut self, group: &mut Group, until: Mono) -> Result<(), Pause> {
+        let Group { members, attempt, .. } = group;
+        let times = (Wall(attempt.began_us / 1_000), until);
+        if let Some(conflict) = group.conflict.take() {
+            let operation = context_of(&members[0], 0, Mode::exclusive_if(group.writes), times).operation;
+            let participant = attempt.rounds.include(&self.routing, conflict.partition);
+            let lock = Operation { action: Action::Lock, ..operation };
+            attempt.rounds.push_blind(participant, lock, &[&conflict.to_bytes()]);
+            return Err(Pause::Round);
+        }
+        while let Some(member) = members.get_mut(attempt.at) {
+            let mode = Mode::exclusive_if(group.locks_exclusively && member.writes());
+            self.plan_member(member, attempt, context_of(member, attempt.at, mode, times))?;
+            attempt.at += 1;
+        }
+        Ok(())
+    }
+
+    fn plan_member(
+        &mut self,
+        member: &mut Member,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<(), Pause> {
+        if !std::mem::replace(&mut member.progress.has_begun, true) {
+            self.begin_member(member, &mut attempt.rounds, context)?;
+        }
+        let progress = &mut member.progress;
+        if progress.comparisons.drain(..).any(|slot| attempt.rounds.take(slot).is_empty()) {
+            Reply::new(progress.refusal.insert(Vec::new()), member.version).null_array();
+        }
+        while let Some(statement) =
+            member.statements.get(progress.answers.len()).filter(|_| progress.refusal.is_none())
+        {
+            let context =
+                Context { operation: Operation { db: statement.db, ..context.operation }, ..context };
+            if statement.is_script() {
+                let answer = self.run_suspended(statement, &mut progress.script, attempt, context)?;
+                progress.answers.push(answer);
+                continue;
+            }
+            let words = statement.arguments();
+            let mut planner =
+                self.planner(&mut attempt.rounds, statement.command, Args::new(&words), context);
+            match progress.plan.take().map(|plan| planner.resume(plan)).unwrap_or_else(|| planner.begin()) {
+                Next::Done(answer) => progress.answers.push(answer),
+                Next::Wait(plan) => {
+                    progress.plan = Some(plan);
+                    return Err(Pause::Round);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks at memory, and has the watched keys compared.
+    fn begin_member(&self, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
+        if member.needs_room() && member.is_full {
+            let prefix = if member.scope == Scope::Transaction { EXEC_REFUSED } else { "" };
+            let refusal = member.progress.refusal.insert(Vec::new());
+            Reply::new(refusal, member.version).error(&format!("{prefix}{OUT_OF_MEMORY}"));
+            return Ok(());
+        }
+        rounds.needs_room |= member.needs_room();
+        if member.watches.is_empty() {
+            return Ok(());
+        }
+        let mode = Mode::exclusive_if(member.writes());
+        for watched in &member.watches {
+            let partition = PartitionId::of_key(&watched.key, self.routing.partitions());
+            let participant = rounds.include(&self.routing, partition);
+            let operation = Operation { action: Action::Watch, db: watched.db, mode, ..context.operation };
+            let words = [&encode_token(&watched.token)[..], &watched.key];
+            member.progress.comparisons.push(rounds.push(participant, operation, &words));
+        }
+        Err(Pause::Round)
+    }
+
+    pub(super) fn planner<'a>(
+        &'a self,
+        rounds: &'a mut Rounds,
+        command: &'static Command,
+        args: Args<'a>,
+        context: Context,
+    ) -> Planner<'a> {
+        Planner {
+            rounds,
+            routing: &self.routing,
+            wall: context.wall,
+            hash_seed: self.shared.hash_seed(),
+            command,
+            args,
+            scope: context.scope,
+            operation: Operation {
+                mode: context.operation.mode.max(Mode::of(command)),
+                is_uncounted: Mode::of(command) == Mode::Exclusive,
+                ..context.operation
+            },
+        }
+    }
+}
+
+/// `mode` is the least in which its keys are locked.
+fn context_of(member: &Member, at: usize, mode: Mode, (wall, until): (Wall, Mono)) -> Context {
+    let Member { version, touch, scope, target, is_full, .. } = *member;
+    let member = u16::try_from(at).expect("a group is small");
+    Context {
+        operation: Operation {
+            action: Action::Run,
+            db: 0,
+            mode,
+            version,
+            touch,
+            is_uncounted: false,
+            member,
+        },
+        scope,
+        target,
+        is_full,
+        wall,
+        until,
+    }
+}

@@ -1,0 +1,174 @@
+//! Participants end the transactions of coordinators that they no longer hear from.
+//!
+//! A branch that is not prepared is undone: without its prepare record nothing can have committed. For one that is, the primary
+//! asks every participant, itself included:
+//!
+//! | votes | outcome |
+//! |---|---|
+//! | one has committed, or all are prepared | commit |
+//! | one has no record | abort: it has promised never to prepare |
+//! | some do not answer | ask again |
+//!
+//! "No record" cannot mean "committed and forgotten" to a partition that is still prepared: an outcome is forgotten only when every
+//! participant has it on its replicas. The coordinator says so. Where it does not, the same question finds out.
+
+use crate::frame::Route;
+use crate::partition::State;
+use crate::stats::Counter;
+use crate::target::Owner;
+use crate::transaction::TransactionId;
+use crate::transaction::branch::{Vote, Votes};
+use crate::transaction::message::{Header, Kind, Response, encode_outcome};
+use crate::worker::Worker;
+use crate::worker::dispatch::Routes;
+use crate::worker::gather::{self, Gathering};
+use protocol::Version;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stdx::{NodeId, PartitionId, planted};
+
+/// A branch that is not prepared is undone when its coordinator has been silent for so long.
+const RUNNING_SILENCE_MAX: Duration = Duration::from_secs(3);
+/// The participants are asked about one that is. That undoes nothing that a slow coordinator has decided.
+const PREPARED_SILENCE_MAX: Duration = Duration::from_secs(1);
+/// They are asked whether an outcome is still needed when it has been kept for so long.
+const OUTCOME_AGE_MAX: Duration = Duration::from_secs(2);
+/// Most transactions whose outcomes one worker asks about at a time.
+const OUTCOMES_ASKED_MAX: usize = 1_024;
+
+/// A transaction whose participants are being asked.
+pub(in crate::worker) struct Recovery {
+    id: TransactionId,
+    /// The partitions here that have a record of it.
+    routes: Routes,
+    is_undecided: bool,
+    participants: Vec<PartitionId>,
+}
+
+/// What a sweep has found.
+#[derive(Default)]
+struct Found {
+    silent: Vec<(TransactionId, Route)>,
+    recoveries: BTreeMap<TransactionId, Recovery>,
+}
+
+impl Worker {
+    /// Looks for branches and outcome records that no coordinator takes care of, in the partitions that this worker replicates.
+    pub(super) fn sweep_branches(&mut self) {
+        let (shared, cells, mut found) =
+            (Arc::clone(&self.shared), Arc::clone(&self.cells), Found::default());
+        for id in shared.partitions_with_transactions().filter(|id| shared.owner_of(*id) == self.index) {
+            let Some(mut state) = cells.get(id).and_then(|cell| cell.state.try_lock()) else { continue };
+            self.sweep(&mut state, id, &mut found);
+            if state.branches.open.is_empty() && state.branches.outcomes.is_empty() {
+                state.branches.outcomes.shrink_to_fit();
+                shared.note_no_transactions(id);
+            }
+        }
+        let (meta, nobody) = (self.new_meta(0, Version::Resp2), self.nobody());
+        for (id, route) in found.silent {
+            self.stat(Counter::TransactionRecoveries, 1);
+            self.executor(&meta, nobody, |executor| executor.abort(id, &[route], true));
+        }
+        found.recoveries.into_values().for_each(|recovery| self.ask_participants(recovery));
+    }
+
+    fn sweep(&self, state: &mut State, partition: PartitionId, found: &mut Found) {
+        let State { branches, store, .. } = state;
+        branches.outcomes.retain(|(id, _)| store.transaction(id.to_bytes()).is_some());
+        let (route, recovering) = (Route { partition, reign: state.reign }, &self.transactions.recovering);
+        let mut ask = |id: TransactionId, is_undecided: bool| {
+            let has_room = is_undecided || recovering.len() + found.recoveries.len() < OUTCOMES_ASKED_MAX;
+            if let Some(participants) =
+                state.participants_of(id).filter(|_| has_room && !recovering.contains(&id))
+            {
+                let new = || Recovery { id, routes: Routes::new(), is_undecided, participants };
+                let recovery = found.recoveries.entry(id).or_insert_with(new);
+                recovery.routes.push(route);
+                recovery.is_undecided |= is_undecided;
+            }
+        };
+        for branch in &state.branches.open {
+            let silence = branch.heard_at.map_or(Duration::MAX, |at| self.now.since(at));
+            match branch.is_prepared {
+                true if silence < PREPARED_SILENCE_MAX => {}
+                true if !planted("abort-a-prepare-alone") => ask(branch.id, true),
+                false if silence < RUNNING_SILENCE_MAX => {}
+                _ => found.silent.push((branch.id, route)),
+            }
+        }
+        let old = state.branches.outcomes.iter().take_while(|(_, at)| self.now.since(*at) >= OUTCOME_AGE_MAX);
+        old.for_each(|(id, _)| ask(*id, false));
+    }
+
+    fn ask_participants(&mut self, mut recovery: Recovery) {
+        recovery.participants.sort_unstable();
+        let (id, shares) = (recovery.id, self.routes_by_primary(recovery.participants.iter().copied()));
+        // Those that have no primary are one more part, which gives no vote.
+        let kind = gather::Kind::Recovery(Box::new(recovery));
+        let gathering =
+            self.gatherings.insert(Gathering::new(self.nobody(), Version::Resp2, kind, shares.len()));
+        self.transactions.recovering.insert(id);
+        for (part, (node, routes)) in (0..).zip(shares) {
+            let target = self.target(Owner::Gathering(gathering), part);
+            match node {
+                Some(node) => self.send_message(node, routes, Header::of(Kind::Query, id).message(), target),
+                None => self.deliveries.push_back(crate::target::wakes(target)),
+            }
+        }
+    }
+
+    /// The participants have answered, or will not.
+    pub(in crate::worker) fn recovery_ended(&mut self, recovery: &Recovery, responses: &[Vec<u8>]) {
+        let Recovery { id, routes, is_undecided, .. } = recovery;
+        self.transactions.recovering.remove(id);
+        let (mut votes, mut is_complete) = (Votes::default(), true);
+        for response in responses {
+            match Response::decode(response) {
+                Response::Votes(some) => votes.0 |= some.0,
+                _ => is_complete &= planted("commit-without-all-votes"),
+            }
+        }
+        let (meta, nobody) = (self.new_meta(0, Version::Resp2), self.nobody());
+        if !is_undecided {
+            if is_complete && !votes.has(Vote::Prepared) {
+                self.transactions.forgettable.extend(routes.iter().map(|route| (route.partition, *id)));
+            }
+        } else if votes.has(Vote::Committed) || (is_complete && !votes.has(Vote::Absent)) {
+            self.stat(Counter::TransactionRecoveries, 1);
+            // A partition that has another primary by now is that one's to recover.
+            self.executor(&meta, nobody, |executor| executor.commit(*id, routes));
+        } else if votes.has(Vote::Absent) {
+            self.stat(Counter::TransactionRecoveries, 1);
+            self.executor(&meta, nobody, |executor| executor.abort(*id, routes, false));
+        }
+    }
+
+    /// Has the primaries remove the outcome records that no participant needs any more.
+    pub(super) fn send_forgettable(&mut self) {
+        let mut outcomes = std::mem::take(&mut self.transactions.forgettable);
+        outcomes.sort_unstable();
+        let partitions = outcomes.chunk_by(|a, b| a.0 == b.0).map(|of_one| of_one[0].0);
+        for (node, routes) in self.routes_by_primary(partitions) {
+            let Some(node) = node else { continue };
+            let mut words = Header::of(Kind::Forget, TransactionId::default()).message();
+            let theirs =
+                outcomes.iter().filter(|(partition, _)| self.routing.primary(*partition) == Some(node));
+            theirs.for_each(|(partition, id)| words.push(&encode_outcome(*partition, *id)));
+            self.send_message(node, routes, words, self.nobody());
+        }
+    }
+
+    /// `partitions` ascend.
+    fn routes_by_primary(
+        &self,
+        partitions: impl Iterator<Item = PartitionId>,
+    ) -> BTreeMap<Option<NodeId>, Routes> {
+        let mut shares: BTreeMap<Option<NodeId>, Routes> = BTreeMap::new();
+        for partition in partitions {
+            shares.entry(self.routing.primary(partition)).or_default().push(self.routing.route(partition));
+        }
+        shares
+    }
+}

@@ -1,0 +1,188 @@
+//! Which transaction a request becomes part of, and when that starts: see [`crate::transaction::group`].
+
+use crate::connection::Connection;
+use crate::execute::Refusal;
+use crate::stats::Counter;
+use crate::target::{Key, Owner, Target};
+use crate::transaction::group::{Group, Phase};
+use crate::transaction::member::{Member, Progress, statements_of};
+use crate::worker::Worker;
+use crate::worker::dispatch::{Meta, Outcome, refuse};
+use commands::{Args, Command};
+use scripting::Libraries;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Keys of a request by which it finds others, and is found.
+const KEYS_MAX: usize = 16;
+/// Longest that a transaction waits for its predecessor. Then the locks decide.
+const QUEUE_TIME_MAX: Duration = Duration::from_millis(50);
+/// Most transactions of one worker.
+const GROUPS_MAX: usize = 100_000;
+const TOO_MANY: &str = "TRYAGAIN Too many transactions are under way at this node";
+
+/// What is known of a request that becomes a transaction.
+#[derive(Default)]
+pub(in crate::worker) struct Hints {
+    /// Why it could not run as one step, if that was tried.
+    pub(in crate::worker) refusal: Option<Refusal>,
+    /// See [`crate::transaction::member::Statement::libraries`]: one for each command, or none at all.
+    pub(in crate::worker) libraries: Vec<Option<Arc<Libraries>>>,
+}
+
+impl Worker {
+    /// Runs a request as a transaction that this worker coordinates. The reply is delivered to `target`.
+    pub(in crate::worker) fn begin_transaction(
+        &mut self,
+        (command, args): (&'static Command, Args<'_>),
+        meta: &Meta<'_>,
+        hints: Hints,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        let Some((watches, mut statements)) = statements_of(command, args, (meta.scope, meta.db)) else {
+            return refuse("ERR malformed transaction", meta, out);
+        };
+        if self.transactions.groups.len() >= GROUPS_MAX {
+            return refuse(TOO_MANY, meta, out);
+        }
+        statements.iter_mut().zip(hints.libraries).for_each(|(it, libraries)| it.libraries = libraries);
+        let mut member = Member {
+            target,
+            arrived_at: self.now,
+            // A request of another node has none here.
+            deadline: if matches!(target.owner, Owner::Link(_)) { self.deadline() } else { meta.deadline },
+            scope: meta.scope,
+            version: meta.version,
+            touch: meta.touch,
+            watches,
+            statements,
+            is_full: false,
+            progress: Progress::default(),
+        };
+        member.is_full = member.has_scripts() && self.is_out_of_memory();
+        self.stat(Counter::Transactions, 1);
+        self.enqueue(member, hints.refusal.is_some());
+        // What follows on the connection must find what it does.
+        Outcome::Held
+    }
+
+    /// Whether the next request of a connection may join the transaction of those before it.
+    pub(in crate::worker) fn has_open_group(&self, connection: Key) -> bool {
+        self.open_group_of(connection).is_some()
+    }
+
+    /// The same, and all that the connection waits for is in that transaction.
+    pub(in crate::worker) fn may_extend_group(&self, key: Key, connection: &Connection) -> bool {
+        let joined = self.transactions.by_connection.get(&key).map(|(_, joined)| *joined);
+        joined == Some(connection.held) && self.has_open_group(key)
+    }
+
+    fn open_group_of(&self, connection: Key) -> Option<Key> {
+        let (key, _) = *self.transactions.by_connection.get(&connection)?;
+        self.group(key).is_some_and(Group::is_open).then_some(key)
+    }
+
+    pub(super) fn group(&self, key: Key) -> Option<&Group> {
+        self.transactions.groups.get(key)?.as_deref()
+    }
+
+    fn group_mut(&mut self, key: Key) -> Option<&mut Group> {
+        self.transactions.groups.get_mut(key)?.as_deref_mut()
+    }
+
+    fn enqueue(&mut self, member: Member, needs_locks: bool) {
+        let keys = self.keys_of(&member);
+        let connection = if let Owner::Connection(key) = member.target.owner { Some(key) } else { None };
+        let leads_pipeline = !member.has_scripts() && self.shared.has_transactions();
+        let others = || keys.iter().filter_map(|key| self.transactions.by_key.get(key).copied());
+        let shared = others().find(|key| member.may_share() && self.group(*key).is_some_and(Group::is_open));
+        let predecessor = others().find(|key| self.group(*key).is_some_and(|group| group.writes));
+        let joined = connection.and_then(|connection| self.open_group_of(connection)).or(shared);
+        let key = match joined.and_then(|key| Some((key, self.group_mut(key)?))) {
+            Some((key, group)) => {
+                group.add(member);
+                key
+            }
+            None => {
+                let group = Group::new(member, self.shared.clock.wall_us());
+                let key = self.transactions.groups.insert(Some(Box::new(group)));
+                match predecessor.and_then(|predecessor| self.group_mut(predecessor)) {
+                    Some(predecessor) => predecessor.successors.push(key),
+                    None => self.transactions.ready.push_back(key),
+                }
+                key
+            }
+        };
+        let transactions = &mut self.transactions;
+        if let Some(Some(group)) = transactions.groups.get_mut(key) {
+            group.needs_locks |= needs_locks;
+            group
+                .keys
+                .extend(keys.into_iter().filter(|hash| transactions.by_key.insert(*hash, key) != Some(key)));
+        }
+        let Some(connection) = connection else { return };
+        let before = transactions.by_connection.remove(&connection).filter(|(other, _)| *other == key);
+        if leads_pipeline {
+            transactions.by_connection.insert(connection, (key, before.map_or(0, |(_, joined)| joined) + 1));
+        }
+    }
+
+    fn keys_of(&self, member: &Member) -> SmallVec<[u64; KEYS_MAX]> {
+        let mut keys: SmallVec<[u64; KEYS_MAX]> = SmallVec::new();
+        keys.extend(member.watches.iter().take(KEYS_MAX).map(|watched| self.shared.hash(&watched.key)));
+        for statement in member.statements.iter().take(KEYS_MAX) {
+            let words = statement.arguments();
+            let named = statement.command.key_positions(Args::new(&words)).filter_map(|at| words.get(at));
+            keys.extend(named.take(KEYS_MAX - keys.len()).map(|key| self.shared.hash(key)));
+        }
+        keys
+    }
+
+    /// Starts a transaction whose turn it is; false if there is none.
+    pub(in crate::worker) fn start_ready(&mut self) -> bool {
+        let Some(key) = self.transactions.ready.pop_front() else { return false };
+        if self.group(key).is_some_and(|group| matches!(group.phase, Phase::Collecting | Phase::BackingOff)) {
+            self.start(key);
+        }
+        true
+    }
+
+    /// Has those start that have backed off, or have waited long enough for their predecessors.
+    pub(super) fn start_overdue(&mut self) {
+        for key in self.transactions.groups.keys() {
+            let is_due = |group: &Group| match group.phase {
+                Phase::BackingOff => true,
+                Phase::Collecting => self.now.since(group.members[0].arrived_at) >= QUEUE_TIME_MAX,
+                Phase::Round(_) | Phase::Yielded => false,
+            };
+            if self.group(key).is_some_and(is_due) {
+                self.transactions.ready.push_back(key);
+            }
+        }
+    }
+
+    /// A transaction takes no more requests.
+    pub(super) fn close_group(&mut self, key: Key, group: &Group) {
+        for member in &group.members {
+            if let Owner::Connection(connection) = member.target.owner
+                && self.transactions.by_connection.get(&connection).is_some_and(|(other, _)| *other == key)
+            {
+                self.transactions.by_connection.remove(&connection);
+            }
+        }
+    }
+
+    /// A transaction has ended: its successors start.
+    pub(super) fn remove_group(&mut self, key: Key, group: &Group) {
+        let transactions = &mut self.transactions;
+        transactions.groups.remove(key);
+        transactions.ready.extend(&group.successors);
+        for hash in &group.keys {
+            if transactions.by_key.get(hash) == Some(&key) {
+                transactions.by_key.remove(hash);
+            }
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! Scripts in transactions. A worker cannot wait for another node in the middle of Lua, so such a script has a stack of its own and
+//! is suspended there: for the results of a call, and between time slices, in which the worker serves other clients.
+
+use super::execution::{Context, Pause};
+use crate::frame::Scope;
+use crate::host::NodeHost;
+use crate::script::{Called, INLINE_MAX, Question, Rules, Step, Suspended, Verdict, caller, prepare};
+use crate::target::Owner;
+use crate::transaction::group::Attempt;
+use crate::transaction::member::{Member, Statement};
+use crate::transaction::message::Operation;
+use crate::transaction::plan::{Answer, Next};
+use crate::worker::Worker;
+use commands::server::monitor;
+use commands::{Args, Command, Express, Flags, Run};
+use protocol::Reply;
+use smallvec::SmallVec;
+use std::time::Duration;
+
+/// Longest that the scripts of a transaction run, waiting for other nodes apart. Then they are undone.
+const RUN_MAX: Duration = Duration::from_secs(60);
+/// A time slice is half as long as the last turn took, within these bounds: other clients wait for a script in proportion to what they
+/// wait anyway, and it gets on however busy the worker is.
+const SLICE_MIN: Duration = Duration::from_micros(8);
+const SLICE_MAX: Duration = Duration::from_millis(1);
+/// Operations whose results a script does not need are sent when there are so many bytes of them.
+const BLIND_BYTES_MAX: usize = 64 * 1024;
+/// Redis's words, for a script that is killed while it calls a command.
+const KILLED: &[u8] = b"-ERR Script killed by user with SCRIPT KILL...\r\n";
+
+impl Worker {
+    /// Whether a script waits for its next time slice.
+    pub fn has_asides(&self) -> bool {
+        self.transactions.has_yielded()
+    }
+
+    /// Gives one of the scripts that run for long its next time slice.
+    pub fn run_aside(&mut self) {
+        let Some(key) = self.transactions.yielded.pop_front() else { return };
+        let last_turn_began = self.turn_began;
+        self.begin_turn();
+        self.resume(key, self.now + (self.now.since(last_turn_began) / 2).clamp(SLICE_MIN, SLICE_MAX));
+        self.end_turn();
+    }
+
+    /// Begins a script, or lets it go on, until it ends or has to wait.
+    pub(super) fn run_suspended(
+        &mut self,
+        statement: &Statement,
+        place: &mut Option<Box<Suspended>>,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<Answer, Pause> {
+        let mut script = match place.take() {
+            Some(script) => script,
+            None => match self.begin_script(statement, attempt, context) {
+                Ok(script) => Box::new(script),
+                Err(text) => {
+                    let mut bytes = Vec::new();
+                    Reply::new(&mut bytes, context.operation.version).error(&text);
+                    return Ok(Answer::Known(bytes));
+                }
+            },
+        };
+        let began = self.now;
+        let ran = self.run_slice(&mut script, statement, attempt, context);
+        self.now = self.shared.clock.mono();
+        attempt.script_time += self.now.since(began).max(Duration::from_nanos(1));
+        match ran {
+            Ok(reply) if script.verdict == Verdict::Continue => {
+                self.abandon_script(*script);
+                Ok(Answer::Known(reply))
+            }
+            ran => {
+                *place = Some(script);
+                Err(ran.map_or_else(|pause| pause, Pause::Failed))
+            }
+        }
+    }
+
+    fn begin_script(
+        &mut self,
+        statement: &Statement,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<Suspended, String> {
+        let Run::Script(scripted) = statement.command.run else { unreachable!("it was looked at") };
+        let words: SmallVec<[&[u8]; 16]> = statement.words.iter().collect();
+        let (own, behind) = caller::split(&words, statement.has_caller);
+        let libraries = statement.libraries.clone().unwrap_or_else(|| self.shared.libraries.current());
+        let prepared = prepare(&self.shared, &libraries, scripted, Args::new(own), context.is_full)?;
+        attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
+        let rules = Rules::new(
+            &prepared,
+            statement.has_caller.then(|| self.script_callers.read(behind)),
+            context.is_full,
+        );
+        let at = (statement.db, context.operation.version, self.now);
+        let begun = Suspended::new(prepared, libraries, rules, at, &mut self.transactions.interpreters);
+        begun.map_err(|error| format!("ERR no memory for the script's stack: {error}"))
+    }
+
+    /// Gives the script's reply once it has ended.
+    fn run_slice(
+        &mut self,
+        script: &mut Suspended,
+        statement: &Statement,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<Vec<u8>, Pause> {
+        let began = self.now;
+        loop {
+            self.go_on_with_call(script, attempt, context)?;
+            let question = match script.resume(&mut self.transactions.interpreters) {
+                Step::Ended(reply) => return Ok(reply),
+                Step::Asks(question) => question,
+            };
+            self.now = self.shared.clock.mono();
+            let is_tick = matches!(question, Question::Tick);
+            if script.verdict == Verdict::Continue
+                && (is_tick || self.now.since(script.began_at) > INLINE_MAX)
+            {
+                // A connection that was merely closed stays until its commands have been run.
+                let is_killed = matches!(context.target.owner, Owner::Connection(key) if self.connections.get(key).is_none());
+                if script.show(&self.shared.script_turn, &statement.arguments()) || is_killed {
+                    script.verdict = Verdict::Kill;
+                } else if is_tick && attempt.script_time + self.now.since(began) > RUN_MAX {
+                    script.verdict = Verdict::TimeOut;
+                }
+            }
+            match question {
+                Question::Tick => script.answer_tick(),
+                Question::Call(_) if script.verdict == Verdict::Kill => return Ok(KILLED.to_vec()),
+                Question::Call(called) => self.begin_call(script, called, attempt, context)?,
+            }
+            if self.now >= context.until {
+                return Err(Pause::Yield);
+            }
+        }
+    }
+
+    fn begin_call(
+        &mut self,
+        script: &mut Suspended,
+        called: Called,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<(), Pause> {
+        let words: SmallVec<[&[u8]; 16]> = called.words.iter().collect();
+        let (args, mut bytes, mut refused) = (Args::new(&words), Vec::new(), Vec::new());
+        let mut reply = Reply::new(&mut bytes, called.version);
+        let found = script.rules.find(args, &mut refused);
+        refused.into_iter().for_each(|refused| self.note_refused_script(context.target, refused));
+        let command = match found {
+            Ok(command) => command,
+            Err(text) => {
+                reply.error(&text);
+                script.answer(bytes);
+                return Ok(());
+            }
+        };
+        attempt.rounds.needs_room |= script.rules.needs_room(command) && !context.is_full;
+        script.rules.has_written |= command.flags.has(Flags::WRITE);
+        self.shared.show_command(self.wall, script.db, monitor::SCRIPT, (command, args));
+        let first_slot = attempt.rounds.next_slot();
+        let context = context_of_call(context, script, &called);
+        let next = if !command.run.is_keyed() {
+            let mut host = NodeHost {
+                script_time_us: Some(attempt.began_us),
+                ..NodeHost::new(&self.shared, context.target.worker, &mut attempt.outgoing, self.now)
+            };
+            script.rules.ask_node(
+                &mut host,
+                &mut script.db,
+                &mut attempt.published,
+                (command, args),
+                &mut reply,
+            );
+            Next::Done(Answer::Known(bytes))
+        } else if command.express(args.len()) == Express::Set {
+            self.planner(&mut attempt.rounds, command, args, context).write_blindly();
+            reply.ok();
+            Next::Done(Answer::Known(bytes))
+        } else {
+            self.planner(&mut attempt.rounds, command, args, context).begin()
+        };
+        drop(words);
+        self.take_next(script, attempt, (command, called, first_slot), next)
+    }
+
+    /// Goes on with a call whose round is over.
+    fn go_on_with_call(
+        &mut self,
+        script: &mut Suspended,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<(), Pause> {
+        let Some((call, next)) = script.call.take() else { return Ok(()) };
+        let next = match next {
+            Next::Done(answer) => {
+                Next::Done(Answer::Known(answer.resolve(&mut attempt.rounds, call.1.version)))
+            }
+            Next::Wait(plan) => {
+                let words: SmallVec<[&[u8]; 16]> = call.1.words.iter().collect();
+                let context = context_of_call(context, script, &call.1);
+                self.planner(&mut attempt.rounds, call.0, Args::new(&words), context).resume(plan)
+            }
+        };
+        self.take_next(script, attempt, call, next)
+    }
+
+    /// Answers a call if its reply is known.
+    fn take_next(
+        &mut self,
+        script: &mut Suspended,
+        attempt: &mut Attempt,
+        call: (&'static Command, Called, usize),
+        next: Next,
+    ) -> Result<(), Pause> {
+        let Next::Done(Answer::Known(reply)) = next else {
+            script.call = Some((call, next));
+            return Err(Pause::Round);
+        };
+        attempt.rounds.free_from(call.2);
+        self.shared.stats.of(self.index).ran(call.0.index(), 1, 0, u64::from(reply.starts_with(b"-")));
+        script.answer(reply);
+        if attempt.rounds.queued_bytes() > BLIND_BYTES_MAX { Err(Pause::Round) } else { Ok(()) }
+    }
+
+    /// Ends a script, however far it has come.
+    pub(super) fn abandon_script(&mut self, script: Suspended) {
+        script.end(&self.shared.script_turn, &mut self.transactions.interpreters);
+    }
+
+    /// Remembers whether a script has needed its transaction, so that the next time it is not tried as one step in vain.
+    pub(super) fn note_script_outcome(&self, member: &Member, attempt: &Attempt, was_prepared: bool) {
+        if let ([statement], false) = (&member.statements[..], member.scope == Scope::Transaction)
+            && let Some(word) = statement.words.iter().nth(1).filter(|_| statement.is_script())
+        {
+            let is_remote = attempt.rounds.participants.iter().any(|it| it.node != self.routing.me);
+            let was_needed = was_prepared || is_remote || attempt.script_time > INLINE_MAX;
+            self.shared.scripts.lock().note_transactional(word, was_needed);
+        }
+    }
+}
+
+fn context_of_call(context: Context, script: &Suspended, called: &Called) -> Context {
+    let operation = Operation { db: script.db, version: called.version, ..context.operation };
+    Context { operation, scope: Scope::Keys, ..context }
+}

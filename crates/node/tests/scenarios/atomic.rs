@@ -1,0 +1,392 @@
+//! Rules 13 to 16: transactions are isolated and atomic, cost few round trips, and hold up only who needs their keys.
+
+use crate::harness::client::{ClientId, code, text};
+use crate::harness::{Cluster, Setup, id};
+use cluster::map::{MapCommand, PartitionOp};
+use std::time::Duration;
+use store::eviction::Policy;
+
+/// One way between two nodes, where round trips are counted: far longer than all else takes.
+const DELAY: Duration = Duration::from_millis(20);
+/// Takes 1 from the first key and adds it to the second, which it has not declared.
+const TRANSFER: &str = "redis.call('decr',KEYS[1]);return(redis.call('incr',ARGV[1]))";
+
+fn keys<const N: usize>(cluster: &Cluster) -> [String; N] {
+    std::array::from_fn(|node| cluster.key_on(node, "key"))
+}
+
+/// Sends the commands as one pipeline.
+fn send_all(cluster: &mut Cluster, client: ClientId, commands: &[String]) {
+    commands.iter().for_each(|command| cluster.send(client, command));
+}
+
+/// The reply to the last of the commands.
+fn call_all(cluster: &mut Cluster, client: ClientId, commands: &[String]) -> String {
+    send_all(cluster, client, commands);
+    commands.iter().map(|_| text(&cluster.wait(client))).last().expect("there is a command")
+}
+
+fn multi(commands: impl IntoIterator<Item = String>) -> Vec<String> {
+    ["MULTI".to_owned()].into_iter().chain(commands).chain(["EXEC".to_owned()]).collect()
+}
+
+/// Locks and records of transactions on the nodes that run.
+fn leftovers(cluster: &Cluster) -> u64 {
+    let running = cluster.nodes.iter().filter(|node| !node.paused);
+    running.map(|node| node.shared.info().transactions).map(|info| info.locks + info.records).sum()
+}
+
+/// Whole round trips until the reply to the last of the commands, which is given too.
+fn round_trips(cluster: &mut Cluster, client: ClientId, commands: &[String]) -> (u128, String) {
+    cluster.run(10 * DELAY);
+    let began = cluster.now();
+    let reply = call_all(cluster, client, commands);
+    (cluster.now().since(began).as_micros() / (2 * DELAY).as_micros(), reply)
+}
+
+#[test]
+fn rule_15_a_transaction_takes_two_round_trips_and_one_to_replicas_at_most() {
+    for nodes in [3, 5, 7] {
+        let mut cluster = Cluster::settled(Setup { nodes, partitions: 32, ..Setup::default() });
+        cluster.net.fixed_delay = Some(DELAY);
+        let keys: Vec<String> = (0..nodes).map(|node| cluster.key_on(node, "key")).collect();
+        let (client, all) = (cluster.connect(0), keys.join(" "));
+        let each = |command: &str| multi(keys.iter().map(|key| format!("{command} {key}")));
+        let list = |one: &str| format!("[{}]", vec![one; nodes].join(" "));
+        let mset = format!("MSET {} 1", keys.join(" 1 "));
+        assert_eq!(round_trips(&mut cluster, client, &[mset]), (2, "OK".to_owned()));
+        assert_eq!(round_trips(&mut cluster, client, &each("INCR")), (2, list("(2)")));
+        assert_eq!(round_trips(&mut cluster, client, &[format!("MGET {all}")]), (1, list("\"2\"")));
+        assert_eq!(round_trips(&mut cluster, client, &each("GET")), (1, list("\"2\"")));
+        cluster.check(client, &format!("WATCH {all}"), "OK");
+        assert_eq!(round_trips(&mut cluster, client, &each("INCR")), (3, list("(3)")));
+        let rename = format!("RENAME {} {}", keys[1], keys[2]);
+        assert_eq!(round_trips(&mut cluster, client, &[rename]), (3, "OK".to_owned()));
+        cluster.until("all records are forgotten", |cluster| leftovers(cluster) == 0);
+    }
+}
+
+/// A transfer is begun through node 2, and after so many turns `fail` happens. Whether it has taken effect in the end.
+fn interrupt(
+    setup: Setup,
+    commands: &dyn Fn(&[String; 3]) -> Vec<String>,
+    turns: u64,
+    fail: &dyn Fn(&mut Cluster),
+) -> bool {
+    let mut cluster = Cluster::settled(setup);
+    let (keys, client) = (keys(&cluster), cluster.connect(2));
+    let commands = commands(&keys);
+    send_all(&mut cluster, client, &commands);
+    (0..turns).for_each(|_| cluster.round());
+    let replies: Vec<_> = std::iter::from_fn(|| cluster.reply(client)).collect();
+    let is_acknowledged = replies.len() == commands.len();
+    fail(&mut cluster);
+    (cluster.control.fails_over, cluster.control.coordinates) = (true, true);
+    cluster.until("no lock and no record is left", |cluster| leftovers(cluster) == 0);
+    let running = (0..3).find(|node| !cluster.nodes[*node].paused).expect("one has failed");
+    let (reader, read) = (cluster.connect(running), format!("MGET {} {}", keys[0], keys[1]));
+    let mut seen = String::new();
+    cluster.until("the keys are served", |cluster| {
+        seen = text(&cluster.call(reader, &read));
+        seen.starts_with('[')
+    });
+    let is_done = seen == "[\"-1\" \"1\"]";
+    assert!(
+        is_done || (seen == "[nil nil]" && !is_acknowledged),
+        "{seen} after {turns} turns of {commands:?}"
+    );
+    is_done
+}
+
+#[test]
+fn rule_14_whichever_node_fails_whenever_a_transaction_happens_wholly_or_not_at_all() {
+    let by_multi = |[a, b, _]: &[String; 3]| multi([format!("DECR {a}"), format!("INCR {b}")]);
+    let by_script = |[a, b, _]: &[String; 3]| vec![format!("EVAL {TRANSFER} 1 {a} {b}")];
+    for commands in [&by_multi as &dyn Fn(&[String; 3]) -> Vec<String>, &by_script] {
+        for node in 0..3 {
+            let fail = |cluster: &mut Cluster| {
+                cluster.nodes[node].paused = true;
+                let now = cluster.now();
+                cluster.net.vanish(node, now, &mut cluster.random);
+                cluster.round_max = Duration::from_millis(4);
+                cluster.fail_over(node);
+            };
+            let setup = |seed| Setup { seed, workers: 1, ..Setup::default() };
+            let outcomes: Vec<bool> =
+                (0..60).step_by(3).map(|turns| interrupt(setup(turns), commands, turns, &fail)).collect();
+            assert!(outcomes.contains(&true), "node {node}: none has lasted");
+            assert!(node != 2 || outcomes.contains(&false), "the coordinator has never failed in time");
+        }
+    }
+}
+
+#[test]
+fn rule_14_a_write_to_two_partitions_of_one_primary_is_not_torn_by_its_failure() {
+    let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
+    let first = cluster.key_on(0, "a");
+    let mut others = (0..).map(|number| cluster.key_on(0, &format!("b{number}:")));
+    let second = others.find(|key| cluster.replicas_of(key) != cluster.replicas_of(&first)).expect("endless");
+    let (client, cut_off) = (cluster.connect(0), cluster.replicas_of(&second)[0]);
+    cluster.net.sever(0, cut_off, cluster.clock.mono(), &mut cluster.random);
+    cluster.run(Duration::from_millis(50));
+    cluster.send(client, &format!("MSET {first} 1 {second} 1"));
+    cluster.run(Duration::from_millis(50));
+    cluster.nodes[0].paused = true;
+    cluster.fail_over(0);
+    let reader = cluster.connect(1);
+    cluster.run(Duration::from_millis(300));
+    cluster.check(reader, &format!("MGET {first} {second}"), "[nil nil]");
+}
+
+#[test]
+fn with_a_participant_at_maxmemory_nothing_is_written() {
+    let limited = Some((1, 20_000, Policy::NoEviction));
+    let mut cluster = Cluster::settled(Setup { copies: 1, limited, ..Setup::default() });
+    let ([a, b, c], filler) = (keys(&cluster), cluster.connect(1));
+    cluster.check(filler, &format!("SET {} {}", cluster.key_on(1, "filler"), "x".repeat(30_000)), "OK");
+    for node in [0, 2] {
+        let client = cluster.connect(node);
+        cluster.check(client, &format!("RPUSH {c} job"), if node == 0 { "(1)" } else { "(2)" });
+        for commands in [
+            vec![format!("MSET {a} 1 {b} 1")],
+            multi([format!("INCR {a}"), format!("INCR {b}")]),
+            vec![format!("EVAL {TRANSFER} 1 {a} {b}")],
+            vec![format!("LMOVE {c} {b} LEFT LEFT")],
+            vec![format!("COPY {c} {b}")],
+        ] {
+            let reply = call_all(&mut cluster, client, &commands);
+            assert!(
+                reply.starts_with('-') && reply.contains("OOM command not allowed"),
+                "{commands:?}: {reply}"
+            );
+            cluster.check(client, &format!("EXISTS {a} {b}"), "(0)");
+        }
+    }
+    cluster.check(filler, &format!("LLEN {c}"), "(2)");
+    cluster.check(filler, &format!("DEL {b} {c}"), "(1)");
+}
+
+/// A script of node 2 that has written `held` and waits for node 1, which does not hear it.
+fn hold_a_lock(cluster: &mut Cluster, held: &str) -> ClientId {
+    let (script, far) = (cluster.connect(2), cluster.key_on(1, "far"));
+    cluster.net.stall(2, 1, true);
+    cluster.send(script, &format!("EVAL {TRANSFER} 2 {held} {} {far}", cluster.key_on(2, "near")));
+    cluster.run(Duration::from_millis(20));
+    script
+}
+
+#[test]
+fn rule_13_who_waits_for_a_lock_holds_up_only_its_own_pipeline() {
+    let mut cluster = Cluster::settled(Setup { workers: 1, copies: 1, ..Setup::default() });
+    let (held, free) = (cluster.key_on(0, "held"), cluster.key_on(0, "free"));
+    let script = hold_a_lock(&mut cluster, &held);
+    let (waiter, other) = (cluster.connect(2), cluster.connect(2));
+    send_all(&mut cluster, waiter, &[format!("GET {held}"), format!("SET {free} late")]);
+    cluster.run(Duration::from_millis(20));
+    cluster.check(other, &format!("GET {free}"), "nil");
+    assert_eq!(cluster.reply(waiter), None);
+    cluster.net.stall(2, 1, false);
+    assert_eq!([script, waiter, waiter].map(|client| text(&cluster.wait(client))), ["(1)", "\"-1\"", "OK"]);
+    assert_eq!(cluster.nodes[0].shared.info().transactions.waits, 1);
+}
+
+#[test]
+fn who_waits_for_a_script_in_vain_is_told_that_it_is_busy() {
+    let forward_timeout = Duration::from_millis(400);
+    let mut cluster = Cluster::settled(Setup { forward_timeout, ..Setup::default() });
+    let [a, b, c] = keys(&cluster);
+    let script = cluster.connect(2);
+    let endless = "redis.call('set',KEYS[1],1);while(true)do\tredis.call('get',KEYS[2]);end";
+    cluster.send(script, &format!("EVAL {endless} 2 {a} {b}"));
+    cluster.run(Duration::from_millis(20));
+    for node in 0..3 {
+        let client = cluster.connect(node);
+        for command in [format!("GET {a}"), format!("MSET {c} 1 {a} 1"), "DBSIZE".to_owned()] {
+            assert_eq!(code(&cluster.call(client, &command)), "BUSY", "{command} through node {node}");
+        }
+        cluster.check(client, &format!("MGET {b} {c}"), "[nil nil]");
+    }
+    let killer = cluster.connect(0);
+    cluster.check(killer, "SCRIPT KILL", "OK");
+    assert!(text(&cluster.wait(script)).starts_with("-ERR Script killed by user"));
+    cluster.check(killer, &format!("EXISTS {a} {c}"), "(0)");
+}
+
+#[test]
+fn requests_for_hot_keys_share_their_rounds() {
+    let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
+    let [a, b] = keys(&cluster);
+    let commands = multi([format!("INCR {a}"), format!("INCR {b}")]);
+    let clients: Vec<ClientId> = (0..100).map(|_| cluster.connect(2)).collect();
+    clients.iter().for_each(|client| send_all(&mut cluster, *client, &commands));
+    let mut last =
+        |client: &ClientId| commands.iter().map(|_| text(&cluster.wait(*client))).last().expect("four");
+    let mut replies: Vec<String> = clients.iter().map(&mut last).collect();
+    let mut expected: Vec<String> = (1..=100).map(|count| format!("[({count}) ({count})]")).collect();
+    replies.sort();
+    expected.sort();
+    assert_eq!(replies, expected);
+    let info = cluster.nodes[2].shared.info().transactions;
+    assert!(info.total == 100 && info.rounds <= 10, "{info:?}");
+}
+
+#[test]
+fn a_pipeline_of_transactions_shares_rounds_and_keeps_its_order() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let ([a, b], client) = (keys(&cluster), cluster.connect(2));
+    for round in 0..50 {
+        send_all(&mut cluster, client, &[format!("MSET {a} {round} {b} {round}"), format!("MGET {b} {a}")]);
+    }
+    for round in 0..50 {
+        assert_eq!(
+            [(); 2].map(|()| text(&cluster.wait(client))),
+            ["OK".to_owned(), format!("[\"{round}\" \"{round}\"]")]
+        );
+    }
+    assert!(cluster.nodes[2].shared.info().transactions.rounds <= 5);
+}
+
+#[test]
+fn small_operands_go_to_large_ones() {
+    let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
+    let ([set, small, to], client) = (keys(&cluster), cluster.connect(2));
+    let [list, other_list, sorted] =
+        [(0, "list"), (1, "list"), (0, "sorted")].map(|(node, name)| cluster.key_on(node, name));
+    let members: Vec<String> = (0..20_000).map(|number| format!("member{number}")).collect();
+    for (command, separator) in [
+        (format!("SADD {set}"), " "),
+        (format!("RPUSH {list}"), " "),
+        (format!("RPUSH {other_list}"), " "),
+        (format!("ZADD {sorted} 1"), " 1 "),
+    ] {
+        cluster.check(client, &format!("{command} {}", members.join(separator)), "(20000)");
+    }
+    cluster.check(client, &format!("SADD {small} member7 stranger"), "(2)");
+    for (command, reply) in [
+        (format!("SINTER {small} {set}"), "[\"member7\"]".to_owned()),
+        (format!("SDIFF {small} {set}"), "[\"stranger\"]".to_owned()),
+        (format!("SINTERSTORE {to} {set} {small}"), "(1)".to_owned()),
+        (format!("ZINTERCARD 2 {sorted} {small}"), "(1)".to_owned()),
+        (format!("ZRANGESTORE {to} {sorted} 0 1"), "(2)".to_owned()),
+        (format!("LMOVE {list} {other_list} LEFT RIGHT"), "\"member0\"".to_owned()),
+        (format!("LMPOP 2 {other_list} {list} RIGHT"), format!("[\"{other_list}\" [\"member0\"]]")),
+        (format!("SMOVE {small} {set} stranger"), "(1)".to_owned()),
+        (format!("MSETNX {small} 1 {list} 1"), "(0)".to_owned()),
+        (format!("RENAME {small} {list}"), "OK".to_owned()),
+    ] {
+        let before = cluster.net.bytes_sent;
+        cluster.check(client, &command, &reply);
+        assert!(
+            cluster.net.bytes_sent - before < 4_000,
+            "{command}: {} bytes",
+            cluster.net.bytes_sent - before
+        );
+    }
+}
+
+#[test]
+fn a_replica_that_is_made_meanwhile_gets_nothing_uncommitted() {
+    let mut cluster = Cluster::settled(Setup { workers: 1, copies: 1, ..Setup::default() });
+    let (held, client) = (cluster.key_on(0, "held"), cluster.connect(0));
+    cluster.check(client, &format!("SET {held} 10"), "OK");
+    hold_a_lock(&mut cluster, &held);
+    cluster.control.coordinates = true;
+    cluster.change(&held, PartitionOp::AddLearner(id(1)));
+    cluster.until("the learner is promoted", |cluster| cluster.replicas_of(&held) == [1]);
+    cluster.nodes[0].paused = true;
+    cluster.nodes[2].paused = true;
+    cluster.fail_over(0);
+    let reader = cluster.connect(1);
+    cluster.check(reader, &format!("GET {held}"), "\"10\"");
+}
+
+#[test]
+fn while_some_node_has_no_transactions_commands_over_several_are_split_or_refused() {
+    let mut cluster = Cluster::settled(Setup { is_mixed: true, ..Setup::default() });
+    let ([a, b], client) = (keys(&cluster), cluster.connect(2));
+    cluster.check(client, &format!("MSET {a} 1 {b} 2"), "OK");
+    let commands = multi([format!("INCR {a}"), format!("INCR {b}")]);
+    for refused in [&commands[..], &[format!("RENAME {a} {b}")], &[format!("EVAL {TRANSFER} 1 {a} {b}")]] {
+        assert!(
+            call_all(&mut cluster, client, refused).starts_with("-TRYAGAIN Commands with keys on several")
+        );
+    }
+    cluster.check(client, &format!("MGET {a} {b}"), "[\"1\" \"2\"]");
+    assert_eq!(leftovers(&cluster), 0);
+    let members = cluster.control.map.incarnations();
+    cluster.commit(&MapCommand::RaiseFeatureLevel { level: cluster::FeatureLevel::TRANSACTIONS, members });
+    cluster.run(Duration::from_millis(20));
+    assert_eq!(call_all(&mut cluster, client, &commands), "[(2) (3)]");
+}
+
+#[test]
+fn a_multi_finds_the_functions_and_scripts_that_it_loads() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let ([a, b], client) = (keys(&cluster), cluster.connect(2));
+    let library = |step: u8| {
+        format!(
+            "#!lua name=lib\nredis.register_function('add', function(keys) return redis.call('incrby', keys[1], {step}) end)"
+        )
+    };
+    // Of `return 1`.
+    let digest = b"e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+    cluster.send(client, "MULTI");
+    cluster.send_words(client, &[b"FUNCTION", b"LOAD", library(1).as_bytes()]);
+    cluster.send(client, &format!("FCALL add 1 {a}"));
+    cluster.send_words(client, &[b"FUNCTION", b"LOAD", b"REPLACE", library(5).as_bytes()]);
+    send_all(
+        &mut cluster,
+        client,
+        &[format!("FCALL add 1 {b}"), "FUNCTION DELETE lib".to_owned(), format!("FCALL add 1 {a}")],
+    );
+    cluster.send_words(client, &[b"SCRIPT", b"LOAD", b"return 1"]);
+    cluster.send_words(client, &[b"EVALSHA", digest, b"0"]);
+    cluster.send(client, "EXEC");
+    let reply = (0..10).map(|_| text(&cluster.wait(client))).last().expect("ten");
+    let digest = String::from_utf8_lossy(digest);
+    assert_eq!(reply, format!("[\"lib\" (1) \"lib\" (5) OK -ERR Function not found \"{digest}\" (1)]"));
+}
+
+#[test]
+fn rule_16_what_notifies_or_has_several_keys_waits_for_earlier_writes() {
+    for has_strict_pipelines in [false, true] {
+        let mut cluster = Cluster::settled(Setup { has_strict_pipelines, copies: 1, ..Setup::default() });
+        let [slow, near, own] = keys(&cluster);
+        let (client, observer) = (cluster.connect(2), cluster.connect(1));
+        for key in [&near, &own] {
+            let other = format!("{{{key}}}other");
+            for (command, is_ordered) in [
+                (format!("RPUSH {key} 1"), true),
+                (format!("ZADD {key} 1 one"), true),
+                (format!("XADD {key} * f v"), true),
+                (format!("MSET {key} 1 {other} 1"), true),
+                (format!("EVAL return(redis.call('set',KEYS[1],1)) 1 {key}"), true),
+                (format!("SET {key} 1"), has_strict_pipelines),
+            ] {
+                cluster.net.stall(2, 0, true);
+                send_all(&mut cluster, client, &[format!("SET {slow} result"), command.clone()]);
+                cluster.run(Duration::from_millis(20));
+                cluster.check(observer, &format!("EXISTS {key}"), if is_ordered { "(0)" } else { "(1)" });
+                cluster.net.stall(2, 0, false);
+                assert!((0..2).all(|_| code(&cluster.wait(client)).is_empty()), "{command}");
+                cluster.check(observer, &format!("DEL {key}"), "(1)");
+            }
+        }
+    }
+}
+
+#[test]
+fn rule_16_what_has_arrived_before_a_close_is_executed() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let ([a, b], client) = (keys(&cluster), cluster.connect(2));
+    for _ in 0..10 {
+        cluster.send(client, &format!("EVAL {TRANSFER} 1 {a} {b}"));
+        send_all(&mut cluster, client, &multi([format!("DECR {a}"), "PING".to_owned(), format!("INCR {b}")]));
+    }
+    cluster.until("the node has read all", |cluster| cluster.has_arrived(client));
+    cluster.close(client);
+    cluster.run(Duration::from_millis(500));
+    let reader = cluster.connect(2);
+    cluster.check(reader, &format!("MGET {a} {b}"), "[\"-20\" \"20\"]");
+    assert_eq!(cluster.nodes[2].shared.info().clients.connected, 1);
+}
