@@ -7,7 +7,8 @@ use crate::{Result, frameworks, released, runner, tidy, tools};
 use std::path::Path;
 
 /// The scenarios of the quick tier. They need no root, and no program but Redis.
-const CORE_SCENARIOS: &[&str] = &["form", "cross-node", "kill", "restart", "differential", "command-table"];
+const CORE_SCENARIOS: &[&str] =
+    &["form", "cross-node", "kill", "restart", "transactions", "differential", "command-table"];
 
 /// `--full` runs every scenario but these. The figures of the first three are ratios of speeds: on a machine that does something
 /// else as well they would fail for no fault of the change. The others are campaigns.
