@@ -12,6 +12,7 @@ use crate::multi_key::{CASES, Prepared, Tags, Verdict};
 use crate::registers::Registers;
 use crate::report::Report;
 use crate::resp_client::RespClient;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::sleep;
@@ -32,6 +33,8 @@ const RAISE_WINDOW: Duration = Duration::from_millis(1_200);
 const RELEASED_LEVEL: u64 = 1;
 /// Commands that work over several nodes in a mixed cluster.
 const ALWAYS_SERVED: [&str; 4] = ["MGET", "MSET", "DEL", "EXISTS"];
+/// The released server tries this one for as long as it runs, if an upgraded node refuses it.
+const NEVER_GIVEN_UP: &str = "EVAL with an undeclared key";
 const SAMPLES_MAX: usize = 10;
 
 /// Upgrades three clusters: in memory, with an append-only log, and with encrypted links.
@@ -101,11 +104,12 @@ impl Upgrade<'_> {
         let (title, old, new) = (self.title, self.old, self.new);
         let start = random.below(NODES as u64) as usize;
         let [first, second, last] = [0, 1, 2].map(|offset| (start + offset) % NODES);
-        let mut mixed = Tally::default();
+        let (mut mixed, mut are_old) = (Tally::default(), [true; NODES]);
         for (index, binary) in [(first, new), (second, new), (first, old), (first, new)] {
             self.stop(index)?;
             self.start(index, binary)?;
-            mixed.probe(&self.cluster.addresses(), true)?;
+            are_old[index] = binary == old;
+            mixed.probe(&self.cluster.addresses(), are_old)?;
         }
         mixed.add_to(self.report, &format!("{title}, mixed"));
         // A member that is down may come back with the old server.
@@ -120,7 +124,7 @@ impl Upgrade<'_> {
         })?;
         self.report.require(&format!("{title}: level has risen everywhere"), has_risen, has_risen);
         let mut upgraded = Tally::default();
-        upgraded.probe(&self.cluster.addresses(), false)?;
+        upgraded.probe(&self.cluster.addresses(), [false; NODES])?;
         upgraded.add_to(self.report, &format!("{title}, upgraded"));
         Ok(())
     }
@@ -178,27 +182,44 @@ struct Tally {
 
 impl Tally {
     /// Sends every case through every node, for every pair of primaries.
-    fn probe(&mut self, nodes: &[NodeAddress], is_mixed: bool) -> Result<()> {
-        let tags = Tags::find(nodes)?;
-        for node in nodes {
+    fn probe(&mut self, nodes: &[NodeAddress], are_old: [bool; NODES]) -> Result<()> {
+        let (tags, is_mixed, mut slow) = (Tags::find(nodes)?, are_old.contains(&true), Vec::new());
+        for (node, is_old) in nodes.iter().zip(are_old) {
             let mut client = RespClient::connect(node.resp, TIMEOUT)?;
             for (a, b) in (0..NODES).flat_map(|a| (0..NODES).map(move |b| (a, b))) {
                 for case in CASES {
                     let may_be_refused = is_mixed && a != b && !ALWAYS_SERVED.contains(&case.name);
-                    match Prepared::new(case, [tags.key(a), tags.key(b)], &mut client)?.run(&mut client)? {
-                        Verdict::Executed => self.executed += 1,
-                        Verdict::Refused(error) if may_be_refused && error.starts_with("TRYAGAIN") => {
-                            self.refused += 1;
-                        }
-                        verdict => self.failures.push(format!(
-                            "{} through {}, keys at {} and {}: {verdict:?}",
-                            case.name, node.name, nodes[a].name, nodes[b].name
-                        )),
+                    let prepared = Prepared::new(case, [tags.key(a), tags.key(b)], &mut client)?;
+                    let (name, a, b) = (case.name, &nodes[a].name, &nodes[b].name);
+                    let title = format!("{name} through {}, keys at {a} and {b}", node.name);
+                    if !(is_old && may_be_refused) {
+                        self.count(&title, prepared.run(&mut client)?, may_be_refused);
+                    } else if name != NEVER_GIVEN_UP {
+                        slow.push((title, prepared, node.resp));
                     }
                 }
             }
         }
-        Ok(())
+        // The released server refuses only after its time-out, so these wait together.
+        std::thread::scope(|scope| {
+            let start = |(_, prepared, address): &'_ (String, Prepared, SocketAddr)| -> Result<Verdict> {
+                prepared.run(&mut RespClient::connect(*address, TIMEOUT)?)
+            };
+            let threads: Vec<_> = slow.iter().map(|it| scope.spawn(move || start(it))).collect();
+            for ((title, ..), thread) in slow.iter().zip(threads) {
+                self.count(title, thread.join().map_err(|_| "a probe has panicked")??, true);
+            }
+            Ok(())
+        })
+    }
+
+    fn count(&mut self, title: &str, verdict: Verdict, may_be_refused: bool) {
+        let is_safe = |error: &str| error.starts_with("TRYAGAIN") || error.starts_with("CLUSTERDOWN");
+        match verdict {
+            Verdict::Executed => self.executed += 1,
+            Verdict::Refused(error) if may_be_refused && is_safe(&error) => self.refused += 1,
+            verdict => self.failures.push(format!("{title}: {verdict:?}")),
+        }
     }
 
     fn add_to(&self, report: &mut Report, title: &str) {
