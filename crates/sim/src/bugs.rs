@@ -146,19 +146,23 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "release-before-commit",
         what: "a participant unlocks its keys when it prepares",
-        seed: None,
+        seed: Some(0),
     },
     Bug {
         name: "forget-a-prepare-at-failover",
         what: "a new primary does not take over prepared transactions",
-        seed: None,
+        seed: Some(2),
     },
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: None,
+        seed: Some(3),
     },
-    Bug { name: "skip-the-watch", what: "a transaction runs although a watched key has changed", seed: None },
+    Bug {
+        name: "skip-the-watch",
+        what: "a transaction runs although a watched key has changed",
+        seed: Some(0),
+    },
     Bug {
         name: "skip-validation",
         what: "a transaction ends although a participant has lost its locks",
@@ -169,32 +173,36 @@ pub const BUGS: &[Bug] = &[
         what: "a read of several nodes counts although its keys have just changed",
         seed: None,
     },
-    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: None },
+    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(0) },
     Bug {
         name: "run-a-command-through-locks",
         what: "a command outside of transactions ignores locks",
-        seed: None,
+        seed: Some(0),
     },
     Bug {
         name: "share-an-exclusive-lock",
         what: "a transaction writes a key that another has locked for reading",
-        seed: None,
+        seed: Some(0),
     },
-    Bug { name: "abort-without-undo", what: "an attempt that fails leaves its changes behind", seed: None },
+    Bug {
+        name: "abort-without-undo",
+        what: "an attempt that fails leaves its changes behind",
+        seed: Some(0),
+    },
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: None,
+        seed: Some(9),
     },
     Bug {
         name: "abort-a-prepare-alone",
         what: "a participant aborts a prepared transaction without asking the others",
-        seed: None,
+        seed: Some(3),
     },
     Bug {
         name: "commit-without-all-votes",
         what: "a participant commits although others have not answered",
-        seed: None,
+        seed: Some(0),
     },
     Bug {
         name: "commit-without-prepare",
@@ -204,12 +212,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",
         what: "a prepare counts before the replicas have it",
-        seed: None,
+        seed: Some(2),
     },
     Bug {
         name: "forget-the-outcome-at-once",
         what: "a participant keeps no record that it has committed",
-        seed: None,
+        seed: Some(5),
     },
     Bug {
         name: "prepare-behind-the-fence",
@@ -219,6 +227,6 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: None,
+        seed: Some(5),
     },
 ];
