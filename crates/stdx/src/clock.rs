@@ -61,6 +61,30 @@ enum Source {
 struct Manual {
     mono_ns: AtomicU64,
     wall_ms: AtomicU64,
+    /// See [`Clock::advance_at_reading`]; 0 if nothing is planned.
+    readings_left: AtomicU64,
+    jump_ns: AtomicU64,
+}
+
+impl Manual {
+    #[inline(never)]
+    fn mono(&self) -> Mono {
+        let counted =
+            self.readings_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        if counted == Ok(1) {
+            self.advance(self.jump_ns.load(Ordering::Relaxed));
+        }
+        Mono(self.mono_ns.load(Ordering::Relaxed))
+    }
+
+    fn advance(&self, ns: u64) {
+        let before = self.mono_ns.fetch_add(ns, Ordering::Relaxed);
+        self.wall_ms.fetch_add((before + ns) / 1_000_000 - before / 1_000_000, Ordering::Relaxed);
+    }
+}
+
+fn nanos(by: Duration) -> u64 {
+    u64::try_from(by.as_nanos()).expect("a test moves the clock by less than 584 years")
 }
 
 impl Clock {
@@ -86,7 +110,7 @@ impl Clock {
                 // One second of head start, so that subtracting a short interval never meets zero.
                 Mono(1_000_000_000 + u64::try_from(origin.elapsed().as_nanos()).unwrap_or(u64::MAX))
             }
-            Source::Manual(manual) => Mono(manual.mono_ns.load(Ordering::Relaxed)),
+            Source::Manual(manual) => manual.mono(),
         }
     }
 
@@ -132,12 +156,19 @@ impl Clock {
     pub fn advance(&self, by: Duration) {
         match &self.0 {
             Source::System(_) => panic!("the system clock cannot be moved"),
-            Source::Manual(manual) => {
-                let ns = u64::try_from(by.as_nanos()).expect("a test moves the clock by less than 584 years");
-                let before = manual.mono_ns.fetch_add(ns, Ordering::Relaxed);
-                manual.wall_ms.fetch_add((before + ns) / 1_000_000 - before / 1_000_000, Ordering::Relaxed);
-            }
+            Source::Manual(manual) => manual.advance(nanos(by)),
         }
+    }
+
+    /// The same just before the monotonic clock is read for the `nth` time from now, counted from 1: a process that is paused
+    /// between two readings. 0 takes that back.
+    ///
+    /// # Panics
+    /// As [`Clock::advance`].
+    pub fn advance_at_reading(&self, nth: u64, by: Duration) {
+        let Source::Manual(manual) = &self.0 else { panic!("the system clock cannot be moved") };
+        manual.jump_ns.store(nanos(by), Ordering::Relaxed);
+        manual.readings_left.store(nth, Ordering::Relaxed);
     }
 }
 

@@ -86,27 +86,21 @@ fn rule_4_a_pause_is_noticed_by_what_other_nodes_sent() {
     cluster.net.delay_max = Duration::from_nanos(1);
     let key = cluster.key_on(0, "k");
     let client = cluster.connect(1);
-    for command in [format!("GET {key}"), format!("SET {key} v")] {
-        cluster.nodes[0].isolated = false;
+    for (command, expected) in [(format!("GET {key}"), "TRYAGAIN"), (format!("SET {key} v"), "INDOUBT")] {
         cluster.until("a lease", |cluster| cluster.nodes[0].shared.lease().holds(cluster.now()));
         (0..3).for_each(|_| cluster.send(client, &command));
         // Until node 1 has read and sent all of it.
         (0..20).for_each(|_| cluster.run_worker(1, 0));
         cluster.nodes[0].workers[0].begin_turn();
-        cluster.clock.advance(Duration::from_millis(1_500));
-        let now = cluster.now();
+        let now = cluster.now() + Duration::from_micros(1);
+        // The process is stopped after it has looked at the clock for what has arrived, for longer than its lease.
+        cluster.clock.advance_at_reading(2, Duration::from_millis(1_500));
         for _ in 0..20 {
             cluster.net.arrive(&mut cluster.nodes[0].workers[0], (0, 0), now, &mut cluster.random);
         }
         cluster.nodes[0].workers[0].end_turn();
-        // Without a new lease nothing is answered.
-        cluster.nodes[0].isolated = true;
         for _ in 0..3 {
-            let reply = cluster.wait(client);
-            assert!(
-                ["TRYAGAIN", "CLUSTERDOWN", "INDOUBT"].contains(&code(&reply).as_str()),
-                "{command}: {reply:?}"
-            );
+            assert_eq!(code(&cluster.wait(client)), expected, "{command}");
         }
     }
 }
