@@ -50,6 +50,12 @@ impl Scene {
             scene.call(&format!("CF.ADD {} item:{number}", scene.key("cuckoo")));
             scene.call(&format!("BF.ADD {} item:{number}", scene.key("bloom")));
         }
+        // An empty partition has nothing to compare, and counts as sent whole.
+        for number in 0..200 {
+            if scene.cluster.partition_of(&format!("other:{number}")) != scene.partition() {
+                scene.call(&format!("SET other:{number} v"));
+            }
+        }
         for db in [3, 15] {
             scene.call(&format!("SELECT {db}"));
             scene.set(0..50, &format!("database-{db}"));
@@ -183,8 +189,7 @@ fn content_of(shared: &node::Shared, partition: PartitionId) -> Vec<String> {
 /// A little was sent, and most was not.
 #[track_caller]
 fn check_is_cheap(syncs: SyncInfo) {
-    // Empty partitions that have taken part in the FLUSHDB may be sent whole.
-    assert!(syncs.by_difference >= 1, "{syncs:?}");
+    assert!(syncs.by_difference >= 1 && syncs.whole == 0, "{syncs:?}");
     assert!(syncs.bytes_spared > 250_000 && syncs.bytes_sent * 8 < syncs.bytes_spared, "{syncs:?}");
 }
 
@@ -231,6 +236,8 @@ fn within_the_backlog_only_records_are_sent_also_to_a_replica_that_had_no_role_f
         let before = scene.syncs();
         scene.cluster.nodes[scene.replica].paused = true;
         scene.cluster.fail_over(scene.replica);
+        // Until it knows, the primary would still send the record.
+        scene.cluster.deliver_map(0);
         scene.set(5..8, "changed");
         if restarts {
             scene.cluster.restart(scene.replica);
