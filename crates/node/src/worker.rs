@@ -18,6 +18,7 @@ mod ahead;
 mod awaited;
 mod away;
 mod blocking;
+mod cancel;
 pub(crate) mod connections;
 mod copies;
 mod defrag;

@@ -32,21 +32,28 @@ fn a_long_script_from_another_node_holds_nobody_up() {
         std::thread::sleep(Duration::from_millis(200));
         // Only a key that it has written is locked for readers.
         let unlocked = if endless == ENDLESS[0] { ["GET key", "GET other"] } else { ["GET other"; 2] };
-        for _ in 0..10 {
+        for _ in 0..100 {
             others.iter_mut().for_each(|client| client.check(&unlocked.map(|line| (line, "1"))));
         }
+        // Such a reader waits, and sees nothing of what is undone.
+        let mut reader = node.client();
+        send(&mut reader, &[&["GET", "key"]]);
+        std::thread::sleep(Duration::from_millis(50));
         others[0].check(&[("SCRIPT KILL", "OK")]);
+        assert!(["1", "2"].contains(&reader.reply().as_str()), "before or after the INCR behind the script");
         let reply = busy.reply();
         assert!(reply.starts_with("-ERR Script killed by user with SCRIPT KILL"), "{reply}");
         assert_eq!([(); 4].map(|()| busy.reply()), ["2", "2", "OK", "OK"]);
 
-        // Its client is gone: it can still be ended, and leaves nothing.
-        send(&mut busy, &[&endless[..]]);
+        // Its client is gone, and it ends.
+        send(&mut busy, &[&endless[..], &["INCR", "key"]]);
         std::thread::sleep(Duration::from_millis(200));
         assert_eq!(others[at].ask(&["CLIENT", "KILL", "ID", &id]), "1");
-        let kill = others[0].ask(&["SCRIPT", "KILL"]);
-        assert!(kill == "OK" || kill.starts_with("-NOTBUSY"), "{}: {kill}", node.name);
+        // A writer waits for the end of the script, or gets BUSY.
         others[0].check(&[("INCR key", "2"), ("DECR key", "1")]);
+        let kill = others[0].ask(&["SCRIPT", "KILL"]);
+        assert!(kill.starts_with("-NOTBUSY"), "the script of {} goes on: {kill}", node.name);
+        others[0].check(&[("GET key", "1")]);
     }
 }
 

@@ -163,6 +163,7 @@ impl Worker {
             connection.closing = true;
             connection.killed = true;
         }
+        self.cancel_scripts_of(key);
         self.queue_flush(key);
     }
 

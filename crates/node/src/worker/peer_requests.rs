@@ -51,6 +51,9 @@ impl Worker {
             Scope::Transact => {
                 return self.take_remote_message(request.encoded_words(), routes.routes, target);
             }
+            Scope::Cancel if self.take_cancel(key, request) => {
+                return self.respond(key, id, Status::Done, &[]);
+            }
             Scope::Retired => return self.respond(key, id, Status::Done, super::UPGRADING),
             _ => {}
         }

@@ -14,6 +14,8 @@ pub(super) struct WaitingClients {
     counts: ById<(u32, u32)>,
     /// The clients of the latter, by the ids of the requests.
     in_transactions: ById<u32>,
+    /// Those of them whose clients were killed.
+    cancelled: Vec<u64>,
 }
 
 impl WaitingClients {
@@ -48,11 +50,27 @@ impl WaitingClients {
         self.in_transactions.insert(id, client);
     }
 
+    /// The client of a request was killed; false if that is not part of a transaction.
+    pub(super) fn cancel(&mut self, id: u64) -> bool {
+        let is_known = self.in_transactions.contains_key(&id);
+        if is_known && !self.is_cancelled(id) {
+            self.cancelled.push(id);
+        }
+        is_known
+    }
+
+    pub(super) fn is_cancelled(&self, id: u64) -> bool {
+        self.cancelled.contains(&id)
+    }
+
     /// A request is answered; whether others of its client have waited for its transaction.
     #[inline]
     pub(super) fn answered(&mut self, id: u64) -> bool {
         let client = if self.is_empty() { None } else { self.in_transactions.remove(&id) };
-        client.is_some_and(|client| self.take(client, (0, 1)))
+        client.is_some_and(|client| {
+            self.cancelled.retain(|cancelled| *cancelled != id);
+            self.take(client, (0, 1))
+        })
     }
 
     /// Whether any are left.

@@ -109,12 +109,15 @@ impl Worker {
         }
     }
 
-    /// Tells the node that was asked to await something that nobody does any more.
+    /// Tells the node that has a request that nobody waits for it any more.
     pub(in crate::worker) fn cancel_forward(&mut self, id: Key, forward: &Forward) {
         let mut request = Request { scope: Scope::Cancel, ..forward.request.clone() };
         request.words.push(&(u64::from(id.index) << 32 | u64::from(id.generation)).to_le_bytes());
-        // Nobody waits for the answer.
-        let nobody = Target { slot: 0, ..forward.target };
+        // It goes in the order of its client, who does not wait for the answer.
+        let nobody = match forward.target.owner {
+            Owner::Blocked(_) => Target { slot: 0, ..forward.target },
+            _ => self.nobody(),
+        };
         self.forward(forward.link, forward.routes.clone(), request, nobody, self.deadline());
     }
 

@@ -116,11 +116,9 @@ impl Worker {
             (Scope::Await, Run::Blocking(blocking)) => {
                 return self.run_await(command, blocking, args, meta, routes, target);
             }
-            // A script runs to its end, whether its client waits or not.
-            (Scope::Cancel, Run::Script(_)) => return Ok(Outcome::Ready),
-            (Scope::Cancel, _) => {
-                return self.run_cancel(command, args, meta, routes, target);
-            }
+            (Scope::Cancel, Run::Blocking(_)) => return self.run_cancel(command, args, meta, routes, target),
+            // It has been run by now.
+            (Scope::Cancel, _) => return Ok(Outcome::Ready),
             (Scope::Beforehand, Run::Blocking(Blocking { beforehand: Some(beforehand), .. })) => self
                 .executor(meta, target, |executor| {
                     let mut reply = Reply::new(out, meta.version);

@@ -5,7 +5,7 @@ use super::execution::{Context, Pause};
 use crate::frame::Scope;
 use crate::host::NodeHost;
 use crate::script::{Called, INLINE_MAX, Question, Rules, Step, Suspended, Verdict, caller, prepare};
-use crate::target::Owner;
+
 use crate::transaction::group::Attempt;
 use crate::transaction::member::{Member, Statement};
 use crate::transaction::message::Operation;
@@ -120,9 +120,9 @@ impl Worker {
             if script.verdict == Verdict::Continue
                 && (is_tick || self.now.since(script.began_at) > INLINE_MAX)
             {
-                // A connection that was merely closed stays until its commands have been run.
-                let is_killed = matches!(context.target.owner, Owner::Connection(key) if self.connections.get(key).is_none());
-                if script.show(&self.shared.script_turn, &statement.arguments()) || is_killed {
+                if script.show(&self.shared.script_turn, &statement.arguments())
+                    || self.is_killed(context.target)
+                {
                     script.verdict = Verdict::Kill;
                 } else if is_tick && attempt.script_time + self.now.since(began) > RUN_MAX {
                     script.verdict = Verdict::TimeOut;
