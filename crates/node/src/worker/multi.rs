@@ -17,6 +17,7 @@ use super::dispatch::Outcome;
 use super::gather::meta_of;
 use super::gather::{Gathering, Kind};
 use super::order::Path;
+use super::tracking;
 use super::transaction::Hints;
 use crate::connection::{Connection, Queued};
 use crate::frame::{Request, Scope, Words};
@@ -194,6 +195,7 @@ impl Worker {
             return self.answer(connection, Err(texts::EXEC_ABORTED), mode);
         }
         self.show_queue(connection, &transaction.queue);
+        let unremembered = tracking::unremembered_reads(&transaction.queue);
         let has_callers = self.complete_scripts(connection, &mut transaction.queue);
         let count = self.routing.partitions();
         if count == 0 {
@@ -223,6 +225,9 @@ impl Worker {
             return Some(self.exec_keyed(key, connection, (&words, has_scripts), &partitions, mode));
         }
         self.exec_in_parts(key, connection, entries, (words, partitions), mode);
+        if !unremembered.is_empty() {
+            connection.outdated.push((connection.next_slot(), Some(unremembered.into())));
+        }
         Some(false)
     }
 

@@ -10,7 +10,7 @@
 
 use super::Worker;
 use crate::changes::{self, Listener};
-use crate::connection::Connection;
+use crate::connection::{Connection, Queued};
 use crate::target::{Key, Owner, Target};
 use crate::tracking::{Outdated, Table};
 use commands::client::tracking::Mode;
@@ -44,6 +44,8 @@ pub(super) struct Tracker {
     pub(super) no_loop: bool,
     /// When it was told to drop everything, if it has sent no command since.
     pub(super) emptied_at: Option<Mono>,
+    /// What its present script reads is remembered, call by call. For that the script runs at this node.
+    follows_script: bool,
 }
 
 impl Trackers {
@@ -68,6 +70,21 @@ pub(super) enum Part {
     Gathering(Key),
 }
 
+/// The keys that a MULTI reads behind a CLIENT TRACKING or CACHING of its own. That takes effect only after them, so its client is told at
+/// once not to keep them.
+pub(super) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
+    let is_before = |queued: &&Queued| !matches!(queued.command.name, "client|tracking" | "client|caching");
+    let mut keys = Vec::new();
+    for Queued { command, words, .. } in queue.iter().skip_while(is_before) {
+        if command.flags.has(Flags::READONLY) || matches!(command.run, Run::Script(_)) {
+            let words: Vec<&[u8]> = words.iter().collect();
+            let named = command.key_positions(Args::new(&words)).filter_map(|at| words.get(at));
+            keys.extend(named.map(|key| key.to_vec()));
+        }
+    }
+    keys
+}
+
 impl Worker {
     /// Follows what a command has changed about the tracking of a connection.
     pub(super) fn follow_tracking(&mut self, key: Key, connection: &Connection) {
@@ -85,7 +102,7 @@ impl Worker {
         }
         let (mode, no_loop) = (tracking.mode.clone(), tracking.no_loop);
         self.trackers.no_loops += usize::from(no_loop);
-        self.trackers.clients.insert(key, Tracker { mode, no_loop, emptied_at: None });
+        self.trackers.clients.insert(key, Tracker { mode, no_loop, emptied_at: None, follows_script: false });
         self.note_trackers();
     }
 
@@ -149,17 +166,19 @@ impl Worker {
     fn remember(&mut self, key: Key, connection: &Connection, command: &Command, args: Args<'_>) -> bool {
         let Some(tracking) = connection.session.tracking.as_deref() else { return false };
         if let Some(tracker) = self.trackers.clients.get_mut(&key) {
-            tracker.emptied_at = None;
+            (tracker.emptied_at, tracker.follows_script) = (None, false);
         }
         let is_broadcast = tracking.prefixes().is_some();
         if !is_broadcast && !tracking.remembers() {
             return false;
         }
-        let mut reads = false;
+        let (mut reads, mut has_script) = (false, false);
         let (count, table) = (self.routing.partitions().max(1), &mut self.trackers.table);
         let mut note = |command: &Command, args: Args<'_>| {
             // Of a script it is not known beforehand what it does with its keys.
-            if !command.flags.has(Flags::READONLY) && !matches!(command.run, Run::Script(_)) {
+            let is_script = matches!(command.run, Run::Script(_));
+            has_script |= is_script;
+            if !command.flags.has(Flags::READONLY) && !is_script {
                 return;
             }
             for word in command.key_positions(args).filter_map(|at| args.get(at)) {
@@ -178,9 +197,34 @@ impl Worker {
             }
             _ => note(command, args),
         }
+        if let Some(tracker) = self.trackers.clients.get_mut(&key) {
+            tracker.follows_script = has_script && !is_broadcast;
+        }
         self.note_trackers();
         self.limit_tracked_keys();
-        reads
+        reads || has_script
+    }
+
+    /// The connection that waits for `target`, if the reads of its script are to be remembered.
+    pub(super) fn follower_of_script(&self, target: Target) -> Option<Key> {
+        if self.trackers.clients.is_empty() {
+            return None;
+        }
+        let Owner::Connection(key) = self.root(target).owner else { return None };
+        self.trackers.clients.get(&key).is_some_and(|tracker| tracker.follows_script).then_some(key)
+    }
+
+    /// Remembers the keys that a script is about to read, declared or not.
+    pub(super) fn remember_call(&mut self, target: Target, command: &Command, args: Args<'_>) {
+        let Some(key) = self.follower_of_script(target).filter(|_| command.flags.has(Flags::READONLY)) else {
+            return;
+        };
+        let count = self.routing.partitions().max(1);
+        for word in command.key_positions(args).filter_map(|at| args.get(at)) {
+            self.trackers.table.remember(PartitionId::of_key(word, count), word, key);
+        }
+        self.note_trackers();
+        self.limit_tracked_keys();
     }
 
     /// Forgets keys above the limit, and tells who has read them.

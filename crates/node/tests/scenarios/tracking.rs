@@ -58,6 +58,55 @@ fn a_change_through_any_node_reaches_a_client_of_any_other() {
 }
 
 #[test]
+fn what_a_script_reads_is_remembered_though_it_is_not_declared() {
+    let mut cluster = Cluster::settled(Setup::default());
+    for (asked, declared, read) in (0..27).map(|it| (it % 3, it / 3 % 3, it / 9)) {
+        let (declared, read) = (cluster.key_on(declared, "declared"), cluster.key_on(read, "read"));
+        let (client, writer) = (tracker(&mut cluster, asked, ""), cluster.connect(0));
+        let script = format!("EVAL return(redis.call('get',ARGV[1])) 1 {declared} {read}");
+        for commands in [&[&script[..]][..], &["MULTI", &script, "EXEC"], &["MULTI", &script, "PING", "EXEC"]]
+        {
+            commands.iter().for_each(|command| drop(cluster.call(client, command)));
+            cluster.check(writer, &format!("SET {read} v"), "OK");
+            assert_eq!(told(&mut cluster, client), [format!("[\"{read}\"]")], "{commands:?} at {asked}");
+        }
+    }
+}
+
+#[test]
+fn what_a_multi_reads_behind_its_own_client_tracking_is_not_kept() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (before, after) = (cluster.key_on(1, "before"), cluster.key_on(2, "after"));
+    for (client, command) in
+        [(cluster.connect(0), "TRACKING ON"), (tracker(&mut cluster, 0, " OPTIN"), "CACHING YES")]
+    {
+        for line in [
+            "HELLO 3",
+            "MULTI",
+            &format!("GET {before}"),
+            &format!("CLIENT {command}"),
+            &format!("GET {after}"),
+        ] {
+            cluster.call(client, line);
+        }
+        cluster.check(client, "EXEC", "[nil OK nil]");
+        assert_eq!(told(&mut cluster, client), [format!("[\"{after}\"]")], "{command}");
+    }
+}
+
+#[test]
+fn with_noloop_a_client_is_not_told_of_what_its_script_writes() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = tracker(&mut cluster, 0, " NOLOOP");
+    for node in 0..3 {
+        let key = cluster.key_on(node, "key");
+        cluster.call(client, &format!("GET {key}"));
+        cluster.check(client, &format!("EVAL return(redis.call('incr',KEYS[1])) 1 {key}"), "(1)");
+        assert_eq!(told(&mut cluster, client), Vec::<String>::new(), "at {node}");
+    }
+}
+
+#[test]
 fn scripts_transactions_deadlines_and_flushes_are_changes() {
     let mut cluster = Cluster::settled(Setup::default());
     let (client, writer) = (tracker(&mut cluster, 0, ""), cluster.connect(1));

@@ -10,6 +10,7 @@ use crate::transaction::member::Member;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::transaction::round::Rounds;
 use crate::worker::gather::{self, Gathering};
+use crate::worker::tracking::Part;
 use crate::worker::{CLUSTER_DOWN, FENCED, IN_DOUBT, NO_QUORUM, TRY_AGAIN, UPGRADING, Worker, locked_out};
 use commands::error::TOO_MUCH;
 use protocol::Version;
@@ -182,6 +183,7 @@ impl Worker {
                 self.send_message(node, routes, words, target);
                 continue;
             }
+            self.note_part(Part::Gathering(gathering), target);
             let clients = group.members.iter().map(|member| member.target).collect();
             match self.take_local_message(&words, routes, clients, target) {
                 Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
@@ -259,7 +261,7 @@ impl Worker {
         for (part, participant) in (0..).zip(&rounds.participants) {
             let (words, target) =
                 (Header::of(Kind::Commit, *id).message(), self.target(Owner::Gathering(gathering), part));
-            self.note_part(crate::worker::tracking::Part::Gathering(gathering), target);
+            self.note_part(Part::Gathering(gathering), target);
             self.send_message(participant.node, participant.routes.clone(), words, target);
         }
     }

@@ -160,6 +160,7 @@ impl Worker {
             }
         };
         attempt.rounds.needs_room |= script.rules.needs_room(command) && !context.is_full;
+        self.remember_call(context.target, command, args);
         script.rules.has_written |= command.flags.has(Flags::WRITE);
         self.shared.show_command(self.wall, script.db, monitor::SCRIPT, (command, args));
         let first_slot = attempt.rounds.next_slot();
