@@ -94,6 +94,27 @@ impl Worker {
         !connection.pending().admits(is_exec || self.is_ordered(command, args), path)
     }
 
+    /// Whether a command that ends subscriptions has to wait for what its connection may have published before.
+    pub(super) fn awaits_own_messages(
+        &mut self,
+        key: Key,
+        connection: &Connection,
+        command: &Command,
+    ) -> bool {
+        let is_on_the_way = connection.in_flight > 0 || !self.outgoing.is_empty();
+        if !is_on_the_way
+            || !matches!(command.name, "unsubscribe" | "punsubscribe" | "sunsubscribe" | "reset")
+            || connection.session.subscriptions.total() == 0
+        {
+            return false;
+        }
+        if connection.in_flight == 0 {
+            // Messages are shown before connections go on.
+            self.ready.push(key);
+        }
+        true
+    }
+
     /// Whether a command takes effect only after the earlier ones of its connection.
     pub(super) fn is_ordered(&self, command: &Command, args: Args<'_>) -> bool {
         self.limits.has_strict_pipelines

@@ -208,6 +208,7 @@ impl Worker {
         if self.paused(command, args, Some((key, connection)))
             || is_hasty(command, connection)
             || self.would_overtake(key, connection, command, args)
+            || self.awaits_own_messages(key, connection, command)
         {
             return Next::Wait;
         }

@@ -376,6 +376,23 @@ fn rule_16_what_notifies_or_has_several_keys_waits_for_earlier_writes() {
 }
 
 #[test]
+fn rule_16_a_client_gets_its_own_message_before_it_unsubscribes() {
+    for (nodes, leave) in
+        [1, 3].into_iter().flat_map(|nodes| ["UNSUBSCRIBE", "RESET"].map(|leave| (nodes, leave)))
+    {
+        let mut cluster = Cluster::settled(Setup { nodes, ..Setup::default() });
+        for publish in ["PUBLISH c m", "EVAL return(redis.call('publish','c','m')) 0"] {
+            let client = cluster.connect(0);
+            call_all(&mut cluster, client, &["HELLO 3", "SUBSCRIBE c"].map(String::from));
+            send_all(&mut cluster, client, &[publish, leave].map(String::from));
+            let mut replies = [(); 3].map(|()| text(&cluster.wait(client)));
+            replies[..2].sort();
+            assert_eq!(replies[..2], ["(1)", r#"["message" "c" "m"]"#], "{publish}, {leave}, {nodes} nodes");
+        }
+    }
+}
+
+#[test]
 fn rule_16_what_has_arrived_before_a_close_is_executed() {
     let mut cluster = Cluster::settled(Setup::default());
     let ([a, b], client) = (keys(&cluster), cluster.connect(2));
