@@ -160,6 +160,8 @@ pub(crate) struct Connection {
     pub(crate) flush_queued: bool,
     /// Until when its output waits for the replies behind it; see `worker::connections`.
     pub(crate) corked: Option<Mono>,
+    /// Its client sends, or is sent messages, while replies are open: it may never wait for all of them.
+    pub(crate) is_streaming: bool,
     /// Its record for CLIENT LIST is out of date.
     pub(crate) active: bool,
 }
@@ -195,6 +197,7 @@ impl Connection {
             stalled: false,
             flush_queued: false,
             corked: None,
+            is_streaming: false,
             active: false,
         }
     }

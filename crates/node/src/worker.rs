@@ -172,8 +172,8 @@ pub struct Worker {
     flush: Vec<Flush>,
     /// Room for whose commits have happened, used again for every link.
     released: Vec<Target>,
-    /// Connections whose output waits for the replies behind it, by when it waits no longer.
-    corked: VecDeque<(Mono, Key)>,
+    /// Connections whose output waits for the replies behind it, by when it waits no longer: one queue for each time limit.
+    corked: [VecDeque<(Mono, Key)>; 2],
     /// Connections to process again.
     ready: Vec<Key>,
     /// Somebody may find data now for which he has waited: he comes before the next command of whoever brought it.
@@ -251,7 +251,7 @@ impl Worker {
             replies: lane::Replies::default(),
             flush: Vec::new(),
             released: Vec::new(),
-            corked: VecDeque::new(),
+            corked: Default::default(),
             ready: Vec::new(),
             has_woken: false,
             turn_began: now,
@@ -352,7 +352,7 @@ impl Worker {
         if let Some(Reverse((until, ..))) = self.blocked_until.peek() {
             next = next.min(*until);
         }
-        self.corked.front().map_or(next, |(until, _)| next.min(*until))
+        self.corked.iter().filter_map(VecDeque::front).fold(next, |next, (until, _)| next.min(*until))
     }
 
     /// Whether the next turn has to come at once: there is more to run than fitted into this one.

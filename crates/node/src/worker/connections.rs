@@ -56,7 +56,9 @@ impl Worker {
 
     /// Where the bytes received from a client are appended; `process` then looks at them.
     pub fn input(&mut self, key: Key) -> Option<&mut Vec<u8>> {
-        Some(&mut self.connections.get_mut(key)?.as_mut()?.input)
+        let connection = self.connections.get_mut(key)?.as_mut()?;
+        connection.is_streaming = !connection.is_direct();
+        Some(&mut connection.input)
     }
 
     /// The bytes to send to a client; the driver removes what it has sent. Nothing any more for a client that was killed.
@@ -177,12 +179,16 @@ impl Worker {
         // Behind the last reply there may be one that takes for ever.
         let is_blocked = connection.session.blocked;
         let waits = !connection.is_direct() && !connection.closing && !connection.killed && !is_blocked;
-        if waits && connection.output.len() < CORK_BYTES_MAX && !connection.stalled {
+        if waits
+            && connection.output.len() < CORK_BYTES_MAX
+            && !(connection.stalled && connection.is_streaming)
+        {
+            let queue = usize::from(connection.is_streaming);
+            let until = self.now + CORK_MAX[queue];
             // With nothing to send yet, the next reply comes by here again.
-            if connection.corked.is_none() && !connection.output.is_empty() {
-                let until = self.now + CORK_MAX;
+            if !connection.output.is_empty() && connection.corked.is_none_or(|corked| until < corked) {
                 connection.corked = Some(until);
-                self.corked.push_back((until, key));
+                self.corked[queue].push_back((until, key));
             }
             return;
         }
@@ -203,15 +209,17 @@ impl Worker {
 
     /// Has connections written out that have waited long enough for their next replies.
     pub(super) fn uncork(&mut self) {
-        while let Some(&(until, key)) = self.corked.front() {
-            let connection = self.connections.get_mut(key).and_then(Option::as_mut);
-            match connection.filter(|connection| connection.corked == Some(until)) {
-                Some(_) if until > self.now => return,
-                Some(_) => self.flush_now(key),
-                // Written out meanwhile, or gone.
-                None => {}
+        for queue in 0..self.corked.len() {
+            while let Some(&(until, key)) = self.corked[queue].front() {
+                let connection = self.connections.get_mut(key).and_then(Option::as_mut);
+                match connection.filter(|connection| connection.corked == Some(until)) {
+                    Some(_) if until > self.now => break,
+                    Some(_) => self.flush_now(key),
+                    // Written out meanwhile, or gone.
+                    None => {}
+                }
+                self.corked[queue].pop_front();
             }
-            self.corked.pop_front();
         }
     }
 
@@ -248,13 +256,12 @@ impl Worker {
     fn after_late_reply(&mut self, key: Key) {
         let Some(Some(connection)) = self.connections.get_mut(key) else { return };
         limit_output(connection, &self.limits, self.shared.stats.of(self.index));
-        if connection.stalled {
-            self.ready.push(key);
-        }
+        let goes_on = connection.stalled;
         if !connection.outdated.is_empty() {
             self.tell_due(key);
         }
-        self.queue_flush(key);
+        // Going on ends with a flush, which may then wait for the next replies.
+        if goes_on { self.ready.push(key) } else { self.queue_flush(key) }
     }
 
     /// Writes a published message to its subscriber.
@@ -340,6 +347,7 @@ impl Worker {
             Version::Resp2 => connection.reply(bytes),
             Version::Resp3 => connection.output.extend_from_slice(bytes),
         }
+        connection.is_streaming = true;
         let limit = match connection.session.subscriptions.total() {
             0 => self.limits.output_bytes_max_normal,
             _ => self.limits.output_bytes_max_pubsub,
@@ -403,8 +411,9 @@ impl Worker {
 pub(super) const TURN_TIME: Duration = Duration::from_millis(10);
 /// Replies that wait for a client which has not authenticated: all it gets are errors, and it may never read them.
 const STRANGER_OUTPUT_BYTES_MAX: usize = 64 * 1024;
-/// Longest that output waits for the next replies of its pipeline.
-const CORK_MAX: Duration = Duration::from_millis(1);
+/// Longest that output waits for the next replies of its pipeline: of a client that has sent all of it at once, and would get one
+/// write from Redis too, and of one that goes on sending.
+const CORK_MAX: [Duration; 2] = [Duration::from_millis(15), Duration::from_millis(1)];
 /// More output than this does not wait.
 const CORK_BYTES_MAX: usize = 16 * 1024;
 /// A stalled connection with more unparsed bytes than this is not read from.
