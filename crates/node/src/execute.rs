@@ -78,6 +78,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) target: Target,
     /// Partitions that have something to send; the caller hands them to their workers.
     pub(crate) pump: &'a mut Vec<PartitionId>,
+    /// No client waits for what is logged: it goes to the replicas with the next record, or with all that lags, on a timer.
+    pub(crate) defers_replication: bool,
     /// Whether anybody wants to know what happens to keys, and what has.
     pub(crate) notes_events: bool,
     pub(crate) events: &'a mut Vec<Event>,
@@ -476,7 +478,8 @@ impl<'a> Executor<'a> {
 
     /// A partition has logged something: its replicas get it at the end of the turn.
     pub(crate) fn queue_pump(&mut self, id: PartitionId, state: &mut State) {
-        if state.has_peers() && !std::mem::replace(&mut state.pump_queued, true) {
+        let may_wait = self.defers_replication && state.unheard.is_none() && !state.is_handing_over;
+        if !may_wait && state.has_peers() && !std::mem::replace(&mut state.pump_queued, true) {
             self.pump.push(id);
         }
     }

@@ -35,6 +35,14 @@ impl State {
         self.uncommitted.iter().rev().find(|&&(_, d, _)| d == db).map_or(0, |&(counter, ..)| counter)
     }
 
+    /// No reader has to wait for the last record: it only repeats what a confirmed prepare record holds.
+    pub(crate) fn trust_last_record(&mut self) {
+        let last = self.last().counter;
+        while self.uncommitted.back().is_some_and(|(counter, ..)| *counter == last) {
+            self.uncommitted.pop_back();
+        }
+    }
+
     /// Registers `target` for `counter`; false if that is committed already.
     pub(crate) fn wait_for(&mut self, counter: u64, target: Target, wrote: bool) -> bool {
         let Role::Primary(primary) = &self.role else { return false };

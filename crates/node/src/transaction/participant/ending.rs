@@ -26,11 +26,7 @@ impl Executor<'_> {
         self.now = self.shared.clock.mono();
         let mut locked = self.lock(&step.routes).map_err(|_| Stop::Wait(None))?;
         let mut states = locked.states(&step.routes);
-        self.admit_step(&step.header, &step.routes, &states)?;
-        let has_branches = states.iter().all(|(_, state)| state.branches.has(id));
-        if end != End::Unlocked && !has_branches && !planted("skip-validation") {
-            return Err(UNAVAILABLE);
-        }
+        self.validate(step, &states)?;
         let is_committed = end == End::Decide && !self.needs_prepare(id, &mut states);
         let mut unchanged_for = Duration::MAX;
         let executed = match end {
@@ -48,6 +44,13 @@ impl Executor<'_> {
             step.out.clear();
         }
         Ok(executed.gates)
+    }
+
+    /// Whether a transaction still holds all the locks that it was given here.
+    fn validate(&self, step: &Step, states: &[Held<'_>]) -> Result<(), Stop> {
+        self.admit_step(&step.header, &step.routes, states)?;
+        let has_branches = states.iter().all(|(_, state)| state.branches.has(step.header.id));
+        if step.is_unlocked() || has_branches { Ok(()) } else { Err(UNAVAILABLE) }
     }
 
     /// Whether the changes of a transaction could be torn apart by a failure, if each partition logged them now.
@@ -117,12 +120,18 @@ impl Executor<'_> {
     /// Commits what is prepared in these partitions. Gives the commits after which that holds in all of them, if it will.
     pub(crate) fn commit(&mut self, id: TransactionId, routes: &[Route]) -> Option<u32> {
         let (mut gates, mut is_whole) = (0, true);
+        // With `acks primary`, WAIT counts the replicas that do not lag.
+        self.defers_replication = self.shared.config.wait_for_in_sync;
         for route in routes {
             let is_done = self.at_primary(*route, |executor, partition, state| {
                 let mut states = [(partition, state)];
                 let is_prepared = states[0].1.branches.get_mut(id).is_some_and(|branch| branch.is_prepared);
-                let mut executed =
-                    if is_prepared { executor.commit_branches(id, &mut states) } else { Executed::default() };
+                let mut executed = Executed::default();
+                if is_prepared {
+                    executed = executor.commit_branches(id, &mut states);
+                    states[0].1.trust_last_record();
+                    states[0].1.change_times.stamp(|| executor.shared.clock.mono());
+                }
                 if executed.gates == 0 {
                     executed.gates = executor.gate_last(states[0].1);
                 }
@@ -187,6 +196,7 @@ impl Executor<'_> {
 
     /// Removes outcome records of a partition.
     pub(crate) fn forget(&mut self, route: Route, ids: impl Iterator<Item = TransactionId>) {
+        self.defers_replication = self.shared.config.wait_for_in_sync;
         self.at_primary(route, |executor, partition, state| {
             if !state.is_handing_over {
                 ids.for_each(|id| state.forget(id));

@@ -172,6 +172,7 @@ impl Worker {
             wall: self.wall,
             target,
             pump: &mut self.pump,
+            defers_replication: false,
             notes_events,
             encodes: notes_events,
             origin: None,
