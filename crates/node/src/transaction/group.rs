@@ -19,6 +19,9 @@ const MEMBERS_MAX: usize = 128;
 /// A group with so many bytes of arguments takes no more.
 const BYTES_MAX: usize = 1024 * 1024;
 
+/// Successors that begin with the lock that a transaction has died of.
+const CONTENDED_SUCCESSORS: u8 = 16;
+
 /// What a transaction waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
@@ -66,6 +69,8 @@ pub(crate) struct Group {
     pub(crate) needs_locks: bool,
     /// The lock that the last attempt died of. The next one waits for it before it takes any other.
     pub(crate) conflict: Option<Conflict>,
+    /// The last such lock, and how many more successors begin with it: they are likely to meet it too.
+    contended: Option<(Conflict, u8)>,
     /// Scripts lock exclusively what they read: two that read a key and then write it would conflict again and again.
     pub(crate) locks_exclusively: bool,
     /// Attempts that have failed after a long run, and were given new time.
@@ -89,6 +94,7 @@ impl Group {
             attempt: Attempt::default(),
             needs_locks: false,
             conflict: None,
+            contended: None,
             locks_exclusively: false,
             extensions: 0,
             keys: SmallVec::new(),
@@ -108,6 +114,20 @@ impl Group {
         self.writes |= member.writes();
         self.bytes += member.len_bytes();
         self.members.push(member);
+    }
+
+    /// An attempt has died of this lock.
+    pub(crate) fn note_conflict(&mut self, conflict: Conflict) {
+        (self.conflict, self.contended) = (Some(conflict), Some((conflict, CONTENDED_SUCCESSORS)));
+        self.locks_exclusively = true;
+    }
+
+    /// Waiting for a contended lock first costs a short round; dying of it undoes all that was done and prepared elsewhere.
+    pub(crate) fn inherit_contention(&mut self, predecessor: &Group) {
+        let Some((conflict, left @ 1..)) = predecessor.contended else { return };
+        if self.phase == Phase::Collecting && self.writes && self.keys.contains(&conflict.key) {
+            (self.conflict, self.contended) = (Some(conflict), Some((conflict, left - 1)));
+        }
     }
 
     /// Who waits for it, if that is one client.

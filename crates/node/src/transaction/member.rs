@@ -129,6 +129,21 @@ impl Member {
         self.watches.is_empty() && !self.statements.iter().any(|it| it.command.run.is_everywhere())
     }
 
+    /// Whether it is one LMOVE or RPOPLPUSH that will run.
+    pub(crate) fn is_list_move(&self) -> bool {
+        let is_move =
+            matches!(&self.statements[..], [it] if matches!(it.command.name, "lmove" | "rpoplpush"));
+        is_move && self.scope == Scope::Keys && !self.is_full
+    }
+
+    /// Whether it is the same move as `other`, with a reply of the same form.
+    pub(crate) fn repeats(&self, other: &Member) -> bool {
+        let is_same = |(a, b): (&Statement, &Statement)| a.db == b.db && a.words.bytes == b.words.bytes;
+        self.is_list_move()
+            && self.version == other.version
+            && self.statements.iter().zip(&other.statements).all(is_same)
+    }
+
     pub(crate) fn len_bytes(&self) -> usize {
         self.statements.iter().map(|it| it.words.len_bytes()).sum()
     }

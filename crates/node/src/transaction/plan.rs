@@ -39,6 +39,8 @@ pub(crate) struct Planner<'a> {
     pub(crate) scope: Scope,
     /// What its operations have in common.
     pub(crate) operation: Operation,
+    /// How many requests right behind it are the same command.
+    pub(crate) repeats: usize,
 }
 
 /// A command whose next operations depend on results.

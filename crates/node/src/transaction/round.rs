@@ -8,6 +8,7 @@ use crate::frame::Route;
 use crate::routing::Routing;
 use crate::words::{WordIter, Words};
 use smallvec::SmallVec;
+use std::collections::VecDeque;
 use stdx::{NodeId, PartitionId};
 
 /// Where the result of an operation will be.
@@ -44,6 +45,8 @@ pub(crate) struct Rounds {
     pub(crate) takes_locks: bool,
     /// A partition has no primary.
     pub(crate) is_unavailable: bool,
+    /// What the next requests, which repeat a move between two lists, will find in the source.
+    pub(crate) next_elements: VecDeque<Slot>,
     queued_bytes: usize,
 }
 

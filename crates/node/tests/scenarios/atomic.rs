@@ -231,6 +231,64 @@ fn requests_for_hot_keys_share_their_rounds() {
 }
 
 #[test]
+fn consumers_of_one_queue_share_their_rounds() {
+    for (ends, first) in [("LEFT RIGHT", 0), ("RIGHT LEFT", 6)] {
+        let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
+        let ([from, to], client) = (keys(&cluster), cluster.connect(2));
+        let moves = vec![format!("LMOVE {from} {to} {ends}"); 10];
+        let replies = |cluster: &mut Cluster| -> Vec<String> {
+            send_all(cluster, client, &moves);
+            moves.iter().map(|_| text(&cluster.wait(client))).collect()
+        };
+        cluster.check(client, &format!("RPUSH {from} 0 1 2 3 4 5 6"), "(7)");
+        let moved = (0..7_u8).map(|at| format!("\"{}\"", at.abs_diff(first)));
+        assert_eq!(replies(&mut cluster), moved.chain(["nil"; 3].map(String::from)).collect::<Vec<_>>());
+        assert!(cluster.nodes[2].shared.info().transactions.rounds <= 6, "one each would be 11");
+        cluster.check(client, &format!("LRANGE {to} 0 -1"), r#"["0" "1" "2" "3" "4" "5" "6"]"#);
+        cluster.check(client, &format!("EXISTS {from}"), "(0)");
+
+        for (list, string) in [(&from, &to), (&to, &from)] {
+            cluster.call(client, &format!("DEL {list}"));
+            cluster.check(client, &format!("RPUSH {list} a b"), "(2)");
+            cluster.check(client, &format!("SET {string} v"), "OK");
+            assert!(replies(&mut cluster).iter().all(|reply| reply.starts_with("-WRONGTYPE")));
+            cluster.check(client, &format!("LLEN {list}"), "(2)");
+        }
+    }
+}
+
+#[test]
+fn a_read_does_not_wait_for_replicas_of_a_transaction_that_was_prepared() {
+    let mut cluster = Cluster::settled(Setup::default());
+    cluster.net.fixed_delay = Some(DELAY);
+    let ([a, b], client) = (keys(&cluster), cluster.connect(0));
+    assert_eq!(round_trips(&mut cluster, client, &[format!("MSET {a} 1 {b} 1")]), (2, "OK".to_owned()));
+    let began = cluster.now();
+    cluster.check(client, &format!("GET {a}"), "\"1\"");
+    assert!(cluster.now().since(began) < DELAY);
+    cluster.until("the outcome has reached the replicas", |cluster| leftovers(cluster) == 0);
+}
+
+#[test]
+fn the_replies_of_a_short_pipeline_are_written_together() {
+    let mut cluster = Cluster::settled(Setup::default());
+    cluster.net.fixed_delay = Some(Duration::from_millis(2));
+    let ([a, b], client) = (keys(&cluster), cluster.connect(2));
+    let commands = multi([format!("INCR {a}"), format!("INCR {b}")]);
+    let mut together = 0;
+    for count in 1..=20 {
+        send_all(&mut cluster, client, &commands);
+        let mut replies = vec![text(&cluster.wait(client))];
+        replies.extend(std::iter::from_fn(|| cluster.reply(client)).map(|reply| text(&reply)));
+        together += usize::from(replies.len() == commands.len());
+        (replies.len()..commands.len()).for_each(|_| replies.push(text(&cluster.wait(client))));
+        assert_eq!(replies, ["OK", "QUEUED", "QUEUED", &format!("[({count}) ({count})]")]);
+    }
+    // One pipeline in five arrives in pieces.
+    assert!(together >= 10, "{together}");
+}
+
+#[test]
 fn a_pipeline_of_transactions_shares_rounds_and_keeps_its_order() {
     let mut cluster = Cluster::settled(Setup::default());
     let ([a, b], client) = (keys(&cluster), cluster.connect(2));

@@ -25,6 +25,14 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
         Ok(transfer) => transfer,
         Err(text) => return Some(planner.error(&text.to_string())),
     };
+    if let Some(slot) = planner.rounds.next_elements.pop_front() {
+        // Both keys are locked, and the first of the run has shown that the destination is a list.
+        let found = planner.rounds.take(slot);
+        if let Some((Value::Bulk(element), _)) = protocol::decode(&found).ok().flatten() {
+            push_and_pop(planner, &transfer, &element);
+        }
+        return Some(Next::Done(Answer::Known(found)));
+    }
     let from = planner.participant_of(args.at(1));
     let look =
         if matches!(planner.scope, Scope::Attempt | Scope::Reattempt) { Action::Peek } else { Action::Run };
@@ -34,12 +42,34 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     let destination = (!planner.scope.is_attempt()).then(|| look_at_destination(planner, &transfer));
     let source =
         transfer.index.is_none().then(|| planner.read(from, Action::Run, &[transfer.len, args.at(1)]));
+    if let (Some(index), Scope::Keys, Run::Write(_)) = (transfer.index, planner.scope, planner.command.run) {
+        look_ahead(planner, from, (transfer.look, index));
+    }
     Some(Next::Wait(Plan::Move(Box::new(Move {
         transfer,
         found: Answer::Result(found),
         destination,
         source,
     }))))
+}
+
+/// Many consumers of one queue send the same command. One round finds the elements of all that follow each other.
+fn look_ahead(planner: &mut Planner<'_>, from: usize, (look, index): (&[u8], &[u8])) {
+    for ahead in 1..=planner.repeats {
+        let index = if index == b"0" { ahead.to_string() } else { format!("-{}", ahead + 1) };
+        let slot = planner.read(from, Action::Run, &[look, planner.args.at(1), index.as_bytes()]);
+        planner.rounds.next_elements.push_back(slot);
+    }
+}
+
+fn push_and_pop(planner: &mut Planner<'_>, transfer: &Transfer, element: &[u8]) {
+    let args = planner.args;
+    let (from, to) = (planner.participant_of(args.at(1)), planner.participant_of(args.at(2)));
+    let operation = Operation { action: Action::Run, ..planner.operation };
+    let take = [transfer.take, args.at(1), element];
+    planner.rounds.push_blind(to, operation, &[transfer.add, args.at(2), element]);
+    planner.rounds.push_blind(from, operation, &take[..if transfer.index.is_some() { 2 } else { 3 }]);
+    planner.rounds.has_writes = true;
 }
 
 fn look_at_destination(planner: &mut Planner<'_>, transfer: &Transfer) -> Slot {
@@ -74,21 +104,11 @@ impl Move {
         };
         // The type of the destination matters if there is a source, though that may lack the element.
         if is_error(&destination) && (element.is_some() || has_source) {
+            planner.rounds.next_elements.clear();
             return Next::Done(Answer::Known(destination));
         }
         if let Some(element) = element {
-            let (from, to) = (planner.participant_of(args.at(1)), planner.participant_of(args.at(2)));
-            let (operation, take) = (
-                Operation { action: Action::Run, ..planner.operation },
-                [self.transfer.take, args.at(1), element],
-            );
-            planner.rounds.push_blind(to, operation, &[self.transfer.add, args.at(2), element]);
-            planner.rounds.push_blind(
-                from,
-                operation,
-                &take[..if self.transfer.index.is_some() { 2 } else { 3 }],
-            );
-            planner.rounds.has_writes = true;
+            push_and_pop(planner, &self.transfer, element);
         }
         Next::Done(Answer::Known(found))
     }

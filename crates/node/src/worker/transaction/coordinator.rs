@@ -285,7 +285,7 @@ impl Worker {
         self.stat(Counter::TransactionRetries, 1);
         group.needs_locks |= refused == Refused::NeedsLocks;
         match refused {
-            Refused::Conflict(conflict) => (group.conflict, group.locks_exclusively) = (Some(conflict), true),
+            Refused::Conflict(conflict) => group.note_conflict(conflict),
             Refused::NeedsLocks => {}
             _ if group.client().is_none() => {
                 for part in group.split() {

@@ -36,6 +36,8 @@ pub(super) struct Context {
     pub(super) wall: Wall,
     /// The end of the time slice.
     pub(super) until: Mono,
+    /// See [`Planner::repeats`].
+    pub(super) repeats: usize,
 }
 
 impl Worker {
@@ -50,9 +52,17 @@ impl Worker {
             attempt.rounds.push_blind(participant, lock, &[&conflict.to_bytes()]);
             return Err(Pause::Round);
         }
-        while let Some(member) = members.get_mut(attempt.at) {
+        while let Some((member, later)) = members[attempt.at..].split_first_mut() {
             let mode = Mode::exclusive_if(group.locks_exclusively && member.writes());
-            self.plan_member(member, attempt, context_of(member, attempt.at, mode, times))?;
+            let may_lead = member.is_list_move()
+                && !member.progress.has_begun
+                && attempt.rounds.next_elements.is_empty();
+            let repeats = later.iter().take_while(|next| may_lead && next.repeats(member)).count();
+            self.plan_member(
+                member,
+                attempt,
+                Context { repeats, ..context_of(member, attempt.at, mode, times) },
+            )?;
             attempt.at += 1;
         }
         Ok(())
@@ -133,6 +143,7 @@ impl Worker {
             command,
             args,
             scope: context.scope,
+            repeats: context.repeats,
             operation: Operation {
                 mode: context.operation.mode.max(Mode::of(command)),
                 is_uncounted: Mode::of(command) == Mode::Exclusive,
@@ -161,5 +172,6 @@ fn context_of(member: &Member, at: usize, mode: Mode, (wall, until): (Wall, Mono
         is_full,
         wall,
         until,
+        repeats: 0,
     }
 }

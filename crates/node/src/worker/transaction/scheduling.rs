@@ -178,7 +178,12 @@ impl Worker {
     pub(super) fn remove_group(&mut self, key: Key, group: &Group) {
         let transactions = &mut self.transactions;
         transactions.groups.remove(key);
-        transactions.ready.extend(&group.successors);
+        for key in &group.successors {
+            if let Some(Some(successor)) = transactions.groups.get_mut(*key) {
+                successor.inherit_contention(group);
+            }
+            transactions.ready.push_back(*key);
+        }
         for hash in &group.keys {
             if transactions.by_key.get(hash) == Some(&key) {
                 transactions.by_key.remove(hash);
