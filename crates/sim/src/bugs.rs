@@ -27,24 +27,24 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "acknowledge-before-replicas",
         what: "a write is confirmed without its replicas",
-        seed: Some(2),
+        seed: Some(8),
     },
     Bug {
         name: "drop-the-replica-late",
         what: "a lost replica is not waited for before the map drops it",
         seed: None,
     },
-    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: None },
-    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(0) },
+    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(46) },
+    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(4) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
     Bug { name: "grant-without-quorum", what: "a leader without a quorum grants leases", seed: None },
     Bug {
         name: "fail-over-at-once",
         what: "a node is failed over while its lease may still hold",
-        seed: Some(0),
+        seed: Some(3),
     },
-    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(5) },
-    Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(0) },
+    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(8) },
+    Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(5) },
     Bug {
         name: "delete-the-source-early",
         what: "a partition is emptied before its hand-over is agreed",
@@ -156,7 +156,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: Some(3),
+        seed: Some(20),
     },
     Bug {
         name: "skip-the-watch",
@@ -165,13 +165,13 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "skip-validation",
-        what: "a transaction ends although a participant has lost its locks",
-        seed: None,
+        what: "a read of several nodes gives up its locks at once, without the round that validates them",
+        seed: Some(1),
     },
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: None,
+        seed: Some(5),
     },
     Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(0) },
     Bug {
@@ -192,12 +192,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: Some(9),
+        seed: Some(8),
     },
     Bug {
         name: "abort-a-prepare-alone",
         what: "a participant aborts a prepared transaction without asking the others",
-        seed: Some(3),
+        seed: Some(2),
     },
     Bug {
         name: "commit-without-all-votes",
@@ -207,7 +207,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "commit-without-prepare",
         what: "a primary logs a write to several partitions without a prepare",
-        seed: None,
+        seed: Some(159),
     },
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",
@@ -217,16 +217,16 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "forget-the-outcome-at-once",
         what: "a participant keeps no record that it has committed",
-        seed: Some(5),
+        seed: Some(0),
     },
     Bug {
         name: "prepare-behind-the-fence",
         what: "a participant prepares what it has promised not to",
-        seed: None,
+        seed: Some(237),
     },
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: Some(5),
+        seed: Some(26),
     },
 ];

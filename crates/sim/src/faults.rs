@@ -54,6 +54,8 @@ enum Fault {
     StopShort,
     /// A process ends.
     Kill,
+    /// The same, in the moment in which it has taken a request on several keys: only some of what it sends arrives.
+    KillShort,
     /// A process ends, and its disk is lost.
     Wipe,
     /// All processes end at once, if data is kept on disk.
@@ -69,20 +71,20 @@ enum Fault {
 /// What happens in a run: each as often as it is named. Runs of one sort reach further into what that sort can do.
 const SEASONS: &[&[Fault]] = {
     use Fault::{
-        Blackout, Break, Calm, Deafen, Delay, Isolate, Jump, Kill, Leave, Lose, Sever, Slow, Split, Start,
-        Stop, StopShort, Wipe,
+        Blackout, Break, Calm, Deafen, Delay, Isolate, Jump, Kill, KillShort, Leave, Lose, Sever, Slow,
+        Split, Start, Stop, StopShort, Wipe,
     };
     &[
         &[
-            Isolate, Deafen, Sever, Split, Break, Slow, Lose, Stop, StopShort, Kill, Kill, Kill, Wipe, Leave,
-            Start, Start, Calm, Calm,
+            Isolate, Deafen, Sever, Split, Break, Slow, Lose, Stop, StopShort, Kill, Kill, KillShort, Wipe,
+            Leave, Start, Start, Calm, Calm,
         ],
         &[
             Isolate, Isolate, Isolate, Delay, Delay, Deafen, Deafen, Sever, Split, Break, Slow, Lose, Stop,
             Jump, Start, Calm, Calm, Calm,
         ],
         &[
-            StopShort, Kill, Kill, Kill, Wipe, Blackout, Start, Start, Start, Start, Break, Slow, Jump,
+            StopShort, Kill, Kill, KillShort, Wipe, Blackout, Start, Start, Start, Start, Break, Slow, Jump,
             Leave, Calm,
         ],
     ]
@@ -139,6 +141,7 @@ impl World {
             Fault::Stop => self.stop(a),
             Fault::StopShort => self.stops_next = Some(a),
             Fault::Kill => self.kill(a),
+            Fault::KillShort => self.kills_next = true,
             Fault::Wipe => self.wipe(a),
             Fault::Blackout if self.setup.keeps => (0..self.machines.len()).for_each(|node| self.kill(node)),
             Fault::Blackout => {}
@@ -195,7 +198,7 @@ impl World {
     }
 
     /// Ends a process if what it holds is safe elsewhere.
-    fn kill(&mut self, node: usize) {
+    pub(crate) fn kill(&mut self, node: usize) {
         if self.machines[node].process.is_some() && self.is_safe_elsewhere(node) {
             self.trouble(node);
             self.crashes += 1;
@@ -314,7 +317,7 @@ impl World {
 
     /// Lets everything go on that was stopped, and mends the network.
     pub(crate) fn calm(&mut self) {
-        self.stops_next = None;
+        (self.stops_next, self.kills_next) = (None, false);
         for a in 0..self.machines.len() {
             for b in 0..self.machines.len() {
                 if self.is_apart(a, b) {

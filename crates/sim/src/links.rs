@@ -16,6 +16,10 @@ const NOTICED_WITHIN: Duration = Duration::from_millis(30);
 /// How often a queue is looked at whose bytes cannot arrive.
 const BLOCKED_LOOK: Duration = Duration::from_millis(3);
 
+/// Share of segments that are sent again in every second run, and how much later they arrive at most.
+const RETRANSMITTED: f64 = 0.05;
+const RETRANSMISSION_MAX: Duration = Duration::from_millis(20);
+
 struct End {
     place: Place,
     key: Key,
@@ -121,7 +125,7 @@ impl World {
     pub(crate) fn send_bytes(&mut self, place: Place, key: Key, bytes: Vec<u8>, closes: bool) {
         let Some((number, side)) = self.links.find(place, key) else { return };
         let to = self.links.links[&number].ends[1 - side].place.node;
-        let arrives = self.now + self.delay() + self.weather.lateness(to);
+        let arrives = self.now + self.delay() + self.weather.lateness(to) + self.retransmission();
         let link = self.links.links.get_mut(&number).expect("found above");
         let other = &mut link.ends[1 - side];
         if !bytes.is_empty() && !link.is_broken {
@@ -136,6 +140,14 @@ impl World {
             link.is_broken = true;
             self.plan(arrives, Event::Notice { link: number, side: 1 - side });
         }
+    }
+
+    /// Now and then one link stands still while the others go on, for as long as several transactions take.
+    fn retransmission(&mut self) -> Duration {
+        if !self.makes_faults || self.setup.seed.is_multiple_of(2) || !self.random.chance(RETRANSMITTED) {
+            return Duration::ZERO;
+        }
+        Duration::from_nanos(self.random.below(RETRANSMISSION_MAX.as_nanos() as u64))
     }
 
     /// Something arrives at one end of a link, if nothing is in the way.

@@ -144,7 +144,11 @@ impl World {
             && !self.machines[client.node].is_paused
         {
             let (place, key, bytes) = connection.take_outgoing();
+            let is_request = !bytes.is_empty();
             self.deliver(place, key, bytes);
+            if is_request && std::mem::take(&mut self.kills_next) {
+                self.kill(place.node);
+            }
         }
     }
 

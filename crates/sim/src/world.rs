@@ -89,6 +89,8 @@ pub(crate) struct World {
     pub(crate) makes_faults: bool,
     /// A node that is to be stopped as soon as an answer is on its way to it.
     pub(crate) stops_next: Option<usize>,
+    /// The next node that takes a request on several keys is killed.
+    pub(crate) kills_next: bool,
     /// A node that has lost its disk; the map still knows what it was called before, until somebody has it forgotten.
     pub(crate) wiped: Option<NodeId>,
     pub(crate) forgotten_at: Mono,
@@ -116,6 +118,7 @@ impl World {
             crashes: 0,
             makes_faults: false,
             stops_next: None,
+            kills_next: false,
             wiped: None,
             forgotten_at: start,
             chronicle: Vec::new(),

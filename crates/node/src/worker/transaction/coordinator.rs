@@ -131,7 +131,11 @@ impl Worker {
             Err(Pause::Round) => End::Continue,
             // No lock is released before the last one has been taken.
             Ok(()) if !rounds.has_writes && rounds.takes_more_locks() && rounds.participants.len() > 1 => {
-                End::Continue
+                if planted("skip-validation") {
+                    End::Validate
+                } else {
+                    End::Continue
+                }
             }
             Ok(()) if !rounds.has_writes => End::Validate,
             Ok(()) if rounds.participants.len() == 1 => End::Decide,
