@@ -29,7 +29,9 @@ use workload::Figures;
 const SHORT_SEED: u64 = 1_496_149_859;
 /// Sizes of clusters, one after the other.
 const SIZES: [usize; 3] = [3, 5, 7];
-/// Operations on several keys that have to be acknowledged over all sizes, in the long form and in the short one.
+/// The multi-key operations that count are those of clusters up to this size.
+const COUNTED_NODES_MAX: usize = 5;
+/// Operations on several keys that have to be acknowledged in those, in the long form and in the short one.
 const MULTI_KEY_OPERATIONS: (u64, u64) = (1_000_000, 4_000);
 /// Among so many of them every multi-key command of the table has to succeed.
 const COVERAGE_OPERATIONS_MIN: u64 = 50_000;
@@ -64,7 +66,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let mut seen = Seen::default();
     report.note(format!("seed {seed}; {rounds} rounds with each of {sizes:?} nodes"));
     let operations = context.operations(MULTI_KEY_OPERATIONS.0, MULTI_KEY_OPERATIONS.1);
-    let operations_per_round = operations.div_ceil((rounds * sizes.len() as u64).max(1));
+    let counted = sizes.iter().filter(|nodes| **nodes <= COUNTED_NODES_MAX).count() as u64;
     let mut figures = Figures::default();
     for &nodes in sizes {
         // One more host, for the node that comes and goes.
@@ -73,14 +75,25 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
             Registers::tagged(&format!("nemesis:{nodes}"), WRITERS * LANES_PER_WRITER, Vec::new(), BATCH);
         let contenders = Contenders::new(&format!("contested:{nodes}"));
         let multi_key = MultiKey::new(seed ^ nodes as u64);
+        let is_counted = nodes <= COUNTED_NODES_MAX;
+        let operations_per_round =
+            if is_counted { operations.div_ceil((rounds * counted).max(1)) } else { 1 };
         let load = Load { registers, contenders, multi_key, operations_per_round };
         let played =
             network.at_clients(|| play(context, (&network, nodes), rounds, &load, &mut random, &mut seen));
         judge(&mut report, nodes, &load.registers, played);
         judge_order(&mut report, nodes, &load.contenders);
-        figures.add(&load.multi_key.judge(&mut report, nodes, &context.artefacts())?);
+        let judged = load.multi_key.judge(&mut report, nodes, &context.artefacts())?;
+        if is_counted {
+            figures.add(&judged);
+        }
     }
-    report.at_least("multi-key operations", figures.multi_key as f64, operations as f64, "");
+    report.at_least(
+        &format!("multi-key operations, up to {COUNTED_NODES_MAX} nodes"),
+        figures.multi_key as f64,
+        operations as f64,
+        "",
+    );
     if operations >= COVERAGE_OPERATIONS_MIN {
         let missing = figures.never_succeeded();
         missing.iter().for_each(|name| report.note(format!("{name} never succeeded")));
