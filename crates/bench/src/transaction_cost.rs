@@ -3,6 +3,8 @@
 //! The figure is server CPU time per request, summed over three default nodes, as a multiple of that of one Valkey and its
 //! replica. A request is a workload's whole sequence of commands. `valkey-benchmark` sends it on 50 connections to one node,
 //! with 100,000 keys, and stops at the first error reply. The servers take turns, and the ratio is that of the medians.
+//!
+//! Then it measures what `pipeline-order strict` costs pipelined SETs.
 
 use crate::Result;
 use crate::cluster::{Cluster, Options};
@@ -14,7 +16,7 @@ use crate::resp_client::{Reply, RespClient};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, ExitCode};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Its name on the command line.
 pub(crate) const NAME: &str = "transaction-cost";
@@ -34,14 +36,16 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 struct Workload {
     name: &'static str,
     commands: &'static [&'static str],
-    ratio_max: f64,
+    ratio_max: Option<f64>,
 }
 
 const WORKLOADS: &[Workload] = &[
+    // What forwarding and replication cost without a transaction.
+    Workload { name: "one INCR", commands: &["INCR a:__rand_int__"], ratio_max: None },
     Workload {
         name: "MULTI with two counters",
         commands: &["MULTI", "INCR a:__rand_int__", "INCR b:__rand_int__", "EXEC"],
-        ratio_max: 3.0,
+        ratio_max: Some(3.0),
     },
     Workload {
         name: "MULTI with hot keys",
@@ -53,26 +57,26 @@ const WORKLOADS: &[Workload] = &[
             "LTRIM $third 0 999",
             "EXEC",
         ],
-        ratio_max: 4.0,
+        ratio_max: Some(4.0),
     },
     Workload {
         name: "script with two declared keys",
         commands: &[
             "EVAL redis.call('decr',KEYS[1]);return(redis.call('incr',KEYS[2])) 2 a:__rand_int__ b:__rand_int__",
         ],
-        ratio_max: 4.0,
+        ratio_max: Some(4.0),
     },
     Workload {
         name: "script with a hot and an undeclared key",
         commands: &[
             "EVAL redis.call('incr',KEYS[1]);return(redis.call('incr','job:'..ARGV[1])) 1 $second __rand_int__",
         ],
-        ratio_max: 4.0,
+        ratio_max: Some(4.0),
     },
     Workload {
         name: "LPUSH, LMOVE, RPOP",
         commands: &["LPUSH $second __rand_int__", "LMOVE $second $third RIGHT LEFT", "RPOP $third"],
-        ratio_max: 5.0,
+        ratio_max: Some(5.0),
     },
 ];
 
@@ -137,38 +141,61 @@ fn measure(context: &Context) -> Result<Report> {
                 samples.push(cost.map_err(|error| format!("{}: {error}", workload.name))?);
             }
         }
-        let [ours_us, theirs_us] = samples.map(|mut samples| {
-            samples.sort_by(f64::total_cmp);
-            samples[samples.len() / 2]
-        });
+        let [ours_us, theirs_us] = samples.map(median);
         report.note(format!("{}: {ours_us:.1} us per request, Valkey {theirs_us:.1} us", workload.name));
-        report.at_most(workload.name, ours_us / theirs_us, workload.ratio_max, "x");
+        match workload.ratio_max {
+            Some(ratio_max) => report.at_most(workload.name, ours_us / theirs_us, ratio_max, "x"),
+            None => report.note(format!("{}: {:.1}x", workload.name, ours_us / theirs_us)),
+        }
     }
+    report.note(compare_orders(context, &program, ours.address)?);
     Ok(report)
+}
+
+/// The throughput of pipelined SETs under each `pipeline-order`, which only the node that is asked looks at.
+fn compare_orders(context: &Context, program: &Path, address: SocketAddr) -> Result<String> {
+    let (mut client, requests) =
+        (RespClient::connect(address, TIMEOUT)?, 10 * context.operations(200_000, 10_000));
+    let mut rates = [Vec::new(), Vec::new()];
+    for _ in 0..context.rounds(5, 1).max(1) {
+        for (order, rates) in ["strict", "relaxed"].into_iter().zip(&mut rates) {
+            execute(&mut client, &[&format!("CONFIG SET pipeline-order {order}")])?;
+            let began = Instant::now();
+            run_load(program, address, requests, &["-P", "16", "-t", "set"])?;
+            rates.push(requests as f64 / began.elapsed().as_secs_f64());
+        }
+    }
+    let [strict, relaxed] = rates.map(median);
+    Ok(format!(
+        "SET, pipeline 16: {strict:.0} a second with pipeline-order strict, {relaxed:.0} with relaxed"
+    ))
+}
+
+fn median(mut samples: Vec<f64>) -> f64 {
+    samples.sort_by(f64::total_cmp);
+    samples[samples.len() / 2]
+}
+
+/// Has the load program send so many commands.
+fn run_load(program: &Path, address: SocketAddr, commands: u64, arguments: &[&str]) -> Result<()> {
+    let mut load = Command::new(program);
+    load.args(["-h", &address.ip().to_string(), "-p", &address.port().to_string()]);
+    load.args(["-q", "-c", CONNECTIONS, "-r", KEYS, "-n", &commands.to_string()]).args(arguments);
+    let output = load.output().map_err(|error| format!("{}: {error}", program.display()))?;
+    if !output.status.success() {
+        return Err(format!("valkey-benchmark: {}", String::from_utf8_lossy(&output.stderr)).into());
+    }
+    Ok(())
 }
 
 impl Servers {
     /// Sends `commands` as one request, `requests` times, to servers that start empty.
     fn cpu_us_per_request(&self, program: &Path, commands: &[String], requests: u64) -> Result<f64> {
         execute(&mut RespClient::connect(self.address, TIMEOUT)?, &["FLUSHALL"])?;
-        let mut load = Command::new(program);
-        load.args(["-h", &self.address.ip().to_string(), "-p", &self.address.port().to_string()]);
+        let (sequence, before) = (format!("-- {}", commands.join(" ; ")), self.cpu()?);
         // The program counts the commands of a sequence one by one.
-        load.args([
-            "-q",
-            "-c",
-            CONNECTIONS,
-            "-r",
-            KEYS,
-            "-n",
-            &(requests * commands.len() as u64).to_string(),
-        ]);
-        load.arg("--").args(commands.join(" ; ").split(' '));
-        let before = self.cpu()?;
-        let output = load.output().map_err(|error| format!("{}: {error}", program.display()))?;
-        if !output.status.success() {
-            return Err(format!("valkey-benchmark: {}", String::from_utf8_lossy(&output.stderr)).into());
-        }
+        let count = requests * commands.len() as u64;
+        run_load(program, self.address, count, &sequence.split(' ').collect::<Vec<_>>())?;
         Ok((self.cpu()? - before).as_secs_f64() * 1e6 / requests as f64)
     }
 
