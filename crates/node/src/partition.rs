@@ -359,6 +359,11 @@ impl State {
         if token.reign != self.reign && planted("forget-what-was-watched") {
             return true;
         }
+        // A new primary does not know which keys the records since then have changed, and perhaps changed back.
+        let last = self.last();
+        if token.reign != self.reign && (last.counter != token.counter || last.epoch > token.reign) {
+            return false;
+        }
         let hash = self.store.hash(key);
         match self.watches.changed((db, hash)).filter(|_| token.reign == self.reign) {
             Some(changed) => {

@@ -344,6 +344,29 @@ fn a_watched_key_that_has_moved_is_judged_by_what_it_holds() {
     }
 }
 
+#[test]
+fn a_watched_key_that_has_changed_and_changed_back_ends_the_transaction_wherever_it_has_moved() {
+    for changes_first in [true, false] {
+        let mut cluster = Cluster::settled(Setup::default());
+        let (client, other, key) = (cluster.connect(0), cluster.connect(1), cluster.key_on(0, "k"));
+        cluster.check(client, &format!("WATCH {key}"), "OK");
+        for changes in [changes_first, !changes_first] {
+            if changes {
+                cluster.check(other, &format!("SET {key} 1"), "OK");
+                cluster.check(client, &format!("GET {key}"), "\"1\"");
+                cluster.check(other, &format!("DEL {key}"), "(1)");
+            } else {
+                let to = id(cluster.replicas_of(&key)[0]);
+                cluster.change(&key, PartitionOp::HandOver { to });
+                cluster.until("the key is elsewhere", |cluster| cluster.primary_of(&key) != 0);
+            }
+        }
+        cluster.check(client, "MULTI", "OK");
+        cluster.check(client, &format!("SET {key} 2"), "QUEUED");
+        cluster.check(client, "EXEC", "nil");
+    }
+}
+
 /// Watches are forgotten by age; one that was forgotten and begins anew must not hide a change from who watched before.
 #[test]
 fn a_watch_is_not_renewed_by_others() {
