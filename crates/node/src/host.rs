@@ -10,7 +10,6 @@ use crate::platform::Ended;
 use crate::pubsub::{Outgoing, Subscriber};
 use crate::shared::{ClientRecord, Shared};
 use crate::target::{Delivery, Key, Mail, Target};
-use crate::worker::PUBLISHER;
 use crate::worker::users::denied;
 use cluster::map::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
@@ -216,7 +215,8 @@ impl Host for NodeHost<'_> {
         if pairs.iter().any(|(name, _)| *name == "notify-keyspace-events") {
             *asked_at = self.shared.clock.wall_us().max(asked_at.saturating_add(1));
             self.shared.refresh_events();
-            self.shared.post(PUBLISHER, Mail::WantEvents);
+            // Each worker has links of its own, on which the next write of this client must not come first.
+            (0..self.shared.config.workers).for_each(|worker| self.shared.post(worker, Mail::WantEvents));
         }
         Ok(())
     }

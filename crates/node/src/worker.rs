@@ -77,7 +77,6 @@ use std::time::Duration;
 use stdx::{Mono, NodeId, PartitionId, Random, Wall};
 
 pub(crate) use defrag::Defrag;
-pub(crate) use events::PUBLISHER;
 pub use links::{LinkPeer, WantedLink};
 
 /// How often peers that have not answered an Attach are asked again.

@@ -19,7 +19,7 @@ const DIRECTIVE: &str = "notify-keyspace-events";
 /// Behind the letters: only if the node that is told wants no events yet.
 const UNLESS_SET: &[u8] = b"unless-set";
 /// The worker that tells other nodes and this one's subscribers of events: what came from several would come in any order.
-pub(crate) const PUBLISHER: usize = 0;
+const PUBLISHER: usize = 0;
 
 impl Worker {
     /// Publishes what has happened since the last turn.
