@@ -31,15 +31,20 @@ impl Worker {
         }
     }
 
-    /// Takes a [`Scope::Cancel`] of another node; false if it is about nothing that waits here but for data.
+    /// Takes a [`Scope::Cancel`] of another node; false if its request is neither held here nor part of a transaction.
     pub(super) fn take_cancel(&mut self, key: Key, request: RequestRef<'_>) -> bool {
         let Some(id) = request.words().last().and_then(|word| word.try_into().ok()).map(u64::from_le_bytes)
         else {
             return false;
         };
         let target = self.target(Owner::Link(key), id);
-        if self.links.get_mut(key).is_some_and(|link| link.waiting.cancel(id)) {
+        let Some(link) = self.links.get_mut(key) else { return false };
+        if link.waiting.cancel(id) {
             return true;
+        }
+        // Nearly all are of blocked clients, and need no search.
+        if !link.held_routes.contains_key(&id) {
+            return false;
         }
         let is_it = |held: &super::Held| held.target == target && held.request.scope != Scope::Await;
         let Some(at) = self.held.iter().position(is_it) else { return false };
