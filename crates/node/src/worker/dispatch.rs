@@ -241,7 +241,7 @@ impl Worker {
         }
         let destination = match (target.owner, self.routing.destination(&partitions)) {
             (Owner::Connection(key), _) if self.has_open_group(key) => Destination::Split,
-            _ if self.follower_of_script(target).is_some() && self.shared.has_transactions() => {
+            _ if self.tracker_of_script(target).is_some() && self.shared.has_transactions() => {
                 Destination::Split
             }
             (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,

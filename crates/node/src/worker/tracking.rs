@@ -206,7 +206,7 @@ impl Worker {
     }
 
     /// The connection that waits for `target`, if the reads of its script are to be remembered.
-    pub(super) fn follower_of_script(&self, target: Target) -> Option<Key> {
+    pub(super) fn tracker_of_script(&self, target: Target) -> Option<Key> {
         if self.trackers.clients.is_empty() {
             return None;
         }
@@ -216,7 +216,7 @@ impl Worker {
 
     /// Remembers the keys that a script is about to read, declared or not.
     pub(super) fn remember_call(&mut self, target: Target, command: &Command, args: Args<'_>) {
-        let Some(key) = self.follower_of_script(target).filter(|_| command.flags.has(Flags::READONLY)) else {
+        let Some(key) = self.tracker_of_script(target).filter(|_| command.flags.has(Flags::READONLY)) else {
             return;
         };
         let count = self.routing.partitions().max(1);
