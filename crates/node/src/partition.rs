@@ -370,7 +370,8 @@ impl State {
                 let exists = self.store.peek(db, key, hash, now).is_some();
                 changed <= token.counter && exists != (token.content == Some(0))
             }
-            // Another primary was told of the watch, or it is forgotten: what the key holds says whether it has changed.
+            // The watch is forgotten, or nothing was written since another primary was told of it: the key may still have expired.
+            // What it holds decides.
             None => token.content.is_some() && token.content == self.content_of(db, key, now),
         }
     }
