@@ -47,7 +47,9 @@ fn write_everything(client: &mut Client) {
         let (select, value) = (format!("SELECT {db}"), format!("SET here {db}"));
         client.check(&[(&select, "OK"), (&value, "OK")]);
     }
-    client.check(&[("SET moved v", "OK"), ("FLUSHDB", "OK"), ("SELECT 0", "OK")]);
+    client.check(&[("SET moved v", "OK"), ("FLUSHDB", "OK"), ("EXISTS here moved", "0"), ("SELECT 0", "OK")]);
+    // FLUSHDB is answered once it is prepared. These writes put its commit on disk too, so that its keys do not count as loaded.
+    client.check(&[("SET last v", "OK"), ("DEL last", "1")]);
 }
 
 /// Finds what [`write_everything`] has written.
@@ -100,6 +102,7 @@ fn everything_comes_back_after_a_crash_a_save_and_a_shutdown() {
         ("CF.ADD cuckoo late", "1"),
         ("PEXPIREAT late 4000000000789", "1"),
     ]);
+    node.client().check(&[("SELECT 15", "OK"), ("MSET here v moved v", "OK"), ("FLUSHDB", "OK")]);
     node.kill();
     let (code, said) = check_directory(node.path(), None);
     assert!(code == Some(0) && said.contains("snapshot-") && said.ends_with("\nsound\n"), "{code:?} {said}");
