@@ -1,14 +1,14 @@
 //! Two clocks: a monotonic one for leases and timeouts, and the wall clock for deadlines of keys.
 //!
 //! A `Clock` is either the system's or one that a test or the simulator moves by hand. This module is the only
-//! place that may call `Instant::now` and `SystemTime::now`; `clippy.toml` bans them elsewhere.
+//! place that may read the system's clocks; `clippy.toml` bans `Instant::now` and `SystemTime::now` elsewhere.
 
 use std::ops::{Add, Sub};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// A reading of the monotonic clock in nanoseconds since an arbitrary origin of this process.
+/// A reading of the monotonic clock in nanoseconds since an arbitrary origin of this process. It goes on while the machine is suspended.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Mono(pub u64);
 
@@ -53,7 +53,8 @@ pub struct Clock(Source);
 
 #[derive(Clone, Debug)]
 enum Source {
-    System(Instant),
+    /// With the time since boot at which it was made.
+    System(u64),
     Manual(Arc<Manual>),
 }
 
@@ -83,15 +84,26 @@ impl Manual {
     }
 }
 
+/// Not `Instant`: that stands still while the machine is suspended, and a lease would outlast its failover.
+#[allow(unsafe_code)]
+fn since_boot_ns() -> u64 {
+    // Miri has no such clock.
+    const CLOCK: libc::clockid_t = if cfg!(miri) { libc::CLOCK_MONOTONIC } else { libc::CLOCK_BOOTTIME };
+    let mut now = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call writes one `timespec` through the pointer, which is valid for that.
+    let result = unsafe { libc::clock_gettime(CLOCK, &raw mut now) };
+    assert_eq!(result, 0, "Linux has had this clock since 2.6.39");
+    now.tv_sec.unsigned_abs() * 1_000_000_000 + now.tv_nsec.unsigned_abs()
+}
+
 fn nanos(by: Duration) -> u64 {
     u64::try_from(by.as_nanos()).expect("a test moves the clock by less than 584 years")
 }
 
 impl Clock {
     /// The machine's clocks.
-    #[allow(clippy::disallowed_methods)]
     pub fn system() -> Clock {
-        Clock(Source::System(Instant::now()))
+        Clock(Source::System(since_boot_ns()))
     }
 
     /// A clock that stands still at `wall` until [`Clock::advance`] moves it.
@@ -103,12 +115,11 @@ impl Clock {
     }
 
     /// Reads the monotonic clock.
-    #[allow(clippy::disallowed_methods)]
     pub fn mono(&self) -> Mono {
         match &self.0 {
             Source::System(origin) => {
                 // One second of head start, so that subtracting a short interval never meets zero.
-                Mono(1_000_000_000 + u64::try_from(origin.elapsed().as_nanos()).unwrap_or(u64::MAX))
+                Mono(1_000_000_000 + since_boot_ns().saturating_sub(*origin))
             }
             Source::Manual(manual) => manual.mono(),
         }

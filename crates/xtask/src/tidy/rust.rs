@@ -35,6 +35,7 @@ const UNSAFE_MODULES: &[&str] = &[
     "crates/scripting/src/bridge/native.rs",
     "crates/stdx/src/allocator.rs",
     "crates/stdx/src/carryless.rs",
+    "crates/stdx/src/clock.rs",
     "crates/stdx/src/prefetch.rs",
     "crates/store/src/memory.rs",
     "crates/store/src/raw.rs",
