@@ -12,7 +12,11 @@ use crate::sandbox::{Kind, Sandbox};
 use crate::session::{Failure, Session, session};
 use mlua::{Error, Lua, LuaOptions, Nil, Result, StdLib, Table};
 use protocol::Value;
+use std::cell::Cell;
 use std::rc::Rc;
+
+/// Garbage that a run may leave behind beyond as much again as is live: it counts against `maxmemory` until the next one.
+const GARBAGE_BYTES_MAX: usize = 1024 * 1024;
 
 /// An interpreter. What fails inside of it leaves it usable, or says that it is not ([`Interpreter::is_spent`]).
 pub(crate) struct Interpreter {
@@ -23,6 +27,8 @@ pub(crate) struct Interpreter {
     entry: Entry,
     line: Rc<Line>,
     memory_bytes_max: usize,
+    /// Memory in use after the last full collection.
+    live_bytes: Cell<usize>,
 }
 
 impl Interpreter {
@@ -44,7 +50,7 @@ impl Interpreter {
         )?;
         run::watch(&lua)?;
         let memory_bytes_max = settings.memory_bytes_max;
-        Ok(Interpreter { lua, sandbox, functions, entry, line, memory_bytes_max })
+        Ok(Interpreter { lua, sandbox, functions, entry, line, memory_bytes_max, live_bytes: Cell::new(0) })
     }
 
     /// Forgets what belonged to the last run.
@@ -112,10 +118,13 @@ impl Interpreter {
     }
 
     fn give_back_memory(&self) -> Result<()> {
-        if self.lua.used_memory() > self.memory_bytes_max / 4 {
+        if self.lua.used_memory()
+            > (2 * self.live_bytes.get() + GARBAGE_BYTES_MAX).min(self.memory_bytes_max / 4)
+        {
             self.sandbox.globals.raw_set("KEYS", Nil)?;
             self.sandbox.globals.raw_set("ARGV", Nil)?;
             self.lua.gc_collect()?;
+            self.live_bytes.set(self.lua.used_memory());
         }
         Ok(())
     }

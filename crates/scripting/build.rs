@@ -1,0 +1,113 @@
+//! Compiles Lua 5.1.5 from the crate `lua-src`, with the corrections that Redis has made to its copy (as of Redis 8.0.6).
+//!
+//! Those that are not in [`PATCHES`] or among the compiler's flags cannot be reached here, or are made elsewhere:
+//!
+//! - CVE-2014-5461 (the stack of a vararg function): `lua-src` has the correction.
+//! - CVE-2022-24735, CVE-2022-24736, CVE-2025-46818 (writable globals and metatables): `src/sandbox.rs` guards them.
+//! - CVE-2024-46981 (finalizers when a state is closed): a script cannot make one, for it has no `newproxy`.
+//! - CVE-2021-32626 (Lua's stack while replies are converted): `src/bridge.rs` asks for room, and `src/limits.rs` bounds the depth.
+//! - CVE-2018-11218, CVE-2018-11219, CVE-2020-14147, CVE-2022-24834, CVE-2024-31449: `cjson`, `cmsgpack`, `struct` and `bit` are
+//!   written in Rust here.
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+/// A text that occurs exactly once in a file of Lua, and what takes its place.
+struct Patch {
+    file: &'static str,
+    old: &'static str,
+    new: &'static str,
+}
+
+const PATCHES: &[Patch] = &[
+    // Lua hashes at most 32 bytes of a string, so long strings that differ in the middle share one chain. Hash all, eight at a time.
+    Patch {
+        file: "lstring.c",
+        old: "  size_t step = (l>>5)+1;",
+        new: "  const size_t step = 1;
+  size_t rest;
+  unsigned long long wide = l, word;
+  for (rest = l; rest >= 32; rest -= sizeof word) {
+    memcpy(&word, str + rest - sizeof word, sizeof word);
+    wide = (wide ^ word) * 0x9e3779b97f4a7c15ULL;
+    wide ^= wide >> 32;
+  }
+  h = cast(unsigned int, wide);",
+    },
+    Patch { file: "lstring.c", old: "for (l1=l; l1>=step;", new: "for (l1=rest; l1>=step;" },
+    // CVE-2025-49844: the collector could free the name of a chunk while that is parsed. Keep it on the stack meanwhile.
+    Patch {
+        file: "lparser.c",
+        old: "  luaX_setinput(L, &lexstate, z, luaS_new(L, name));",
+        new: "  setsvalue2s(L, L->top, luaS_new(L, name));
+  incr_top(L);
+  luaX_setinput(L, &lexstate, z, rawtsvalue(L->top - 1));",
+    },
+    Patch { file: "lparser.c", old: "  return funcstate.f;", new: "  L->top--;\n  return funcstate.f;" },
+    // CVE-2025-46819: an error before the first token read an uninitialized one, and the count of `=` in a long bracket could overflow.
+    Patch { file: "llex.c", old: "  ls->linenumber = 1;", new: "  ls->linenumber = 1;\n  ls->t.token = 0;" },
+    Patch {
+        file: "llex.c",
+        old: "    count++;",
+        new: "    if (++count > INT_MAX / 4) luaX_lexerror(ls, \"invalid long string delimiter\", 0);",
+    },
+    // CVE-2015-4335: bytecode can break out of any sandbox. `src/base.rs` refuses it first, in Redis's words.
+    Patch {
+        file: "ldo.c",
+        old: "(c == LUA_SIGNATURE[0]) ? luaU_undump : luaY_parser",
+        new: "(void)c, luaY_parser",
+    },
+];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
+    let (original, patched) = (find_sources(&out.join("original"))?, out.join("patched"));
+    fs::create_dir_all(&patched)?;
+    let mut sources = Vec::new();
+    for entry in fs::read_dir(&original)? {
+        let name = entry?.file_name();
+        let mut text = fs::read_to_string(original.join(&name))?;
+        for patch in PATCHES.iter().filter(|patch| name == patch.file) {
+            if text.matches(patch.old).count() != 1 {
+                return Err(format!("{} does not have {:?} exactly once", patch.file, patch.old).into());
+            }
+            text = text.replace(patch.old, patch.new);
+        }
+        let path = patched.join(name);
+        fs::write(&path, text)?;
+        sources.extend(path.extension().is_some_and(|extension| extension == "c").then_some(path));
+    }
+    sources.sort();
+    cc::Build::new()
+        .files(sources)
+        .define("LUA_USE_LINUX", None)
+        // CVE-2025-46817: `unpack` and table look-ups rely on integers that wrap, and the compiler removed their checks.
+        .flag("-fwrapv")
+        .warnings(false)
+        // mlua stands behind this crate on the linker's command line.
+        .link_lib_modifier("+whole-archive")
+        .try_compile("lua")?;
+    println!("cargo::rerun-if-changed=build.rs");
+    Ok(())
+}
+
+/// The directory with Lua's sources. `lua-src` only compiles them, so the compiler is asked to write down what it has read.
+#[allow(unsafe_code)]
+fn find_sources(scratch: &Path) -> Result<PathBuf, Box<dyn Error>> {
+    let flags = env::var("CFLAGS").unwrap_or_default();
+    // SAFETY: this program has no other thread.
+    unsafe { env::set_var("CFLAGS", format!("{flags} -MD")) };
+    let built =
+        lua_src::Build::new().out_dir(scratch).opt_level("0").debug(false).try_build(lua_src::Lua51)?;
+    for entry in fs::read_dir(built.lib_dir())? {
+        let path = entry?.path();
+        if path.to_string_lossy().ends_with("lapi.d") {
+            // A rule of make: spaces and line ends within it are escaped.
+            let rule = fs::read_to_string(path)?.replace("\\ ", "\0");
+            let source = rule.split_whitespace().find_map(|file| file.strip_suffix("lapi.c"));
+            return Ok(source.ok_or("the compiler has not read lapi.c")?.replace('\0', " ").into());
+        }
+    }
+    Err("the C compiler has not listed its inputs: it must know -MD, as gcc and clang do".into())
+}
