@@ -6,6 +6,9 @@
 //!
 //! The committed index is not worth a sync of its own; it rides along with the next write. After a restart the map may
 //! therefore lag a little until the leader is heard: nothing is served by it before a lease that names its version.
+//!
+//! openraft stores snapshots in other tasks than the log, and orders neither against the other. So that a crash after any write leaves
+//! a log that opens, a purge waits for the snapshot that covers it, and a snapshot never replaces a newer one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -19,6 +22,8 @@ use openraft::{
     StorageError, StorageIOError, StoredMembership, Vote,
 };
 use serde::{Deserialize, Serialize};
+use stdx::planted;
+use tokio::sync::watch;
 
 use super::disk::LogDisk;
 use super::machine::State;
@@ -55,7 +60,7 @@ pub(super) enum Record {
     Purge(LogId<u64>),
     /// Everything up to this entry is committed.
     Committed(LogId<u64>),
-    /// A snapshot; replaces the one before it.
+    /// A snapshot; replaces the one before it, unless that is newer.
     Snapshot(Box<StoredSnapshot>),
     /// Only a release that supports this level may open the log. The first release stops at it as an unknown record; without
     /// it, that release would read a snapshot and drop the level.
@@ -97,6 +102,8 @@ impl Mirror {
                 self.purged = Some(log_id);
             }
             Record::Committed(log_id) => self.committed = Some(log_id),
+            // One that was built here while a newer one was installed.
+            Record::Snapshot(snapshot) if snapshot.meta.last_log_id < self.snapshot_end() => {}
             Record::Snapshot(snapshot) => self.snapshot = Some(*snapshot),
             Record::RequiresFeatureLevel(level) => self.required = self.required.max(level),
         }
@@ -121,6 +128,27 @@ impl Mirror {
             }
         }
         Ok(mirror)
+    }
+
+    /// The last entry that the snapshot covers.
+    fn snapshot_end(&self) -> Option<LogId<u64>> {
+        self.snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id)
+    }
+
+    /// Takes back a purge whose snapshot was never stored, as the first release leaves it when it is killed in between; false if there is
+    /// none. The entries are not needed: a leader sends a snapshot only when a quorum without this node has committed later ones.
+    fn repair(&mut self) -> Result<bool, StartError> {
+        if self.purged <= self.snapshot_end() {
+            return Ok(false);
+        }
+        let voters = self.snapshot.iter().flat_map(|snapshot| snapshot.meta.last_membership.voter_ids());
+        // Later entries may count for a quorum, and a former sole voter would elect itself.
+        if !self.entries.is_empty() || voters.eq(self.node) || planted("purge-before-the-snapshot") {
+            let reason = "the raft log lacks the snapshot of its oldest entries: join the cluster again with an empty directory";
+            return Err(StartError::Disk(io::Error::new(io::ErrorKind::InvalidData, reason)));
+        }
+        (self.purged, self.committed) = (self.snapshot_end(), None);
+        Ok(true)
     }
 
     /// The state after everything that this log holds, committed or not.
@@ -188,6 +216,8 @@ pub(super) struct Journal {
     mirror: Mutex<Mirror>,
     /// Held for the whole of a write, so that writes reach disk and mirror in the same order.
     writing: Arc<tokio::sync::Mutex<()>>,
+    /// Whether the state machine has stopped; also tells of every snapshot that it has stored.
+    machine: watch::Sender<bool>,
 }
 
 impl Journal {
@@ -206,7 +236,36 @@ impl Journal {
                 mirror.apply(record);
             }
         }
-        Ok(Arc::new(Journal { disk, mirror: Mutex::new(mirror), writing: Arc::default() }))
+        if mirror.repair()? {
+            tracing::warn!(
+                "the raft log was purged before its snapshot was stored: the leader will send that again"
+            );
+            disk.replace(&mirror.records().iter().map(encode).collect::<Vec<_>>())
+                .map_err(StartError::Disk)?;
+        }
+        let machine = watch::Sender::new(false);
+        Ok(Arc::new(Journal { disk, mirror: Mutex::new(mirror), writing: Arc::default(), machine }))
+    }
+
+    /// No snapshot will be stored any more.
+    pub(super) fn machine_stopped(&self) {
+        self.machine.send_replace(true);
+    }
+
+    /// Waits until a stored snapshot covers `log_id`.
+    async fn await_snapshot(&self, log_id: LogId<u64>) -> io::Result<()> {
+        let is_covered =
+            || self.lock().snapshot_end() >= Some(log_id) || planted("purge-before-the-snapshot");
+        self.machine
+            .subscribe()
+            .wait_for(|has_stopped| *has_stopped || is_covered())
+            .await
+            .map_err(io::Error::other)?;
+        if is_covered() {
+            Ok(())
+        } else {
+            Err(io::Error::other("the snapshot that replaces these entries was not stored"))
+        }
     }
 
     /// Whether the log should be replaced by a snapshot although it has few entries.
@@ -223,7 +282,9 @@ impl Journal {
     /// Makes `snapshot` the current one, durably.
     pub(super) async fn save_snapshot(self: &Arc<Self>, snapshot: StoredSnapshot) -> io::Result<()> {
         self.require(snapshot.map.feature_level()).await?;
-        self.write(vec![Record::Snapshot(Box::new(snapshot))], false).await
+        self.write(vec![Record::Snapshot(Box::new(snapshot))], false).await?;
+        self.machine.send_modify(|_| {});
+        Ok(())
     }
 
     /// Whether the log creates a cluster, committed or not.
@@ -409,112 +470,11 @@ impl RaftLogStorage<TypeConfig> for Arc<Journal> {
     }
 
     async fn purge(&mut self, log_id: LogId<u64>) -> Result<(), StorageError<u64>> {
+        self.await_snapshot(log_id).await.map_err(|error| StorageIOError::write_logs(&error))?;
         let written = self.write(vec![Record::Purge(log_id)], true).await;
         written.map_err(|error| StorageIOError::write_logs(&error).into())
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::disk::MemoryDisk;
-    use super::*;
-    use crate::map::AgreedUpdate;
-
-    fn entry(index: u64) -> Entry<TypeConfig> {
-        let log_id = LogId::new(CommittedLeaderId::new(3, 1), index);
-        let command = MapCommand::Leave { node: stdx::NodeId(index) };
-        Entry { log_id, payload: EntryPayload::Normal(command) }
-    }
-
-    async fn indexes(journal: &mut Arc<Journal>) -> Vec<u64> {
-        let entries = journal.try_get_log_entries(..).await.expect("memory");
-        entries.iter().map(|entry| entry.log_id.index).collect()
-    }
-
-    #[tokio::test]
-    async fn what_is_written_is_there_after_a_restart() {
-        let disk = Arc::new(MemoryDisk::new());
-        let mut journal = Journal::open(disk.clone(), 7).expect("an empty disk");
-        journal.save_vote(&Vote::new(3, 1)).await.expect("written");
-        journal.write((1..=9).map(|i| Record::Entry(entry(i))).collect(), false).await.expect("written");
-        journal.save_committed(Some(entry(5).log_id)).await.expect("remembered");
-        journal.truncate(entry(8).log_id).await.expect("written");
-        assert_eq!(disk.load().expect("memory").len(), 1 + 1 + 9 + 2);
-        journal.purge(entry(3).log_id).await.expect("written");
-        assert_eq!(disk.load().expect("memory").len(), 1 + 1 + 1 + 4 + 1, "purging compacts");
-        journal.write(vec![Record::Entry(entry(8))], false).await.expect("written");
-
-        let mut again = Journal::open(disk.clone(), 7).expect("the same node");
-        assert_eq!(indexes(&mut again).await, [4, 5, 6, 7, 8]);
-        assert_eq!(again.read_vote().await.expect("memory"), Some(Vote::new(3, 1)));
-        assert_eq!(again.read_committed().await.expect("memory"), Some(entry(5).log_id));
-        let state = again.get_log_state().await.expect("memory");
-        assert_eq!(
-            (state.last_purged_log_id, state.last_log_id),
-            (Some(entry(3).log_id), Some(entry(8).log_id))
-        );
-        assert!(matches!(Journal::open(disk.clone(), 8), Err(StartError::ForeignDisk { .. })));
-        disk.append(&[b"{".to_vec()]).expect("memory");
-        assert!(matches!(Journal::open(disk, 7), Err(StartError::Disk(_))));
-    }
-
-    #[tokio::test]
-    async fn a_snapshot_above_the_base_level_keeps_older_releases_out() {
-        let (cluster_id, partitions, replication_factor) = (1, 1, 1);
-        for (command, is_marked) in [
-            (MapCommand::BootstrapBase { cluster_id, partitions, replication_factor }, false),
-            (MapCommand::Bootstrap { cluster_id, partitions, replication_factor }, true),
-        ] {
-            let disk = Arc::new(MemoryDisk::new());
-            let mut journal = Journal::open(disk.clone(), 7).expect("an empty disk");
-            let mut state = State::default();
-            state.apply(Entry { payload: EntryPayload::Normal(command), ..entry(1) });
-            journal.save_snapshot(state.to_snapshot()).await.expect("written");
-            journal.purge(entry(1).log_id).await.expect("written");
-            let records = disk.load().expect("memory");
-            assert_eq!(records.contains(&br#"{"RequiresFeatureLevel":2}"#.to_vec()), is_marked);
-        }
-    }
-
-    #[test]
-    fn a_log_that_requires_a_later_release_is_refused() {
-        let disk = MemoryDisk::new();
-        disk.append(&[br#"{"RequiresFeatureLevel":1000}"#.to_vec()]).expect("memory");
-        let error = last_map(&disk).expect_err("too new").to_string();
-        assert!(error.contains("feature level 1000 is required"), "{error}");
-    }
-
-    #[tokio::test]
-    async fn many_small_writes_are_compacted() {
-        let disk = Arc::new(MemoryDisk::new());
-        let mut journal = Journal::open(disk.clone(), 7).expect("an empty disk");
-        journal.lock().appended = COMPACT_BYTES - 100;
-        for term in 0..10 {
-            journal.save_vote(&Vote::new(term, 1)).await.expect("written");
-        }
-        assert!(disk.load().expect("memory").len() < 1 + 10);
-        let mut again = Journal::open(disk, 7).expect("the same node");
-        assert_eq!(again.read_vote().await.expect("memory"), Some(Vote::new(9, 1)));
-    }
-
-    #[tokio::test]
-    async fn long_entries_are_sent_a_few_at_a_time() {
-        let mut journal = Journal::open(Arc::new(MemoryDisk::new()), 7).expect("an empty disk");
-        let long = |index: u64| {
-            let entries = vec![("library".to_owned(), Some("x".repeat(SENT_BYTES_MAX / 2 - 10)))];
-            let update = AgreedUpdate { expected: index, replaces: true, entries };
-            Entry { payload: EntryPayload::Normal(MapCommand::SetLibraries(update)), ..entry(index) }
-        };
-        let entries = (1..=2).map(entry).chain((3..=200).map(long)).map(Record::Entry).collect();
-        journal.write(entries, false).await.expect("written");
-        for (start, last) in [(1, 4), (3, 4), (5, 6), (200, 200)] {
-            let sent = journal.limited_get_log_entries(start, 201).await.expect("memory");
-            assert_eq!(sent.last().map(|entry| entry.log_id.index), Some(last), "from {start}");
-        }
-        assert!(!journal.is_large());
-        journal.write((201..=280).map(long).map(Record::Entry).collect(), false).await.expect("written");
-        assert!(journal.is_large());
-        journal.purge(entry(270).log_id).await.expect("written");
-        assert!(!journal.is_large());
-    }
-}
+mod tests;

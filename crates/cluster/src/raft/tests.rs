@@ -1,5 +1,6 @@
 //! Small groups over a transport in memory, in real time.
 
+mod crashes;
 mod upgrade;
 
 use super::*;
