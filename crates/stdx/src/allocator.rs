@@ -65,7 +65,8 @@ impl<A> Counting<A> {
 
     /// Bytes held now, as size classes.
     pub fn held_bytes(&self) -> u64 {
-        let sum: isize = self.places.iter().map(|place| place.0.load(Relaxed)).sum();
+        let taken = self.places.iter().take(THREADS.load(Relaxed));
+        let sum: isize = taken.map(|place| place.0.load(Relaxed)).sum();
         // Seen between two threads' halves of one movement, the sum may be off for a moment.
         u64::try_from(sum).unwrap_or(0)
     }
