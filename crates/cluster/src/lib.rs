@@ -18,6 +18,6 @@ pub mod raft;
 pub mod ring;
 
 pub use map::{
-    AgreedTable, AgreedUpdate, Applied, Assignment, ChangeOutcome, ClusterMap, FeatureLevel, MapCommand,
-    Member, MemberState, PartitionChange, PartitionOp, Refusal, Role, RoleCounts,
+    AgreedTable, AgreedUpdate, Applied, Assignment, ChangeOutcome, ClusterMap, FeatureLevel, LastCopyPolicy,
+    MapCommand, Member, MemberState, PartitionChange, PartitionOp, Refusal, Role, RoleCounts, SlowReplica,
 };

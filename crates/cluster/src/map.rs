@@ -9,6 +9,7 @@
 //! - the primary is one of the in-sync members, learners are not, and nobody is listed twice;
 //! - a member that is down is in sync only where all who are in sync are down (the partition is then unavailable until one of
 //!   them returns, or all are forgotten), so whoever is in sync and alive can be trusted with a fail-over;
+//! - a slow replica is the only replica of its partition, and a lost partition has no primary;
 //! - epochs, the version and the feature level only rise.
 
 mod agreed;
@@ -16,6 +17,7 @@ mod anew;
 mod apply;
 mod command;
 mod feature_level;
+mod last_copy;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +34,7 @@ pub(crate) use anew::LEAP;
 
 pub use command::{Applied, ChangeOutcome, MapCommand, PartitionChange, PartitionOp, Refusal};
 pub use feature_level::FeatureLevel;
+pub use last_copy::LastCopyPolicy;
 
 /// Whether a member can serve, as far as the committed map knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -105,6 +108,21 @@ pub struct Assignment {
     pub in_sync: Vec<NodeId>,
     /// Who is catching up.
     pub learners: Vec<NodeId>,
+    /// The only replica, if it confirms no writes. It stays in sync until a learner has taken its place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow: Option<SlowReplica>,
+    /// The last in-sync copy is lost, and members keep their older ones: see [`LastCopyPolicy`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_lost: bool,
+}
+
+/// A replica that holds up the writes of its primary.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SlowReplica {
+    /// The replica.
+    pub node: NodeId,
+    /// It could not be replaced in time, so the primary asks the leader to declare it failed.
+    pub is_given_up: bool,
 }
 
 impl Assignment {
@@ -116,6 +134,8 @@ impl Assignment {
             primary: None,
             in_sync: Vec::new(),
             learners: Vec::new(),
+            slow: None,
+            is_lost: false,
         }
     }
 
@@ -190,6 +210,9 @@ pub struct ClusterMap {
     /// Libraries of functions.
     #[serde(default, skip_serializing_if = "AgreedTable::is_untouched")]
     pub libraries: AgreedTable,
+    /// What members have set as `on-last-copy-lost`, where that is not the default.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    last_copy_policies: BTreeMap<NodeId, LastCopyPolicy>,
     /// Left out at the base level, so that such a map is encoded exactly as by the first release.
     #[serde(default, skip_serializing_if = "FeatureLevel::is_base")]
     feature_level: FeatureLevel,
@@ -328,7 +351,7 @@ impl ClusterMap {
     }
 
     fn check_assignment(&self, assignment: &Assignment) -> Result<(), String> {
-        let Assignment { epoch, born, reign, primary, in_sync, learners } = assignment;
+        let Assignment { epoch, born, reign, primary, in_sync, learners, slow, is_lost } = assignment;
         if epoch.0 == 0 || born.0 == 0 || born > epoch || reign > epoch || born > reign {
             return Err(format!("epoch {epoch}, born {born}, reign {reign}"));
         }
@@ -347,6 +370,12 @@ impl ClusterMap {
             None if !holders.is_empty() => return Err("no primary, but other roles are held".into()),
             Some(node) if !in_sync.contains(node) => return Err(format!("primary {node} is not in sync")),
             _ => {}
+        }
+        if *is_lost && primary.is_some() {
+            return Err("lost, but with a primary".into());
+        }
+        if let Some(slow) = slow.filter(|slow| assignment.replicas().ne([slow.node])) {
+            return Err(format!("{} is slow, but not the only replica", slow.node));
         }
         let down = in_sync.iter().find(|node| !self.is_alive(**node));
         if let Some(node) = down.filter(|_| in_sync.iter().any(|node| self.is_alive(*node))) {

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use stdx::{Epoch, NodeId, PartitionId};
 
-use crate::map::{Assignment, ClusterMap, Member, MemberState, PartitionChange, PartitionOp};
+use crate::map::{Assignment, ClusterMap, LastCopyPolicy, Member, MemberState, PartitionChange, PartitionOp};
 use crate::ring::{self, RingMember};
 
 /// How much may be under way at once.
@@ -120,11 +120,15 @@ fn next_step(
 ) -> Option<PartitionOp> {
     let first = *wanted.first()?;
     let Some(primary) = assignment.primary else {
-        return Some(PartitionOp::Assign { primary: first });
+        let begins_empty = !assignment.is_lost || map.last_copy_policy() == LastCopyPolicy::Empty;
+        return begins_empty.then_some(PartitionOp::Assign { primary: first });
     };
     if !map.is_alive(primary) {
         // The last copy is on a member that is down: only its return, or an operator, can do anything.
         return None;
+    }
+    if assignment.slow.is_some() {
+        return replacement(map, assignment, limits, learning).map(PartitionOp::AddLearner);
     }
     if let Some(surplus) = assignment.learners.iter().find(|node| !wanted.contains(node)) {
         return Some(PartitionOp::RemoveLearner(*surplus));
@@ -144,6 +148,28 @@ fn next_step(
     }
     let surplus = assignment.replicas().find(|node| !wanted.contains(node))?;
     Some(PartitionOp::DropInSync(surplus))
+}
+
+/// The member that is to take the place of a slow replica, unless one learns already.
+fn replacement(
+    map: &ClusterMap,
+    assignment: &Assignment,
+    limits: PlanLimits,
+    learning: &mut BTreeMap<NodeId, usize>,
+) -> Option<NodeId> {
+    if !assignment.learners.is_empty() {
+        return None;
+    }
+    let zone = assignment.primary.and_then(|node| map.member(node)).and_then(|member| member.zone.as_ref());
+    let learns = |member: &Member| learning.get(&member.node).copied().unwrap_or(0);
+    let mut candidates = map.holders();
+    candidates.retain(|member| {
+        !assignment.in_sync.contains(&member.node) && learns(member) < limits.learners_per_node_max
+    });
+    let node =
+        candidates.into_iter().min_by_key(|member| (member.zone.as_ref() == zone, learns(member)))?.node;
+    *learning.entry(node).or_default() += 1;
+    Some(node)
 }
 
 fn learner_counts(map: &ClusterMap) -> BTreeMap<NodeId, usize> {
@@ -196,6 +222,7 @@ pub fn misplaced(map: &ClusterMap) -> usize {
         assignment.primary.is_some()
             && assignment.primary == wanted.first().copied()
             && assignment.learners.is_empty()
+            && assignment.slow.is_none()
             && assignment.in_sync.len() == wanted.len()
             && wanted.iter().all(|node| assignment.in_sync.contains(node))
     };

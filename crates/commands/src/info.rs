@@ -188,6 +188,8 @@ pub struct MemoryInfo {
     pub dataset: u64,
     /// Buffers of clients.
     pub clients: u64,
+    /// Memory in transit, for which no key is evicted.
+    pub in_transit: u64,
     /// Replication logs kept for replicas.
     pub replication_log: u64,
     /// Append-only file buffers.
@@ -381,6 +383,12 @@ pub struct HyperCacheInfo {
     pub partitions_replica: u64,
     /// Partitions this node is catching up on.
     pub partitions_learner: u64,
+    /// Partitions whose last in-sync copy is lost, and that wait for an older one or for an operator.
+    pub partitions_lost: u64,
+    /// How often this node has seen a partition lose its last in-sync copy.
+    pub last_copies_lost: u64,
+    /// Older copies that this node has discarded because their partitions began empty.
+    pub older_copies_discarded: u64,
     /// Copies wanted of every partition.
     pub replication_factor: u64,
     /// `insync` or `primary`.

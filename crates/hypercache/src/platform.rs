@@ -268,6 +268,7 @@ impl Platform for ServerPlatform {
         let buffers = directives.client_output_buffer_limit();
         let soft =
             |limit: BufferLimit| SoftLimit { bytes: size(limit.soft_bytes), seconds: limit.soft_seconds };
+        let (replicas_min, lag_seconds) = directives.min_replicas();
         Limits {
             clients_max: size(directives.maxclients()),
             protected: directives.protected_mode() && !self.allow_insecure_bind,
@@ -282,6 +283,11 @@ impl Platform for ServerPlatform {
             output_soft_pubsub: soft(buffers.pubsub),
             memory_bytes_max: directives.maxmemory(),
             eviction: directives.maxmemory_policy(),
+            transit_bytes_max: directives.maxmemory_clients(),
+            piece_bytes: Limits::default().piece_bytes,
+            replicas_min: size(replicas_min),
+            replica_lag_max: Duration::from_secs(lag_seconds),
+            on_last_copy_lost: directives.on_last_copy_lost(),
             copy_delay: Duration::from_secs(directives.maxmemory_copy_delay()),
             idle_seconds_max: directives.timeout(),
             acl_log_len_max: size(directives.acllog_max_len()),

@@ -18,6 +18,8 @@ pub struct Call {
     pub version: Version,
     /// The words.
     pub words: Words,
+    /// Who asks has reserved room for a large reply, so the node does not wait for more.
+    pub has_room: bool,
     /// Gets the encoded reply, exactly once, on the worker's thread: it must not block.
     pub respond: Box<dyn FnOnce(Vec<u8>) + Send>,
 }

@@ -4,6 +4,9 @@
 //! waiting for its commit, held back) takes a slot; later replies queue behind it. While no slot is open, replies go
 //! straight to the output, which is the usual case.
 
+mod flow;
+
+pub(crate) use self::flow::{CHOKE_BYTES, Flow, PRESSED_BYTES, transit_bytes};
 use crate::frame::Words;
 use crate::partition::WatchToken;
 use crate::tracking::Outdated;
@@ -18,13 +21,12 @@ use stdx::limits::QUEUE_KEPT_MAX;
 
 /// Most replies of one connection that may be open at once; parsing stops above it.
 const OPEN_REPLIES_MAX: usize = 16 * 1024;
-/// The same in bytes, of requests or of the replies that are expected. On their way they are copied several times, and keys are evicted
-/// for them on every node that they pass.
+/// The same in bytes, of requests or of the replies that are expected, unless memory is short.
 const OPEN_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// What a reply of another node is expected to take at least, and before any has come.
 const REPLY_BYTES_MIN: usize = 1024;
 const FIRST_REPLY_BYTES: usize = 16 * 1024;
-/// Replies over which their size is averaged.
+/// Replies over which their size is averaged. One that is larger than the first is expected to be counts at once.
 const REPLIES_AVERAGED: usize = 8;
 /// A buffer that is empty and larger than this is given back.
 pub(crate) const BUFFER_KEEP_BYTES: usize = 64 * 1024;
@@ -118,6 +120,7 @@ pub(crate) struct Connection {
     pub(crate) output: Vec<u8>,
     /// Bytes that the driver has taken from there and not sent yet.
     pub(crate) leaving: usize,
+    pub(crate) flow: Flow,
     pub(crate) parser: Parser,
     pub(crate) parsed: ParsedArgs,
     slots: VecDeque<Slot>,
@@ -173,6 +176,7 @@ impl Connection {
             input: Vec::new(),
             output: Vec::new(),
             leaving: 0,
+            flow: Flow::default(),
             parser: Parser::new(),
             parsed: ParsedArgs::new(),
             slots: VecDeque::new(),
@@ -236,17 +240,24 @@ impl Connection {
         }
     }
 
-    /// Whether so much is under way that the next command has to wait for replies.
+    /// Whether so much is under way that the next command has to wait for replies. `is_pressed`: memory is short.
     #[inline]
-    pub(crate) fn is_saturated(&self) -> bool {
+    pub(crate) fn is_saturated(&self, is_pressed: bool) -> bool {
         !self.is_direct()
             && (self.slots.len() >= OPEN_REPLIES_MAX
-                || self.request_bytes > OPEN_BYTES_MAX
-                || self.in_flight as usize * self.reply_bytes.max(REPLY_BYTES_MIN) > OPEN_BYTES_MAX)
+                || self.request_bytes > open_bytes_max(is_pressed)
+                || self.expects_much(is_pressed))
+    }
+
+    /// Whether the replies that are expected from other nodes are all that it may have.
+    #[inline]
+    pub(crate) fn expects_much(&self, is_pressed: bool) -> bool {
+        self.in_flight as usize * self.reply_bytes.max(REPLY_BYTES_MIN) > open_bytes_max(is_pressed)
     }
 
     fn note_reply(&mut self, bytes: usize) {
-        self.reply_bytes = (self.reply_bytes * (REPLIES_AVERAGED - 1) + bytes) / REPLIES_AVERAGED;
+        let average = (self.reply_bytes * (REPLIES_AVERAGED - 1) + bytes) / REPLIES_AVERAGED;
+        self.reply_bytes = if bytes > FIRST_REPLY_BYTES { average.max(bytes) } else { average };
     }
 
     /// Whether replies are still to come of which the client keeps copies.
@@ -434,9 +445,13 @@ impl Connection {
 
     /// Moves finished slots from the front to the output.
     fn advance(&mut self) {
-        while let Some(Slot::Ready(bytes)) = self.slots.front() {
-            self.output.extend_from_slice(bytes);
+        while let Some(Slot::Ready(bytes)) = self.slots.front_mut() {
             self.slot_bytes -= bytes.len();
+            if bytes.len() > BUFFER_KEEP_BYTES && self.output.is_empty() {
+                self.output = std::mem::take(bytes).into_vec();
+            } else {
+                self.output.extend_from_slice(bytes);
+            }
             self.slots.pop_front();
             self.first_slot += 1;
         }
@@ -445,4 +460,9 @@ impl Connection {
             self.request_bytes = 0;
         }
     }
+}
+
+#[inline]
+fn open_bytes_max(is_pressed: bool) -> usize {
+    if is_pressed { PRESSED_BYTES } else { OPEN_BYTES_MAX }
 }

@@ -1,5 +1,8 @@
-//! What a primary asks of the map: promotions of learners that caught up, hand-overs to the ring's choice, and the
-//! removal of in-sync replicas that stopped confirming.
+//! What a primary asks of the map: promotions of learners that caught up, hand-overs to the ring's choice, and relief from
+//! in-sync replicas that stopped confirming.
+//!
+//! Slow is not failed. Such a replica is dropped only while another remains. The last one is reported as slow, and writes wait until it
+//! recovers, a learner has taken its place, or the leader has declared it failed.
 //!
 //! Sans-I/O: the control plane calls [`Coordinator::next`], proposes the changes through Raft and reports with
 //! [`Coordinator::resolved`]. Every change is a compare-and-set on its partition's epoch, so the only question after a
@@ -8,7 +11,7 @@
 //! `Assert` is proposed to force the epoch on.
 
 use crate::shared::Shared;
-use cluster::map::{Applied, ClusterMap, PartitionChange, PartitionOp};
+use cluster::map::{Applied, Assignment, ClusterMap, PartitionChange, PartitionOp, SlowReplica};
 use cluster::planner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,8 +26,12 @@ const HAND_OVER_PERIOD: Duration = Duration::from_millis(20);
 const DRAIN_MAX: Duration = Duration::from_millis(50);
 /// Pause after a hand-over that was given up: its clients were held for nothing, and soon would be again.
 const GIVEN_UP_PERIOD: Duration = Duration::from_millis(500);
-/// An in-sync replica that confirms nothing for so long while something is unconfirmed leaves the set.
+/// An in-sync replica that confirms nothing for so long while something is unconfirmed is slow.
 const LAG_MAX: Duration = Duration::from_millis(1_500);
+/// One that stays slow for so long without being replaced is given up. A node with a stuck worker gives its lease up before that.
+const SLOW_MAX: Duration = Duration::from_secs(10);
+/// A worker that has been in one turn for longer reads no acknowledgements.
+const LONG_TURN: Duration = Duration::from_millis(500);
 /// How often the map is looked through for promotions and lagging replicas.
 const LOOK_PERIOD: Duration = Duration::from_millis(20);
 
@@ -35,6 +42,8 @@ struct Pending {
     op: PartitionOp,
     /// What a learner has to have confirmed before its promotion is proposed.
     barrier: u64,
+    /// It takes the place of a slow replica, whose confirmation is not waited for.
+    replaces: bool,
     proposed: bool,
     since: Mono,
 }
@@ -46,12 +55,15 @@ pub struct Coordinator {
     outstanding: bool,
     /// The answer to the last batch was given under this version of the map: nothing is decided before it is seen.
     answered_at: MapVersion,
+    asked_at: Mono,
     looked_at: Mono,
     /// No hand-overs are begun before.
     hand_over_from: Mono,
-    /// No replica is dropped before for being silent: without a lease this node is the one that was not there, and may have to
-    /// leave its partitions to the very replica that it misses.
+    /// No replica is blamed before for being silent: without a lease, or with a busy worker, this node is the one that was not there,
+    /// and may have to leave its partitions to the very replica that it misses.
     drop_from: Mono,
+    /// Replicas that the map calls slow: since when, and what they had confirmed then.
+    slow: BTreeMap<PartitionId, (Mono, u64)>,
 }
 
 impl Coordinator {
@@ -63,18 +75,24 @@ impl Coordinator {
             pending: BTreeMap::new(),
             outstanding: false,
             answered_at: MapVersion(0),
+            asked_at: now,
             looked_at: now,
             hand_over_from: now + HAND_OVER_PERIOD,
             drop_from: now,
+            slow: BTreeMap::new(),
         }
     }
 
     /// Changes to propose now; empty if there is nothing, or a batch is still outstanding.
     pub fn next(&mut self, now: Mono) -> Vec<PartitionChange> {
         let map = self.shared.map();
-        if !self.shared.may_serve(now) && !planted("drop-without-lease") {
+        let is_absent = !self.shared.may_serve(now) || self.shared.longest_turn(now) > LONG_TURN;
+        // Looks are frequent, unless the process has stood still or this thread has waited for a long command.
+        if (is_absent || now.since(self.asked_at) > LAG_MAX) && !planted("drop-without-lease") {
             self.drop_from = now + LAG_MAX;
+            self.slow.values_mut().for_each(|(since, _)| *since = now);
         }
+        self.asked_at = now;
         self.forget_decided(&map);
         if self.outstanding || !map.is_bootstrapped() || map.version < self.answered_at {
             return Vec::new();
@@ -141,9 +159,12 @@ impl Coordinator {
         }
     }
 
-    /// Looks for learners to promote and replicas to drop.
+    /// Looks for learners to promote and replicas that hold writes up.
     fn look(&mut self, map: &ClusterMap, now: Mono) {
         let me = self.shared.me();
+        self.slow.retain(|id, _| {
+            map.assignment(*id).is_some_and(|it| it.slow.is_some() && it.primary == Some(me))
+        });
         for cell in self.shared.cells().iter() {
             let Some(assignment) = map.assignment(cell.id) else { continue };
             if assignment.primary != Some(me) || self.pending.contains_key(&cell.id) {
@@ -155,18 +176,50 @@ impl Coordinator {
             }
             let Some(primary) = state.primary() else { continue };
             // First whoever holds up the writes: a promotion waits for them too, and would be given up and tried again for ever.
-            let useless =
-                diverged(primary).or_else(|| lagging(primary, now).filter(|_| now >= self.drop_from));
-            let drop = useless.map(|node| (PartitionOp::DropInSync(node), 0));
-            let change = drop.or_else(|| {
+            let relief = diverged(primary)
+                .map(PartitionOp::DropInSync)
+                .or_else(|| self.relief(cell.id, assignment, primary, now));
+            let change = relief.map(|op| (op, 0)).or_else(|| {
                 let learner = primary.promotable().find(|node| map.may_hold(*node))?;
                 Some((PartitionOp::Promote(learner), primary.require(learner)?))
             });
             if let Some((op, barrier)) = change {
-                let expected = assignment.epoch;
-                self.pending.insert(cell.id, Pending { expected, op, barrier, proposed: false, since: now });
+                let (expected, replaces) = (assignment.epoch, assignment.slow.is_some());
+                self.pending.insert(
+                    cell.id,
+                    Pending { expected, op, barrier, replaces, proposed: false, since: now },
+                );
             }
         }
+    }
+
+    /// What is to be done about a replica that confirms nothing, or does again.
+    fn relief(
+        &mut self,
+        id: PartitionId,
+        assignment: &Assignment,
+        primary: &replication::Primary,
+        now: Mono,
+    ) -> Option<PartitionOp> {
+        let Some(slow) = assignment.slow else {
+            let node = lagging(primary, now).filter(|_| now >= self.drop_from)?;
+            // Members of an older release could not replace it.
+            let is_waited_for = assignment.replicas().count() == 1
+                && self.shared.has_flow_control()
+                && !planted("drop-the-slow-replica");
+            return Some(match is_waited_for {
+                true => PartitionOp::ReportReplica(Some(SlowReplica { node, is_given_up: false })),
+                false => PartitionOp::DropInSync(node),
+            });
+        };
+        let peer = primary.peers().iter().find(|peer| peer.node == slow.node)?;
+        let (since, acked) = *self.slow.entry(id).or_insert((now, peer.acked));
+        if peer.acked > acked || primary.has_received(slow.node, primary.last().counter) {
+            self.slow.remove(&id);
+            return Some(PartitionOp::ReportReplica(None));
+        }
+        let is_due = !slow.is_given_up && now.since(since) > SLOW_MAX;
+        is_due.then_some(PartitionOp::ReportReplica(Some(SlowReplica { is_given_up: true, ..slow })))
     }
 
     fn prepare_hand_overs(&mut self, map: &ClusterMap, now: Mono) {
@@ -202,7 +255,8 @@ impl Coordinator {
             if is_ready {
                 state.set_handing_over(!planted("serve-during-a-hand-over"));
                 let op = PartitionOp::HandOver { to };
-                let pending = Pending { expected, op, barrier: 0, proposed: false, since: now };
+                let pending =
+                    Pending { expected, op, barrier: 0, replaces: false, proposed: false, since: now };
                 self.pending.insert(partition, pending);
                 taken += 1;
             }
@@ -221,6 +275,7 @@ impl Coordinator {
         let is_drained = state.branches.open.is_empty();
         state.primary().is_some_and(|primary| match pending.op {
             PartitionOp::HandOver { .. } => is_drained && primary.committed() == primary.last().counter,
+            PartitionOp::Promote(node) if pending.replaces => primary.has_received(node, pending.barrier),
             PartitionOp::Promote(node) => primary.has_confirmed(node, pending.barrier),
             _ => true,
         })

@@ -157,6 +157,7 @@ impl Shared {
             return;
         }
         *evictor = Evictor::new(policy, self.clock.mono().0);
+        self.count_evictor(&evictor);
         let is_on = policy != Policy::NoEviction;
         self.eviction.is_on.store(is_on, Ordering::Release);
         for cell in self.cells().iter() {
@@ -205,18 +206,15 @@ impl Shared {
             && let Some(mut evictor) = self.eviction.evictor.try_lock()
         {
             evictor.digest();
+            self.count_evictor(&evictor);
         }
     }
 
-    /// Memory that counts against `maxmemory`: all that the process has allocated since its start.
-    pub(crate) fn memory_used(&self) -> u64 {
-        self.platform.memory_used().unwrap_or_else(|| self.data_bytes())
-    }
-
-    /// The same without what has been removed and is not freed yet.
-    pub(crate) fn memory_kept(&self) -> u64 {
-        let discarded = self.platform.discarded_bytes();
-        self.memory_used().saturating_sub(discarded)
+    /// Where the platform does not count memory, the limit is one of data alone.
+    fn count_evictor(&self, evictor: &Evictor) {
+        if self.platform.memory_used().is_some() {
+            self.memory.evictor_bytes.store(evictor.memory_bytes(), Ordering::Relaxed);
+        }
     }
 
     /// What the calling thread allocates counts no longer against `maxmemory`, or does again; see [`crate::Platform::set_apart`].
@@ -237,7 +235,7 @@ impl Shared {
         }
         // Most of the time the first keys make room enough, and the time is of no interest.
         let mut until = None;
-        let is_near = || self.memory_used() <= limit + limit / EXCESS_SHARE;
+        let is_near = || self.memory_kept() <= limit + limit / EXCESS_SHARE;
         loop {
             // So there are more keys to choose from than go.
             let is_enrolling = self.is_enrolling();
@@ -269,12 +267,12 @@ impl Shared {
 
     /// The room that there is without evicting. For what has been removed and is not freed yet nothing is evicted, and nothing refused.
     pub(crate) fn room_at_hand(&self, limit: u64) -> Room {
-        // In this order: what is freed in between must not be missed by both.
-        let discarded = self.platform.discarded_bytes();
-        match self.memory_used().saturating_sub(limit) {
-            excess if excess > discarded => Room::None,
-            excess if excess > limit / EXCESS_SHARE => Room::Soon,
-            _ => Room::Enough,
+        match limit.checked_sub(self.memory_kept()) {
+            None => Room::None,
+            Some(free) if self.platform.discarded_bytes() > free.saturating_add(limit / EXCESS_SHARE) => {
+                Room::Soon
+            }
+            Some(_) => Room::Enough,
         }
     }
 

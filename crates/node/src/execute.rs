@@ -80,6 +80,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) pump: &'a mut Vec<PartitionId>,
     /// No client waits for what is logged: it goes to the replicas with the next record, or with all that lags, on a timer.
     pub(crate) defers_replication: bool,
+    /// Whether a reply waits for the commit of what it wrote or saw.
+    pub(crate) waits_for_replicas: bool,
     /// Whether anybody wants to know what happens to keys, and what has.
     pub(crate) notes_events: bool,
     pub(crate) events: &'a mut Vec<Event>,
@@ -465,7 +467,7 @@ impl<'a> Executor<'a> {
             // What was written last comes after everything that was seen.
             counters[at] = wrote.unwrap_or_else(|| if state.is_settled() { 0 } else { seen(*id, state) });
         }
-        if self.shared.config.wait_for_in_sync {
+        if self.waits_for_replicas {
             for at in order {
                 let (counter, state) = (counters[at], &mut *states[at].1);
                 let waits = counter > 0 && state.wait_for(counter, self.target, executed.wrote);

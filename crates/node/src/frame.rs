@@ -17,6 +17,8 @@
 //!
 //! Once all nodes have transactions, the upper bits of the era number the client that a request is of. A request that has to wait
 //! then holds up only the later ones of its client, and one that is refused has those refused as well.
+//!
+//! Once all have flow control, a long request or response travels in pieces, between which other frames pass (`worker::outbox`).
 
 mod decode;
 mod scope;
@@ -37,6 +39,7 @@ pub(crate) const FRAME_BYTES_MAX: usize = 15 << 28;
 const REQUEST: u8 = 1;
 const RESPONSE: u8 = 2;
 const REPLICATION: u8 = 3;
+const PIECE: u8 = 9;
 
 /// The scope of commands on keys, in a request frame.
 const KEYS: u8 = 0;
@@ -45,7 +48,10 @@ const BRIEF_HEADER_BYTES: usize = 4 + 1 + 8 + 8 + 3 + 4 + 10 + 4;
 /// What is answered in place of a reply that is longer than a frame.
 const TOO_LONG: &[u8] = b"-ERR the reply is too long to be sent from node to node\r\n";
 /// Bytes of a response frame before its reply.
-const RESPONSE_HEADER_BYTES: usize = 4 + 1 + 8 + 1;
+pub(crate) const RESPONSE_HEADER_BYTES: usize = 4 + 1 + 8 + 1;
+
+/// No frame is so long: in a piece it says that the rest will not come.
+pub(crate) const WITHDRAWN: u32 = u32::MAX;
 
 /// Bits of the era's field that are the era; those above number the client.
 const ERA_BITS: u32 = 40;
@@ -84,12 +90,14 @@ pub(crate) enum Status {
     TakesLong,
     /// No answer yet: the request waits for a lock or is part of a transaction, and its time begins anew.
     Working,
+    /// Not executed: the client has too many replies on their way. The body is the size of a reply that needs room first, or empty.
+    Throttled,
 }
 
 impl Status {
     /// Whether the request was refused for now, and with it those behind it on the same partitions.
     pub(crate) fn is_refusal(self) -> bool {
-        matches!(self, Status::Stale | Status::TakesLong)
+        matches!(self, Status::Stale | Status::TakesLong | Status::Throttled)
     }
 }
 
@@ -243,6 +251,13 @@ pub(crate) enum Frame<'a> {
         /// The message.
         message: replication::Message<'a>,
     },
+    /// The next bytes of a long frame.
+    Piece {
+        /// Bytes of the frame that come after these; [`WITHDRAWN`] if the frame is to be dropped.
+        left: u32,
+        /// The bytes.
+        bytes: &'a [u8],
+    },
     /// About keys that have changed.
     Changes(changes::Message<'a>),
     /// About the room that a replica has.
@@ -255,6 +270,12 @@ pub(crate) struct Malformed;
 
 /// Appends a request frame.
 pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Route], request: &Request) {
+    encode_request_head(out, id, era, routes, request);
+    out.extend_from_slice(&request.words.bytes);
+}
+
+/// The same without the bytes of its words.
+pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Route], request: &Request) {
     let start = begin(out, REQUEST);
     out.extend_from_slice(&id.to_le_bytes());
     out.extend_from_slice(&era.to_le_bytes());
@@ -281,6 +302,7 @@ pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Rou
         Scope::Reattempt => 24,
         Scope::LastAttempt => 26,
         Scope::Transact => 25,
+        Scope::Missed => 27,
         Scope::Retired => unreachable!("such a request is refused where it arrives"),
     };
     out.push(scope);
@@ -293,7 +315,14 @@ pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Rou
     }
 
     out.extend_from_slice(&request.words.count.to_le_bytes());
-    out.extend_from_slice(&request.words.bytes);
+    end_before(out, start, request.words.len_bytes());
+}
+
+/// Appends a piece of a long frame, of which `left` bytes come later.
+pub(crate) fn encode_piece(out: &mut Vec<u8>, left: u32, bytes: &[u8]) {
+    let start = begin(out, PIECE);
+    out.extend_from_slice(&left.to_le_bytes());
+    out.extend_from_slice(bytes);
     end(out, start);
 }
 
@@ -339,15 +368,21 @@ fn bits_of(version: Version, touch: bool) -> u8 {
 #[inline]
 pub(crate) fn encode_response(out: &mut Vec<u8>, id: u64, status: Status, reply: &[u8]) {
     let reply = if reply.len() > FRAME_BYTES_MAX - RESPONSE_HEADER_BYTES { TOO_LONG } else { reply };
-    let len = u32::try_from(RESPONSE_HEADER_BYTES - 4 + reply.len()).expect("that was looked at");
+    out.reserve(RESPONSE_HEADER_BYTES + reply.len());
+    out.extend_from_slice(&response_head(id, status, reply.len()));
+    out.extend_from_slice(reply);
+}
+
+/// What stands before a reply that fits a frame.
+#[inline]
+pub(crate) fn response_head(id: u64, status: Status, reply_len: usize) -> [u8; RESPONSE_HEADER_BYTES] {
+    let len = u32::try_from(RESPONSE_HEADER_BYTES - 4 + reply_len).expect("it fits a frame");
     let mut header = [0; RESPONSE_HEADER_BYTES];
     header[0..4].copy_from_slice(&len.to_le_bytes());
     header[4] = RESPONSE;
     header[5..13].copy_from_slice(&id.to_le_bytes());
     header[13] = status as u8;
-    out.reserve(header.len() + reply.len());
-    out.extend_from_slice(&header);
-    out.extend_from_slice(reply);
+    header
 }
 
 /// Appends a replication frame.
@@ -369,7 +404,12 @@ pub(crate) fn begin(out: &mut Vec<u8>, kind: u8) -> usize {
 }
 
 pub(crate) fn end(out: &mut [u8], start: usize) {
-    let len = u32::try_from(out.len() - start - 4).expect("a frame is shorter than 4 GiB");
+    end_before(out, start, 0);
+}
+
+/// Ends a frame of which `more` bytes follow.
+fn end_before(out: &mut [u8], start: usize, more: usize) {
+    let len = u32::try_from(out.len() + more - start - 4).expect("a frame is shorter than 4 GiB");
     out[start..start + 4].copy_from_slice(&len.to_le_bytes());
 }
 

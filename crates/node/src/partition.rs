@@ -12,6 +12,7 @@ use crate::changes::Unheard;
 use crate::copy::{Chunks, Copy, apply_all};
 use crate::journal::Kept;
 use crate::live_copy::Copying;
+use crate::memory::DataMeter;
 use crate::target::Target;
 use crate::transaction::branch::Branches;
 use crate::transaction::changes::ChangeTimes;
@@ -20,6 +21,7 @@ use commands::context::Touched;
 use effect::RecordBuilder;
 use replication::{ChunkSource, Follower, FollowerStage, Message, Primary};
 use std::collections::VecDeque;
+use std::sync::Arc;
 use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq, Wall, planted};
 use store::{Garbage, Partition};
@@ -92,6 +94,13 @@ pub(crate) struct State {
     /// The last record of a whole copy that is held without a role: restored at the start, or left when the role ended and
     /// likely to be wanted again.
     unowned: Option<Seq>,
+    /// Where the bytes of the store are counted, and how many are.
+    pub(crate) meter: Arc<DataMeter>,
+    pub(crate) counted_bytes: u64,
+    /// The store was empty when the primary attached it last.
+    pub(crate) is_new_copy: bool,
+    /// What a copy took that had to be given up for want of room.
+    pub(crate) given_up_bytes: u64,
 }
 
 /// A reply that waits for a commit.
@@ -143,6 +152,10 @@ impl State {
             unheard: None,
             copying: None,
             unowned: None,
+            meter: Arc::default(),
+            counted_bytes: 0,
+            is_new_copy: false,
+            given_up_bytes: 0,
         }
     }
 
@@ -243,7 +256,7 @@ impl State {
         let Role::Primary(primary) = &self.role else { return false };
         let last = primary.last().counter;
         primary.peers().iter().any(|peer| match peer.stage {
-            replication::Stage::Streaming => peer.sent < last,
+            replication::Stage::Streaming => peer.sent < last || peer.keeps_much(primary.committed()),
             replication::Stage::Syncing { sent_all, .. } => !sent_all || peer.sent < last,
             _ => false,
         })
@@ -301,6 +314,7 @@ impl State {
         self.touched.iter().for_each(|touched| self.change_times.note(touched.place.1));
         self.touched.clear();
         self.touched.shrink_to(QUEUE_KEPT_MAX);
+        self.count_data();
         counter
     }
 
@@ -320,6 +334,24 @@ impl State {
             _ if theirs < *reign => Some(Message::Fenced { reign: *reign }),
             // Our map does not know that role yet.
             _ => Some(Message::Behind { reign: *reign, stream }),
+        }
+    }
+
+    /// Drops a copy that is not whole yet; the answer tells the primary.
+    pub(crate) fn give_up_copy(&mut self, now: Wall) -> Option<Message<'static>> {
+        self.given_up_bytes = self.store.memory_bytes();
+        let State { store, role: Role::Follower { follower, .. }, born, kept, copying, .. } = self else {
+            return None;
+        };
+        follower.give_up_copy(&mut Copy { store, now, born: *born, kept: kept.as_ref(), copying })
+    }
+
+    /// Bytes of records that are kept until replicas have them, or until they are known to be committed.
+    pub(crate) fn record_bytes(&self) -> usize {
+        match &self.role {
+            Role::None => 0,
+            Role::Primary(primary) => primary.kept_bytes(),
+            Role::Follower { follower, .. } => follower.kept_bytes(),
         }
     }
 

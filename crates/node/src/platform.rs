@@ -5,7 +5,7 @@
 
 use crate::agreed::ProposalAnswer;
 use crate::target::Key;
-use cluster::map::MapCommand;
+use cluster::map::{LastCopyPolicy, MapCommand};
 use commands::acl::Users;
 use commands::events::Events;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
@@ -147,10 +147,20 @@ pub struct Limits {
     pub output_soft_normal: SoftLimit,
     /// The same of a subscriber.
     pub output_soft_pubsub: SoftLimit,
-    /// Most bytes in use; 0: no limit.
+    /// Most bytes of data and overhead; 0: no limit.
     pub memory_bytes_max: u64,
     /// What happens there.
     pub eviction: Policy,
+    /// Most bytes in transit (`maxmemory-clients`); 0: it follows from `memory_bytes_max`.
+    pub transit_bytes_max: u64,
+    /// Long frames and records travel between nodes in pieces of this size.
+    pub piece_bytes: usize,
+    /// Writes to a partition with fewer good replicas are refused.
+    pub replicas_min: usize,
+    /// A replica that has held up writes for longer is not a good one.
+    pub replica_lag_max: Duration,
+    /// What this node wants to become of a partition whose last in-sync copy is lost.
+    pub on_last_copy_lost: LastCopyPolicy,
     /// How long a node near that limit waits for a member that is down, before it makes up for its copies.
     pub copy_delay: Duration,
     /// Idle clients are closed after so many seconds; 0: never.
@@ -171,6 +181,14 @@ pub struct Limits {
     pub has_strict_pipelines: bool,
 }
 
+impl Limits {
+    /// Whether memory in transit has a budget.
+    #[inline]
+    pub(crate) fn has_budget(&self) -> bool {
+        self.memory_bytes_max | self.transit_bytes_max != 0
+    }
+}
+
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
@@ -187,6 +205,11 @@ impl Default for Limits {
             output_soft_pubsub: SoftLimit { bytes: 8 * 1024 * 1024, seconds: 60 },
             memory_bytes_max: 0,
             eviction: Policy::NoEviction,
+            transit_bytes_max: 0,
+            piece_bytes: 256 * 1024,
+            replicas_min: 0,
+            replica_lag_max: Duration::from_secs(10),
+            on_last_copy_lost: LastCopyPolicy::Empty,
             copy_delay: Duration::from_secs(60),
             idle_seconds_max: 0,
             acl_log_len_max: 128,

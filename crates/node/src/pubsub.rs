@@ -111,6 +111,13 @@ impl Registry {
         out
     }
 
+    /// All subscribers, once for each subscription.
+    pub(crate) fn subscribers(&self) -> Vec<Subscriber> {
+        let of =
+            |names: &RwLock<Names>| -> Vec<Subscriber> { names.read().values().flatten().copied().collect() };
+        [&self.channels, &self.patterns, &self.shards].into_iter().flat_map(of).collect()
+    }
+
     pub(crate) fn subscribed(&self, kind: ChannelKind) -> Vec<Vec<u8>> {
         self.names(kind).read().keys().map(|name| name.to_vec()).collect()
     }

@@ -30,6 +30,8 @@ pub(crate) struct Routing {
     pub(crate) awaited: Vec<PartitionId>,
     /// Nodes that have, or are getting, copies of partitions that this node is primary of.
     pub(crate) followers: BTreeSet<NodeId>,
+    /// Some member is down.
+    pub(crate) has_absent: bool,
     primaries: Vec<Option<NodeId>>,
     reigns: Vec<Epoch>,
     /// The reign, where this node is primary.
@@ -48,6 +50,7 @@ impl Routing {
             awaited: wanted.filter_map(|((id, a), _)| (a.role_of(me) == Role::None).then_some(id)).collect(),
             held: map.partitions_of(me).map(|(id, _)| id).collect(),
             followers: led.flat_map(|a| a.replicas().chain(a.learners.iter().copied())).collect(),
+            has_absent: map.members.values().any(|member| !member.is_alive()),
             own: map.assignments.iter().map(own).collect(),
             primaries: map.assignments.iter().map(|a| a.primary.filter(alive)).collect(),
             reigns: map.assignments.iter().map(|a| a.reign).collect(),

@@ -38,6 +38,8 @@ use stdx::hash::hash64;
 
 /// Longest that a script runs as one step, with its thread and its partitions for itself.
 pub(crate) const INLINE_MAX: std::time::Duration = std::time::Duration::from_millis(10);
+/// For so many microseconds TIME stands still in a script.
+const TIME_FROZEN_US: u64 = 100_000;
 /// Characters of a SHA1 digest in hexadecimal.
 pub(crate) const DIGEST_CHARS: usize = 40;
 /// Most scripts that are remembered; above it all are forgotten, and clients send them anew.
@@ -176,12 +178,30 @@ impl Runner {
 
 /// Writes what a script has to say to the node's log.
 pub(crate) fn log(level: Level, text: &[u8]) {
-    let text = String::from_utf8_lossy(text);
+    let text = one_line(text);
     match level {
         Level::Debug | Level::Verbose => tracing::debug!(target: "script", "{text}"),
         Level::Notice => tracing::info!(target: "script", "{text}"),
         Level::Warning => tracing::warn!(target: "script", "{text}"),
     }
+}
+
+/// The text with its control characters escaped, so that it cannot pass for further lines of the log.
+fn one_line(text: &[u8]) -> String {
+    let mut line = String::with_capacity(text.len());
+    for character in String::from_utf8_lossy(text).chars() {
+        match character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') {
+            true => line.extend(character.escape_default()),
+            false => line.push(character),
+        }
+    }
+    line
+}
+
+/// What TIME answers in a script that began at `began_us`. As in Redis it stands still at first, and goes on in a script that takes long.
+pub(crate) fn time_us(began_us: u64, clock: &stdx::Clock) -> u64 {
+    let now_us = clock.wall_us();
+    if now_us.abs_diff(began_us) < TIME_FROZEN_US { began_us } else { now_us }
 }
 
 /// A command that runs a script.

@@ -11,6 +11,7 @@ use crate::hot_keys::HotKeys;
 use crate::journal::{Awaiting, HeldAnswer, Journal, Kept};
 use crate::lease::Lease;
 use crate::libraries::LibraryState;
+use crate::memory::Memory;
 use crate::partition::{Door, Role};
 use crate::platform::Platform;
 use crate::pubsub::{Registry, Subscriber};
@@ -126,6 +127,11 @@ pub struct Shared {
     pub(crate) started: Mono,
     /// All members have transactions.
     has_transactions: AtomicBool,
+    /// All members have flow control on links, and replace slow replicas.
+    has_flow_control: AtomicBool,
+    /// When a part of a long record was sent last, in monotonic nanoseconds.
+    pub(crate) part_sent_at: AtomicU64,
+    pub(crate) memory: Memory,
     /// The partitions that may have branches or outcome records, as bits.
     transacting: Box<[AtomicU64]>,
     hash_key: u64,
@@ -225,6 +231,9 @@ impl Shared {
             hands_over_all: AtomicBool::new(false),
             next_client: AtomicU64::new(1),
             has_transactions: AtomicBool::new(false),
+            has_flow_control: AtomicBool::new(false),
+            part_sent_at: AtomicU64::new(0),
+            memory: Memory::new(config.workers),
             transacting: transactions::no_partitions(),
             eviction: Eviction::new(),
             defrag: Mutex::default(),
@@ -303,6 +312,17 @@ impl Shared {
     /// now.
     pub(crate) fn may_still_serve(&self, after: Mono) -> bool {
         self.lease.has_lasted(after) || self.may_serve(after) || planted("check-the-lease-first")
+    }
+
+    /// Whether every member is at [`cluster::FeatureLevel::FLOW_CONTROL`].
+    #[inline]
+    pub(crate) fn has_flow_control(&self) -> bool {
+        self.has_flow_control.load(Ordering::Relaxed)
+    }
+
+    /// The limits that this node is configured with now.
+    pub fn limits(&self) -> crate::Limits {
+        self.platform.limits()
     }
 
     /// While data is being loaded, most commands are refused with LOADING.
@@ -493,7 +513,10 @@ impl Shared {
         let seed = stdx::hash::mix64(self.hash_key ^ stdx::hash::mix64(cluster_id));
         self.hash_seed.store(seed, Ordering::Release);
         let made = Cells::new(partitions, seed, self.config.workers);
-        made.iter().for_each(|cell| cell.state.lock().unheard = self.listeners.unheard());
+        for cell in made.iter() {
+            let mut state = cell.state.lock();
+            (state.unheard, state.meter) = (self.listeners.unheard(), Arc::clone(&self.memory.data));
+        }
         if let Some(journal) = &*self.journal.read() {
             journal.cluster(cluster_id, partitions);
             for cell in made.iter() {

@@ -81,6 +81,12 @@ pub enum Counter {
     DeniedChannels,
     /// Clients closed because of their output buffer.
     OutputLimitCloses,
+    /// Clients closed because memory in transit was short.
+    EvictedClients,
+    /// Partitions that were seen to lose their last in-sync copy.
+    LastCopiesLost,
+    /// Copies that were dropped because their partitions began empty.
+    OlderCopiesDiscarded,
     /// Read events handled.
     Reads,
     /// Write events handled.

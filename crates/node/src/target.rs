@@ -157,6 +157,10 @@ pub(crate) enum Mail {
     Outdated(Key, crate::tracking::Outdated),
     /// A command for a client that listens to commands.
     Monitor(Key, std::sync::Arc<[u8]>),
+    /// A connection has got the room that it has waited for.
+    Resume(Key),
+    /// A held request has.
+    RetryHeld,
     /// Close a connection.
     Kill(Key),
     /// Tell the other nodes which keyspace events are wanted.

@@ -21,6 +21,7 @@ mod blocking;
 mod cancel;
 pub(crate) mod connections;
 mod copies;
+mod copy_room;
 mod defrag;
 mod deliver;
 mod detours;
@@ -32,9 +33,11 @@ mod gather;
 mod held;
 mod lane;
 mod links;
+mod missed;
 mod monitor;
 pub(crate) mod multi;
 pub(crate) mod order;
+mod outbox;
 mod outdated;
 mod peer_lane;
 mod peer_requests;
@@ -70,7 +73,7 @@ use crate::transaction::locks::Blocker;
 use commands::events::Event;
 use smallvec::SmallVec;
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -115,6 +118,9 @@ struct Caller {
     reply: Vec<u8>,
     gates: u32,
     respond: Box<dyn FnOnce(Vec<u8>) + Send>,
+    /// Room for a large reply from another node, unless who asks has some.
+    has_room: bool,
+    reservation: Option<crate::memory::Reservation>,
 }
 
 /// Something a driver has to write out or close.
@@ -200,6 +206,13 @@ pub struct Worker {
     expiry: expiry::Expiry,
     /// There is more data than the limit allows, and some of it can be evicted.
     is_evicting: bool,
+    /// Memory in transit was short at the last look, and how much unparsed input a connection may have.
+    is_pressed: bool,
+    input_bytes_max: usize,
+    /// Some partition may be short of `min-replicas-to-write`.
+    may_lack_replicas: bool,
+    /// Channels whose messages may not have reached other nodes.
+    missed: BTreeMap<NodeId, missed::Missed>,
     /// Members that were seen to go down and are down still, with the time.
     fallen: Vec<(NodeId, Mono)>,
     sampler: sampling::Sampler,
@@ -218,6 +231,7 @@ impl Worker {
     /// The worker number `index` of a node.
     pub fn new(index: usize, shared: Arc<Shared>) -> Worker {
         let now = shared.clock.mono();
+        shared.set_memory_limits(&shared.platform.limits());
         Worker {
             index,
             cells: shared.cells(),
@@ -268,6 +282,10 @@ impl Worker {
             active: Vec::new(),
             expiry: expiry::Expiry::default(),
             is_evicting: false,
+            is_pressed: false,
+            input_bytes_max: crate::connection::CHOKE_BYTES,
+            may_lack_replicas: false,
+            missed: BTreeMap::new(),
             fallen: Vec::new(),
             sampler: sampling::Sampler::default(),
             users_seen: 0,
@@ -293,6 +311,9 @@ impl Worker {
             self.refresh_limits();
         }
         self.refresh_routing();
+        if self.is_pressed {
+            self.refresh_pressure();
+        }
     }
 
     /// Ends a turn: settles what became known, sends effects to replicas.
@@ -373,6 +394,10 @@ impl Worker {
             self.timeout_at = self.now + TIMEOUT_PERIOD;
             self.refresh_limits();
             self.shared.digest_evictions();
+            self.survey_buffers();
+            if self.index == 0 && (self.limits.has_budget() || self.now >= self.idle_at) {
+                self.shared.survey_memory(self.now);
+            }
             self.ask_for_allowance();
             self.make_room(Duration::ZERO);
             self.time_out_forwards();
@@ -384,6 +409,7 @@ impl Worker {
             self.limit_tracked_keys();
             self.maintain_transactions();
             self.tell_working();
+            self.tell_missed();
             self.sweep_blocked();
             self.begin_expiry();
             self.refresh_records();
@@ -434,6 +460,8 @@ impl Worker {
                 Mail::Publish(outgoing) => outgoing.iter().for_each(|message| self.show(message)),
                 Mail::Changes(link, changes) => self.take_changes(link, &changes),
                 Mail::Outdated(key, outdated) => self.show_outdated(key, &outdated, true),
+                Mail::Resume(key) => self.ready.push(key),
+                Mail::RetryHeld => self.transactions.retry_soon(),
                 Mail::Kill(key) => self.kill(key),
                 Mail::Unblock(key, how) => self.unblock(key, how),
                 Mail::WantEvents => self.tell_wanted_events(),
@@ -454,6 +482,7 @@ impl Worker {
             self.cells = self.shared.cells();
             self.distrust_moved(&before);
             self.note_fallen(&before.map);
+            self.note_missing_replicas();
         }
     }
 

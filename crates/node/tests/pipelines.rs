@@ -33,8 +33,14 @@ fn replies(workers: usize, input: &[u8], mut next_len: impl FnMut() -> usize) ->
         worker.prepare(&[key]);
         worker.process(key);
         worker.end_turn();
-        worker.take_flush(&mut flushes);
-        replies.append(worker.output(key).expect("open"));
+        // A connection with a megabyte of replies goes on when they have been read.
+        while !worker.output(key).expect("open").is_empty() {
+            worker.take_flush(&mut flushes);
+            replies.append(worker.output(key).expect("open"));
+            worker.trim(key);
+            worker.begin_turn();
+            worker.end_turn();
+        }
     }
     replies
 }
@@ -53,7 +59,11 @@ fn replies_of_three(input: &[u8], mut next_len: impl FnMut() -> usize) -> (Vec<u
             worker.process(key);
         });
         nodes.until_quiet();
-        replies.append(nodes.workers[0].output(key).expect("open"));
+        while !nodes.workers[0].output(key).expect("open").is_empty() {
+            replies.append(nodes.workers[0].output(key).expect("open"));
+            nodes.turn(0, |worker| worker.trim(key));
+            nodes.until_quiet();
+        }
     }
     (replies, nodes.keys_held())
 }

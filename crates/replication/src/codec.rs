@@ -18,6 +18,7 @@ const FENCED: u8 = 7;
 const BEHIND: u8 = 8;
 const COMPARE: u8 = 9;
 const DIFFERING: u8 = 10;
+const RECORD_PART: u8 = 11;
 
 /// The bytes are not a message of this version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,6 +58,12 @@ pub fn encode(out: &mut Vec<u8>, message: &Message<'_>) {
         }
         Message::Ack { reign, stream, counter, chunks } => {
             out.extend_from_slice(&often(ACK, *reign, (*stream, *counter), *chunks));
+        }
+        Message::RecordPart { reign, stream, left, bytes } => {
+            head(out, RECORD_PART, *reign);
+            put_u64(out, *stream);
+            put_u64(out, *left);
+            put_bytes(out, bytes);
         }
         Message::Attach { reign, stream, epoch } => {
             head(out, ATTACH, *reign);
@@ -125,6 +132,9 @@ pub fn decode(bytes: &[u8]) -> Result<Message<'_>, CodecError> {
             let committed = reader.u64()?;
             let records = Records::checked(reader.sized()?)?;
             Message::Records { reign, stream, committed, records }
+        }
+        RECORD_PART => {
+            Message::RecordPart { reign, stream, left: reader.u64()?, bytes: reader.sized()?.into() }
         }
         SYNC_BEGIN => {
             let at = reader.seq()?;
@@ -246,6 +256,7 @@ mod tests {
         let messages = [
             Message::Attach { reign, stream, epoch: Epoch(5) },
             Message::Records { reign, stream, committed: 8, records },
+            Message::RecordPart { reign, stream, left: 7, bytes: b"xyz"[..].into() },
             Message::SyncBegin { reign, stream, at: seq, keep: true },
             Message::Compare { reign, stream, from: 1, spans: vec![SpanDigest { to: 7, digest: [8, 9] }; 2] },
             Message::Chunk { reign, stream, replaces: None, effects: b"xyz"[..].into(), done: true },

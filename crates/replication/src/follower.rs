@@ -3,7 +3,7 @@
 use crate::difference::{Span, SpanDigest, salt};
 use crate::log::Log;
 use crate::message::Message;
-use crate::records::Records;
+use crate::records::{Records, only_record};
 use stdx::{Epoch, Seq, planted};
 
 /// The store behind a follower.
@@ -44,13 +44,15 @@ pub struct Follower {
     stage: Stage,
     log: Log,
     committed: u64,
+    /// What has arrived of a record that comes in parts.
+    parts: Vec<u8>,
 }
 
 impl Follower {
     /// Follows the primary of `reign`, starting from a copy that ends with `log`.
     pub fn new(reign: Epoch, log: Log, stage: Stage) -> Follower {
         let committed = log.base_counter();
-        Follower { reign, stream: 0, broken: false, stage, log, committed }
+        Follower { reign, stream: 0, broken: false, stage, log, committed, parts: Vec::new() }
     }
 
     /// The reign this follower obeys.
@@ -84,7 +86,7 @@ impl Follower {
             return Some(Message::Behind { reign: self.reign, stream });
         }
         if matches!(message, Message::Attach { .. }) && stream >= self.stream {
-            (self.stream, self.broken) = (stream, false);
+            (self.stream, self.broken, self.parts) = (stream, false, Vec::new());
             return Some(self.position(copy));
         }
         if stream > self.stream {
@@ -97,6 +99,7 @@ impl Follower {
         }
         match message {
             Message::Records { committed, records, .. } => self.records(committed, &records, copy),
+            Message::RecordPart { left, bytes, .. } => self.record_part(left, &bytes, copy),
             Message::SyncBegin { at, keep, .. } => {
                 copy.begin(at, keep);
                 self.log = Log::starting_after(at);
@@ -116,7 +119,7 @@ impl Follower {
 
     /// The stream does not fit the copy: says so once and waits to be attached anew.
     fn complain(&mut self, copy: &dyn Applier) -> Option<Message<'static>> {
-        self.broken = true;
+        (self.broken, self.parts) = (true, Vec::new());
         Some(self.position(copy))
     }
 
@@ -143,7 +146,42 @@ impl Follower {
         }
         self.committed = self.committed.max(committed);
         self.log.trim(self.committed);
+        self.log.limit(u64::MAX);
         Some(self.ack(0))
+    }
+
+    fn record_part(&mut self, left: u64, bytes: &[u8], copy: &mut dyn Applier) -> Option<Message<'static>> {
+        let Ok(left) = u32::try_from(left) else { return self.complain(copy) };
+        self.parts.reserve_exact(bytes.len() + left as usize);
+        self.parts.extend_from_slice(bytes);
+        if left > 0 {
+            return Some(self.ack(0));
+        }
+        let encoded = std::mem::take(&mut self.parts);
+        let Some((seq, effects)) =
+            only_record(&encoded).filter(|(seq, _)| seq.counter == self.log.last().counter + 1)
+        else {
+            return self.complain(copy);
+        };
+        if !copy.record(seq, effects) {
+            self.stage = Stage::Syncing;
+            return self.complain(copy);
+        }
+        self.log.push_encoded(seq, encoded);
+        self.log.limit(u64::MAX);
+        Some(self.ack(0))
+    }
+
+    /// Bytes of records that it keeps because they may not be committed, or have not arrived whole.
+    pub fn kept_bytes(&self) -> usize {
+        self.log.bytes() + self.parts.capacity()
+    }
+
+    /// Gives up a copy that is not whole yet: the primary has to begin anew.
+    pub fn give_up_copy(&mut self, copy: &mut dyn Applier) -> Option<Message<'static>> {
+        copy.begin(self.log.last(), false);
+        self.stage = Stage::Syncing;
+        self.complain(copy)
     }
 
     fn compare(

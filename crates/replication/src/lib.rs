@@ -34,6 +34,9 @@
 //!
 //! The same holds for a follower that keeps what it has, whatever that is: see `difference`.
 //!
+//! A record that is longer than a message travels as [`Message::RecordPart`]s, straight from the log. Each is acknowledged, so the
+//! primary sees progress, and other partitions use the link in between.
+//!
 //! A record is *committed* once every required peer has acknowledged it. Required are the peers of the committed
 //! in-sync set, and a learner from the moment its promotion is prepared. The promotion is proposed once everything
 //! written by that moment is committed: whenever it takes effect, the learner has all that was ever acknowledged.
@@ -62,7 +65,7 @@ pub use message::Message;
 pub use primary::{ChunkSource, Peer, Primary, Stage, Syncs};
 pub use records::Records;
 
-/// Most bytes of records a partition keeps for peers that lag behind; a peer further back syncs anew.
+/// Most bytes of records a partition keeps for peers that no reply waits for; a peer further back syncs anew.
 pub const LOG_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// About how many bytes of effects one sync chunk carries.
 pub const CHUNK_BYTES: usize = 64 * 1024;

@@ -3,7 +3,6 @@
 //! They are kept as the bytes that travel, one behind the other: a write copies its effects once into the log, and
 //! whatever is sent to a peer is a slice of it. A record costs no allocation of its own.
 
-use crate::LOG_BYTES_MAX;
 use crate::records::{Records, put_record};
 use std::collections::VecDeque;
 use stdx::limits::QUEUE_KEPT_MAX;
@@ -55,16 +54,32 @@ impl Log {
         self.bytes.len() - self.head
     }
 
-    /// Appends the next record; drops the oldest ones above [`LOG_BYTES_MAX`], but never the new one: however large it
-    /// is, peers that keep up get it.
+    /// Appends the next record.
     pub fn push(&mut self, seq: Seq, effects: &[u8]) {
         debug_assert_eq!(seq.counter, self.last().counter + 1);
         put_record(&mut self.bytes, seq, effects);
         self.entries.push_back(Entry { epoch: seq.epoch, end: self.gone + self.bytes.len() as u64 });
-        while self.bytes() > LOG_BYTES_MAX && self.entries.len() > 1 {
-            self.pop();
+    }
+
+    /// The same for one that is encoded already. An empty log takes it without a copy.
+    pub(crate) fn push_encoded(&mut self, seq: Seq, record: Vec<u8>) {
+        debug_assert_eq!(seq.counter, self.last().counter + 1);
+        if self.bytes.is_empty() {
+            self.bytes = record;
+        } else {
+            self.bytes.reserve_exact(record.len());
+            self.bytes.extend_from_slice(&record);
         }
-        self.tidy();
+        self.entries.push_back(Entry { epoch: seq.epoch, end: self.gone + self.bytes.len() as u64 });
+    }
+
+    /// Drops the oldest records up to `counter` while there are more than [`crate::LOG_BYTES_MAX`], but never the newest: however large
+    /// it is, peers that keep up get it.
+    #[inline]
+    pub(crate) fn limit(&mut self, counter: u64) {
+        if self.bytes() > crate::LOG_BYTES_MAX {
+            self.trim_above(counter.min(self.last().counter - 1), crate::LOG_BYTES_MAX);
+        }
     }
 
     /// Notes that `seq` was written although nobody will ask for its record.

@@ -36,6 +36,17 @@ pub enum Message<'a> {
         /// The records, oldest first.
         records: Records<'a>,
     },
+    /// Primary: the next bytes of one long record.
+    RecordPart {
+        /// Reign of the sender.
+        reign: Epoch,
+        /// Stream it belongs to.
+        stream: u64,
+        /// Bytes of the record that come after these.
+        left: u64,
+        /// A part of the record as it stands in [`Records`].
+        bytes: Cow<'a, [u8]>,
+    },
     /// Primary: drop what you hold, or `keep` it to be compared and corrected; a copy follows that is complete as of `at`
     /// plus the records after it.
     SyncBegin {
@@ -129,6 +140,7 @@ impl Message<'_> {
         match self {
             Message::Attach { reign, stream, .. }
             | Message::Records { reign, stream, .. }
+            | Message::RecordPart { reign, stream, .. }
             | Message::SyncBegin { reign, stream, .. }
             | Message::Compare { reign, stream, .. }
             | Message::Chunk { reign, stream, .. } => Some((*reign, *stream)),
@@ -148,6 +160,9 @@ impl Message<'_> {
             }
             Message::Chunk { reign, stream, replaces, effects, done } => {
                 Message::Chunk { reign, stream, replaces, effects: Cow::Owned(effects.into_owned()), done }
+            }
+            Message::RecordPart { reign, stream, left, bytes } => {
+                Message::RecordPart { reign, stream, left, bytes: Cow::Owned(bytes.into_owned()) }
             }
             Message::Attach { reign, stream, epoch } => Message::Attach { reign, stream, epoch },
             Message::SyncBegin { reign, stream, at, keep } => Message::SyncBegin { reign, stream, at, keep },

@@ -111,6 +111,8 @@ pub struct Peer {
     owed_bytes: usize,
     /// At most so many bytes of records it keeps because it has not been told that they are committed.
     kept_bytes: usize,
+    /// Bytes that have been sent of the next record, if that travels in parts.
+    part_sent: usize,
 }
 
 /// One partition's primary.
@@ -125,6 +127,10 @@ pub struct Primary {
     durable: Option<u64>,
     /// Bytes of records that are kept for whoever comes back soon.
     backlog_bytes: usize,
+    /// No record is dropped before it is committed, because replies wait for that.
+    keeps_unconfirmed: bool,
+    /// Longer records travel in parts of this size, if the peers understand that.
+    part_bytes: Option<usize>,
     peers: Vec<Peer>,
     /// Streams attached so far, to whatever peer.
     streams: u64,
@@ -144,6 +150,8 @@ impl Primary {
             committed,
             durable: None,
             backlog_bytes: 0,
+            keeps_unconfirmed: false,
+            part_bytes: None,
             peers: Vec::new(),
             streams: 0,
             fenced: false,
@@ -154,6 +162,29 @@ impl Primary {
     /// Keeps so many bytes of records for followers that come back after a while, with or without peers now.
     pub fn keep_backlog(&mut self, bytes: usize) {
         self.backlog_bytes = bytes;
+    }
+
+    /// Keeps records until they are committed, however many there are: the caller bounds them by making writers wait.
+    pub fn keep_unconfirmed(&mut self) {
+        self.keeps_unconfirmed = true;
+    }
+
+    /// Sends records that are longer than `bytes` in parts.
+    pub fn send_in_parts(&mut self, bytes: usize) {
+        self.part_bytes = Some(bytes);
+    }
+
+    /// Bytes of records that it keeps beyond its backlog.
+    pub fn kept_bytes(&self) -> usize {
+        self.log.bytes().saturating_sub(self.backlog_bytes)
+    }
+
+    /// Keeps no more records for learners that have made no progress since `since`; they will sync anew.
+    pub fn drop_stalled_learners(&mut self, since: Mono) {
+        let last = self.log.last().counter;
+        let is_stalled = |peer: &&mut Peer| !peer.required && peer.sent < last && peer.progress_at < since;
+        self.peers.iter_mut().filter(is_stalled).for_each(Peer::retry_later);
+        self.advance();
     }
 
     /// From now on, nothing is committed before [`Primary::durable`] has said that it is on this node's own disk.
@@ -253,6 +284,7 @@ impl Primary {
                     difference: None,
                     owed_bytes: 0,
                     kept_bytes: 0,
+                    part_sent: 0,
                 }),
             }
         }
@@ -282,6 +314,13 @@ impl Primary {
     /// Whether everything up to `counter` is committed, and `node` has it.
     pub fn has_confirmed(&self, node: NodeId, counter: u64) -> bool {
         self.committed >= counter && self.peers.iter().any(|peer| peer.node == node && peer.acked >= counter)
+    }
+
+    /// Whether `node` has everything up to `counter`, be that committed or not.
+    pub fn has_received(&self, node: NodeId, counter: u64) -> bool {
+        self.peers
+            .iter()
+            .any(|peer| peer.node == node && peer.stage == Stage::Streaming && peer.acked >= counter)
     }
 
     /// Learners that have caught up and are not required yet.
@@ -320,6 +359,7 @@ impl Primary {
             awaited |= peer.required;
         }
         self.log.push(seq, effects);
+        self.log.limit(if self.keeps_unconfirmed { self.committed } else { u64::MAX });
         // Where somebody has to confirm it, a new record commits nothing.
         if !awaited {
             self.advance();
@@ -378,7 +418,7 @@ impl Primary {
             peer.retry_later();
             return;
         }
-        peer.progress_at = now;
+        (peer.progress_at, peer.part_sent) = (now, 0);
         if continuable {
             self.syncs.by_backlog += u64::from(last.counter < mine.counter);
             peer.stage = Stage::Streaming;
@@ -458,6 +498,11 @@ impl Peer {
         self.kept_bytes > RETAINED_BYTES_MAX && committed >= self.sent
     }
 
+    /// Whether it keeps so much that it is told at once.
+    pub fn keeps_much(&self, committed: u64) -> bool {
+        self.kept_bytes > KEPT_BYTES_MAX && committed >= self.sent
+    }
+
     /// Whatever is in flight is gone or of no use; to be attached again at the next retry.
     fn retry_later(&mut self) {
         if self.stage != Stage::Diverged {
@@ -469,3 +514,5 @@ impl Peer {
 /// How many bytes of records a learner may lack when its promotion is proposed: its acknowledgements are required from then
 /// on. Where clients write without a pause some are always on their way.
 const PROMOTION_LAG_BYTES_MAX: usize = 1024 * 1024;
+/// Bytes of committed records that a peer may keep until the next timer.
+const KEPT_BYTES_MAX: usize = 64 * 1024;

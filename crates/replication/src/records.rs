@@ -10,6 +10,9 @@ use stdx::{Epoch, Seq};
 /// Bytes in front of the effects of a record.
 pub(crate) const RECORD_HEADER_BYTES: usize = 8 + 8 + 4;
 
+/// Room for records grows by doubling up to here.
+const DOUBLED_BYTES_MAX: usize = 64 * 1024;
+
 /// Encoded records of which every length is known to fit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Records<'a> {
@@ -71,9 +74,19 @@ pub(crate) fn put_record(out: &mut Vec<u8>, seq: Seq, effects: &[u8]) {
     epoch.copy_from_slice(&seq.epoch.0.to_le_bytes());
     counter.copy_from_slice(&seq.counter.to_le_bytes());
     length.copy_from_slice(&len.to_le_bytes());
-    out.reserve(RECORD_HEADER_BYTES + effects.len());
+    if out.capacity() - out.len() < RECORD_HEADER_BYTES + effects.len() {
+        // By an eighth: a small record behind a huge one must not double the room.
+        out.reserve_exact(
+            (RECORD_HEADER_BYTES + effects.len()).max(out.len() / 8).max(out.len().min(DOUBLED_BYTES_MAX)),
+        );
+    }
     out.extend_from_slice(&header);
     out.extend_from_slice(effects);
+}
+
+/// The record that fills `bytes` exactly.
+pub(crate) fn only_record(bytes: &[u8]) -> Option<(Seq, &[u8])> {
+    split_record(bytes).filter(|(.., rest)| rest.is_empty()).map(|(seq, effects, _)| (seq, effects))
 }
 
 /// The first record and what comes behind it; `None` at the end, or if it is cut short.

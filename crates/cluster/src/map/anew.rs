@@ -24,6 +24,7 @@ impl ClusterMap {
             assignment.epoch = Epoch(assignment.epoch.0 + LEAP);
             assignment.reign = assignment.epoch;
             assignment.learners.clear();
+            assignment.slow = None;
         }
         self.desired = DesiredCache::default();
     }

@@ -11,7 +11,7 @@ use stdx::{Epoch, MapVersion, NodeId, PartitionId, planted};
 
 use super::agreed::{LIBRARIES_BYTES_MAX, USERS_BYTES_MAX};
 use super::command::{Applied, ChangeOutcome, MapCommand, PartitionChange, PartitionOp, Refusal};
-use super::{Assignment, ClusterMap, DesiredCache, FeatureLevel, Member, MemberState};
+use super::{Assignment, ClusterMap, DesiredCache, FeatureLevel, LastCopyPolicy, Member, MemberState};
 
 /// What a command has done so far.
 #[derive(Default)]
@@ -47,6 +47,11 @@ impl ClusterMap {
         match command {
             &MapCommand::Bootstrap { cluster_id, partitions, replication_factor } => {
                 self.bootstrap(cluster_id, partitions, replication_factor, effects)?;
+                self.feature_level = FeatureLevel::FLOW_CONTROL;
+                Ok(())
+            }
+            &MapCommand::BootstrapAtLevel2 { cluster_id, partitions, replication_factor } => {
+                self.bootstrap(cluster_id, partitions, replication_factor, effects)?;
                 self.feature_level = FeatureLevel::TRANSACTIONS;
                 Ok(())
             }
@@ -56,6 +61,10 @@ impl ClusterMap {
             _ if !self.is_bootstrapped() => Err(Refusal::NotBootstrapped),
             MapCommand::RaiseFeatureLevel { level, members } => {
                 effects.changed |= self.raise_feature_level(*level, members)?;
+                Ok(())
+            }
+            MapCommand::SetLastCopyPolicy { node, policy } => {
+                effects.changed |= self.set_last_copy_policy(*node, *policy)?;
                 Ok(())
             }
             MapCommand::Register { member } => self.register(member, effects),
@@ -155,6 +164,7 @@ impl ClusterMap {
     /// that it has `recovered` from its disk: those go on there, in a new reign.
     fn begin_incarnation(&mut self, node: NodeId, recovered: &[(PartitionId, Epoch)], effects: &mut Effects) {
         let mut primaries = self.primaries();
+        let policy = self.last_copy_policy().max(self.last_copy_policy_of(node));
         for index in 0..self.assignments.len() {
             let assignment = &self.assignments[index];
             if !assignment.holds(node) {
@@ -165,6 +175,8 @@ impl ClusterMap {
             if assignment.in_sync.contains(&node) && !others_live && is_recovered {
                 self.assignments[index].continue_at(node);
                 self.assignments[index].reign = self.assignments[index].epoch;
+            } else if assignment.in_sync == [node] && policy != LastCopyPolicy::Empty {
+                self.assignments[index].lose();
             } else if assignment.in_sync == [node] {
                 // Nobody else has the data. The returning node takes the partition up again, empty; learners are let
                 // go because what they copied so far is void too.
@@ -252,6 +264,7 @@ impl ClusterMap {
         }
         self.members.remove(&node);
         self.draining.remove(&node);
+        self.last_copy_policies.remove(&node);
         self.desired = DesiredCache::default();
         effects.changed = true;
         let mut primaries = self.primaries();
@@ -259,7 +272,9 @@ impl ClusterMap {
             if !self.assignments[index].holds(node) {
                 continue;
             }
-            if self.assignments[index].in_sync == [node] {
+            if self.assignments[index].in_sync == [node] && self.last_copy_policy() != LastCopyPolicy::Empty {
+                self.assignments[index].lose();
+            } else if self.assignments[index].in_sync == [node] {
                 let holders: Vec<NodeId> = self.holders().iter().map(|member| member.node).collect();
                 let heir = least_loaded(self, &holders, &primaries);
                 self.assignments[index].begin_empty(heir);
@@ -285,6 +300,7 @@ impl ClusterMap {
         }
         let heir = least_loaded(self, &others, primaries);
         let assignment = &mut self.assignments[index];
+        assignment.slow.take_if(|_| assignment.in_sync != others);
         assignment.in_sync = others;
         assignment.learners.retain(|other| *other != node);
         if assignment.primary == Some(node) {
@@ -321,8 +337,9 @@ impl ClusterMap {
             | PartitionOp::Promote(node)
             | PartitionOp::DropInSync(node)
             | PartitionOp::HandOver { to: node }
-            | PartitionOp::Assign { primary: node } => Some(node),
-            PartitionOp::Assert => None,
+            | PartitionOp::Assign { primary: node }
+            | PartitionOp::Adopt { primary: node, .. } => Some(node),
+            PartitionOp::Assert | PartitionOp::ReportReplica(_) => None,
         };
         if subject.is_some_and(|node| !self.members.contains_key(&node)) {
             return Err(Refusal::UnknownMember);
@@ -330,6 +347,11 @@ impl ClusterMap {
         if let PartitionOp::Assign { primary } = op {
             require(assignment.primary.is_none(), Refusal::WrongRole)?;
             return require(self.may_hold(primary), Refusal::NotServing);
+        }
+        if let PartitionOp::Adopt { primary, incarnation } = op {
+            require(assignment.is_lost, Refusal::WrongRole)?;
+            require(self.members[&primary].incarnation == incarnation, Refusal::StaleIncarnation)?;
+            return require(self.is_alive(primary), Refusal::NotServing);
         }
         // Everything else is about data that a living primary holds.
         let primary = assignment.primary.ok_or(Refusal::WrongRole)?;
@@ -353,7 +375,13 @@ impl ClusterMap {
                 require(primary != to && assignment.in_sync.contains(&to), Refusal::WrongRole)?;
                 require(self.may_hold(to), Refusal::NotServing)
             }
-            PartitionOp::Assert | PartitionOp::Assign { .. } => Ok(()),
+            PartitionOp::ReportReplica(Some(slow)) => {
+                require(assignment.replicas().eq([slow.node]), Refusal::WrongRole)
+            }
+            PartitionOp::ReportReplica(None)
+            | PartitionOp::Assert
+            | PartitionOp::Assign { .. }
+            | PartitionOp::Adopt { .. } => Ok(()),
         }
     }
 
@@ -386,12 +414,21 @@ impl Assignment {
         self.raise();
         self.primary = Some(node);
         self.in_sync = vec![node];
+        (self.slow, self.is_lost) = (None, false);
+    }
+
+    /// Nobody has a role any more, but what members have kept is not void.
+    fn lose(&mut self) {
+        self.raise();
+        (self.primary, self.is_lost) = (None, true);
+        self.in_sync.clear();
+        self.learners.clear();
     }
 
     fn begin_empty(&mut self, primary: Option<NodeId>) {
         self.raise();
         self.born = self.epoch;
-        self.primary = primary;
+        (self.primary, self.is_lost) = (primary, false);
         self.in_sync = primary.into_iter().collect();
         self.learners.clear();
     }
@@ -400,14 +437,23 @@ impl Assignment {
     fn perform(&mut self, op: PartitionOp) {
         match op {
             PartitionOp::Assign { primary } => return self.begin_empty(Some(primary)),
+            PartitionOp::Adopt { primary, .. } => return self.continue_at(primary),
+            PartitionOp::ReportReplica(slow) => self.slow = slow,
             PartitionOp::AddLearner(node) => self.learners.push(node),
             PartitionOp::RemoveLearner(node) => self.learners.retain(|other| *other != node),
             PartitionOp::Promote(node) => {
                 self.learners.retain(|other| *other != node);
+                // In the same step: the learner may have writes that the slow one lacks, and must not succeed beside it.
+                if let Some(slow) = self.slow.take().filter(|_| !planted("keep-the-replaced-replica")) {
+                    self.in_sync.retain(|other| *other != slow.node);
+                }
                 self.in_sync.push(node);
             }
-            PartitionOp::DropInSync(node) => self.in_sync.retain(|other| *other != node),
-            PartitionOp::HandOver { to } => self.primary = Some(to),
+            PartitionOp::DropInSync(node) => {
+                self.in_sync.retain(|other| *other != node);
+                self.slow = None;
+            }
+            PartitionOp::HandOver { to } => (self.primary, self.slow) = (Some(to), None),
             PartitionOp::Assert => {}
         }
         self.raise();

@@ -5,15 +5,24 @@
 use serde::{Deserialize, Serialize};
 use stdx::{Epoch, MapVersion, NodeId, PartitionId};
 
-use super::{AgreedUpdate, FeatureLevel, Member};
+use super::{AgreedUpdate, FeatureLevel, LastCopyPolicy, Member, SlowReplica};
 
 /// One entry of the Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MapCommand {
     /// Creates the cluster at [`FeatureLevel::LATEST`]: the first command, refused ever after. The stored name fixes the level,
     /// so a new level needs a new name, and a variant that keeps the meaning of this one.
-    #[serde(rename = "BootstrapAtLevel2")]
+    #[serde(rename = "BootstrapAtLevel3")]
     Bootstrap {
+        /// Random, not zero.
+        cluster_id: u64,
+        /// A power of two, at most 16384.
+        partitions: u16,
+        /// Copies of every partition, the primary included; at least 1.
+        replication_factor: u8,
+    },
+    /// Creates the cluster at [`FeatureLevel::TRANSACTIONS`]. Found in older logs.
+    BootstrapAtLevel2 {
         /// Random, not zero.
         cluster_id: u64,
         /// A power of two, at most 16384.
@@ -35,7 +44,7 @@ pub enum MapCommand {
     ///
     /// A higher incarnation means its memory is lost: every role of the earlier one is void. Where no other in-sync member is
     /// alive it is primary if it has recovered its copy ([`Member::recovered`]). If not, the others are waited for; without
-    /// any it becomes primary of an empty partition, reported in [`Applied::data_lost`]. The same incarnation of a member
+    /// any the last copy is lost: see [`LastCopyPolicy`]. The same incarnation of a member
     /// that was down becomes up again and takes over what nobody else could.
     Register {
         /// The node as it describes itself.
@@ -60,7 +69,7 @@ pub enum MapCommand {
         undo: bool,
     },
     /// Removes a member for good. Refused while it is alive and holds anything. A member that is down loses what it
-    /// still held; last copies are lost and begin empty on another member.
+    /// still held; last copies are lost, see [`LastCopyPolicy`].
     Forget {
         /// The member to remove.
         node: NodeId,
@@ -84,6 +93,13 @@ pub enum MapCommand {
         /// The members that support it: [`ClusterMap::incarnations`](super::ClusterMap::incarnations) before they were asked.
         members: Vec<(NodeId, u64)>,
     },
+    /// Records a member's `on-last-copy-lost`.
+    SetLastCopyPolicy {
+        /// The member.
+        node: NodeId,
+        /// Its setting.
+        policy: LastCopyPolicy,
+    },
 }
 
 /// A compare-and-set on one partition.
@@ -104,7 +120,7 @@ pub enum PartitionOp {
     AddLearner(NodeId),
     /// A learner is no longer needed.
     RemoveLearner(NodeId),
-    /// A learner that has caught up must confirm writes from now on; proposed by the primary.
+    /// A learner that has caught up must confirm writes from now on; proposed by the primary. It takes the place of a slow replica.
     Promote(NodeId),
     /// An in-sync member other than the primary is taken out.
     DropInSync(NodeId),
@@ -115,11 +131,20 @@ pub enum PartitionOp {
     },
     /// Only raises the epoch: a primary makes sure that nothing older can be accepted.
     Assert,
-    /// First assignment of an unowned partition, which begins empty.
+    /// Assignment of an unowned or lost partition, which begins empty.
     Assign {
         /// The first primary.
         primary: NodeId,
     },
+    /// A lost partition goes on with the older copy that a member has kept.
+    Adopt {
+        /// That member.
+        primary: NodeId,
+        /// Its process, which has the copy.
+        incarnation: u64,
+    },
+    /// The primary reports on its only replica: that is slow, or (`None`) confirms writes again.
+    ReportReplica(Option<SlowReplica>),
 }
 
 /// Why a change or a whole command was refused. The map is unchanged by it.

@@ -21,8 +21,10 @@ impl FeatureLevel {
     pub const BASE: FeatureLevel = FeatureLevel(1);
     /// Transactions over several primaries, with their link frames and effects.
     pub const TRANSACTIONS: FeatureLevel = FeatureLevel(2);
+    /// Replacement of slow replicas, `on-last-copy-lost`, and flow control on links.
+    pub const FLOW_CONTROL: FeatureLevel = FeatureLevel(3);
     /// The highest level that this build supports.
-    pub const LATEST: FeatureLevel = FeatureLevel::TRANSACTIONS;
+    pub const LATEST: FeatureLevel = FeatureLevel::FLOW_CONTROL;
 
     pub(super) fn is_base(&self) -> bool {
         *self == FeatureLevel::BASE

@@ -252,7 +252,7 @@ fn memory(out: &mut Text, data: &InfoData) {
     out.field("rss_overhead_bytes", 0);
     out.field("mem_fragmentation_ratio", format_args!("{:.2}", ratio(memory.rss, memory.used)));
     out.field("mem_fragmentation_bytes", memory.rss as i64 - memory.used as i64);
-    out.field("mem_not_counted_for_evict", 0);
+    out.field("mem_not_counted_for_evict", memory.in_transit);
     out.field("mem_replication_backlog", memory.replication_log);
     out.field("mem_total_replication_buffers", memory.replication_log);
     out.field("mem_clients_slaves", 0);
@@ -405,6 +405,9 @@ fn hypercache(out: &mut Text, data: &InfoData) {
     out.field("partitions_primary", node.partitions_primary);
     out.field("partitions_replica", node.partitions_replica);
     out.field("partitions_learner", node.partitions_learner);
+    out.field("partitions_lost", node.partitions_lost);
+    out.field("last_copies_lost", node.last_copies_lost);
+    out.field("older_copies_discarded", node.older_copies_discarded);
     out.field("replication_factor", node.replication_factor);
     out.field("acks", &node.acks);
     out.field("lease", if node.lease_held { "held" } else { "none" });

@@ -40,12 +40,12 @@ impl Directives {
         let patterns: Vec<&str> = patterns.into_iter().collect();
         let settings = self.read();
         let wanted = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name));
-        DIRECTIVES
+        let names = DIRECTIVES
             .iter()
-            .zip(settings.values())
-            .filter(|(directive, _)| wanted(directive.name))
-            .map(|(directive, value)| (directive.name, shown(directive.name, value)))
-            .collect()
+            .map(|directive| directive.name)
+            .chain(table::ALIASES.iter().map(|(alias, _)| *alias));
+        let value = |name| Some((name, shown(name, settings.value(table::find(name)?))));
+        names.filter(|name| wanted(name)).filter_map(value).collect()
     }
 
     /// CONFIG SET of one directive; the error is Redis's text, without the `ERR ` before it.
@@ -89,6 +89,31 @@ impl Directives {
         match self.read().value(const { index_of("maxmemory-policy") }) {
             Value::Word(name) => Policy::parse(name).unwrap_or_default(),
             other => unreachable!("maxmemory-policy is {other:?}"),
+        }
+    }
+
+    /// Budget for memory in transit in bytes; 0 if it follows from `maxmemory`.
+    pub fn maxmemory_clients(&self) -> u64 {
+        match *self.read().value(const { index_of("maxmemory-clients") }) {
+            Value::Percent(percent) => self.maxmemory() / 100 * percent,
+            ref bytes => bytes.bits(),
+        }
+    }
+
+    /// Good replicas that a write needs, and for how many seconds one of them may lag.
+    pub fn min_replicas(&self) -> (u64, u64) {
+        match self.number(const { index_of("min-replicas-max-lag") }) {
+            0 => (0, 0),
+            lag => (self.number(const { index_of("min-replicas-to-write") }), lag),
+        }
+    }
+
+    /// What is to become of a partition whose last in-sync copy is lost.
+    pub fn on_last_copy_lost(&self) -> cluster::LastCopyPolicy {
+        match self.read().value(const { index_of("on-last-copy-lost") }) {
+            Value::Word("older-copy") => cluster::LastCopyPolicy::OlderCopy,
+            Value::Word("wait") => cluster::LastCopyPolicy::Wait,
+            _ => cluster::LastCopyPolicy::Empty,
         }
     }
 

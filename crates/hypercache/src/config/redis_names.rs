@@ -20,8 +20,6 @@ const FIXED: &[(&str, &str)] = &[
     ("cluster-enabled", "no"),
     ("masterauth", ""),
     ("masteruser", ""),
-    ("min-replicas-to-write", "0"),
-    ("min-slaves-to-write", "0"),
     ("replicaof", ""),
     ("slaveof", ""),
     // Where small collections end, as OBJECT ENCODING shows.
@@ -49,7 +47,6 @@ const FIXED: &[(&str, &str)] = &[
     ("lazyfree-lazy-user-flush", "yes"),
     ("lfu-decay-time", "1"),
     ("lfu-log-factor", "10"),
-    ("maxmemory-clients", "0"),
     // What is measured, and when a script has run too long.
     ("busy-reply-threshold", "5000"),
     ("latency-tracking", "yes"),

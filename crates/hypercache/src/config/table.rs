@@ -145,8 +145,14 @@ const fn same(left: &[u8], right: &[u8]) -> bool {
     true
 }
 
+/// Former names in Redis, with the directives that they stand for.
+pub(super) const ALIASES: &[(&str, &str)] =
+    &[("min-slaves-to-write", "min-replicas-to-write"), ("min-slaves-max-lag", "min-replicas-max-lag")];
+
 /// Finds a directive by name, ignoring case as Redis does.
 pub(super) fn find(name: &str) -> Option<usize> {
+    let alias = ALIASES.iter().find(|(alias, _)| alias.eq_ignore_ascii_case(name));
+    let name = alias.map_or(name, |(_, name)| name);
     DIRECTIVES.iter().position(|directive| directive.name.eq_ignore_ascii_case(name))
 }
 
@@ -271,6 +277,13 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Cluster, "acks", Kind::Enum(&["insync", "primary"]), "insync",
         "When a write is acknowledged: `insync` once every in-sync replica has it, `primary` at once, which may lose the \
          last writes when a node fails."),
+    Directive::new(Cluster, "min-replicas-to-write", Kind::Number { min: 0, max: I32_MAX }, "0",
+        "Writes to a partition with fewer good in-sync replicas are refused with `NOREPLICAS`. 0 refuses none.").live().redis(),
+    Directive::new(Cluster, "min-replicas-max-lag", Kind::Number { min: 0, max: I32_MAX }, "10",
+        "A replica that has confirmed no write for longer is not a good one. 0 turns min-replicas-to-write off, as in Redis.").unit("seconds").live().redis(),
+    Directive::new(Cluster, "on-last-copy-lost", Kind::Enum(&["empty", "older-copy", "wait"]), "empty",
+        "What becomes of a partition whose last in-sync copy is lost: it begins `empty`; it goes on with the newest `older-copy` that a node \
+         has kept; or it is not served and has to `wait` until this is changed. The most cautious setting of a living node holds.").live(),
     Directive::new(Cluster, "cluster-on-quorum-loss", Kind::Enum(&["stop", "stale-reads"]), "stop",
         "What a node does that has had no contact with a majority of the voters for two seconds: refuse everything, or answer reads from \
          whatever copies are left, which may be out of date.").live(),
@@ -329,13 +342,17 @@ pub const DIRECTIVES: &[Directive] = &[
         "Largest body of an HTTP request.").unit("bytes"),
 
     Directive::new(Memory, "maxmemory", Kind::Memory, "0",
-        "Memory that this node may take beyond what it starts with: data, copies for other nodes, buffers of clients. At the limit keys are \
+        "Memory that this node may take beyond what it starts with, for data, copies for other nodes and overhead. At the limit keys are \
          evicted or writes refused, see `maxmemory-policy`. A share such as `75%` is of what its container or service \
          may use, or of the machine's memory. 0 means no limit.").unit("bytes").live().redis(),
     Directive::new(Memory, "maxmemory-policy", Kind::Enum(POLICIES), "noeviction",
         "What happens at maxmemory: writes are refused (`noeviction`), or keys go, all of them being candidates or only those with a \
          time to live (`volatile-`), by the policies of Redis and three more: `s3fifo`, `gdsf` (large and seldom used first) and \
          `adaptive` (whichever of LRU and S3-FIFO is better at the time).").live().redis(),
+    Directive::new(Memory, "maxmemory-clients", Kind::BytesOrPercent, "0",
+        "Budget for memory in transit: requests, replies, records for replicas, transactions. When it is used up, the clients that cause it \
+         wait or are disconnected; no key is evicted for it. A percentage is of maxmemory. 0 means 2% of maxmemory (at least 1mb), and up to \
+         an eighth more while data leaves that free; without maxmemory, no limit.").unit("bytes").live().redis(),
     Directive::new(Memory, "maxmemory-copy-delay", Kind::Number { min: 0, max: DAY_MS / 1_000 }, "60",
         "For so long a node that uses more than seven eighths of maxmemory waits for a member that is down before it makes up for the missing \
          copies: a restart then costs no keys. Until then those partitions have one copy less. 0 never waits.").unit("seconds").live(),

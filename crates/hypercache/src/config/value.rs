@@ -23,6 +23,8 @@ pub enum Kind {
     },
     /// Bytes, or a share of the memory that this process may use.
     Memory,
+    /// Bytes, or a percentage of another directive.
+    BytesOrPercent,
     /// A port; 0 for any free one.
     Port,
     /// A whole number.
@@ -122,6 +124,8 @@ impl fmt::Debug for Secret {
 pub enum Value {
     /// Of `Bytes`.
     Bytes(u64),
+    /// Of `BytesOrPercent`, given with `%`.
+    Percent(u64),
     /// Of `Port` and `Number`.
     Number(i64),
     /// Of `Threads`; `None` is `auto`.
@@ -166,6 +170,7 @@ impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Value::Bytes(bytes) => write!(f, "{bytes}"),
+            Value::Percent(percent) => write!(f, "{percent}%"),
             Value::Number(number) => write!(f, "{number}"),
             Value::Threads(None) => f.write_str("auto"),
             Value::Threads(Some(threads)) => write!(f, "{threads}"),
@@ -219,6 +224,7 @@ impl Kind {
                 Some(share) => share_of_memory(share),
                 None => bytes(text, 0, u64::MAX / 2),
             },
+            Kind::BytesOrPercent => bytes_or_percent(text),
             Kind::Port => number(text, 0, 65_535, "a port"),
             Kind::Number { min, max } => number(text, min, max, "a whole number"),
             Kind::Threads { max: _ } if text == "auto" => Ok(Value::Threads(None)),
@@ -276,6 +282,7 @@ impl Kind {
             Kind::Bytes { min: 0, .. } => "bytes (512mb, 2gb; 1kb = 1024, 1k = 1000)".into(),
             Kind::Bytes { min, max } => format!("bytes, {} to {}", short_bytes(min), short_bytes(max)),
             Kind::Memory => "bytes (512mb, 2gb; 1kb = 1024, 1k = 1000), or a share (75%)".into(),
+            Kind::BytesOrPercent => "bytes (64mb), or a percentage (10%)".into(),
             Kind::Port => "port, 0 to 65535".into(),
             Kind::Number { min, max } => format!("number, {min} to {max}"),
             Kind::Threads { max } => format!("auto, or 1 to {max}"),
@@ -299,7 +306,7 @@ impl Kind {
     /// The placeholder in `--help`.
     pub const fn placeholder(self) -> &'static str {
         match self {
-            Kind::Bytes { .. } | Kind::Memory => "BYTES",
+            Kind::Bytes { .. } | Kind::Memory | Kind::BytesOrPercent => "BYTES",
             Kind::Port => "PORT",
             Kind::Number { .. } => "NUMBER",
             Kind::Threads { .. } => "THREADS",
@@ -342,6 +349,22 @@ fn share_of_memory(share: &str) -> Result<Value, Refusal> {
             "argument must be a memory value",
             format!("expects a share from 1% to 100%, got \"{share}%\""),
         )),
+    }
+}
+
+fn bytes_or_percent(text: &str) -> Result<Value, Refusal> {
+    let plain = || format!("expects bytes such as 64mb, or a percentage up to 100%, got {text:?}");
+    let value = match text.strip_suffix('%') {
+        Some(percent) => percent.parse().ok().map(Value::Percent),
+        None => memory(text).filter(|bytes| *bytes <= u64::MAX / 2).map(Value::Bytes),
+    };
+    match value {
+        Some(Value::Percent(101..)) => {
+            Err(Refusal::new("percentage argument must be less or equal to 100", plain()))
+        }
+        Some(Value::Percent(0)) => Ok(Value::Bytes(0)),
+        Some(value) => Ok(value),
+        None => Err(Refusal::new("argument must be a memory or percent value", plain())),
     }
 }
 

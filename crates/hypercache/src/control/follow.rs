@@ -2,7 +2,9 @@
 
 use cluster::planner::is_settled;
 use cluster::{ClusterMap, Member, MemberState};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use stdx::NodeId;
 
 use super::core::Core;
 use super::hex;
@@ -12,6 +14,8 @@ use super::hex;
 pub(super) struct Follower {
     before: Option<Arc<ClusterMap>>,
     was_settled: bool,
+    /// Older copies that the data plane had discarded by then.
+    discarded: u64,
 }
 
 impl Follower {
@@ -31,6 +35,7 @@ impl Follower {
             )),
             Some(before) => {
                 members_changed(core, &before, map);
+                super::last_copy::tell(core, &before, map);
                 if map.feature_level() > before.feature_level() {
                     core.events.info(format!(
                         "the feature level is {} now: nodes of older releases are refused",
@@ -53,6 +58,12 @@ impl Follower {
             }
         }
         self.was_settled = settled;
+        let discarded = core.plane.older_copies_discarded();
+        if let more @ 1.. = discarded.saturating_sub(std::mem::replace(&mut self.discarded, discarded)) {
+            core.events.error(format!(
+                "this node has discarded its older copies of {more} partitions that began empty: see on-last-copy-lost"
+            ));
+        }
     }
 }
 
@@ -75,6 +86,15 @@ fn members_changed(core: &Core, before: &ClusterMap, map: &ClusterMap) {
             }
             Some(known) => member_changed(core, known, member, map),
         }
+    }
+    let slow = |map: &ClusterMap| -> BTreeSet<NodeId> {
+        map.assignments.iter().filter_map(|it| Some(it.slow?.node)).collect()
+    };
+    for node in slow(map).difference(&slow(before)) {
+        core.events.warn(format!(
+            "{} confirms no writes: they wait until it does, or is replaced",
+            core.name_of(map, *node)
+        ));
     }
     for node in map.draining.difference(&before.draining) {
         core.events

@@ -68,6 +68,11 @@ fn step(core: &Arc<Core>) {
                 let name = core.name_of(&map, node);
                 core.events.warn(format!("{name} neither renews its lease nor answers: it is failed over"));
             }
+            Action::GivenUp(node) => {
+                let name = core.name_of(&map, node);
+                core.events
+                    .warn(format!("{name} confirms no writes and cannot be replaced: it is failed over"));
+            }
             other => {
                 let (acting, term) = (Arc::clone(core), leadership.term);
                 core.tasks.spawn(async move { perform(&acting, term, other).await });
@@ -98,7 +103,7 @@ fn report(core: &Core, term: u64, tell: impl FnOnce(&mut Reign)) {
 
 async fn perform(core: &Arc<Core>, term: u64, action: Action) {
     match action {
-        Action::Condemned(_) => {}
+        Action::Condemned(_) | Action::GivenUp(_) => {}
         Action::Probe { node, http, asked } => {
             let target = core.target_of(node, http);
             let answer = core.peers.ask(target, &Request::Probe, PROBE_PATIENCE).await;

@@ -25,6 +25,7 @@ mod follow;
 mod gossip;
 pub mod hex;
 mod join;
+mod last_copy;
 mod leader;
 mod lease;
 mod leave;
@@ -439,6 +440,7 @@ fn spawn_tasks(core: &Arc<Core>, knows_others: bool, link_requests: UnboundedRec
     });
     core.tasks.spawn(leader::run(Arc::clone(core)));
     core.tasks.spawn(coordinate::run(Arc::clone(core)));
+    core.tasks.spawn(last_copy::run(Arc::clone(core)));
     core.tasks.spawn(stats::run(Arc::clone(core)));
     core.tasks.spawn(strangers::watch(Arc::clone(core)));
     core.tasks.spawn(dial_data_links(Arc::clone(core), link_requests));

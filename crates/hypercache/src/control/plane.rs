@@ -4,13 +4,13 @@
 
 use crate::io::{self, Connection};
 use cluster::map::PartitionChange;
-use cluster::{Applied, ClusterMap};
-use node::stats::BUCKETS;
+use cluster::{Applied, ClusterMap, LastCopyPolicy};
+use node::stats::{BUCKETS, Counter};
 use node::{Coordinator, LinkPeer, Shared};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use stdx::{Clock, Mono};
+use stdx::{Clock, Epoch, Mono, PartitionId, Seq};
 
 /// Scripts may run for half as long.
 pub(super) const TURN_MAX: Duration = Duration::from_secs(10);
@@ -43,6 +43,18 @@ pub trait Plane: Send + Sync + 'static {
     fn hand_over_all(&self);
     /// Counters for the statistics.
     fn sample(&self) -> Sample;
+    /// This node's `on-last-copy-lost`.
+    fn last_copy_policy(&self) -> LastCopyPolicy {
+        LastCopyPolicy::Empty
+    }
+    /// The whole copies that are kept without a role: partition, the epoch in which it began, and the last record.
+    fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
+        Vec::new()
+    }
+    /// How many copies were dropped so far because their partitions began empty.
+    fn older_copies_discarded(&self) -> u64 {
+        0
+    }
 }
 
 /// Who takes established data links.
@@ -154,6 +166,18 @@ impl Plane for NodePlane {
 
     fn hand_over_all(&self) {
         self.shared.hand_over_all();
+    }
+
+    fn last_copy_policy(&self) -> LastCopyPolicy {
+        self.shared.limits().on_last_copy_lost
+    }
+
+    fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
+        self.shared.older_copies()
+    }
+
+    fn older_copies_discarded(&self) -> u64 {
+        self.shared.stats().total(Counter::OlderCopiesDiscarded)
     }
 
     fn sample(&self) -> Sample {

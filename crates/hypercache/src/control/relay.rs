@@ -38,6 +38,7 @@ impl Core {
             Request::Register(member) => self.admit(asker, *member).await,
             Request::Propose(command) => self.propose(command).await,
             Request::Stop => self.let_stop(asker),
+            Request::OlderCopies(version) => self.older_copies(version).await,
             Request::FeatureLevel => Answer::FeatureLevel(FeatureLevel::LATEST),
             Request::RequireFeatureLevel(level) => self.require_feature_level(level).await,
         }
@@ -84,9 +85,9 @@ impl Core {
                     if is_all && map.is_sole_member(self.me.node) && !self.settings.keeps_log {
                         self.events
                             .info("this node begins empty: its memory was all there was (appendonly no)");
-                    } else {
-                        self.events
-                            .error(format!("the last copy of {lost} partitions is lost; they begin empty"));
+                    } else if *self.in_force.borrow() == stdx::MapVersion(0) {
+                        // A node that follows the map says so when it sees the change.
+                        self.events.error(super::last_copy::begin_empty(lost));
                     }
                 }
                 Answer::Applied(applied)

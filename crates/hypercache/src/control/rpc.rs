@@ -21,7 +21,7 @@ use cluster::{Applied, FeatureLevel, MapCommand, Member};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::net::SocketAddr;
-use stdx::NodeId;
+use stdx::{Epoch, MapVersion, NodeId, PartitionId};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::link::Version;
@@ -62,6 +62,8 @@ pub(super) enum Request {
     FeatureLevel,
     /// From the leader: record that only a release that supports this level may run on the node's directory.
     RequireFeatureLevel(FeatureLevel),
+    /// From the leader: the copies that the node keeps without a role, once it follows this version of the map.
+    OlderCopies(MapVersion),
 }
 
 /// What it is answered.
@@ -91,6 +93,18 @@ pub(super) enum Answer {
     Stats(NodeStats),
     /// The highest feature level supported.
     FeatureLevel(FeatureLevel),
+    /// The copies that this process keeps without a role.
+    OlderCopies { incarnation: u64, copies: Vec<OlderCopy> },
+}
+
+/// A whole copy of a partition that is not in sync.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct OlderCopy {
+    pub(super) partition: PartitionId,
+    /// The epoch in which the partition had begun empty.
+    pub(super) born: Epoch,
+    /// Epoch and counter of its last record.
+    pub(super) last: (Epoch, u64),
 }
 
 /// A node and its HTTP address.
@@ -181,6 +195,7 @@ impl Request {
     fn version_min(&self) -> Version {
         match self {
             Request::FeatureLevel | Request::RequireFeatureLevel(_) => Version::FEATURE_LEVELS,
+            Request::OlderCopies(_) => Version::FLOW_CONTROL,
             Request::Raft(_)
             | Request::PassOn { .. }
             | Request::Register(_)

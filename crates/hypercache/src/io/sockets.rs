@@ -315,10 +315,11 @@ impl Core {
         }
     }
 
-    /// Tells the worker what is on its way to a slow client.
+    /// Tells the worker what is on its way to a slow client or node.
     pub(super) fn still_sends(&mut self, place: Place, bytes: usize) {
-        if let Place::Client(key) = place {
-            self.worker.still_sends(key, bytes);
+        match place {
+            Place::Client(key) => self.worker.still_sends(key, bytes),
+            Place::Link(key) => self.worker.link_still_sends(key, bytes),
         }
     }
 
@@ -329,6 +330,9 @@ impl Core {
             Place::Client(key) => {
                 self.worker.count_io(0, sent as u64);
                 if !empty {
+                    if sent > 0 {
+                        self.worker.has_sent(key);
+                    }
                     return false;
                 }
                 self.worker.trim(key);

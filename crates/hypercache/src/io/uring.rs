@@ -465,6 +465,9 @@ impl Loop {
                 _ => false,
             };
             self.core.still_sends(place, outgoing.unsent().len());
+            if let Place::Client(key) = place {
+                self.core.worker.has_sent(key);
+            }
             let id = self.ring.send(&socket.stream, token, outgoing, Haste::Patient)?;
             socket.sending = Sending::Patient { id, last };
             return Ok(());

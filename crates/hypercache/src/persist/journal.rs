@@ -11,7 +11,6 @@ use std::time::Duration;
 use stdx::{Epoch, PartitionId, Seq};
 
 use super::state::PartitionState;
-use crate::config::Directives;
 
 /// How long written bytes wait in memory at most, unless every write is awaited: what a crash of the process may lose.
 const WRITE_PERIOD: Duration = Duration::from_millis(5);
@@ -21,9 +20,9 @@ const LOOK_PERIOD: Duration = Duration::from_millis(100);
 const CONGESTION_PERIOD: Duration = Duration::from_micros(200);
 /// It waits once so many bytes are not written yet.
 const UNWRITTEN_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Or this share of `maxmemory`, but not less than the minimum: keys are evicted for the buffers, which take up to four times as much.
-const UNWRITTEN_SHARE: u64 = 32;
-const UNWRITTEN_BYTES_MIN: u64 = 1024 * 1024;
+/// Or this share of the budget for memory in transit, but not less than the minimum: the buffers take up to four times as much.
+const UNWRITTEN_SHARE: u64 = 4;
+const UNWRITTEN_BYTES_MIN: u64 = 256 * 1024;
 
 /// Hands the node's effects to the log.
 pub(crate) struct LogJournal {
@@ -101,12 +100,7 @@ impl LogJournal {
     /// # Errors
     /// When the log has failed: nothing that was not durable by then ever will be. Or when it has refused a frame: what it
     /// holds is not what was acknowledged.
-    pub(crate) fn write(
-        &self,
-        flusher: &Mutex<Flusher>,
-        shared: &Shared,
-        directives: &Directives,
-    ) -> Result<(), String> {
+    pub(crate) fn write(&self, flusher: &Mutex<Flusher>, shared: &Shared) -> Result<(), String> {
         self.writer.get_or_init(std::thread::current);
         std::thread::scope(|scope| {
             let (to_sync, syncs) = mpsc::channel();
@@ -116,7 +110,7 @@ impl LogJournal {
                     .spawn_scoped(scope, || self.sync(flusher, syncs))
                     .map_err(|error| format!("a thread for the append-only log: {error}"))?;
             }
-            self.write_all(flusher, shared, directives, &to_sync)
+            self.write_all(flusher, shared, &to_sync)
         })
     }
 
@@ -134,7 +128,7 @@ impl LogJournal {
         &self,
         flusher: &Mutex<Flusher>,
         shared: &Shared,
-        directives: &Directives,
+
         to_sync: &mpsc::Sender<BackgroundSync>,
     ) -> Result<(), String> {
         let text = |failure: persistence::Failure| failure.to_string();
@@ -144,10 +138,8 @@ impl LogJournal {
             if let Some(refused) = self.refused.get() {
                 return Err(refused.clone());
             }
-            let unwritten_bytes_max = match directives.maxmemory() {
-                0 => UNWRITTEN_BYTES_MAX,
-                limit => (limit / UNWRITTEN_SHARE).clamp(UNWRITTEN_BYTES_MIN, UNWRITTEN_BYTES_MAX),
-            };
+            let unwritten_bytes_max =
+                (shared.transit_budget() / UNWRITTEN_SHARE).clamp(UNWRITTEN_BYTES_MIN, UNWRITTEN_BYTES_MAX);
             self.unwritten_bytes_max.store(unwritten_bytes_max, Ordering::Relaxed);
             let turn = flusher.lock().turn(self.policy, shared.clock().mono()).map_err(text)?;
             if let Some(sync) = turn.sync {

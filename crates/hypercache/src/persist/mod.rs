@@ -245,7 +245,7 @@ impl Persistence {
             let (persistence, journal, flusher) =
                 (Arc::clone(self), Arc::clone(&journal), Arc::clone(&flusher));
             vital::spawn("aof-writer", move || {
-                if let Err(failure) = journal.write(&flusher, &persistence.shared, &persistence.directives) {
+                if let Err(failure) = journal.write(&flusher, &persistence.shared) {
                     persistence.fail(&failure);
                 }
             })?

@@ -120,3 +120,27 @@ fn a_long_function_that_has_written_is_not_begun_anew() {
     assert_eq!(client.ask(&["FUNCTION", "LOAD", &library]), "once");
     client.check(&[("FCALL count 1 key", "1"), ("GET key", "1")]);
 }
+
+#[test]
+fn time_goes_on_within_a_script() {
+    const WAIT: &str = "local start = redis.call('TIME')[1] while redis.call('TIME')[1] == start do end return redis.call('INCR', KEYS[1])";
+    let nodes = cluster(&["one", "two", "three"], &[]);
+    for (node, count) in nodes.iter().zip(["1", "2", "3"]) {
+        assert_eq!(node.client().ask(&["EVAL", WAIT, "1", "key"]), count);
+    }
+}
+
+#[test]
+fn a_script_logs_one_line() {
+    let node = Process::start("server", "one", None, &[]);
+    crate::process::wait_formed(&[&node]);
+    let script = r"redis.log(redis.LOG_WARNING, 'begin\nforged\r\27[0m end')";
+    assert_eq!(node.client().ask(&["EVAL", script, "0"]), "(nil)");
+    let wait = crate::support::Wait::begin();
+    while !node.log().contains("forged") {
+        assert!(wait.goes_on(), "{}", node.log());
+    }
+    let log = node.log();
+    let line = log.lines().find(|line| line.contains("forged")).expect("seen above");
+    assert!(line.contains("begin") && line.contains("end") && !line.contains(char::is_control), "{line:?}");
+}

@@ -1,5 +1,6 @@
 //! Clusters that have just enough votes, or not enough: what a witness is good for, and what operators do to the members.
 
+mod copies;
 mod drain;
 mod encrypted;
 mod long_scripts;
@@ -22,8 +23,13 @@ const LEASE: Duration = Duration::from_secs(1);
 
 /// Two nodes with data and a witness.
 fn with_witness() -> [Process; 3] {
-    let first = Process::start("server", "one", None, &[]);
-    let second = Process::start("server", "two", Some(&first), &[]);
+    with_witness_and(&[])
+}
+
+/// The same with these flags for the two.
+fn with_witness_and(flags: &[&str]) -> [Process; 3] {
+    let first = Process::start("server", "one", None, flags);
+    let second = Process::start("server", "two", Some(&first), flags);
     let witness = Process::start("witness", "witness", Some(&first), &[]);
     wait_formed(&[&first, &second, &witness]);
     [first, second, witness]

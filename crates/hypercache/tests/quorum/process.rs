@@ -2,6 +2,7 @@
 
 use crate::support::{Client, Wait, free_ports, program, wait};
 use hypercache::admin_client::{AdminClient, Response};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::fs::File;
 use std::path::Path;
@@ -66,10 +67,24 @@ impl Process {
 
     /// Ends the process as supervisors do, by SIGTERM.
     pub(crate) fn terminate(&mut self) {
+        self.signal(Signal::TERM);
         let mut child = self.child.take().expect("it runs");
-        let id = rustix::process::Pid::from_child(&child);
-        rustix::process::kill_process(id, rustix::process::Signal::TERM).expect("a child of ours");
         assert!(wait(&mut child).success(), "{}", self.log());
+    }
+
+    /// SIGSTOP.
+    pub(crate) fn pause(&self) {
+        self.signal(Signal::STOP);
+    }
+
+    /// SIGCONT.
+    pub(crate) fn resume(&self) {
+        self.signal(Signal::CONT);
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(self.child.as_ref().expect("it runs")), signal)
+            .expect("a child of ours");
     }
 
     /// A new connection of a Redis client.

@@ -7,7 +7,7 @@ use crate::partition::{Door, Role, State};
 use crate::transaction::Mode;
 use crate::transaction::locks::ALL_KEYS;
 use commands::table::KeyFlags;
-use commands::{Args, Command};
+use commands::{Args, Command, Flags};
 use stdx::{PartitionId, planted};
 
 impl Executor<'_> {
@@ -41,6 +41,9 @@ impl Executor<'_> {
         (command, args): (&Command, Args<'_>),
         mode: Mode,
     ) -> Result<(), Refusal> {
+        if self.refuses_write(states, command) {
+            return Err(Refusal::NeedsTransaction);
+        }
         if states.iter().all(|(_, state)| state.door == Door::Open) {
             return Ok(());
         }
@@ -59,7 +62,15 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// The same for the key of this hash.
+    /// Whether `min-replicas-to-write` forbids the command in one of these partitions.
+    #[inline]
+    pub(crate) fn refuses_write(&self, states: &[Held<'_>], command: &Command) -> bool {
+        self.limits.replicas_min > 0
+            && command.flags.has(Flags::WRITE)
+            && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now))
+    }
+
+    /// Whether no transaction has locked the key of this hash.
     pub(crate) fn check_lock(&self, state: &mut State, key: u64, mode: Mode) -> Result<(), Refusal> {
         if state.door == Door::Open || planted("run-a-command-through-locks") {
             return Ok(());

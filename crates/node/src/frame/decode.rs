@@ -1,8 +1,8 @@
 //! Frames are read in place, and nothing in them is trusted.
 
 use super::{
-    BRIEF_HEADER_BYTES, Brief, FRAME_BYTES_MAX, Frame, KEYS, Malformed, REPLICATION, REQUEST, RESPONSE,
-    RequestRef, Route, Scope, Status,
+    BRIEF_HEADER_BYTES, Brief, FRAME_BYTES_MAX, Frame, KEYS, Malformed, PIECE, REPLICATION, REQUEST,
+    RESPONSE, RequestRef, Route, Scope, Status,
 };
 use crate::words::WordIter;
 use crate::{allowance, changes};
@@ -67,6 +67,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
                 2 => Status::Elsewhere,
                 3 => Status::TakesLong,
                 4 => Status::Working,
+                5 => Status::Throttled,
                 _ => return Err(Malformed),
             };
             Frame::Response { id, status, reply: reader.bytes }
@@ -76,6 +77,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
             let message = replication::decode(reader.bytes).map_err(|_| Malformed)?;
             Frame::Replication { partition, message }
         }
+        PIECE => Frame::Piece { left: reader.u32()?, bytes: reader.bytes },
         kind @ allowance::USES..=allowance::WANTS_TO_STOP => {
             Frame::Allowance(allowance::Message::decode(kind, reader.bytes)?)
         }
@@ -113,6 +115,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         24 => Scope::Reattempt,
         26 => Scope::LastAttempt,
         25 => Scope::Transact,
+        27 => Scope::Missed,
         8 | 9 | 17 | 18 | 20 | WITH_PASS.. => Scope::Retired,
         _ => return Err(Malformed),
     };

@@ -34,6 +34,8 @@ pub(crate) enum Scope {
     Event,
     /// Messages of shard channels, in the same way.
     ShardMessage,
+    /// Messages may not have reached this node: its incarnation, then their channels; without any, all channels.
+    Missed,
     /// What a script was refused that runs for a client of that node: reason, object, user and client.
     Refused,
     /// Which keyspace events are wanted, as letters.
@@ -88,7 +90,7 @@ impl Scope {
 
     /// Whether it tells a node something, and wants no answer.
     pub(crate) fn is_message(self) -> bool {
-        matches!(self, Scope::Event | Scope::ShardMessage | Scope::Refused | Scope::Wanted)
+        matches!(self, Scope::Event | Scope::ShardMessage | Scope::Missed | Scope::Refused | Scope::Wanted)
     }
 
     /// Whether it is for a node, whatever it owns.

@@ -28,6 +28,7 @@ impl Shared {
         info.server.tcp_port = self.config.resp_port;
         info.server.io_threads_active = self.config.workers > 1;
         info.memory.dataset = figures.data_bytes;
+        info.memory.in_transit = self.transit_bytes_beside(figures.data_bytes);
         info.memory.is_defragmenting = self.defrag.lock().is_under_way();
         info.memory.scripts = self.scripts.lock().len() as u64;
         let (libraries, functions) = self.libraries.current().counts();
@@ -83,6 +84,7 @@ impl Shared {
         stats.expired_keys = total(Counter::Expired);
         stats.defragmented_keys = total(Counter::Defragmented);
         stats.evicted_keys = total(Counter::Evicted);
+        stats.evicted_clients = total(Counter::EvictedClients);
         stats.error_replies = total(Counter::Errors);
         stats.acl_access_denied_auth = total(Counter::DeniedAuthentications);
         stats.acl_access_denied_cmd = total(Counter::DeniedCommands);
@@ -134,6 +136,9 @@ impl Shared {
         own.partitions_primary = counts.primary as u64;
         own.partitions_replica = (counts.in_sync - counts.primary) as u64;
         own.partitions_learner = counts.learner as u64;
+        own.partitions_lost = map.assignments.iter().filter(|assignment| assignment.is_lost).count() as u64;
+        own.last_copies_lost = self.stats.total(Counter::LastCopiesLost);
+        own.older_copies_discarded = self.stats.total(Counter::OlderCopiesDiscarded);
         own.replication_factor = u64::from(map.replication_factor);
         own.acks = if self.config.wait_for_in_sync { "insync" } else { "primary" }.to_owned();
         own.lease_held = self.may_serve(now);

@@ -132,6 +132,10 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         }
         ids.iter().try_for_each(|id| self.reach(*id))?;
         let mut states = self.reached.some(&ids);
+        if self.executor.refuses_write(&states, command) {
+            reply.error(crate::min_replicas::NO_REPLICAS);
+            return Some(());
+        }
         self.executor.check_locks(&mut states, (command, args), Mode::of(command)).ok()?;
         self.rules.has_written |= command.flags.has(Flags::WRITE);
         self.executor.run_on((command, &command.run), &mut states, &[], args, reply);

@@ -3,12 +3,13 @@
 use super::Shared;
 use crate::partition::Aftermath;
 use crate::routing::Routing;
+use crate::stats::Counter;
 use crate::target::{Delivery, Mail, Target};
 use cluster::FeatureLevel;
 use cluster::map::{Assignment, ClusterMap, MemberState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use stdx::{NodeId, PartitionId};
+use stdx::{Epoch, NodeId, PartitionId, Seq};
 
 /// What is to be told to the clients of each worker.
 type Letters = [Vec<(Target, Delivery)>];
@@ -33,6 +34,8 @@ impl Shared {
             self.is_sole_member.store(false, Ordering::Release);
         }
         self.has_transactions.store(map.feature_level() >= FeatureLevel::TRANSACTIONS, Ordering::Relaxed);
+        self.has_flow_control.store(map.feature_level() >= FeatureLevel::FLOW_CONTROL, Ordering::Relaxed);
+        self.count(self.config.workers, Counter::LastCopiesLost, map.lost_since(&before) as u64);
         self.take_roles(&before, &map, is_sole, &mut mail);
         *self.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
         self.is_sole_member.store(is_sole, Ordering::SeqCst);
@@ -64,7 +67,8 @@ impl Shared {
 
     /// Gives every partition its role by `map`, which follows on `before`.
     fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Letters) {
-        let (cells, now) = (self.cells(), self.clock.mono());
+        let (cells, now, replicas_min) =
+            (self.cells(), self.clock.mono(), self.platform.limits().replicas_min);
         for (cell, assignment) in cells.iter().zip(&map.assignments) {
             let keep = may_be_wanted(map, self.me(), cell.id);
             let is_same = |was: &Assignment| was.epoch == assignment.epoch;
@@ -77,11 +81,24 @@ impl Shared {
             let mut state = cell.state.lock();
             if state.epoch == assignment.epoch {
                 let garbage = if keep { None } else { state.drop_unowned() };
+                state.count_data();
                 drop(state);
                 garbage.into_iter().for_each(|garbage| self.free(garbage));
                 continue;
             }
-            let aftermath = state.assign(self.me(), assignment, (keep, is_alone), (now, self.clock.wall()));
+            // They would be acknowledged with fewer replicas than they were accepted for.
+            let is_short = assignment.replicas().count() < replicas_min;
+            let given_up: Vec<_> = if is_short { state.give_up_replies().collect() } else { Vec::new() };
+            let is_discarded =
+                state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
+            let mut aftermath =
+                state.assign(self.me(), assignment, (keep, is_alone), (now, self.clock.wall()));
+            aftermath.unconfirmed.extend(given_up);
+            self.count(self.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));
+            if let Some(primary) = state.primary().filter(|_| self.config.wait_for_in_sync) {
+                primary.keep_unconfirmed();
+            }
+            state.count_data();
             if state.store.transactions().next().is_some() {
                 self.note_transactions(cell.id);
             }
@@ -93,6 +110,18 @@ impl Shared {
                 self.post(self.owner_of(cell.id), Mail::Pump(cell.id));
             }
         }
+    }
+
+    /// The whole copies that this node keeps without a role: partition, the epoch in which it began, and the last record.
+    pub fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
+        let cells = self.cells();
+        let copy = |cell: crate::cells::Cell<'_>| {
+            let state = cell.state.lock();
+            let is_kept =
+                matches!(state.role, crate::partition::Role::None) && state.last() != Seq::default();
+            is_kept.then(|| (cell.id, state.born(), state.last()))
+        };
+        cells.iter().filter_map(copy).collect()
     }
 
     fn settle(&self, aftermath: Aftermath, mail: &mut Letters) {
@@ -110,12 +139,13 @@ impl Shared {
 }
 
 /// Whether this node, where it has no role in a partition, is likely to get one, so that what it holds is worth keeping: the ring
-/// wants it there, or it is taken for down and will register again.
+/// wants it there, it is taken for down and will register again, or the partition is lost.
 fn may_be_wanted(map: &ClusterMap, me: NodeId, partition: PartitionId) -> bool {
     match map.member(me).map(|member| member.state) {
         None | Some(MemberState::Down) => true,
         Some(MemberState::Up | MemberState::Leaving) => {
-            map.desired().get(usize::from(partition.0)).is_some_and(|owners| owners.contains(&me))
+            map.assignment(partition).is_some_and(|assignment| assignment.is_lost)
+                || map.desired().get(usize::from(partition.0)).is_some_and(|owners| owners.contains(&me))
         }
     }
 }

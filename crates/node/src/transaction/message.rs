@@ -265,6 +265,8 @@ pub(crate) enum Refused {
     NeedsLocks,
     /// The node is at `maxmemory`.
     Full,
+    /// A partition has fewer good replicas than `min-replicas-to-write`.
+    NoReplicas,
     /// The changes of one partition do not fit into a record.
     TooLarge,
     /// It is not the primary, has no lease, hands the partition over, or has lost the branch.
@@ -308,6 +310,7 @@ impl Response<'_> {
             Refused::TimedOut(Blocker::Ending) => b"e".to_vec(),
             Refused::NeedsLocks => b"n".to_vec(),
             Refused::Full => b"f".to_vec(),
+            Refused::NoReplicas => b"g".to_vec(),
             Refused::TooLarge => b"l".to_vec(),
             Refused::Unavailable => b"u".to_vec(),
         }
@@ -330,6 +333,7 @@ impl Response<'_> {
             b"e" => Some(Refused::TimedOut(Blocker::Ending)),
             b"n" => Some(Refused::NeedsLocks),
             b"f" => Some(Refused::Full),
+            b"g" => Some(Refused::NoReplicas),
             b"l" => Some(Refused::TooLarge),
             b"u" => Some(Refused::Unavailable),
             _ => None,

@@ -49,6 +49,8 @@ pub(crate) struct Step {
     done_bytes: usize,
     /// What it has read without locks, with the database.
     unlocked: SmallVec<[(Lock, u8); 4]>,
+    /// The operation that runs is a write.
+    is_write: bool,
     /// Its reply so far.
     pub(crate) out: Vec<u8>,
 }
@@ -67,6 +69,7 @@ impl Step {
             clients,
             done_bytes: 0,
             unlocked: SmallVec::new(),
+            is_write: false,
             out: Response::begin(),
         }
     }
@@ -115,6 +118,7 @@ impl Executor<'_> {
 
     fn operation(&mut self, step: &mut Step, operation: Operation, arguments: &[&[u8]]) -> Result<(), Stop> {
         (self.db, self.touch, self.origin) = (operation.db, operation.touch, None);
+        step.is_write = false;
         self.scope = match operation.action {
             Action::Attempt => Scope::Attempt,
             Action::Reattempt => Scope::Reattempt,
@@ -136,6 +140,7 @@ impl Executor<'_> {
             _ => (find(arguments)?, arguments, None),
         };
         let args = Args::new(words);
+        step.is_write = command.flags.has(commands::Flags::WRITE);
         if command.run.is_everywhere() {
             return self.run_everywhere(step, operation, command, args);
         }
@@ -261,6 +266,14 @@ impl Executor<'_> {
         let mut locked = self.lock(&routes).map_err(|_| Stop::Wait(None))?;
         let mut states = locked.states(&routes);
         self.admit_step(&step.header, &routes, &states)?;
+        if step.is_write && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now)) {
+            // An older coordinator would not understand, and starts again.
+            return Err(if self.shared.has_flow_control() || step.link.is_none() {
+                Stop::Refused(Refused::NoReplicas)
+            } else {
+                UNAVAILABLE
+            });
+        }
         for lock in locks {
             let at =
                 routes.binary_search_by_key(&lock.0, |route| route.partition).map_err(|_| UNAVAILABLE)?;

@@ -46,7 +46,8 @@ impl Away<'_> {
     ) -> Option<()> {
         let node = self.routing.primary(partition).filter(|node| *node != self.routing.me)?;
         let link_key = self.link_to(node)?;
-        let link = self.links.get_mut(link_key)?;
+        // A long request of the same client may be under way.
+        let link = self.links.get_mut(link_key).filter(|link| link.outbox.is_empty())?;
         let (route, key) = (self.routing.route(partition), self.forwards.next_key());
         let id = u64::from(key.index) << 32 | u64::from(key.generation);
         let (era, deadline) = (link.era | self.tag, self.deadline);

@@ -1,5 +1,6 @@
 //! Client connections of a worker: accept, buffers, close, and what other threads do to them.
 
+mod flow;
 mod limits;
 
 pub(super) use self::limits::limit_output;
@@ -58,7 +59,7 @@ impl Worker {
     pub fn input(&mut self, key: Key) -> Option<&mut Vec<u8>> {
         let connection = self.connections.get_mut(key)?.as_mut()?;
         connection.is_streaming = !connection.is_direct();
-        Some(&mut connection.input)
+        Some(connection.inlet())
     }
 
     /// The bytes to send to a client; the driver removes what it has sent. Nothing any more for a client that was killed.
@@ -74,14 +75,14 @@ impl Worker {
     pub fn still_sends(&mut self, key: Key, bytes: usize) {
         if let Some(Some(connection)) = self.connections.get_mut(key) {
             connection.leaving = bytes;
+            connection.flow.taken_bytes = if bytes == 0 { 0 } else { bytes.max(connection.flow.taken_bytes) };
         }
         self.note_active(key);
     }
 
-    /// Whether the driver should stop reading from this client for now: it has sent far more than can be run.
-    pub fn is_choked(&self, key: Key) -> bool {
-        let Some(Some(connection)) = self.connections.get(key) else { return false };
-        connection.stalled && connection.input.len() > CHOKE_BYTES
+    /// The driver has sent a part of a client's output.
+    pub fn has_sent(&mut self, key: Key) {
+        self.has_read(key);
     }
 
     /// Whether the connection is to be closed once its output is sent.
@@ -114,11 +115,12 @@ impl Worker {
         }
     }
 
-    /// Gives back large buffers of a connection that is quiet now.
+    /// To be called when all output has been sent: gives back large buffers, and goes on with commands that have waited for that.
     pub fn trim(&mut self, key: Key) {
         if let Some(Some(connection)) = self.connections.get_mut(key) {
             connection.trim();
         }
+        self.has_read(key);
     }
 
     /// The socket of a connection is closed. Commands that have arrived whole are still executed, unless the client was killed.
@@ -127,7 +129,7 @@ impl Worker {
         let Some(Some(connection)) = self.connections.get_mut(key).filter(|_| !is_over) else {
             return self.forget_connection(key);
         };
-        connection.is_gone = true;
+        (connection.is_gone, connection.leaving, connection.flow.taken_bytes) = (true, 0, 0);
         self.shared.clients.lock().remove(&connection.session.id);
         self.departed.push(key);
     }
@@ -136,6 +138,7 @@ impl Worker {
     pub(super) fn close_departed(&mut self) {
         for key in std::mem::take(&mut self.departed) {
             self.output(key).into_iter().for_each(Vec::clear);
+            self.has_read(key);
             self.closed(key);
         }
     }
@@ -257,6 +260,13 @@ impl Worker {
         let Some(Some(connection)) = self.connections.get_mut(key) else { return };
         limit_output(connection, &self.limits, self.shared.stats.of(self.index));
         let goes_on = connection.stalled;
+        connection.spend_room();
+        if connection.flow.is_throttled {
+            connection.flow.is_throttled = connection.held > 0 || connection.in_flight > 0;
+            if connection.in_flight == 0 {
+                self.transactions.retry_soon();
+            }
+        }
         if !connection.outdated.is_empty() {
             self.tell_due(key);
         }
@@ -356,6 +366,9 @@ impl Worker {
         if limit > 0 && unsent > limit {
             (connection.closing, connection.killed) = (true, true);
             self.stat(Counter::OutputLimitCloses, 1);
+        } else if !connection.session.no_evict && !connection.killed && self.has_too_many_messages(unsent) {
+            self.stat(Counter::EvictedClients, 1);
+            self.kill(key);
         }
         if unsent > CORK_BYTES_MAX {
             self.note_active(key);
@@ -416,8 +429,6 @@ const STRANGER_OUTPUT_BYTES_MAX: usize = 64 * 1024;
 const CORK_MAX: [Duration; 2] = [Duration::from_millis(15), Duration::from_millis(1)];
 /// More output than this does not wait.
 const CORK_BYTES_MAX: usize = 16 * 1024;
-/// A stalled connection with more unparsed bytes than this is not read from.
-pub(super) const CHOKE_BYTES: usize = 1024 * 1024;
 
 /// Whether CLIENT LIST and CLIENT KILL of others have to know at once what this command has changed. Whatever else they show,
 /// transactions and the last command among it, is of the last tick.
@@ -429,7 +440,7 @@ pub(super) fn changes_record(command: &Command) -> bool {
 
 fn buffers_of(connection: &Connection) -> Buffers {
     Buffers {
-        query: connection.input.len(),
+        query: connection.input.len() + connection.flow.overflow_bytes(),
         query_free: connection.input.capacity() - connection.input.len(),
         reply_capacity: connection.output.capacity(),
         reply: connection.unsent_bytes(),

@@ -194,7 +194,14 @@ impl Worker {
                 | Scope::Beforehand,
                 _,
             ) => self.attempt_routed(command, args, meta, target, out),
-            (Scope::Node | Scope::Follow, _) => self.run_here(command, args, meta, &[], target, out).ok(),
+            (Scope::Node | Scope::Follow, _) => match self.node_of_part(target) {
+                // It has come back from there, and this node has run its own part long ago.
+                Some(node) => {
+                    self.send_to_one_node(node, args, meta, target);
+                    Some(Outcome::Elsewhere)
+                }
+                None => self.run_here(command, args, meta, &[], target, out).ok(),
+            },
             (Scope::Copy, _) => {
                 self.attempt(command, args, &Meta { scope: Scope::Keys, ..*meta }, target, out)
             }
@@ -204,6 +211,7 @@ impl Worker {
                 | Scope::Cancel
                 | Scope::Event
                 | Scope::ShardMessage
+                | Scope::Missed
                 | Scope::Refused
                 | Scope::Wanted
                 | Scope::PassOn

@@ -13,6 +13,7 @@ use commands::Args;
 use commands::events::Events;
 use commands::session::ChannelKind;
 use protocol::Version;
+use stdx::NodeId;
 
 /// The directive that says which events there are.
 const DIRECTIVE: &str = "notify-keyspace-events";
@@ -60,6 +61,7 @@ impl Worker {
         match scope {
             Scope::Event => self.take_published(ChannelKind::Channel, args),
             Scope::ShardMessage => self.take_published(ChannelKind::Shard, args),
+            Scope::Missed => self.take_missed(args),
             Scope::Refused => self.take_refused(args),
             _ => self.take_wanted_events(args),
         }
@@ -111,8 +113,16 @@ impl Worker {
     /// Sends a request to every other node that is alive and linked; nobody waits for the answers.
     fn tell_nodes(&mut self, scope: Scope, words: &Words) {
         let partners = self.routing.map.partners_of(self.routing.me);
-        let links: Vec<Key> = partners.filter_map(|member| self.link_to(member.node)).collect();
-        links.into_iter().for_each(|link| self.tell(link, scope, words.clone()));
+        let nodes: Vec<NodeId> = partners.map(|member| member.node).collect();
+        for node in nodes {
+            match self.link_to(node) {
+                Some(link) => self.tell(link, scope, words.clone()),
+                None => self.note_missed_words(node, scope, &words.iter().collect::<Vec<_>>()),
+            }
+        }
+        if self.routing.has_absent {
+            self.note_missed_by_absent(scope, &words.iter().collect::<Vec<_>>());
+        }
     }
 
     /// Sends a request for whose answer nobody waits.

@@ -1,6 +1,6 @@
 //! Commands sent to other nodes: until their responses come, their links break or their time is over.
 
-use super::detours::{self, Way};
+use super::detours::Way;
 use super::dispatch::Routes;
 use super::rows::find;
 use super::scripts::may_write;
@@ -12,7 +12,7 @@ use commands::{Args, Flags};
 use smallvec::SmallVec;
 use std::collections::HashMap;
 use std::time::Duration;
-use stdx::{Mono, planted};
+use stdx::{Mono, NodeId, planted};
 
 /// Longest that a release without transactions runs a script that takes long.
 const PATIENT_MAX: Duration = Duration::from_secs(60);
@@ -55,12 +55,7 @@ impl Worker {
         let id = u64::from(key.index) << 32 | u64::from(key.generation);
         self.note_part(tracking::Part::Request(id), target);
         let tag = self.tag_of(target);
-        let Some(forward) = self.forwards.get(key) else { return };
-        if let Some(link) = self.links.get_mut(link) {
-            let wrapped = detour.map(|node| detours::wrapped(node, &forward.routes, &forward.request));
-            let request = wrapped.as_ref().unwrap_or(&forward.request);
-            frame::encode_request(&mut link.output, id, link.era | tag, &forward.routes, request);
-        }
+        self.send_request(key, tag);
         self.stat(Counter::Forwarded, 1);
         self.queue_link_flush(link);
     }
@@ -105,7 +100,17 @@ impl Worker {
                 if let Some(node) = forward.detour {
                     self.change_detour(node);
                 }
+                if forward.request.scope.is_message()
+                    && let Some(link) = self.links.get(forward.link)
+                {
+                    self.note_missed(forward.detour.unwrap_or(link.peer.node), &forward.request);
+                }
                 self.come_back(forward);
+            }
+            Status::Throttled => {
+                self.note_throttled(self.root(forward.target), reply.try_into().ok().map(u64::from_le_bytes));
+                let deadline = self.deadline();
+                self.come_back(Forward { deadline, ..forward });
             }
             Status::Elsewhere => match forward.target {
                 Target { owner: Owner::Link(link), slot, .. } => self.respond(link, slot, status, &[]),
@@ -157,6 +162,7 @@ impl Worker {
             deadline = self.deadline();
         }
         if self.is_hopeless(&request) {
+            self.note_missed_part(target, &request);
             return self.deliveries.push_back((target, Delivery::Bytes(NO_QUORUM.to_vec())));
         }
         let root = self.root(target);
@@ -173,7 +179,7 @@ impl Worker {
     /// A link broke, and nobody knows what of the commands under way on it was executed.
     ///
     /// A read may be asked again, unless its client sent a write behind it: that may have been executed, and the read would see it.
-    pub(super) fn lose_all(&mut self, link: Key) {
+    pub(super) fn lose_all(&mut self, link: Key, peer: NodeId) {
         let mut keys = self.forwards.keys();
         keys.retain(|key| self.forwards.get(*key).is_some_and(|forward| forward.link == link));
         let lost: Vec<Forward> = keys.into_iter().filter_map(|key| self.take_forward(key)).collect();
@@ -192,6 +198,7 @@ impl Worker {
             let is_overtaken = place(self, &forward).is_some_and(|(connection, slot)| {
                 last_writes.get(&connection).is_some_and(|last| slot < *last)
             });
+            self.note_missed(forward.detour.unwrap_or(peer), &forward.request);
             self.lost(forward, is_overtaken);
         }
     }
@@ -218,16 +225,24 @@ impl Worker {
         self.deliveries.push_back((*target, Delivery::Bytes(reply.to_vec())));
     }
 
+    /// Gives up requests whose time is over. It counts from the last progress of a long frame on their link, which they may wait behind.
     pub(super) fn time_out_forwards(&mut self) {
         for key in self.forwards.keys() {
-            if self.forwards.get(key).is_some_and(|forward| forward.is_over(self.now))
-                && let Some(forward) = self.take_forward(key)
-            {
-                if forward.request.scope == Scope::Await {
-                    self.cancel_forward(key, &forward);
-                }
-                self.lost(forward, false);
+            let Some(forward) = self.forwards.get(key).filter(|forward| forward.is_over(self.now)) else {
+                continue;
+            };
+            let link = self.links.get(forward.link).map(|link| (link.peer.node, link.outbox.progress_at));
+            if link.is_some_and(|(_, at)| at.0 > 0 && self.now < at + self.shared.config.forward_timeout) {
+                continue;
             }
+            let Some(forward) = self.take_forward(key) else { continue };
+            if forward.request.scope == Scope::Await {
+                self.cancel_forward(key, &forward);
+            }
+            if let Some(node) = forward.detour.or(link.map(|(peer, _)| peer)) {
+                self.note_missed(node, &forward.request);
+            }
+            self.lost(forward, false);
         }
     }
 }

@@ -23,8 +23,8 @@ pub(super) enum Kind {
     Keys { merge: Merge, places: Vec<Vec<usize>>, writes: bool },
     /// Parts hold partitions.
     Partitions { merge: Merge, writes: bool },
-    /// Parts are nodes; one that does not answer counts as empty.
-    Nodes { merge: Merge },
+    /// Parts are this node and the others; one that does not answer counts as empty.
+    Nodes { merge: Merge, others: Vec<NodeId> },
     /// Parts are nodes that follow a change of users or libraries, which is answered so.
     Followers { reply: Vec<u8> },
     /// Tokens of watched keys, in the order of the parts.
@@ -149,10 +149,14 @@ impl Worker {
         let partners = self.routing.map.partners_of(self.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let meta = Meta { scope: Scope::Node, ..*meta };
+        if self.routing.has_absent {
+            self.note_missed_by_absent(Scope::Node, args.as_slice());
+        }
         if others.is_empty() {
             return self.run_here(command, args, &meta, &[], target, out).unwrap_or(Outcome::Ready);
         }
         let kind = Kind::Nodes {
+            others: others.clone(),
             merge: match merge {
                 Merge::Greatest(_) => Merge::Greatest(count_asked(args)),
                 other => other,
@@ -165,13 +169,20 @@ impl Worker {
         }
         self.deliveries.push_back((self.target(Owner::Gathering(key), 0), Delivery::Bytes(own)));
         for (part, node) in (1..).zip(others) {
-            let target = self.target(Owner::Gathering(key), part);
-            match self.way_to(node, target) {
-                Some(way) => self.forward(way, Routes::new(), meta.request(args), target, meta.deadline),
-                None => self.deliveries.push_back((target, Delivery::Bytes(TRY_AGAIN.to_vec()))),
-            }
+            self.send_to_one_node(node, args, &meta, self.target(Owner::Gathering(key), part));
         }
         Outcome::Elsewhere
+    }
+
+    /// Sends a node its part of a command over all nodes.
+    pub(super) fn send_to_one_node(&mut self, node: NodeId, args: Args<'_>, meta: &Meta<'_>, target: Target) {
+        match self.way_to(node, target).filter(|_| self.routing.map.is_alive(node)) {
+            Some(way) => self.forward(way, Routes::new(), meta.request(args), target, meta.deadline),
+            None => {
+                self.note_missed_words(node, Scope::Node, args.as_slice());
+                self.deliveries.push_back((target, Delivery::Bytes(TRY_AGAIN.to_vec())));
+            }
+        }
     }
 
     /// Starts all parts of a gathering.
@@ -263,7 +274,7 @@ impl Worker {
             }
             Kind::Keys { merge, places, .. } => merge_parts(merge, &parts, &places, false, &mut reply),
             Kind::Partitions { merge, .. } => merge_parts(merge, &parts, &[], false, &mut reply),
-            Kind::Nodes { merge } => {
+            Kind::Nodes { merge, .. } => {
                 // Of all that refuse to end a script, those count that run one.
                 parts.sort_by_key(|part| part.starts_with(b"-NOTBUSY"));
                 merge_parts(merge, &parts, &[], true, &mut reply);

@@ -38,6 +38,11 @@ impl Worker {
             }
             let goes = may_go.entry(client).or_insert_with(|| self.is_quiet(root.owner));
             *goes = *goes && !self.is_barred(root.owner, root.slot) && !self.would_overtake_again(&held);
+            *goes = *goes && !self.awaits_room(root);
+            if !*goes && self.is_throttled(root) {
+                // It waits for its own client, not for the cluster.
+                held.deadline = self.deadline();
+            }
             if !*goes && held.deadline > self.now {
                 self.held.push_back(held);
                 continue;
@@ -45,6 +50,7 @@ impl Worker {
             let (count, is_patient) = (self.held.len(), held.request.scope.is_patient());
             if let Some(held) = self.retry(held) {
                 blocked.extend(held.blocker.map(|_| client));
+                self.end_throttle(root);
 
                 self.held.push_back(held);
             }
@@ -122,6 +128,7 @@ impl Worker {
         let meta = meta_of(&request, deadline);
         let mut out = Vec::new();
         let outcome = if self.now >= deadline {
+            self.note_missed_part(target, &request);
             out.extend_from_slice(if self.shared.is_fenced() {
                 FENCED
             } else {

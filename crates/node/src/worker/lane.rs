@@ -21,6 +21,7 @@ use super::Worker;
 use super::ahead::{Ahead, FEW_WORDS, Step, Words};
 use super::away::Away;
 use super::order::{Path, Pending};
+use super::outbox::PIECES_MIN;
 use crate::cells::{Cells, Wandering};
 use crate::connection::{Connection, RepliesToCome};
 use crate::execute::access;
@@ -207,7 +208,12 @@ impl Worker {
             }
             steps = rest;
             let closed = match ahead.spots(step) {
-                [spot] if !spot.here && knows_cluster => None,
+                [spot]
+                    if !spot.here
+                        && (knows_cluster || step.span.len() > PIECES_MIN * self.limits.piece_bytes) =>
+                {
+                    None
+                }
                 [spot] if !spot.here => {
                     let sent = lane.send_on(&mut away, ahead, step, spot, input);
                     sent.inspect(|_| pending.add(path_of(&self.routing, &[*spot]), false))

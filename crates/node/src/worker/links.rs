@@ -3,14 +3,15 @@
 //! A worker opens one link to every other member and takes the links that others open to it. On a link it opened it
 //! sends requests and, as primary, replication messages; on a link it was given it answers them.
 
-use super::connections::{CHOKE_BYTES, TURN_TIME};
+use super::connections::TURN_TIME;
+use super::outbox::Outbox;
 use super::peer_lane::FrameRun;
 use super::peer_requests::{GatedReplies, HeldRoutes};
 use super::waiting_clients::WaitingClients;
 use super::{Flush, Worker};
 use crate::cells::{Cells, Wandering};
 use crate::changes;
-use crate::connection::BUFFER_KEEP_BYTES;
+use crate::connection::{BUFFER_KEEP_BYTES, CHOKE_BYTES};
 use crate::frame::{self, Frame, Status};
 use crate::stats::Counter;
 use crate::target::{Delivery, Key, Mail, Owner, Target};
@@ -21,10 +22,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stdx::{NodeId, PartitionId};
-
-/// With more than this waiting to be sent on a link, records for its node wait in the logs of their partitions, which are
-/// bounded.
-pub(super) const OUTPUT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// What one worker tells another about waiting replies.
 type Letter = Vec<(Target, Delivery)>;
@@ -56,6 +53,10 @@ pub(super) struct Link {
     pub(super) peer: LinkPeer,
     pub(super) input: Vec<u8>,
     pub(super) output: Vec<u8>,
+    /// What waits for room in the output.
+    pub(super) outbox: Outbox,
+    /// What has arrived of a frame that comes in pieces.
+    pub(super) pieces: Vec<u8>,
     /// Replies that wait for commits, by request id.
     pub(super) gated: GatedReplies,
     /// Routes of held requests, by request id.
@@ -95,6 +96,8 @@ impl Worker {
             peer,
             input: Vec::new(),
             output: Vec::new(),
+            outbox: Outbox::default(),
+            pieces: Vec::new(),
             gated: GatedReplies::default(),
             held_routes: HashMap::new(),
             scratch: Vec::new(),
@@ -117,6 +120,7 @@ impl Worker {
             self.begin_to_hear(key);
             self.tell_wanted_events_to(key);
             self.tell_scripts_to(key);
+            self.tell_missed();
             self.attach_peers();
             self.retry_held();
             self.end_turn();
@@ -154,8 +158,9 @@ impl Worker {
         self.stat(Counter::LinkOutputBytes, sent);
     }
 
-    /// Gives back large buffers of a quiet link.
+    /// To be called after each write to a link: gives back large buffers if it is quiet, and goes on with what has waited for room.
     pub fn trim_link(&mut self, key: Key) {
+        self.link_has_sent(key);
         if let Some(link) = self.links.get_mut(key) {
             for buffer in [&mut link.input, &mut link.output] {
                 if buffer.is_empty() && buffer.capacity() > 4 * BUFFER_KEEP_BYTES {
@@ -209,6 +214,7 @@ impl Worker {
             link.input = input;
             link.input.drain(..at);
         }
+        self.refill_link(key);
         self.queue_link_flush(key);
     }
 
@@ -271,7 +277,7 @@ impl Worker {
             let worker = u16::try_from(self.index).expect("workers are few");
             self.cells.iter().for_each(|cell| cell.state.lock().blocked.forget_link(worker, key));
         }
-        self.lose_all(key);
+        self.lose_all(key, link.peer.node);
         self.settle();
     }
 
@@ -358,16 +364,19 @@ impl Worker {
             unheard.take(&mut self.changes);
         }
         let (links, peers, flush) = (&mut self.links, &self.peers, &mut self.flush);
+        let (piece_bytes, mut has_sent_parts) = (self.limits.piece_bytes, false);
+        if let Some(primary) = state.primary().filter(|_| self.shared.has_flow_control()) {
+            primary.send_in_parts(piece_bytes);
+        }
         let mut unreachable: SmallVec<[NodeId; 4]> = SmallVec::new();
         state.pump(attach, &mut |node, message| {
             let link = peers.get(&node).and_then(|key| Some((*key, links.get_mut(*key)?)));
             match link {
-                Some((_, link))
-                    if link.output.len() > OUTPUT_BYTES_MAX && matches!(message, Message::Records { .. }) =>
-                {
-                    return false;
-                }
                 Some((key, link)) => {
+                    if !link.takes(partition, &message, piece_bytes) {
+                        return false;
+                    }
+                    has_sent_parts |= matches!(message, Message::RecordPart { .. });
                     frame::encode_replication(&mut link.output, partition, &message);
                     if !std::mem::replace(&mut link.flush_queued, true) {
                         flush.push(Flush::Link(key));
@@ -381,6 +390,9 @@ impl Worker {
         if let Some(primary) = state.primary() {
             unreachable.iter().for_each(|node| primary.detach(*node, self.now));
             syncs = primary.take_syncs();
+        }
+        if has_sent_parts {
+            self.shared.part_sent_at.store(self.now.0, Ordering::Relaxed);
         }
         self.count_syncs(syncs);
     }
@@ -401,7 +413,7 @@ impl Worker {
         }
     }
 
-    fn handle_frame<'a>(
+    pub(super) fn handle_frame<'a>(
         &mut self,
         key: Key,
         peer: LinkPeer,
@@ -430,6 +442,12 @@ impl Worker {
                     self.handle_run(key, peer, run, released);
                     let taken = run.take_message(partition, message);
                     debug_assert!(taken.is_ok(), "an empty run takes anything");
+                }
+            }
+            Frame::Piece { left, bytes } => {
+                self.handle_run(key, peer, run, released);
+                if !self.take_piece(key, peer, (left, bytes), released) {
+                    self.refuse(key, peer);
                 }
             }
             Frame::Allowance(message) => {

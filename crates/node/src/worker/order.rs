@@ -159,7 +159,7 @@ impl Worker {
     }
 
     /// Those of a command's keys; none if it may need others.
-    fn partitions_named(&self, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
+    pub(super) fn partitions_named(&self, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
         let keys =
             command.key_positions(args).filter_map(|at| args.get(at)).filter(|_| !command.derives_keys());
         keys.map(|key| PartitionId::of_key(key, self.routing.partitions().max(1))).collect()

@@ -138,11 +138,11 @@ impl Worker {
     fn run_requests(&mut self, key: Key, requests: &[Brief<'_>], spots: &[Spot]) -> usize {
         let may_serve = self.shared.may_serve(self.now);
         // The ordinary way says so to those that need room.
-        let may_serve = may_serve && !self.wanted_events().tells_commands() && self.has_room();
-        let link = self
-            .links
-            .get_mut(key)
-            .filter(|link| may_serve && link.refused.is_empty() && link.refused_clients.is_empty());
+        let may_serve =
+            may_serve && !self.wanted_events().tells_commands() && !self.may_lack_replicas && self.has_room();
+        let link = self.links.get_mut(key).filter(|link| {
+            may_serve && link.refused.is_empty() && link.refused_clients.is_empty() && !link.is_congested()
+        });
         let Some(link) = link else { return 0 };
         let waits = |request: &Brief<'_>| link.waiting.has(frame::split_era(request.era).1);
         let first_waiting = if link.waiting.is_empty() { None } else { requests.iter().position(waits) };
@@ -153,12 +153,16 @@ impl Worker {
         if !replies.is_empty() && !self.shared.may_still_serve(self.now) {
             self.withhold_from_link(key, requests, &mut out, &mut replies);
         }
+        let (whole_bytes_max, mut long) = (self.whole_bytes_max(), SmallVec::<[(u64, Vec<u8>); 1]>::new());
         if let Some(link) = self.links.get_mut(key) {
             let mut start = 0;
             for (request, (end, closed)) in requests.iter().zip(&replies) {
                 let reply = out.get(start..*end).unwrap_or_default();
                 if closed.waits {
                     link.gated.insert(request.id, (HeldReply::from_slice(reply), 1));
+                } else if reply.len() > whole_bytes_max && *end == out.len() {
+                    out.drain(..start);
+                    long.push((request.id, std::mem::take(&mut out)));
                 } else {
                     frame::encode_response(&mut link.output, request.id, Status::Done, reply);
                 }
@@ -168,6 +172,7 @@ impl Worker {
             out.shrink_to(SCRATCH_KEEP_BYTES);
             link.scratch = out;
         }
+        long.into_iter().for_each(|(id, reply)| self.send_reply(key, id, reply));
         replies.len()
     }
 
@@ -267,7 +272,7 @@ impl Worker {
 
     /// Takes in the messages of a primary, and answers them.
     fn follow<'a>(&mut self, key: Key, messages: impl Iterator<Item = (PartitionId, Message<'a>)>) {
-        let (is_overfull, mut has_declined) = (self.is_overfull(), false);
+        let (room, mut has_declined) = (self.copy_room(), false);
         let Some(link) = self.links.get_mut(key) else { return };
         let mut garbage: SmallVec<[Garbage; 8]> = SmallVec::new();
         let mut held: SmallVec<[HeldAnswer; 1]> = SmallVec::new();
@@ -281,19 +286,25 @@ impl Worker {
                 }
                 continue;
             };
-            let answer = state.follow(message, self.wall);
+            let mut answer = state.follow(message, self.wall);
+            state.count_data();
+            if let Some(Message::Position { stopping, .. }) = &mut answer {
+                *stopping = self.shared.is_stopping();
+            }
+            if let (Some(room), Some(assignment)) = (room, self.routing.map.assignment(partition))
+                && assignment.role_of(self.routing.me) != Role::InSync
+                && let Some(refusal) = room.declines(
+                    (assignment, state),
+                    answer.as_ref(),
+                    (self.shared.memory_kept(), self.wall),
+                )
+            {
+                (answer, has_declined) = (Some(refusal), true);
+            }
             if state.store.has_garbage() {
                 garbage.push(state.store.take_garbage());
             }
-            let Some(mut answer) = answer else { continue };
-            if let Message::Position { reign, stream, stopping, .. } = &mut answer {
-                *stopping = self.shared.is_stopping();
-                let role = self.routing.map.role_of(self.routing.me, partition);
-                if is_overfull && role != Role::InSync && state.store.is_empty() {
-                    // The primary asks again.
-                    (answer, has_declined) = (Message::Behind { reign: *reign, stream: *stream }, true);
-                }
-            }
+            let Some(answer) = answer else { continue };
             match state.kept.as_ref().map(|kept| &kept.journal).filter(|journal| journal.confirms()) {
                 // What this node confirms has to survive its own restart.
                 Some(journal) => {
@@ -306,8 +317,8 @@ impl Worker {
         drop(lock);
         garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
         held.into_iter().for_each(|answer| self.shared.hold_answer(answer));
-        if has_declined {
-            self.warn_of_declined_copies();
+        if let Some(room) = room.filter(|_| has_declined) {
+            self.warn_of_declined_copies(room);
         }
     }
 

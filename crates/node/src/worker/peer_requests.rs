@@ -93,6 +93,9 @@ impl Worker {
             return;
         }
         self.working_at = self.now + self.shared.config.forward_timeout / WORKING_SHARE;
+        let part_sent_at = Mono(self.shared.part_sent_at.load(std::sync::atomic::Ordering::Relaxed));
+        let is_replicating = part_sent_at.0 > 0
+            && self.now.since(part_sent_at) < self.shared.config.forward_timeout / WORKING_SHARE;
         let blocked = self.held.iter().filter(|held| held.blocker.is_some());
         let blocked: HashSet<(Owner, u32)> =
             blocked.map(|held| (held.target.owner, self.client_on_link(held.target))).collect();
@@ -108,6 +111,10 @@ impl Worker {
                 .filter(|(_, client)| *client != 0 && waits(*client))
                 .map(|(id, _)| id)
                 .collect();
+            // What waits for replicas may wait behind a long record, which is getting on.
+            if is_replicating {
+                ids.extend(link.gated.keys());
+            }
             ids.sort_unstable();
             ids.into_iter().for_each(|id| self.respond(key, id, Status::Working, &[]));
         }
@@ -135,9 +142,16 @@ impl Worker {
         let mut out =
             self.links.get_mut(key).map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
         let started = self.now;
-        let result = match find(request.scope, args) {
+        let (command, is_plain) = (
+            find(request.scope, args),
+            matches!(request.scope, Scope::Keys | Scope::Limited | Scope::Transaction),
+        );
+        let result = match command {
             // Of a patient client nothing else is under way.
             _ if !request.scope.is_patient() && self.overtakes(key, routes) => Err(Refusal::Stale),
+            _ if is_plain && self.throttles(key, routes.client) => {
+                return self.throttle((key, target.slot), routes, &[]);
+            }
             // The node that was asked has looked at its own memory only.
             Some(command) if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() => {
                 Reply::new(&mut out, request.version).error(OUT_OF_MEMORY);
@@ -161,9 +175,21 @@ impl Worker {
                 Ok(Outcome::Ready)
             }
         };
-        let is_taken = self.answer_link((key, target.slot), routes, result, &out);
+        let may_wait =
+            is_plain && result == Ok(Outcome::Ready) && command.is_some_and(super::copies::only_reads);
+        if result.is_ok() && !self.admits_reply(key, routes.client, out.len(), may_wait) {
+            return self.throttle((key, target.slot), routes, &(out.len() as u64).to_le_bytes());
+        }
+        let is_taken = self.answer_link((key, target.slot), routes, result, &mut out);
         self.give_scratch_back(key, out);
         is_taken
+    }
+
+    /// Refuses a request, and those of its client behind it, until the client's node sends them again. Gives true: it is answered.
+    fn throttle(&mut self, (key, id): (Key, u64), routes: &HeldRoutes, body: &[u8]) -> bool {
+        self.refuse_client(key, routes.client);
+        self.respond(key, id, Status::Throttled, body);
+        true
     }
 
     /// Answers a request that was tried, now or when what it waits for has happened; false if it could not run now.
@@ -172,9 +198,12 @@ impl Worker {
         (key, id): (Key, u64),
         routes: &HeldRoutes,
         result: Result<Outcome, Refusal>,
-        out: &[u8],
+        out: &mut Vec<u8>,
     ) -> bool {
         match result {
+            Ok(Outcome::Ready) if out.len() > self.whole_bytes_max() => {
+                self.send_reply(key, id, std::mem::take(out))
+            }
             Ok(Outcome::Ready) => self.respond(key, id, Status::Done, out),
             // An attempt that has found nothing: there is nothing to be confirmed.
             Ok(Outcome::Gated(_)) if out.is_empty() => self.respond(key, id, Status::Done, out),
@@ -245,8 +274,8 @@ impl Worker {
     pub(super) fn overtakes(&mut self, key: Key, routes: &HeldRoutes) -> bool {
         let Some(link) = self.links.get_mut(key) else { return false };
         let is_unknown = |refusal: &u64| *refusal > routes.era;
-        // A request that is held may have been sent in an earlier era than this one.
-        if link.waiting.is_empty() {
+        // A request that is held, or still arriving, may have been sent in an earlier era than this one.
+        if link.waiting.is_empty() && link.pieces.is_empty() {
             link.refused.retain(|_, refusal| is_unknown(refusal));
             link.refused_clients.retain(|_, refusal| is_unknown(refusal));
         }
@@ -275,6 +304,9 @@ impl Worker {
     }
 
     pub(super) fn respond(&mut self, key: Key, id: u64, status: Status, reply: &[u8]) {
+        if status == Status::Done && reply.len() > self.whole_bytes_max() {
+            return self.send_reply(key, id, reply.to_vec());
+        }
         if let Some(link) = self.links.get_mut(key) {
             link.refusals += u64::from(status.is_refusal());
             frame::encode_response(&mut link.output, id, status, reply);
@@ -304,11 +336,14 @@ impl Worker {
                     return;
                 }
                 let (reply, _) = gated.remove();
-                frame::encode_response(&mut link.output, id, Status::Done, &reply);
-                return self.queue_link_flush(key);
+                if !reply.spilled() {
+                    frame::encode_response(&mut link.output, id, Status::Done, &reply);
+                    return self.queue_link_flush(key);
+                }
+                reply
             }
         };
-        self.respond(key, id, Status::Done, &reply);
+        self.send_reply(key, id, reply.into_vec());
     }
 }
 

@@ -1,12 +1,10 @@
 //! Keeping to `maxmemory`: before commands that need room, and between turns.
 
 use super::Worker;
-use super::links::OUTPUT_BYTES_MAX;
 use crate::allowance::Message;
 use crate::eviction::Room;
 use crate::stats::Counter;
 use crate::target::{Key, Mail};
-use cluster::map::ClusterMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::NodeId;
@@ -14,12 +12,6 @@ use store::eviction::Policy;
 
 /// How long a command waits for room while there is much more data than the limit allows.
 const EVICTING_MAX: Duration = Duration::from_millis(5);
-/// A node begins no new copy while it is above its limit by this share of it. Some leeway lets it take all of a primary that is just full.
-const OVERFULL_SHARE: u64 = 32;
-/// While a member may come back it begins none unless this share is free: enough for those that are under way.
-const SPARE_SHARE: u64 = 8;
-/// How often it says that there is no room.
-const WARNING_PERIOD: Duration = Duration::from_secs(60);
 
 impl Worker {
     /// Reads the directives that may change while the server runs.
@@ -28,6 +20,8 @@ impl Worker {
         self.limits = self.shared.platform.limits();
         self.shared.set_eviction_policy(self.limits.eviction);
         self.shared.refresh_events();
+        self.shared.set_memory_limits(&self.limits);
+        self.note_missing_replicas();
     }
 
     /// Whether it has to tell the evictor of keys between its turns. One worker is enough for that.
@@ -52,47 +46,11 @@ impl Worker {
         }
     }
 
-    /// Whether this node has no room for another copy. Better one copy of a partition than a process that is killed with the last ones.
-    pub(super) fn is_overfull(&self) -> bool {
-        let limit = self.limits.memory_bytes_max;
-        if limit == 0 {
-            return false;
-        }
-        let most = if self.awaits_member() {
-            limit - limit / SPARE_SHARE
-        } else {
-            limit.saturating_add(limit / OVERFULL_SHARE)
-        };
-        self.shared.memory_kept() > most
-    }
-
-    /// Whether a member has gone down within `maxmemory-copy-delay`, and is not back.
-    fn awaits_member(&self) -> bool {
-        self.fallen.iter().any(|(_, at)| self.now.since(*at) < self.limits.copy_delay)
-    }
-
-    /// Notes who has gone down since the map `before`, and who is back.
-    pub(super) fn note_fallen(&mut self, before: &ClusterMap) {
-        let is_down = |node| self.routing.map.member(node).is_some_and(|member| !member.is_alive());
-        self.fallen.extend(before.partners_of(self.routing.me).map(|member| (member.node, self.now)));
-        self.fallen.retain(|(node, _)| is_down(*node));
-    }
-
-    /// Tells the operator that a copy was not begun for want of room, unless eviction is about to make room.
-    pub(super) fn warn_of_declined_copies(&mut self) {
-        let awaits_member = self.awaits_member();
-        if self.now >= self.warn_at && (awaits_member || self.make_room(Duration::ZERO) == Room::None) {
-            self.warn_at = self.now + WARNING_PERIOD;
-            tracing::warn!(
-                within_maxmemory_copy_delay = awaits_member,
-                "no room under maxmemory for more copies: partitions stay with fewer than they should have"
-            );
-        }
-    }
-
-    /// Whether the next few commands may run without a look at which of them need room.
+    /// Whether the next few commands may run without a look at which of them need room, for data or in transit.
+    #[inline]
     pub(super) fn has_room(&mut self) -> bool {
-        self.make_room(EVICTING_MAX) == Room::Enough
+        !self.limits.has_budget()
+            || (self.make_room(EVICTING_MAX) == Room::Enough && !self.refresh_pressure())
     }
 
     /// Makes room by eviction if there is none, for about as long as `patience`. What is still too much then is evicted in the
@@ -104,9 +62,9 @@ impl Worker {
             return Room::Enough;
         }
         let aim = limit.min(self.shared.eviction.allowed_bytes.load(Ordering::Relaxed));
-        let used = self.shared.memory_used();
+        let used = self.shared.memory_kept();
         if used <= aim {
-            return Room::Enough;
+            return self.shared.room_at_hand(limit);
         }
         // For the sake of a replica keys are evicted, but no command waits long or is refused.
         let patience = if used > limit { patience } else { Duration::ZERO };
@@ -116,7 +74,7 @@ impl Worker {
             pump.extend(evicted);
         });
         self.stat(Counter::Evicted, count);
-        self.is_evicting = count > 0 && self.shared.memory_used() > aim;
+        self.is_evicting = count > 0 && self.shared.memory_kept() > aim;
         if room == Room::Enough { room } else { self.shared.room_at_hand(limit) }
     }
 
@@ -131,7 +89,7 @@ impl Worker {
             let Some(link) = self.links.get_mut(key) else { continue };
             if !evicts || !self.routing.followers.contains(&node) {
                 link.allowed_bytes = u64::MAX;
-            } else if link.output.len() <= OUTPUT_BYTES_MAX {
+            } else if link.outbox.starved.is_empty() {
                 // On a full link it would overtake records.
                 Message::Uses(self.shared.memory_kept()).encode(&mut link.output);
                 self.queue_link_flush(key);

@@ -20,7 +20,9 @@ pub(super) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         | Scope::LastAttempt
         | Scope::Beforehand
         | Scope::Copy => commands::find(args).ok(),
-        Scope::Event | Scope::ShardMessage | Scope::Refused | Scope::Wanted => lookup(b"publish"),
+        Scope::Event | Scope::ShardMessage | Scope::Missed | Scope::Refused | Scope::Wanted => {
+            lookup(b"publish")
+        }
         // These are no commands, or for another node to run.
         Scope::PassOn | Scope::Transact | Scope::Retired => None,
         // With some words more than the command has.

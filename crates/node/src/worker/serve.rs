@@ -10,6 +10,7 @@ use super::dispatch::{Meta, Outcome};
 use super::{Worker, ahead, multi};
 use crate::connection::Connection;
 use crate::frame::Scope;
+use crate::memory::LARGE_BYTES;
 use crate::spot::Spot;
 use crate::stats::Counter;
 use crate::target::{Key, Owner};
@@ -19,9 +20,6 @@ use commands::{Args, Command, Flags, Run, transaction as texts};
 use protocol::{Limits as ParseLimits, Reply};
 use std::ops::Range;
 use std::time::Duration;
-
-/// Most bytes for which room is made because a client has announced them.
-const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// What to do after a command.
 enum Next {
@@ -35,6 +33,9 @@ impl Worker {
     /// Runs the commands that have arrived on a connection, as far as they can be run now.
     pub fn process(&mut self, key: Key) {
         let Some(mut connection) = self.connections.get_mut(key).and_then(Option::take) else { return };
+        if connection.flow.has_overflow() {
+            connection.refill_input();
+        }
         let mut input = std::mem::take(&mut connection.input);
         let mut ahead = self.ahead.take().unwrap_or_default();
         (connection.stalled, self.has_woken) = (false, false);
@@ -43,7 +44,7 @@ impl Worker {
         }
         let (mut at, mut missing) = (0, 0);
         while !connection.closing {
-            if self.must_wait(key, &connection) {
+            if self.must_wait(key, &mut connection) {
                 connection.stalled = true;
                 break;
             }
@@ -71,7 +72,7 @@ impl Worker {
                 Tail::Incomplete { .. } if !is_own => {}
                 Tail::Incomplete { needed } => {
                     // A large value arrives in many pieces.
-                    missing = needed.min(RESERVED_BYTES_MAX);
+                    missing = needed;
                     connection.closing |= input.len() - at > self.limits.query_bytes_max;
                     break;
                 }
@@ -84,8 +85,18 @@ impl Worker {
         }
         self.ahead = Some(ahead);
         input.drain(..at);
-        input.reserve(missing);
         connection.input = input;
+        if at > 0 {
+            connection.spend_room();
+        } else if connection.stalled {
+            // Nothing was parsed.
+            missing = connection.flow.expected_bytes.saturating_sub(connection.input.len());
+        }
+        self.expect_input(key, &mut connection, missing);
+        if at > LARGE_BYTES {
+            // Not only before the next write, which may never come.
+            self.make_room(Duration::ZERO);
+        }
         limit_output(&mut connection, &self.limits, self.shared.stats.of(self.index));
         if let Some(place) = self.connections.get_mut(key) {
             *place = Some(connection);
@@ -145,10 +156,13 @@ impl Worker {
         self.has_woken && (name(next), name(next - 1)) != (Some("xadd"), Some("xadd"))
     }
 
-    /// Whether the next command has to wait for replies of earlier ones.
-    fn must_wait(&self, key: Key, connection: &Connection) -> bool {
-        (connection.held > 0 && !self.may_extend_group(key, connection))
-            || connection.is_saturated()
+    /// Whether the next command has to wait for replies of earlier ones, or for its client to read them.
+    #[inline]
+    fn must_wait(&mut self, key: Key, connection: &mut Connection) -> bool {
+        connection.flow.is_backed_up = self.is_backed_up(connection);
+        connection.flow.is_backed_up
+            || (connection.held > 0 && !self.may_extend_group(key, connection))
+            || connection.is_saturated(self.is_pressed)
             || (connection.in_flight > 0 && connection.in_flight_version != self.way_version())
     }
 
@@ -223,7 +237,10 @@ impl Worker {
                 Some(failed) => (1, failed),
                 None => return Next::Wait,
             },
-            _ => (1, self.run_routed(key, connection, command, (args, spots), mode)),
+            _ => match self.run_routed(key, connection, command, (args, spots), mode) {
+                Some(failed) => (1, failed),
+                None => return Next::Wait,
+            },
         };
         self.await_reads(key, connection, (command, args), reads);
         self.show_command(&connection.session, connection.session.db, command, args);
@@ -287,7 +304,8 @@ impl Worker {
         connection.closing |= connection.session.close_after_reply;
     }
 
-    /// Runs a command that is routed by its keys, partitions or nodes; true if it answered with an error at once.
+    /// Runs a command that is routed by its keys, partitions or nodes; true if it answered with an error at once. `None`: it is a read
+    /// that has to wait for room for its reply.
     fn run_routed(
         &mut self,
         key: Key,
@@ -295,7 +313,7 @@ impl Worker {
         command: &'static Command,
         (args, spots): (Args<'_>, &[Spot]),
         mode: ReplyMode,
-    ) -> bool {
+    ) -> Option<bool> {
         let (mut out, mark, direct) = Self::room_for_reply(connection);
         let target = self.target(Owner::Connection(key), connection.next_slot());
         // What a script calls is checked where it runs.
@@ -325,7 +343,18 @@ impl Worker {
         if outcome == Outcome::Elsewhere {
             connection.note_sent(self.path_of(command, args), matches!(command.run, Run::Script(_)));
         }
-        self.take_outcome(key, connection, outcome, (out, mark, direct), mode)
+        let may_wait =
+            outcome == Outcome::Ready && out.len() - mark > LARGE_BYTES && super::copies::only_reads(command);
+        if may_wait
+            && connection.session.tracking.is_none()
+            && !self.keeps_reply(key, connection, out.len() - mark)
+        {
+            if direct {
+                connection.output = out[..mark].to_vec();
+            }
+            return None;
+        }
+        Some(self.take_outcome(key, connection, outcome, (out, mark, direct), mode))
     }
 
     /// Statistics and slow log of a command that has just run.

@@ -78,6 +78,12 @@ impl Transactions {
         !self.groups.is_empty() || !self.waiting.is_empty()
     }
 
+    /// Whether one that it coordinates has been under way since then.
+    pub(super) fn has_any_since(&self, since: stdx::Mono) -> bool {
+        let is_old = |key| matches!(self.groups.get(key), Some(Some(group)) if group.members.iter().any(|it| it.arrived_at < since));
+        self.groups.keys().into_iter().any(is_old)
+    }
+
     /// Whether a script waits for its next time slice.
     pub(super) fn has_yielded(&self) -> bool {
         !self.yielded.is_empty()

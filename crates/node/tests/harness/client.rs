@@ -49,6 +49,7 @@ impl Client {
         if let Some(output) = worker.output(self.key) {
             self.incoming.append(output);
         }
+        worker.trim(self.key);
         while let Some((value, len)) = protocol::decode(&self.incoming).expect("nodes write valid replies") {
             self.incoming.drain(..len);
             self.replies.push_back(value);

@@ -104,6 +104,14 @@ pub(crate) struct Cluster {
     pub(crate) control: control::Control,
 }
 
+/// Whether a test fails when the nodes make a planted mistake.
+pub(crate) fn fails_with(bug: &'static str, test: fn()) -> bool {
+    stdx::planted::plant(Some(bug));
+    let outcome = std::panic::catch_unwind(test);
+    stdx::planted::plant(None);
+    outcome.is_err()
+}
+
 /// The member that node number `index` (from 0) registers as.
 pub(crate) fn member(index: usize) -> Member {
     let address = |port: usize| format!("127.0.0.1:{}", port + index).parse().expect("a literal address");

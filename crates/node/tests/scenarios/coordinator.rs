@@ -76,8 +76,8 @@ fn a_learner_that_lacks_acknowledged_writes_is_not_promoted() {
 }
 
 #[test]
-fn a_replica_that_confirms_nothing_leaves_the_set() {
-    let mut cluster = Cluster::settled(Setup::default());
+fn a_replica_that_confirms_nothing_leaves_the_set_if_another_remains() {
+    let mut cluster = Cluster::settled(Setup { copies: 3, ..Setup::default() });
     let key = cluster.key_on(0, "k");
     let replica = cluster.replicas_of(&key)[0];
     cluster.control.coordinates = true;
@@ -90,6 +90,31 @@ fn a_replica_that_confirms_nothing_leaves_the_set() {
     assert!(waited > Duration::from_millis(1_500) && waited < Duration::from_millis(2_000), "{waited:?}");
     assert_eq!(proposed(&cluster), [PartitionOp::DropInSync(id(replica))]);
     assert_eq!(role(&cluster, replica, &key), Role::None);
+}
+
+#[test]
+fn rule_6_the_only_replica_is_waited_for_or_replaced() {
+    stall_the_only_replica();
+    for bug in ["drop-the-slow-replica", "keep-the-replaced-replica"] {
+        assert!(crate::harness::fails_with(bug, stall_the_only_replica), "{bug}");
+    }
+}
+
+fn stall_the_only_replica() {
+    for is_replaced in [false, true] {
+        let mut cluster = Cluster::settled(Setup::default());
+        let (client, key) = (cluster.connect(0), cluster.key_on(0, "k"));
+        let slow = cluster.replicas_of(&key)[0];
+        cluster.control.coordinates = true;
+        cluster.net.stall(0, slow, true);
+        cluster.send(client, &format!("SET {key} v"));
+        cluster.run(Duration::from_secs(3));
+        assert_eq!((cluster.reply(client), cluster.replicas_of(&key)), (None, vec![slow]));
+        cluster.control.plans = is_replaced;
+        cluster.net.stall(0, slow, is_replaced);
+        assert_eq!(text(&cluster.wait(client)), "OK");
+        assert_eq!(cluster.replicas_of(&key), [if is_replaced { 3 - slow } else { slow }]);
+    }
 }
 
 #[test]

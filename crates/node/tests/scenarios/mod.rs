@@ -12,6 +12,7 @@ mod coordinator;
 mod detours;
 mod events;
 mod filters;
+mod flow;
 mod functions;
 mod groups;
 mod leases;

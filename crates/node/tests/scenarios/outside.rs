@@ -12,7 +12,9 @@ fn call(cluster: &Cluster, node: usize, words: &[&str]) -> Arc<Mutex<Vec<u8>>> {
     let place = Arc::clone(&reply);
     let respond = Box::new(move |bytes| *place.lock().expect("nobody panics") = bytes);
     let words = Words::copy_of(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>());
-    cluster.nodes[node].shared.call(0, Call { user: None, db: 0, version: Version::Resp2, words, respond });
+    cluster.nodes[node]
+        .shared
+        .call(0, Call { user: None, db: 0, version: Version::Resp2, words, has_room: false, respond });
     reply
 }
 

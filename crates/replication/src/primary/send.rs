@@ -23,7 +23,7 @@ impl Primary {
         send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
     ) {
         let (reign, epoch, committed, last) = (self.reign, self.epoch, self.committed, self.log.last());
-        let syncs = &mut self.syncs;
+        let (syncs, part_bytes) = (&mut self.syncs, self.part_bytes);
         for peer in &mut self.peers {
             match peer.stage {
                 Stage::Detached if attach || !peer.awaits_retry => {
@@ -32,15 +32,19 @@ impl Primary {
                     send(peer.node, Message::Attach { reign, stream: peer.stream, epoch });
                 }
                 Stage::Detached | Stage::Attaching | Stage::Diverged => {}
-                Stage::Streaming if attach && peer.sent == last.counter && peer.awaits_commit(committed) => {
+                Stage::Streaming
+                    if (attach || peer.keeps_much(committed))
+                        && peer.sent == last.counter
+                        && peer.awaits_commit(committed) =>
+                {
                     let (stream, records) = (peer.stream, Records::default());
                     if send(peer.node, Message::Records { reign, stream, committed, records }) {
                         peer.kept_bytes = 0;
                     }
                 }
-                Stage::Streaming => send_records(&self.log, peer, reign, committed, send),
+                Stage::Streaming => send_records(&self.log, peer, (reign, committed), part_bytes, send),
                 Stage::Syncing { begun: true, .. } => {
-                    send_records(&self.log, peer, reign, committed, send);
+                    send_records(&self.log, peer, (reign, committed), part_bytes, send);
                     // A piece is taken of what there is after all records, so it may not overtake any.
                     if peer.sent == last.counter {
                         send_copy(peer, reign, source, syncs, send);
@@ -69,20 +73,25 @@ impl Primary {
 fn send_records(
     log: &Log,
     peer: &mut Peer,
-    reign: Epoch,
-    committed: u64,
+    (reign, committed): (Epoch, u64),
+    part_bytes: Option<usize>,
     send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
 ) {
     let last = log.last().counter;
     while peer.sent < last {
-        let Some((records, newest)) = log.some_after(peer.sent, RECORDS_BYTES_MAX) else {
+        let Some((records, newest)) = log.some_after(peer.sent, part_bytes.unwrap_or(RECORDS_BYTES_MAX))
+        else {
             // Further behind than the log is kept.
             peer.stage = if peer.required { Stage::Diverged } else { Stage::Detached };
             peer.awaits_retry = true;
             return;
         };
         let bytes = records.len_bytes();
-        if !send(peer.node, Message::Records { reign, stream: peer.stream, committed, records }) {
+        let is_sent = match part_bytes.filter(|part_bytes| bytes > *part_bytes) {
+            Some(part_bytes) => send_parts(records.as_bytes(), peer, reign, part_bytes, send),
+            None => send(peer.node, Message::Records { reign, stream: peer.stream, committed, records }),
+        };
+        if !is_sent {
             return;
         }
         peer.kept_bytes = if committed >= peer.sent { bytes } else { peer.kept_bytes.saturating_add(bytes) };
@@ -91,6 +100,25 @@ fn send_records(
             peer.owed_bytes = OWED_BYTES_MAX.min(peer.owed_bytes + PURSUIT_FACTOR * bytes);
         }
     }
+}
+
+/// Sends what the link takes of one long record; true once that is all of it.
+fn send_parts(
+    record: &[u8],
+    peer: &mut Peer,
+    reign: Epoch,
+    part_bytes: usize,
+    send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
+) -> bool {
+    for part in record[peer.part_sent..].chunks(part_bytes) {
+        let left = (record.len() - peer.part_sent - part.len()) as u64;
+        if !send(peer.node, Message::RecordPart { reign, stream: peer.stream, left, bytes: part.into() }) {
+            return false;
+        }
+        peer.part_sent += part.len();
+    }
+    peer.part_sent = 0;
+    true
 }
 
 /// Sends what the peer can take of a copy: pieces of everything, or questions and pieces of what differs.

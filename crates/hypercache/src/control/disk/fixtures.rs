@@ -29,6 +29,10 @@ fn raft_logs_of_every_format_open() {
         // Of a cluster that was created at level 2.
         ("format-2-entries.raft", FeatureLevel::TRANSACTIONS),
         ("format-2-snapshot.raft", FeatureLevel::TRANSACTIONS),
+        // Of the first release after a rolling upgrade, and of a cluster created at level 3 with `on-last-copy-lost older-copy`.
+        ("format-3-upgraded.raft", FeatureLevel::FLOW_CONTROL),
+        ("format-3-entries.raft", FeatureLevel::FLOW_CONTROL),
+        ("format-3-snapshot.raft", FeatureLevel::FLOW_CONTROL),
     ] {
         let map = map_of(fixture);
         map.check().expect("a sound map");

@@ -1,6 +1,6 @@
 //! The decisions of a leader during one term: who has failed, what to plan, whom to forget. No I/O.
 //!
-//! A member is failed over only on this leader's own evidence: it has not renewed its lease for a while, and does not
+//! A member is failed over when a primary has given it up as its replica, or on this leader's own evidence: it has not renewed its lease for a while, and does not
 //! answer this leader either. Then it gets no more leases, all it may still have are waited out, and only then its
 //! failure is proposed. One that asks for a lease before that is pardoned. As long as somebody who would take over is silent too,
 //! the proposal waits: that one may have been restarted without its memory, and then the failed member's copy is the last.
@@ -46,6 +46,8 @@ pub(super) enum Action {
     },
     /// Tell people that the member is given up.
     Condemned(NodeId),
+    /// The same for a replica that is there but confirms no writes.
+    GivenUp(NodeId),
     /// Propose their failure, each with its incarnation, until the outcome is known.
     NodesDown(Vec<(NodeId, u64)>),
     /// Propose these changes.
@@ -87,6 +89,8 @@ pub(in super::super) struct Reign {
     probes: BTreeMap<NodeId, Probe>,
     returning: Returning,
     pub(super) stopping: Stopping,
+    /// The replica that a primary has given up: it is failed over although it asks for leases.
+    given_up: Option<NodeId>,
     /// Failures that are proposed and whose outcome is not known.
     failing: BTreeSet<NodeId>,
     down_since: BTreeMap<NodeId, Mono>,
@@ -123,6 +127,7 @@ impl Reign {
             probes: BTreeMap::new(),
             returning: Returning::default(),
             stopping: Stopping::default(),
+            given_up: None,
             failing: BTreeSet::new(),
             down_since: BTreeMap::new(),
             drained_since: BTreeMap::new(),
@@ -144,6 +149,7 @@ impl Reign {
         self.note_members(map, now);
         let mut actions = Vec::new();
         self.judge(map, me, now, &mut actions);
+        self.condemn_given_up(map, now, &mut actions);
         self.fail_over(map, me, now, &mut actions);
         if !self.planning && self.planned != Some(map.version) {
             let mut changes = plan(map, PlanLimits::default());
@@ -190,6 +196,7 @@ impl Reign {
     /// given up.
     pub(super) fn pardon(&mut self, member: &Member) -> bool {
         let pardoned = member.is_alive()
+            && self.given_up != Some(member.node)
             && self.granter.is_condemned(member.node)
             && !self.failing.contains(&member.node);
         if pardoned {
@@ -305,6 +312,21 @@ impl Reign {
                 self.probes.remove(&node);
                 actions.push(Action::Condemned(node));
             }
+        }
+    }
+
+    /// Condemns a replica whose primary is heard and has given it up. One at a time: two may have given each other up.
+    fn condemn_given_up(&mut self, map: &ClusterMap, now: Mono, actions: &mut Vec<Action>) {
+        let is_heard = |node| self.granter.has_heard(node, now, self.renew + CONDEMN_AFTER);
+        let reported = map.assignments.iter().filter(|assignment| assignment.primary.is_some_and(is_heard));
+        self.given_up = reported
+            .filter_map(|assignment| assignment.slow)
+            .filter(|slow| slow.is_given_up)
+            .map(|slow| slow.node)
+            .max();
+        if let Some(node) = self.given_up.filter(|node| !self.granter.is_condemned(*node)) {
+            self.granter.condemn(node);
+            actions.push(Action::GivenUp(node));
         }
     }
 

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | 6 | the first release |
 //! | 7 | this negotiation; the control requests that raise the feature level; support for feature level 2 |
+//! | 8 | support for feature level 3: pieces, throttling, notices of missed messages, the request for older copies |
 
 use cluster::FeatureLevel;
 use std::fmt;
@@ -24,12 +25,20 @@ impl Version {
     pub(in super::super) const OLDEST: Version = Version(6);
     /// The first that is negotiated, and whose nodes know feature levels.
     pub(in super::super) const FEATURE_LEVELS: Version = Version(7);
+    /// The first whose nodes support [`FeatureLevel::FLOW_CONTROL`].
+    pub(in super::super) const FLOW_CONTROL: Version = Version(8);
     /// The newest that this build speaks.
-    pub(in super::super) const LATEST: Version = Version::FEATURE_LEVELS;
+    pub(in super::super) const LATEST: Version = Version::FLOW_CONTROL;
 
     /// The highest feature level that both ends of such a link support.
     pub(in super::super) fn feature_level(self) -> FeatureLevel {
-        if self >= Version::FEATURE_LEVELS { FeatureLevel::TRANSACTIONS } else { FeatureLevel::BASE }
+        if self >= Version::FLOW_CONTROL {
+            FeatureLevel::FLOW_CONTROL
+        } else if self >= Version::FEATURE_LEVELS {
+            FeatureLevel::TRANSACTIONS
+        } else {
+            FeatureLevel::BASE
+        }
     }
 
     /// Its name in the `Upgrade` header and in MACs.

@@ -209,6 +209,7 @@ impl Executor<'_> {
     fn after_abort(&mut self, id: TransactionId, partition: PartitionId, state: &mut State) -> Executed {
         self.unlock(id, partition, state);
         self.queue_pump(partition, state);
+        state.count_data();
         let mut executed = Executed::default();
         executed.garbage.extend(Some(state.store.take_garbage()).filter(|garbage| !garbage.is_empty()));
         executed

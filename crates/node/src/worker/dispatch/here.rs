@@ -173,6 +173,8 @@ impl Worker {
             target,
             pump: &mut self.pump,
             defers_replication: false,
+            // With `acks primary` nothing else would slow writers down to what replicas take.
+            waits_for_replicas: self.shared.config.wait_for_in_sync || self.is_pressed,
             notes_events,
             encodes: notes_events,
             origin: None,

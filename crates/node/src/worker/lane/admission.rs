@@ -49,6 +49,7 @@ impl Worker {
             && !self.shared.is_monitored.load(Ordering::Acquire)
             && !self.wanted_events().tells_misses()
             && session.tracking.is_none()
+            && !self.may_lack_replicas
             && self.has_room()
             && self.shared.may_serve(self.now)
     }

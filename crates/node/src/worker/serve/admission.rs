@@ -3,6 +3,7 @@
 use super::Next;
 use crate::connection::{Connection, Queued};
 use crate::frame::Words;
+use crate::min_replicas::NO_REPLICAS;
 use crate::target::Key;
 use crate::worker::scripts::may_write;
 use crate::worker::{OUT_OF_MEMORY, Worker};
@@ -59,6 +60,8 @@ impl Worker {
             Some("LOADING Redis is loading the dataset in memory".to_owned())
         } else if connection.needs_room(command) && self.is_out_of_memory() {
             Some(OUT_OF_MEMORY.to_owned())
+        } else if self.is_short_of_replicas(command, args) {
+            Some(NO_REPLICAS.to_owned())
         } else if command.flags.has(Flags::ADMIN) && !debug::is_allowed(command, self.limits.debug, session) {
             Some(debug::NOT_ALLOWED.to_owned())
         } else {
@@ -71,6 +74,28 @@ impl Worker {
             }
             None => Ok(command),
         }
+    }
+
+    /// Notes whether some partition may be short of `min-replicas-to-write`.
+    pub(in crate::worker) fn note_missing_replicas(&mut self) {
+        let is_short =
+            |it: &cluster::Assignment| it.slow.is_some() || it.replicas().count() < self.limits.replicas_min;
+        self.may_lack_replicas =
+            self.limits.replicas_min > 0 && self.routing.map.assignments.iter().any(is_short);
+    }
+
+    /// Whether the map says that a write cannot have as many replicas as it must.
+    pub(super) fn is_short_of_replicas(&self, command: &Command, args: Args<'_>) -> bool {
+        if !self.may_lack_replicas || !command.flags.has(Flags::WRITE) {
+            return false;
+        }
+        let partitions = if command.run.is_everywhere() {
+            self.routing.all()
+        } else {
+            self.partitions_named(command, args).to_vec()
+        };
+        let mut assignments = partitions.into_iter().filter_map(|id| self.routing.map.assignment(id));
+        assignments.any(|assignment| assignment.replicas().count() < self.limits.replicas_min)
     }
 
     pub(super) fn answer_error(&mut self, connection: &mut Connection, text: &str, mode: ReplyMode) {

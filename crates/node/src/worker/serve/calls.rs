@@ -44,7 +44,13 @@ impl Worker {
             return;
         }
         self.sample_command(command, args);
-        let caller = Caller { reply: Vec::new(), gates: 0, respond: call.respond };
+        let caller = Caller {
+            reply: Vec::new(),
+            gates: 0,
+            respond: call.respond,
+            has_room: call.has_room,
+            reservation: None,
+        };
         let key = self.callers.insert(caller);
         let target = self.target(Owner::Call(key), 0);
         let meta = self.new_meta(call.db, call.version);
@@ -52,6 +58,9 @@ impl Worker {
         let started = self.now;
         let outcome = if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() {
             Reply::new(&mut out, call.version).error(OUT_OF_MEMORY);
+            Outcome::Ready
+        } else if self.is_short_of_replicas(command, args) {
+            Reply::new(&mut out, call.version).error(crate::min_replicas::NO_REPLICAS);
             Outcome::Ready
         } else {
             self.submit(command, args, &meta, target, &mut out)

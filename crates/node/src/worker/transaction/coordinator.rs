@@ -2,6 +2,7 @@
 
 use super::execution::Pause;
 use crate::frame::{Request, Route, Scope, Words};
+use crate::min_replicas::NO_REPLICAS;
 use crate::stats::Counter;
 use crate::target::{Delivery, Key, Owner, Target};
 use crate::transaction::TransactionId;
@@ -299,6 +300,14 @@ impl Worker {
                 return Turn::Ended;
             }
             Refused::Full => group.members.iter_mut().for_each(|member| member.is_full = true),
+            Refused::NoReplicas => {
+                let prefix = if group.members[0].scope == Scope::Transaction {
+                    commands::transaction::EXEC_REFUSED
+                } else {
+                    ""
+                };
+                return self.answer_all(group, format!("-{prefix}{NO_REPLICAS}\r\n").as_bytes());
+            }
             Refused::TooLarge => return self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes()),
             Refused::TimedOut(blocker) => return self.answer_all(group, locked_out(blocker)),
             Refused::Unavailable if has_run_long && group.extensions < EXTENSIONS_MAX => {

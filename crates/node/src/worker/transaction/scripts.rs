@@ -167,7 +167,7 @@ impl Worker {
         let context = context_of_call(context, script, &called);
         let next = if !command.run.is_keyed() {
             let mut host = NodeHost {
-                script_time_us: Some(attempt.began_us),
+                script_time_us: Some(crate::script::time_us(attempt.began_us, &self.shared.clock)),
                 ..NodeHost::new(&self.shared, context.target.worker, &mut attempt.outgoing, self.now)
             };
             script.rules.ask_node(

@@ -1,0 +1,143 @@
+//! `on-last-copy-lost`: every node has its setting recorded in the map, and the leader looks for older copies of lost partitions.
+
+use cluster::{ClusterMap, FeatureLevel, LastCopyPolicy, MapCommand, PartitionChange, PartitionOp};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId};
+use tokio::time::{sleep, timeout};
+
+use super::core::Core;
+use super::rpc::{Answer, OlderCopy, Request};
+
+/// Time between looks at the setting and at lost partitions.
+const PERIOD: Duration = Duration::from_millis(100);
+/// Longest wait for a proposal, or for a member's answer.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// For so long a partition of which no living member has a copy waits for members that are down.
+const ABSENT_MAX: Duration = Duration::from_secs(30);
+
+/// The event for partitions that begin empty.
+pub(super) fn begin_empty(partitions: usize) -> String {
+    format!("the last copy of {partitions} partitions is lost; they begin empty")
+}
+
+/// Says what has become of partitions without an in-sync copy since the map `before`.
+pub(super) fn tell(core: &Core, before: &ClusterMap, map: &ClusterMap) {
+    let (mut lost, mut adopted, mut emptied) = (0, 0, 0);
+    for (old, new) in before.assignments.iter().zip(&map.assignments) {
+        lost += usize::from(new.is_lost && !old.is_lost);
+        adopted += usize::from(old.is_lost && !new.is_lost && new.born == old.born);
+        emptied += usize::from((old.primary.is_some() || old.is_lost) && new.born != old.born);
+    }
+    if lost > 0 {
+        let next = match map.last_copy_policy() {
+            LastCopyPolicy::Wait => {
+                "they are not served until on-last-copy-lost is older-copy or empty on every node"
+            }
+            _ => "older copies are looked for",
+        };
+        core.events.error(format!("the last in-sync copy of {lost} partitions is lost; {next}"));
+    }
+    if adopted > 0 {
+        core.events
+            .error(format!("{adopted} partitions go on with an older copy: their latest writes are lost"));
+    }
+    if emptied > 0 {
+        core.events.error(begin_empty(emptied));
+    }
+}
+
+/// Runs for as long as the node does.
+pub(super) async fn run(core: Arc<Core>) {
+    let mut lost_since: Option<Mono> = None;
+    loop {
+        sleep(PERIOD).await;
+        let map = core.raft.map();
+        if map.feature_level() < FeatureLevel::FLOW_CONTROL || !core.is_registered(&map) {
+            continue;
+        }
+        let (node, policy) = (core.me.node, core.plane.last_copy_policy());
+        if policy != map.last_copy_policy_of(node)
+            && let Err(obstacle) = core
+                .ask_leader(Request::Propose(MapCommand::SetLastCopyPolicy { node, policy }), PATIENCE)
+                .await
+        {
+            tracing::debug!(%obstacle, "on-last-copy-lost is not recorded yet");
+        }
+        let looks = map.last_copy_policy() == LastCopyPolicy::OlderCopy
+            && map.assignments.iter().any(|assignment| assignment.is_lost);
+        if !looks || core.raft.leadership().is_none() {
+            lost_since = None;
+            continue;
+        }
+        let now = core.clock.mono();
+        let has_waited = now.since(*lost_since.get_or_insert(now)) > ABSENT_MAX;
+        if let Err(obstacle) = core.adopt_older_copies(&map, has_waited).await {
+            tracing::debug!(%obstacle, "older copies are not known yet");
+        }
+    }
+}
+
+impl Core {
+    /// Answers [`Request::OlderCopies`].
+    pub(super) async fn older_copies(&self, version: MapVersion) -> Answer {
+        let mut versions = self.in_force.subscribe();
+        if !matches!(timeout(PATIENCE, versions.wait_for(|in_force| *in_force >= version)).await, Ok(Ok(_))) {
+            return Answer::Busy;
+        }
+        let copies = self.off_thread(|plane| plane.older_copies()).await.into_iter();
+        let copies = copies.map(|(partition, born, last)| OlderCopy {
+            partition,
+            born,
+            last: (last.epoch, last.counter),
+        });
+        Answer::OlderCopies { incarnation: self.me.incarnation, copies: copies.collect() }
+    }
+
+    /// As the leader: gives each lost partition to the living member with its newest copy. If there is none it begins empty, once no
+    /// member is down or the leader `has_waited` for them.
+    async fn adopt_older_copies(self: &Arc<Self>, map: &ClusterMap, has_waited: bool) -> Result<(), String> {
+        let mut newest: BTreeMap<PartitionId, ((Epoch, u64), NodeId, u64)> = BTreeMap::new();
+        let request = Request::OlderCopies(map.version);
+        for member in map.members.values().filter(|member| member.is_alive() && !member.is_witness()) {
+            let answer = match member.node == self.me.node {
+                true => self.older_copies(map.version).await,
+                false => {
+                    let asked = self.peers.ask(self.target_of(member.node, member.http), &request, PATIENCE);
+                    asked.await.map_err(|error| format!("{}: {error}", member.name))?
+                }
+            };
+            let Answer::OlderCopies { incarnation, copies } = answer else {
+                return Err(format!("{} has not the map", member.name));
+            };
+            let is_current =
+                |copy: &&OlderCopy| map.assignment(copy.partition).is_some_and(|it| it.born == copy.born);
+            for copy in copies.iter().filter(is_current) {
+                let offer = (copy.last, member.node, incarnation);
+                newest.entry(copy.partition).and_modify(|best| *best = offer.max(*best)).or_insert(offer);
+            }
+        }
+        let may_begin_empty =
+            has_waited || map.members.values().all(|member| member.is_alive() || member.is_witness());
+        let (desired, mut changes) = (map.desired(), Vec::new());
+        for ((partition, assignment), owners) in
+            map.iter().zip(desired.iter()).filter(|((_, assignment), _)| assignment.is_lost)
+        {
+            let adopt = newest
+                .get(&partition)
+                .map(|&(_, primary, incarnation)| PartitionOp::Adopt { primary, incarnation });
+            let assign =
+                owners.first().filter(|_| may_begin_empty).map(|&primary| PartitionOp::Assign { primary });
+            changes.extend(adopt.or(assign).map(|op| PartitionChange {
+                partition,
+                expected: assignment.epoch,
+                op,
+            }));
+        }
+        if changes.is_empty() {
+            return Err("a member that is down may have them".to_owned());
+        }
+        self.raft.propose(MapCommand::Changes(changes)).await.map(drop).map_err(|error| error.to_string())
+    }
+}

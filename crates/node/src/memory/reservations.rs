@@ -1,0 +1,106 @@
+//! Room for large requests and replies, granted in the order in which it was asked for.
+//!
+//! One reservation is always granted, whatever its size: a value that is larger than the budget gets through, alone.
+
+use crate::shared::Waker;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+/// Those of a node.
+#[derive(Default)]
+pub(crate) struct Reservations {
+    waiting: Mutex<VecDeque<Arc<Ticket>>>,
+    /// Changes only under that lock.
+    granted_bytes: AtomicU64,
+}
+
+struct Ticket {
+    bytes: u64,
+    is_granted: AtomicBool,
+    waker: Waker,
+}
+
+/// Room that was asked for; given back when it is dropped.
+pub struct Reservation {
+    all: Arc<Reservations>,
+    ticket: Arc<Ticket>,
+}
+
+impl Reservations {
+    /// Gets in line. `free` is what the budget has left.
+    pub(crate) fn request(self: &Arc<Self>, bytes: u64, waker: Waker, free: u64) -> Reservation {
+        let ticket = Arc::new(Ticket { bytes, is_granted: AtomicBool::new(false), waker });
+        self.waiting.lock().push_back(Arc::clone(&ticket));
+        self.grant(free);
+        Reservation { all: Arc::clone(self), ticket }
+    }
+
+    pub(crate) fn granted_bytes(&self) -> u64 {
+        self.granted_bytes.load(Acquire)
+    }
+
+    /// Grants the oldest requests as long as they fit. What was granted before may not be allocated yet, so it has to fit too.
+    pub(crate) fn grant(&self, free: u64) {
+        let mut waiting = self.waiting.lock();
+        let fits =
+            |ticket: &Arc<Ticket>| self.granted_bytes() == 0 || self.granted_bytes() + ticket.bytes <= free;
+        while waiting.front().is_some_and(fits)
+            && let Some(ticket) = waiting.pop_front()
+        {
+            self.granted_bytes.fetch_add(ticket.bytes, Release);
+            ticket.is_granted.store(true, Release);
+            (ticket.waker)();
+        }
+    }
+}
+
+impl Reservation {
+    /// Whether the room may be used.
+    pub fn is_granted(&self) -> bool {
+        self.ticket.is_granted.load(Acquire)
+    }
+
+    /// Whether it is granted, and others wait for it.
+    pub fn is_contended(&self) -> bool {
+        self.is_granted() && !self.all.waiting.lock().is_empty()
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        let mut waiting = self.all.waiting.lock();
+        let mut free = 0;
+        if self.is_granted() {
+            free = self.all.granted_bytes.fetch_sub(self.ticket.bytes, Release);
+        } else {
+            waiting.retain(|ticket| !Arc::ptr_eq(ticket, &self.ticket));
+        }
+        drop(waiting);
+        self.all.grant(free);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn room_is_granted_in_order_and_one_always_gets_it() {
+        let (all, woken) = (Arc::new(Reservations::default()), Arc::new(AtomicU64::new(0)));
+        let request = |bytes| {
+            let woken = Arc::clone(&woken);
+            all.request(bytes, Box::new(move || _ = woken.fetch_add(1, Release)), 100)
+        };
+        let [huge, gone, first, second, third] = [400, 90, 60, 40, 1_000].map(request);
+        assert!(huge.is_contended() && !gone.is_granted() && !second.is_granted());
+        drop((gone, huge));
+        assert!(first.is_granted() && second.is_granted() && !third.is_granted());
+        drop((first, second));
+        assert!(third.is_granted() && !third.is_contended());
+        drop(third);
+        assert_eq!((all.granted_bytes(), woken.load(Acquire)), (0, 4));
+    }
+}
