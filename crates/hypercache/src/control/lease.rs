@@ -25,8 +25,8 @@ const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct Held {
     holder: LeaseHolder,
-    /// Version of the map in force.
-    version: MapVersion,
+    /// The map in force.
+    map: Arc<ClusterMap>,
 }
 
 /// Follows the map and renews the lease, for as long as this process is a member.
@@ -52,7 +52,7 @@ async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
             core.off_thread(move |plane| plane.apply_map(own_copy)).await;
             {
                 let mut held = held.lock();
-                held.version = map.version;
+                held.map = Arc::clone(&map);
                 extend(core, &held);
             }
             core.in_force.send_replace(map.version);
@@ -66,9 +66,21 @@ async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
 
 /// Tells the data plane how long it may serve.
 fn extend(core: &Core, held: &Held) {
-    if let Some(until) = held.holder.valid_until(held.version) {
+    // A long command may keep a newer map from taking effect, and its own slowness is what changes the map.
+    let newest = core.raft.map();
+    let version = if differ_only_in_replicas(&held.map, &newest) { newest.version } else { held.map.version };
+    if let Some(until) = held.holder.valid_until(version) {
         core.extend_lease(until);
     }
+}
+
+/// Whether a node may serve by the old map all that it may by the new one.
+fn differ_only_in_replicas(old: &ClusterMap, new: &ClusterMap) -> bool {
+    let reign = |assignment: &cluster::map::Assignment| (assignment.primary, assignment.reign);
+    old.version < new.version
+        && (&old.members, &old.users, &old.libraries) == (&new.members, &new.users, &new.libraries)
+        && old.feature_level() == new.feature_level()
+        && old.assignments.iter().map(reign).eq(new.assignments.iter().map(reign))
 }
 
 async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
