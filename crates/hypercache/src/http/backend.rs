@@ -2,6 +2,7 @@
 
 use super::figures::{Figures, FilterFigures};
 use commands::acl::User;
+use node::{Reservation, Waker};
 use std::sync::Arc;
 
 /// Gets the encoded RESP2 reply of a command, exactly once, or is dropped when there will be none.
@@ -16,6 +17,15 @@ pub trait Backend: Send + Sync + 'static {
     fn place_of(&self, key: &[u8]) -> Place;
     /// Runs a command in database 0 for a user, wherever its keys live.
     fn call(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond);
+    /// The same with room reserved for the reply.
+    fn call_with_room(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
+        self.call(user, words, respond);
+    }
+    /// Asks for so many bytes of the budget for memory in transit; `None` if there is plenty. `waker` is called if they are
+    /// granted later.
+    fn reserve(&self, _bytes: u64, _waker: Waker) -> Option<Reservation> {
+        None
+    }
     /// The numbers for `/metrics`.
     fn figures(&self) -> Figures;
     /// The numbers for `/api/filter/stats`.

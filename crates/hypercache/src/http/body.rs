@@ -2,10 +2,12 @@
 
 use super::Server;
 use super::failure::Failure;
+use super::room::Room;
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Bytes, Incoming};
 use hyper::header::EXPECT;
 use hyper::{Request, StatusCode};
+use node::{LARGE_BYTES, STALL_MAX};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -15,23 +17,32 @@ const PART_MAX: Duration = Duration::from_secs(30);
 const DISCARD_BYTES_MAX: u64 = 256 * 1024 * 1024;
 const DISCARD_MAX: Duration = Duration::from_secs(60);
 
-/// Reads the body of a request. It takes memory as it arrives, whatever length was announced.
-pub(crate) async fn read(server: &Server, request: &mut Request<Incoming>) -> Result<Vec<u8>, Failure> {
+/// Reads the body of a request. If memory is short, a large one waits for room, which the caller keeps until the value is stored.
+/// Otherwise it takes memory as it arrives, whatever length was announced.
+pub(crate) async fn read(
+    server: &Server,
+    request: &mut Request<Incoming>,
+) -> Result<(Vec<u8>, Option<Room>), Failure> {
     let announced = request.body().size_hint().lower();
     if announced > server.max_body as u64 {
         return Err(too_large(server));
     }
+    let mut room = Room::take(server, announced as usize).await;
     // A client that waits to be told to go on is told so by the first read.
     request.headers_mut().remove(EXPECT);
-    let mut body = Vec::new();
-    while let Some(part) = next_part(request.body_mut()).await? {
-        if body.len() + part.len() > server.max_body {
+    let mut body = Vec::with_capacity(if room.is_some() { announced as usize } else { 0 });
+    while let Some(part) = next_part(request.body_mut(), room.as_ref()).await? {
+        let length = body.len() + part.len();
+        if length > server.max_body {
             return Err(too_large(server));
         }
-        make_room(&mut body, part.len(), announced as usize);
+        if announced == 0 && body.len() <= LARGE_BYTES && length > LARGE_BYTES {
+            room = Room::take(server, server.max_body).await;
+        }
+        make_room(&mut body, part.len(), if announced == 0 { server.max_body } else { announced as usize });
         body.extend_from_slice(&part);
     }
-    Ok(body)
+    Ok((body, room))
 }
 
 /// Reads the rest of a refused request, because many clients read a response only after they have sent everything, and what
@@ -49,7 +60,7 @@ pub(crate) async fn hear_out(request: &mut Request<Incoming>) -> bool {
     let discard = async {
         let mut discarded = 0;
         while discarded <= DISCARD_BYTES_MAX {
-            match next_part(body).await {
+            match next_part(body, None).await {
                 Ok(Some(part)) => discarded += part.len() as u64,
                 Ok(None) => return true,
                 Err(_broken) => return false,
@@ -74,13 +85,19 @@ fn too_large(server: &Server) -> Failure {
     Failure::new(StatusCode::PAYLOAD_TOO_LARGE, message)
 }
 
-async fn next_part(body: &mut Incoming) -> Result<Option<Bytes>, Failure> {
+/// The next part, unless it is late. A client that holds `room` which others wait for has less time.
+async fn next_part(body: &mut Incoming, room: Option<&Room>) -> Result<Option<Bytes>, Failure> {
     let closing = |mut failure: Failure| {
         failure.closes = true;
         failure
     };
+    let mut waited = Duration::ZERO;
     loop {
-        let Ok(frame) = timeout(PART_MAX, body.frame()).await else {
+        let Ok(frame) = timeout(STALL_MAX, body.frame()).await else {
+            waited += STALL_MAX;
+            if waited < PART_MAX && !room.is_some_and(Room::is_contended) {
+                continue;
+            }
             let message = "the body did not come in time";
             return Err(closing(Failure::new(StatusCode::REQUEST_TIMEOUT, message)));
         };

@@ -1,8 +1,9 @@
 //! The cache API: `GET`, `PUT`, `POST` and `DELETE /api/cache/{key}`.
 
-use super::backend::{Place, Reply};
+use super::backend::{Place, Reply, Respond};
 use super::failure::Failure;
 use super::respond::{self, Body};
+use super::room::Room;
 use super::{Server, auth, body, json, key, value};
 use commands::acl::User;
 use hyper::body::Incoming;
@@ -28,22 +29,31 @@ pub(crate) async fn handle(
 ) -> Result<Response<Body>, Failure> {
     let key = decode(encoded)?;
     match *request.method() {
-        Method::GET | Method::HEAD => get(server, user, correlation, &key).await,
+        Method::GET | Method::HEAD => {
+            get(server, (user, correlation), &key, request.extensions_mut().remove()).await
+        }
         Method::PUT | Method::POST => set(server, (user, correlation), &key, request).await,
         _ => delete(server, user, correlation, (&key, request.headers())).await,
     }
 }
 
-/// Answers a read of a key that lives here, without waiting for anything; `None` if that is not possible.
+/// Answers a read of a key that lives here, without waiting for anything. If that is not possible because the value is large,
+/// the error is its place in the line for memory.
 #[inline]
-pub(crate) fn get_now(server: &Server, user: &User, encoded: &str) -> Option<Response<Body>> {
-    let key = decode(encoded).ok()?;
+pub(crate) fn get_now(server: &Server, user: &User, encoded: &str) -> Result<Response<Body>, Option<Room>> {
+    let key = decode(encoded).map_err(|_| None)?;
     // Whoever may not is refused, and noted, by the node.
     if !user.is_unrestricted() && !auth::permits(user, &[b"get", &key]) {
-        return None;
+        return Err(None);
     }
-    let found = server.backend.read_now(&key)?;
-    Some(answer_read(server, &key, found.as_deref(), None))
+    let found = server.backend.read_now(&key).ok_or(None)?;
+    let room = Room::request(server, found.as_ref().map_or(0, Vec::len));
+    if room.as_ref().is_some_and(|room| !room.is_granted()) {
+        return Err(room);
+    }
+    let mut response = answer_read(server, &key, found.as_deref(), None);
+    response.body_mut().hold(room);
+    Ok(response)
 }
 
 fn decode(encoded: &str) -> Result<Cow<'_, [u8]>, Failure> {
@@ -56,21 +66,40 @@ fn decode(encoded: &str) -> Result<Cow<'_, [u8]>, Failure> {
     if key.is_empty() { Err(Failure::bad_request("the key is empty")) } else { Ok(key) }
 }
 
+/// `room` is there if the value is known to be large.
 async fn get(
     server: &Server,
-    user: &Arc<User>,
-    correlation: &HeaderValue,
+    (user, correlation): (&Arc<User>, &HeaderValue),
     key: &[u8],
+    mut room: Option<Room>,
 ) -> Result<Response<Body>, Failure> {
     let place = server.backend.place_of(key);
     note(server, correlation, "GET", &place);
-    let reply = call(server, user, &[b"GET", key]).await?;
+    let reply = loop {
+        let words = [b"GET", key];
+        let reply = match &room {
+            Some(room) => {
+                room.wait().await;
+                let (respond, reply) = reply_channel();
+                server.backend.call_with_room(user, &words, respond);
+                reply.await?
+            }
+            None => call(server, user, &words).await?,
+        };
+        room = room.or_else(|| Room::request(server, reply.len()));
+        // The value is not kept while the request waits.
+        if room.as_ref().is_none_or(Room::is_granted) {
+            break reply;
+        }
+    };
     let found = match Reply::parse(&reply) {
         Some(Reply::Bulk(found)) => Some(found),
         Some(Reply::Null) => None,
         other => return Err(Failure::from_reply(other)),
     };
-    Ok(answer_read(server, key, found, Some(&place)))
+    let mut response = answer_read(server, key, found, Some(&place));
+    response.body_mut().hold(room);
+    Ok(response)
 }
 
 async fn set(
@@ -82,7 +111,7 @@ async fn set(
     let condition = condition(request.headers())?;
     // Before a body that may be long, and takes memory.
     auth::demand(server, user, &[b"SET", key, b""])?;
-    let body = body::read(server, request).await?;
+    let (body, _room) = body::read(server, request).await?;
     let store = value::parse(&body)?;
     drop(body);
     let place = server.backend.place_of(key);
@@ -93,7 +122,9 @@ async fn set(
         words.extend([&b"PX"[..], ttl.as_bytes()]);
     }
     words.extend(condition.map(Condition::word));
-    let reply = call(server, user, &words).await?;
+    let reply = call(server, user, &words);
+    drop(store);
+    let reply = reply.await?;
     match Reply::parse(&reply) {
         Some(Reply::Simple) => {}
         Some(Reply::Null) => {
@@ -184,7 +215,9 @@ async fn delete(
 /// The response to a read; `place` is `None` for a key that was read here.
 fn answer_read(server: &Server, key: &[u8], found: Option<&[u8]>, place: Option<&Place>) -> Response<Body> {
     let local = place.is_none_or(|place| place.local);
-    let mut out = Vec::with_capacity(ENVELOPE_BYTES + key.len() + found.map_or(0, <[u8]>::len));
+    let length = found.map_or(0, <[u8]>::len);
+    // With some to spare: a buffer that is a byte short doubles.
+    let mut out = Vec::with_capacity(ENVELOPE_BYTES + key.len() + length + length / 64);
     let status = match found {
         Some(value) => {
             out.extend_from_slice(b"{\"success\":true,\"data\":{\"key\":");
@@ -225,10 +258,20 @@ fn note(server: &Server, correlation: &HeaderValue, command: &str, place: &Place
     }
 }
 
-/// The reply of a command that is run for this user.
-pub(crate) async fn call(server: &Server, user: &Arc<User>, words: &[&[u8]]) -> Result<Vec<u8>, Failure> {
+/// Starts a command for this user; the future gives its reply.
+pub(crate) fn call(
+    server: &Server,
+    user: &Arc<User>,
+    words: &[&[u8]],
+) -> impl Future<Output = Result<Vec<u8>, Failure>> + use<> {
+    let (respond, reply) = reply_channel();
+    server.backend.call(user, words, respond);
+    reply
+}
+
+fn reply_channel() -> (Respond, impl Future<Output = Result<Vec<u8>, Failure>>) {
     let (sender, receiver) = oneshot::channel();
+    let stopping = |_| Failure::unavailable("the node is stopping and did not run the command");
     // The receiver is gone when the client is: then nobody wants the reply.
-    server.backend.call(user, words, Box::new(move |reply| drop(sender.send(reply))));
-    receiver.await.map_err(|_| Failure::unavailable("the node is stopping and did not run the command"))
+    (Box::new(move |reply| drop(sender.send(reply))), async move { receiver.await.map_err(stopping) })
 }

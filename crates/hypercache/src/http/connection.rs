@@ -6,20 +6,23 @@
 //! and connections that are merely idle, and costs a request one increment. Event streams and requests under way are left alone.
 
 use super::respond::Body;
+use super::room::Room;
 use super::{Server, service};
 use hyper::Response;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use node::STALL_MAX;
+use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::sleep;
-use tracing::debug;
+use tracing::{debug, warn};
 
 /// How long a new connection may take to send its first request.
 const FIRST_REQUEST_MAX: Duration = Duration::from_secs(15);
@@ -38,6 +41,9 @@ pub(crate) struct Activity {
     under_way: AtomicU32,
     /// Somebody else needs its place.
     leaves: Notify,
+    /// The room of the large response that is leaving, and word of a new one.
+    room: Mutex<Weak<Room>>,
+    has_room: Notify,
 }
 
 /// A request or an event stream under way.
@@ -45,7 +51,14 @@ pub(crate) struct Busy(Arc<Activity>);
 
 impl Activity {
     pub(super) fn of(peer: IpAddr) -> Activity {
-        Activity { peer, steps: AtomicU64::default(), under_way: AtomicU32::default(), leaves: Notify::new() }
+        Activity {
+            peer,
+            steps: AtomicU64::default(),
+            under_way: AtomicU32::default(),
+            leaves: Notify::new(),
+            room: Mutex::default(),
+            has_room: Notify::new(),
+        }
     }
 
     /// Whether nothing is under way.
@@ -61,6 +74,27 @@ impl Activity {
     /// Waits for [`Activity::leave`].
     pub(super) async fn told_to_leave(&self) {
         self.leaves.notified().await;
+    }
+
+    /// A response that holds `room` begins to leave.
+    pub(super) fn holds(&self, room: &Arc<Room>) {
+        *self.room.lock() = Arc::downgrade(room);
+        self.has_room.notify_one();
+    }
+
+    /// Returns when the client has stopped reading a response whose room others wait for.
+    async fn stalls(&self) {
+        loop {
+            self.has_room.notified().await;
+            while self.room.lock().strong_count() > 0 {
+                let seen = self.steps.load(Ordering::Relaxed);
+                sleep(STALL_MAX).await;
+                let is_contended = self.room.lock().upgrade().is_some_and(|room| room.is_contended());
+                if is_contended && self.steps.load(Ordering::Relaxed) == seen {
+                    return;
+                }
+            }
+        }
     }
 
     /// Marks the connection busy until the mark is dropped.
@@ -118,6 +152,7 @@ async fn run(server: &Arc<Server>, stream: impl Stream, activity: &Arc<Activity>
         .with_upgrades();
     let mut connection = pin!(connection);
     let mut look = pin!(sleep(FIRST_REQUEST_MAX));
+    let mut stall = pin!(activity.stalls());
     let mut stop = server.stop.clone();
     let (mut seen, mut stopping) = (0, false);
     loop {
@@ -131,6 +166,10 @@ async fn run(server: &Arc<Server>, stream: impl Stream, activity: &Arc<Activity>
                 }
                 seen = steps;
                 look.set(sleep(IDLE_MAX));
+            }
+            () = stall.as_mut() => {
+                warn!(client = %activity.peer, "closing an HTTP connection that does not read its response, whose memory others wait for");
+                return Ok(());
             }
             () = activity.told_to_leave() => {
                 if activity.is_idle() {

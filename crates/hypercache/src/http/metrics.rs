@@ -31,6 +31,7 @@ pub(crate) fn response(server: &Server) -> Response<Body> {
     write_operations(&mut text, &figures.commands);
     write_commands(&mut text, &figures.commands);
     write_cluster(&mut text, &figures);
+    write_losses(&mut text, &figures);
     write_syncs(&mut text, &figures);
     write_raft(&mut text, &server.admin.raft_figures());
     write_gossip(&mut text, &server.admin.gossip_figures());
@@ -58,7 +59,13 @@ fn write_overview(text: &mut Text, server: &Server, figures: &Figures) {
         "Limit of the memory that this node takes (maxmemory); 0: none.",
         memory.maxmemory,
     );
-    // What eviction compares: clients' buffers and replication count as well.
+    text.one(
+        "hypercache_memory_in_transit_bytes",
+        gauge,
+        "Requests, replies and records on their way; no key is evicted for them.",
+        memory.in_transit,
+    );
+    // Clients' buffers and replication count as well.
     let pressure = ratio(memory.used.saturating_sub(memory.startup), memory.maxmemory);
     text.real(
         "hypercache_memory_pressure",
@@ -104,6 +111,12 @@ fn write_traffic(text: &mut Text, figures: &Figures) {
     let (clients, stats) = (&figures.info.clients, &figures.info.stats);
     let counter = Kind::Counter;
     text.one("hypercache_connections", Kind::Gauge, "RESP connections open now.", clients.connected);
+    text.one(
+        "hypercache_evicted_clients_total",
+        counter,
+        "Clients disconnected because memory in transit was short.",
+        stats.evicted_clients,
+    );
     text.one("hypercache_connections_max", Kind::Gauge, "Limit of RESP connections.", clients.maxclients);
     text.one(
         "hypercache_connections_total",
@@ -277,6 +290,28 @@ fn write_histogram(text: &mut Text, name: &str, labels: &[(&str, &str)], command
     text.sample(&bucket, &labels_inf, total);
     text.sample_real(&format!("{name}_sum"), labels, command.nanos as f64 / NANOS);
     text.sample(&format!("{name}_count"), labels, total);
+}
+
+fn write_losses(text: &mut Text, figures: &Figures) {
+    let own = &figures.info.hypercache;
+    text.one(
+        "hypercache_last_copies_lost_total",
+        Kind::Counter,
+        "Partitions that were seen to lose their last in-sync copy.",
+        own.last_copies_lost,
+    );
+    text.one(
+        "hypercache_older_copies_discarded_total",
+        Kind::Counter,
+        "Older copies dropped because their partitions began empty.",
+        own.older_copies_discarded,
+    );
+    text.one(
+        "hypercache_partitions_lost",
+        Kind::Gauge,
+        "Partitions without an in-sync copy that wait for one.",
+        own.partitions_lost,
+    );
 }
 
 fn write_cluster(text: &mut Text, figures: &Figures) {

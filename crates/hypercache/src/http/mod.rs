@@ -38,6 +38,7 @@ mod node_backend;
 mod page;
 mod places;
 mod respond;
+mod room;
 mod service;
 mod stream;
 mod top_keys;

@@ -5,7 +5,7 @@ use super::backend::{Backend, Place, Respond};
 use super::figures::{CommandFigures, Figures, FilterFigures, Lag};
 use commands::acl::{Refused, User};
 use node::stats::{Counter, bound_of};
-use node::{Call, Shared, Words};
+use node::{Call, Reservation, Shared, Waker, Words};
 use protocol::Version;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -28,6 +28,15 @@ impl NodeBackend {
     /// Commands go to the workers in turn, or are refused if the node is a witness.
     pub fn new(shared: Arc<Shared>, is_witness: bool) -> NodeBackend {
         NodeBackend { shared, next_worker: AtomicUsize::new(0), is_witness }
+    }
+
+    fn post(&self, user: &Arc<User>, words: &[&[u8]], has_room: bool, respond: Respond) {
+        if self.is_witness {
+            return respond(WITNESS.to_vec());
+        }
+        let worker = self.next_worker.fetch_add(1, Ordering::Relaxed);
+        let (user, words) = (Some(Arc::clone(user)), Words::copy_of(words));
+        self.shared.call(worker, Call { user, db: DB, version: Version::Resp2, words, has_room, respond });
     }
 
     fn commands(&self) -> Vec<CommandFigures> {
@@ -77,12 +86,15 @@ impl Backend for NodeBackend {
     }
 
     fn call(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
-        if self.is_witness {
-            return respond(WITNESS.to_vec());
-        }
-        let worker = self.next_worker.fetch_add(1, Ordering::Relaxed);
-        let (user, words) = (Some(Arc::clone(user)), Words::copy_of(words));
-        self.shared.call(worker, Call { user, db: DB, version: Version::Resp2, words, respond });
+        self.post(user, words, false, respond);
+    }
+
+    fn call_with_room(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
+        self.post(user, words, true, respond);
+    }
+
+    fn reserve(&self, bytes: u64, waker: Waker) -> Option<Reservation> {
+        self.shared.reserve(bytes, || waker)
     }
 
     fn figures(&self) -> Figures {

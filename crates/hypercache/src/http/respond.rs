@@ -1,6 +1,7 @@
 //! Responses and their bodies.
 
 use super::connection::{Activity, Busy};
+use super::room::Room;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
@@ -28,6 +29,8 @@ pub(crate) enum Body {
         rest: Bytes,
         /// Told of every piece, so that the connection is not taken for idle.
         activity: Option<Arc<Activity>>,
+        /// Its share of the memory in transit.
+        room: Option<Arc<Room>>,
     },
     /// Event by event, until the sender is gone.
     Stream {
@@ -42,15 +45,24 @@ impl Body {
     fn of(bytes: Bytes) -> Body {
         match bytes.len() {
             ..=PIECE_BYTES => Body::Whole(Full::new(bytes)),
-            _ => Body::Long { rest: bytes, activity: None },
+            _ => Body::Long { rest: bytes, activity: None, room: None },
         }
     }
 
     /// Says on which connection it leaves.
     #[inline]
     pub(crate) fn follow(&mut self, connection: &Arc<Activity>) {
-        if let Body::Long { activity, .. } = self {
+        if let Body::Long { activity, room, .. } = self {
             *activity = Some(Arc::clone(connection));
+            room.iter().for_each(|room| connection.holds(room));
+        }
+    }
+
+    /// Keeps `granted` until the body has left.
+    #[inline]
+    pub(crate) fn hold(&mut self, granted: Option<Room>) {
+        if let Body::Long { room, .. } = self {
+            *room = granted.map(Arc::new);
         }
     }
 }
@@ -66,7 +78,7 @@ impl HttpBody for Body {
         match self.get_mut() {
             Body::Whole(whole) => Pin::new(whole).poll_frame(cx),
             Body::Long { rest, .. } if rest.is_empty() => Poll::Ready(None),
-            Body::Long { rest, activity } => {
+            Body::Long { rest, activity, .. } => {
                 activity.iter().for_each(|activity| activity.progressed());
                 Poll::Ready(Some(Ok(Frame::data(rest.split_to(rest.len().min(PIECE_BYTES))))))
             }

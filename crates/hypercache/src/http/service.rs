@@ -3,6 +3,7 @@
 use super::connection::Activity;
 use super::failure::Failure;
 use super::respond::Body;
+use super::room::Room;
 use super::top_keys::By;
 use super::{Server, admin, auth, body, cache, correlation, filters, metrics, stream, top_keys};
 use hyper::body::Incoming;
@@ -104,17 +105,20 @@ impl<'a> Route<'a> {
 pub(crate) async fn handle(
     server: &Arc<Server>,
     activity: &Arc<Activity>,
-    request: Request<Incoming>,
+    mut request: Request<Incoming>,
 ) -> Response<Body> {
     let busy = activity.begin();
     let correlation = server.correlations.id_of(request.headers());
     let mut response = match answer_now(server, activity, &request) {
-        Some(response) => {
+        Ok(response) => {
             log(server, &correlation, request.method(), request.uri(), response.status());
             response
         }
-        None => {
+        Err(room) => {
             let (method, uri) = (request.method().clone(), request.uri().clone());
+            if let Some(room) = room {
+                request.extensions_mut().insert(room);
+            }
             let mut request = Some(request);
             let response = match dispatch(server, activity, &correlation, &mut request).await {
                 Ok(response) => response,
@@ -139,12 +143,16 @@ pub(crate) async fn handle(
 
 /// The hot route: a read of a key that lives here.
 #[inline]
-fn answer_now(server: &Server, activity: &Activity, request: &Request<Incoming>) -> Option<Response<Body>> {
+fn answer_now(
+    server: &Server,
+    activity: &Activity,
+    request: &Request<Incoming>,
+) -> Result<Response<Body>, Option<Room>> {
     if request.method() != Method::GET || server.gate.refuses(activity.peer) {
-        return None;
+        return Err(None);
     }
-    let key = request.uri().path().strip_prefix(CACHE)?;
-    let user = auth::user_of(server, request.headers())?;
+    let key = request.uri().path().strip_prefix(CACHE).ok_or(None)?;
+    let user = auth::user_of(server, request.headers()).ok_or(None)?;
     cache::get_now(server, &user, key)
 }
 
