@@ -8,6 +8,7 @@
 use libmimalloc_sys as ffi;
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{CStr, c_char, c_long, c_void};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stdx::allocator::{CLASSED_BYTES_MAX, class_bytes};
 
@@ -15,6 +16,12 @@ use stdx::allocator::{CLASSED_BYTES_MAX, class_bytes};
 const REPORT_BYTES: usize = 16 * 1024;
 /// `mi_option_purge_delay` of mimalloc.h, which the binding does not name.
 const PURGE_DELAY: ffi::mi_option_t = 15;
+
+/// From this size on a block is large: a request or a value of its own.
+const LARGE_BYTES: usize = 4 * 1024 * 1024;
+
+/// Whether the pages of a large block go back to the system as it is freed.
+static RELEASES_LARGE: AtomicBool = AtomicBool::new(false);
 
 /// The allocator.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +62,11 @@ unsafe impl GlobalAlloc for Mimalloc {
     }
 
     #[inline]
-    unsafe fn dealloc(&self, pointer: *mut u8, _layout: Layout) {
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        if layout.size() >= LARGE_BYTES {
+            // SAFETY: the caller owns the block, and gives up what is in it.
+            unsafe { release(pointer, layout.size()) };
+        }
         // SAFETY: the caller gives back a block of this allocator, once.
         unsafe { ffi::mi_free(pointer.cast::<c_void>()) };
     }
@@ -83,6 +94,32 @@ unsafe impl GlobalAlloc for Mimalloc {
             }
         }
     }
+}
+
+/// Gives the whole pages of a block back to the system, if that is wanted now.
+///
+/// # Safety
+/// The caller owns the block, and does not need its contents.
+#[cold]
+unsafe fn release(block: *mut u8, size: usize) {
+    // The largest page of any platform that Linux runs this on.
+    const PAGE_BYTES: usize = 64 * 1024;
+    if RELEASES_LARGE.load(Ordering::Relaxed) {
+        let skipped = block.align_offset(PAGE_BYTES);
+        // SAFETY: the range lies within the block, and stays mapped. If the call fails, the allocator purges it later.
+        unsafe {
+            libc::madvise(
+                block.add(skipped).cast(),
+                (size - skipped) / PAGE_BYTES * PAGE_BYTES,
+                libc::MADV_DONTNEED,
+            )
+        };
+    }
+}
+
+/// Says whether memory is so short that large blocks are not kept for reuse: a few of them come and go between two purges.
+pub(crate) fn release_large_blocks(at_once: bool) {
+    RELEASES_LARGE.store(at_once, Ordering::Relaxed);
 }
 
 /// Gives back to the system what the calling thread holds free, and the pages that no thread holds.

@@ -165,7 +165,9 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
         max_body: config.http_max_body,
         is_local: !config.is_exposed(),
     };
-    let _memory_thread = MemoryThread::start(allocator, !config.disable_thp);
+    let limited = Arc::clone(&shared);
+    let _memory_thread =
+        MemoryThread::start(allocator, !config.disable_thp, move || limited.limits().memory_bytes_max);
     http_runtime.spawn(look_for_big_keys(Arc::clone(&shared)));
     let (close_http, http_closes) = watch::channel(false);
     let secured = serve_tls(tls.as_ref(), bound.over_tls, &http_runtime, threads.handle(), &http_closes);
