@@ -229,4 +229,19 @@ pub const BUGS: &[Bug] = &[
         what: "a copy of a partition has changes of open transactions",
         seed: Some(26),
     },
+    Bug {
+        name: "drop-the-slow-replica",
+        what: "the only replica is dropped because it is busy",
+        seed: Some(1),
+    },
+    Bug {
+        name: "purge-before-the-snapshot",
+        what: "the Raft log is purged on disk before the snapshot that covers it is stored",
+        seed: Some(77),
+    },
+    Bug {
+        name: "stop-the-clock-in-suspend",
+        what: "a lease does not run out while its machine is suspended",
+        seed: Some(23),
+    },
 ];

@@ -259,7 +259,7 @@ impl World {
     /// Hands the node what the client has written; one that is stopped reads it later.
     fn write(&mut self, number: usize) {
         let Some(connection) = &mut self.clients.sessions[number].connection else { return };
-        if !self.machines[connection.place.node].is_paused {
+        if !self.machines[connection.place.node].is_paused() {
             let (place, key, bytes) = connection.take_outgoing();
             self.deliver(place, key, bytes);
         }

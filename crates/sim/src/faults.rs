@@ -5,7 +5,7 @@
 //! everything it holds has been well for a while: one loss at a time, as the promise says. That replica may be cut off or stopped at
 //! once afterwards. Where data is kept on disk, and acknowledged once it is there, all may be killed at once.
 
-use crate::machine::Machine;
+use crate::machine::{Machine, Standstill};
 use crate::world::{Event, World};
 use std::time::Duration;
 use stdx::Wall;
@@ -26,6 +26,9 @@ const RATES_PPM: (u64, u64) = (960_000, 1_040_000);
 const DELAY_BAD: Duration = Duration::from_millis(40);
 /// What a node is sent is this late when the way to it is bad: a lease arrives, but only just.
 const LATE_MS: (u64, u64) = (120, 120);
+
+/// A process dies within so many writes of its Raft log.
+const RAFT_WRITES_MAX: u64 = 6;
 
 /// A kind of fault, or of relief.
 #[derive(Clone, Copy, Debug)]
@@ -146,7 +149,11 @@ impl World {
             Fault::Blackout if self.setup.keeps => (0..self.machines.len()).for_each(|node| self.kill(node)),
             Fault::Blackout => {}
             Fault::Leave => self.leave(a),
-            Fault::Start => self.start_missing(1),
+            Fault::Start => {
+                let missing = self.machines.iter().position(|machine| machine.process.is_none());
+                self.start_missing(1);
+                self.plan_raft_crash(missing.unwrap_or(a));
+            }
             Fault::Calm => self.calm(),
         }
         self.forget_wiped();
@@ -155,11 +162,18 @@ impl World {
         self.plan_burst_before(self.now + pause);
     }
 
+    /// The process may die at one of the next writes of its Raft log; one that has just started installs a snapshot there.
+    fn plan_raft_crash(&mut self, node: usize) {
+        if self.setup.crashes_in_raft && self.machines[node].process.is_some() && self.random.chance(0.5) {
+            self.machines[node].raft_log.plan_crash(Some(self.random.below(2 * RAFT_WRITES_MAX)));
+        }
+    }
+
     fn any_node(&mut self) -> usize {
         self.random.below(self.machines.len() as u64) as usize
     }
 
-    fn trouble(&mut self, node: usize) {
+    pub(crate) fn trouble(&mut self, node: usize) {
         self.machines[node].troubled_at = Some(self.now);
     }
 
@@ -189,11 +203,14 @@ impl World {
         }
     }
 
-    /// Stops a process for a while, as SIGSTOP or a paused virtual machine does.
+    /// Stops a process for a while, as SIGSTOP, a suspend or a long command does.
     pub(crate) fn stop(&mut self, node: usize) {
+        const KINDS: [Standstill; 3] = [Standstill::Stopped, Standstill::Suspended, Standstill::Busy];
         if self.machines[node].awake().is_some() {
             self.trouble(node);
-            self.pause(node);
+            let why = if self.setup.has_slow_nodes { KINDS[self.random.below(3) as usize] } else { KINDS[0] };
+            self.tell(&format!("node {node}: {why:?}"));
+            self.pause(node, why);
         }
     }
 
@@ -245,7 +262,7 @@ impl World {
         }
     }
 
-    fn is_safe_elsewhere(&self, node: usize) -> bool {
+    pub(crate) fn is_safe_elsewhere(&self, node: usize) -> bool {
         if !self.setup.keeps {
             return self.has_well_heirs(node);
         }
@@ -281,7 +298,7 @@ impl World {
             runs && was_well(machine)
                 && machine.id == *node
                 && self.weather.lateness(other).is_zero()
-                && !machine.is_paused
+                && !machine.is_paused()
                 && (0..self.machines.len()).all(|peer| !self.is_apart(other, peer))
         };
         let me = self.machines[node].id;
@@ -325,7 +342,8 @@ impl World {
                     self.weather.mend(a, b);
                 }
             }
-            if self.machines[a].is_paused {
+            self.machines[a].raft_log.plan_crash(None);
+            if self.machines[a].is_paused() {
                 self.trouble(a);
                 self.resume(a);
             }

@@ -25,12 +25,12 @@
 //!
 //! # Left out
 //!
-//! Threads that run at once: turns of workers follow each other. Snapshots of data on disk. Suspended machines whose clocks stand
-//! still, which leases do not survive.
+//! Threads that run at once: turns of workers follow each other. Snapshots of data on disk. Limits of memory.
 
 #![cfg(feature = "simulator")]
 
 mod bugs;
+mod busy;
 mod clients;
 mod connection;
 mod counters;
@@ -42,6 +42,7 @@ mod machine;
 mod multi_key;
 mod platform;
 mod post;
+mod raft_disk;
 mod run;
 mod scale;
 mod setup;

@@ -159,7 +159,7 @@ impl World {
         if !end.is_open {
             return;
         }
-        if self.weather.is_cut(from, place.node) || self.machines[place.node].is_paused {
+        if self.weather.is_cut(from, place.node) || self.machines[place.node].is_paused() {
             return self.plan(self.now + BLOCKED_LOOK, Event::Arrive { link: number, side });
         }
         let Some((_, bytes)) = end.inbox.pop_front() else { return };
@@ -176,7 +176,7 @@ impl World {
         let Some(link) = self.links.links.get_mut(&number) else { return };
         let end = &mut link.ends[side];
         let (place, key) = (end.place, end.key);
-        if self.machines[place.node].is_paused {
+        if self.machines[place.node].is_paused() {
             return self.plan(self.now + BLOCKED_LOOK, Event::Notice { link: number, side });
         }
         let was_open = std::mem::replace(&mut end.is_open, false);

@@ -5,13 +5,14 @@
 
 use crate::platform::SimPlatform;
 use crate::post::{Line, Outbox};
+use crate::raft_disk::RaftDisk;
 use crate::setup::Setup;
-use cluster::raft::MemoryDisk;
+use cluster::raft::RaftConfig;
 use hypercache::config::Config;
 use hypercache::control::simulated::Surroundings;
 use hypercache::control::{Addresses, Control};
 use hypercache::persist::simulated::SimulatedLog;
-use node::{NodeConfig, Shared, Worker};
+use node::{Limits, NodeConfig, Shared, Worker};
 use persistence::sim::{Image, Replay, SimDisk};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -30,6 +31,22 @@ const STANDSTILL: Duration = Duration::from_millis(20);
 /// Ids of one machine are so far apart.
 const MACHINES_MAX: u64 = 1_024;
 
+/// Entries between snapshots where processes crash in Raft.
+const SNAPSHOT_ENTRIES: u64 = 6;
+/// Bytes of a piece where small things travel in pieces.
+const PIECE_BYTES: usize = 8;
+
+/// Why workers stand still.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Standstill {
+    /// The process is stopped: it runs nothing and hears nothing.
+    Stopped,
+    /// The machine is suspended: as if stopped, and timers do not notice that time has passed.
+    Suspended,
+    /// A long command runs. The control plane goes on.
+    Busy,
+}
+
 /// A machine.
 pub(crate) struct Machine {
     pub(crate) id: NodeId,
@@ -38,7 +55,7 @@ pub(crate) struct Machine {
     /// A moment by the simulation's time and by this machine's clock, and how fast that runs since, in parts per million.
     anchor: (Mono, Mono),
     rate_ppm: u64,
-    raft_log: Arc<MemoryDisk>,
+    pub(crate) raft_log: Arc<RaftDisk>,
     /// What is kept of the data, and what it was when the process started.
     disk: SimDisk,
     disk_before: SimDisk,
@@ -47,8 +64,8 @@ pub(crate) struct Machine {
     /// Processes started so far: the incarnation of the present one.
     starts: u64,
     pub(crate) process: Option<Process>,
-    /// The process is stopped: it runs nothing and hears nothing.
-    pub(crate) is_paused: bool,
+    /// Why the workers of the process stand still, and since when by the simulation's time.
+    standstill: Option<(Standstill, Mono)>,
     /// When a fault last concerned it.
     pub(crate) troubled_at: Option<Mono>,
 }
@@ -106,15 +123,22 @@ impl Machine {
             disks_lost: 0,
             starts: 0,
             process: None,
-            is_paused: false,
+            standstill: None,
             troubled_at: None,
         }
     }
 
+    /// What the machine's clock shows at `now`.
+    fn local(&self, now: Mono) -> Mono {
+        let now = self.clock_stopped_at().unwrap_or(now);
+        let passed =
+            u128::from(now.0.saturating_sub(self.anchor.0.0)) * u128::from(self.rate_ppm) / 1_000_000;
+        self.anchor.1 + Duration::from_nanos(u64::try_from(passed).expect("short simulations"))
+    }
+
     /// Sets the machine's clock to what it shows at `now`.
     pub(crate) fn tell_time(&self, now: Mono) -> Mono {
-        let passed = u128::from(now.0 - self.anchor.0.0) * u128::from(self.rate_ppm) / 1_000_000;
-        let local = self.anchor.1 + Duration::from_nanos(u64::try_from(passed).expect("short simulations"));
+        let local = self.local(now);
         self.clock.advance(local.since(self.clock.mono()));
         local
     }
@@ -125,6 +149,36 @@ impl Machine {
         let at =
             self.anchor.0.0 + u64::try_from(ahead / u128::from(self.rate_ppm)).expect("short simulations");
         Mono(at.max(now.0 + 10_000))
+    }
+
+    fn clock_stopped_at(&self) -> Option<Mono> {
+        let (why, since) = self.standstill?;
+        (why == Standstill::Suspended && planted("stop-the-clock-in-suspend")).then_some(since)
+    }
+
+    /// Whether its workers stand still.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.standstill.is_some()
+    }
+
+    pub(crate) fn runs_control(&self) -> bool {
+        self.standstill.is_none_or(|(why, _)| why == Standstill::Busy)
+    }
+
+    pub(crate) fn pause(&mut self, why: Standstill, now: Mono) {
+        self.standstill = Some((why, now));
+    }
+
+    pub(crate) fn resume(&mut self, now: Mono) {
+        let before = self.standstill.map(|(why, since)| (why, self.local(since)));
+        if self.clock_stopped_at().is_some() {
+            self.anchor = (now, self.tell_time(now));
+        }
+        self.standstill = None;
+        let local = self.tell_time(now);
+        if let (Some((Standstill::Suspended, since)), Some(process)) = (before, &mut self.process) {
+            process.began.1 = process.began.1 + local.since(since);
+        }
     }
 
     /// Sets the wall clock.
@@ -141,7 +195,8 @@ impl Machine {
     /// The process ends, and perhaps the machine with it: then anything that was not durable may be lost.
     pub(crate) fn crash(&mut self, random: &mut Random) {
         self.process = None;
-        self.is_paused = false;
+        self.standstill = None;
+        self.raft_log.reset();
         let image = Image::ALL[random.below(Image::ALL.len() as u64) as usize];
         let mut replay = Replay::from(&self.disk_before, &self.disk);
         while replay.step() {}
@@ -169,7 +224,7 @@ impl Machine {
             forward_timeout: setup.forward_timeout,
             resp_port: addresses(self.index).resp.port(),
         };
-        let platform = Arc::new(SimPlatform::default());
+        let platform = Arc::new(platform(setup));
         let shared = Shared::new(config, self.clock.clone(), Arc::clone(&platform) as _, HASH_KEY);
         self.disk_before = self.disk.copy();
         let (log, recovered) = if setup.keeps {
@@ -197,8 +252,9 @@ impl Machine {
             new_cluster_id: setup.seed | 1,
             exit: Arc::clone(&exit),
         };
-        let starting = Control::start_simulated(surroundings, Arc::clone(&shared));
-        let control = runtime.block_on(starting).expect("the log is its own");
+        let starting =
+            Control::start_simulated_with(surroundings, Arc::clone(&shared), |raft| adjust(raft, setup));
+        let control = runtime.block_on(starting).expect("a crash leaves a Raft log that starts");
         let exited = flag_when_notified(&runtime, exit);
         let called: Vec<Arc<AtomicBool>> = (0..setup.workers).map(|_| Arc::default()).collect();
         for (worker, flag) in called.iter().enumerate() {
@@ -247,7 +303,21 @@ impl Machine {
 
     /// The process, if it runs and is not stopped.
     pub(crate) fn awake(&mut self) -> Option<&mut Process> {
-        self.process.as_mut().filter(|_| !self.is_paused)
+        self.process.as_mut().filter(|_| self.standstill.is_none())
+    }
+}
+
+fn platform(setup: &Setup) -> SimPlatform {
+    let mut limits = Limits::default();
+    if setup.sends_pieces {
+        limits.piece_bytes = PIECE_BYTES;
+    }
+    SimPlatform { limits, ..SimPlatform::default() }
+}
+
+fn adjust(raft: &mut RaftConfig, setup: &Setup) {
+    if setup.crashes_in_raft {
+        raft.snapshot_entries = SNAPSHOT_ENTRIES;
     }
 }
 

@@ -141,7 +141,7 @@ impl World {
             clients.write(number, &pipeline, self.now);
         }
         if let Some(connection) = &mut clients.sessions[number].connection
-            && !self.machines[client.node].is_paused
+            && !self.machines[client.node].is_paused()
         {
             let (place, key, bytes) = connection.take_outgoing();
             let is_request = !bytes.is_empty();

@@ -11,6 +11,7 @@ use stdx::NodeId;
 pub(crate) struct SimPlatform {
     /// Changes of users and libraries that clients have asked for, until the control plane runs.
     pub(crate) proposals: Mutex<Vec<(MapCommand, ProposalAnswer)>>,
+    pub(crate) limits: Limits,
 }
 
 impl Platform for SimPlatform {
@@ -32,7 +33,7 @@ impl Platform for SimPlatform {
     }
 
     fn limits(&self) -> Limits {
-        Limits::default()
+        self.limits
     }
 
     fn complete_info(&self, _info: &mut InfoData) {}

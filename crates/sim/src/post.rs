@@ -144,7 +144,7 @@ impl World {
         let (arriving, waiting): (Vec<_>, Vec<_>) = all.into_iter().partition(|parcel| {
             parcel.due <= now
                 && !self.weather.is_cut(parcel.from, parcel.to)
-                && !self.machines[parcel.to].is_paused
+                && self.machines[parcel.to].runs_control()
         });
         self.post.under_way = waiting;
         self.post.under_way.retain(|parcel| now.since(parcel.sent) < KEPT_MAX);

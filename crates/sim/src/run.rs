@@ -83,6 +83,9 @@ fn phases(world: &mut World) -> Result<(), String> {
     }
     world.begin_clients();
     world.begin_multi_key_clients(ANSWERS_WITHIN)?;
+    if world.setup.has_slow_nodes {
+        world.kill_beside_a_busy_node(FIRST_NODES);
+    }
     world.begin_faults();
     world.until(world.setup.trouble, |_| false);
     world.makes_faults = false;

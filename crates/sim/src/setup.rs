@@ -28,6 +28,12 @@ pub struct Setup {
     pub forward_timeout: Duration,
     /// Nodes keep what they have on disk, and acknowledge nothing before it is there.
     pub keeps: bool,
+    /// The run begins with a long command at one node and the death of another, and later stops may be long commands or suspends.
+    pub has_slow_nodes: bool,
+    /// Raft groups take a snapshot every few entries, and processes die at writes of their Raft logs.
+    pub crashes_in_raft: bool,
+    /// Requests, replies and records of more than a few bytes travel in pieces.
+    pub sends_pieces: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
     pub one_slot_share: f64,
     /// The chronicle lists every operation of every client too.
@@ -38,6 +44,7 @@ impl Setup {
     /// The run that a campaign makes of `seed`, with at most `nodes` machines.
     pub fn of_seed(seed: u64, nodes: usize) -> Setup {
         let drawn = stdx::hash::mix64(seed ^ 0x5e_ed);
+        let more = stdx::hash::mix64(drawn);
         let spread = (nodes.max(3) - 3) as u64 + 1;
         Setup {
             seed,
@@ -51,6 +58,9 @@ impl Setup {
             trouble: Duration::from_secs(5),
             forward_timeout: Duration::from_millis(600),
             keeps: (drawn >> 32).is_multiple_of(4),
+            has_slow_nodes: more.is_multiple_of(3),
+            crashes_in_raft: (more >> 16).is_multiple_of(3),
+            sends_pieces: (more >> 32).is_multiple_of(4),
             one_slot_share: 0.1,
             traces: false,
         }

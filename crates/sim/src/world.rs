@@ -6,7 +6,7 @@
 use crate::clients::Clients;
 use crate::invariants::Witness;
 use crate::links::Links;
-use crate::machine::Machine;
+use crate::machine::{Machine, Standstill};
 use crate::multi_key::MultiKeyClients;
 use crate::post::Post;
 use crate::setup::Setup;
@@ -253,12 +253,18 @@ impl World {
         self.deliver_post();
         for node in 0..self.machines.len() {
             let local = self.machines[node].tell_time(self.now);
-            let Some(process) = self.machines[node].awake() else { continue };
+            let machine = &self.machines[node];
+            let Some(process) = machine.process.as_ref().filter(|_| machine.runs_control()) else { continue };
+            machine.raft_log.allow_crash(machine.raft_log.is_crash_planned() && self.is_safe_elsewhere(node));
             process.run(local);
-            let has_exited = process.has_exited();
+            let (has_exited, has_crashed) = (process.has_exited(), machine.raft_log.has_crashed());
             self.collect_post();
             self.call_workers(node);
-            if has_exited {
+            if has_crashed {
+                self.trouble(node);
+                self.crashes += 1;
+            }
+            if has_exited || has_crashed {
                 self.end_process(node);
             }
         }
@@ -306,8 +312,8 @@ impl World {
         self.lose_multi_key_clients(node);
     }
 
-    /// Stops a node's process. Some of its workers have just looked at the clock then, and will read what arrives meanwhile.
-    pub(crate) fn pause(&mut self, node: usize) {
+    /// Stops a node's workers. Some of its workers have just looked at the clock then, and will read what arrives meanwhile.
+    pub(crate) fn pause(&mut self, node: usize, why: Standstill) {
         self.machines[node].tell_time(self.now);
         if let Some(process) = self.machines[node].awake() {
             for (worker, mid_turn) in process.workers.iter_mut().zip(&mut process.mid_turn) {
@@ -317,12 +323,12 @@ impl World {
                 }
             }
         }
-        self.machines[node].is_paused = true;
+        self.machines[node].pause(why, self.now);
     }
 
     /// Lets a node's process go on where it was stopped.
     pub(crate) fn resume(&mut self, node: usize) {
-        self.machines[node].is_paused = false;
+        self.machines[node].resume(self.now);
         let Some(process) = &mut self.machines[node].process else { return };
         let (incarnation, mid_turn) = (process.incarnation, std::mem::take(&mut process.mid_turn));
         process.mid_turn = vec![false; mid_turn.len()];
@@ -355,6 +361,7 @@ fn take_output(worker: &mut Worker) -> (Output, Output) {
         match flush {
             Flush::Link(key) => {
                 let bytes = worker.link_output(key).map(std::mem::take).unwrap_or_default();
+                worker.trim_link(key);
                 let closes = worker.is_link_closing(key);
                 if closes {
                     worker.link_closed(key);
@@ -363,6 +370,7 @@ fn take_output(worker: &mut Worker) -> (Output, Output) {
             }
             Flush::Connection(key) => {
                 let bytes = worker.output(key).map(std::mem::take).unwrap_or_default();
+                worker.trim(key);
                 let closes = worker.is_closing(key);
                 if closes {
                     worker.closed(key);

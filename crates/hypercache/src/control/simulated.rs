@@ -6,7 +6,7 @@
 
 use crate::io::Connection;
 use cluster::gossip::Identity;
-use cluster::raft::{LogDisk, RaftHandle};
+use cluster::raft::{LogDisk, RaftConfig, RaftHandle};
 use node::{LinkPeer, Shared};
 use std::io;
 use std::net::SocketAddr;
@@ -71,6 +71,18 @@ impl Control {
         surroundings: Surroundings<'_>,
         shared: Arc<Shared>,
     ) -> Result<Control, ControlError> {
+        Control::start_simulated_with(surroundings, shared, |_| {}).await
+    }
+
+    /// The same, with other settings of the Raft group than directives can give.
+    ///
+    /// # Errors
+    /// When the Raft group cannot start on what its log holds.
+    pub async fn start_simulated_with(
+        surroundings: Surroundings<'_>,
+        shared: Arc<Shared>,
+        adjust: impl FnOnce(&mut RaftConfig),
+    ) -> Result<Control, ControlError> {
         let Surroundings { config, process, addresses, recovered, raft_log, wire, .. } = surroundings;
         let plane: Arc<dyn Plane> = Arc::new(NodePlane::new(shared));
         let clock = plane.clock();
@@ -84,8 +96,9 @@ impl Control {
         });
         let view = gossip::View::fixed(known.collect());
         let transport = Transport::new(me.node, peers.clone(), view.clone());
-        let raft =
-            RaftHandle::start(raft_config(config, me.node, &clock), raft_log, Arc::clone(&transport)).await;
+        let mut settings = raft_config(config, me.node, &clock);
+        adjust(&mut settings);
+        let raft = RaftHandle::start(settings, raft_log, Arc::clone(&transport)).await;
         let (gossip_commands, mut commands) = mpsc::channel(GOSSIP_COMMANDS_MAX);
         let core = Core::new(Parts {
             settings: Settings {
