@@ -9,7 +9,7 @@ use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const HEADERS_MAX: usize = 100;
-const BODY_MAX: usize = 16 * 1024 * 1024;
+const BODY_MAX: usize = 64 * 1024 * 1024;
 
 /// RFC 3986 unreserved characters stay; every other byte of a key is escaped.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

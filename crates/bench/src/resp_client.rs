@@ -69,6 +69,17 @@ impl RespClient {
         self.receive()
     }
 
+    /// Sends a command that answers with a count.
+    ///
+    /// # Errors
+    /// Those of the connection, and any other reply.
+    pub(crate) fn count<A: AsRef<[u8]>>(&mut self, arguments: &[A]) -> crate::Result<u64> {
+        match self.command(arguments)? {
+            Reply::Integer(number) => Ok(u64::try_from(number)?),
+            other => Err(format!("{other:?} is no count").into()),
+        }
+    }
+
     /// A number of a section of INFO.
     ///
     /// # Errors

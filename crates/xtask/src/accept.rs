@@ -28,6 +28,8 @@ const CAMPAIGNS: &[&str] = &[
     "pause",
     "isolated",
     "severed",
+    "slow",
+    "memory-mixed",
     "nemesis",
     "migration",
     "false-failovers",

@@ -21,8 +21,9 @@ const FILLING_KEYS: u64 = 170_000;
 const RECENT_KEYS: u64 = 30_000;
 /// Enough for a fail-over and all copies.
 const COPYING_TIME: Duration = Duration::from_secs(4);
-/// The leeway of a node that takes copies, and 16 partitions under way.
-const OVERFULL_PERCENT_MAX: f64 = 120.0;
+/// The leeway of a node that takes copies, and what is in transit.
+const OVERFULL_PERCENT_MAX: f64 = 103.0;
+const RESIDENT_PERCENT_MAX: f64 = 130.0;
 
 /// Once as a cache, and once where nothing may be evicted.
 pub(crate) fn run(context: &Context) -> Result<Report> {
@@ -45,21 +46,24 @@ fn evicting(context: &Context, report: &mut Report) -> Result<()> {
     report.exactly("allkeys-lru: writes refused", write(&mut client, FILLING_KEYS..end)?, 0);
     let recent: Vec<String> =
         ["EXISTS".to_owned()].into_iter().chain((end - RECENT_KEYS..end).map(key)).collect();
-    report.exactly("allkeys-lru: latest keys that are there", count(&mut client, &recent)?, RECENT_KEYS);
+    report.exactly("allkeys-lru: latest keys that are there", client.count(&recent)?, RECENT_KEYS);
     Ok(())
 }
 
 fn not_evicting(context: &Context, report: &mut Report) -> Result<()> {
     let (mut cluster, mut client) = filled(context, "noeviction")?;
-    let keys = count(&mut client, &["DBSIZE"])?;
+    let keys = client.count(&["DBSIZE"])?;
     cluster.nodes[2].kill()?;
     sleep(COPYING_TIME);
     let used = client.figure("memory", "used_memory")? - client.figure("memory", "used_memory_startup")?;
     let percent = used as f64 * 100.0 / LIMIT_BYTES as f64;
     report.at_most("noeviction: a survivor's memory, of maxmemory", percent, OVERFULL_PERCENT_MAX, "%");
+    let resident = cluster.nodes[0].resident_bytes()?.max(cluster.nodes[1].resident_bytes()?);
+    let percent = resident as f64 * 100.0 / LIMIT_BYTES as f64;
+    report.at_most("noeviction: resident", percent, RESIDENT_PERCENT_MAX, "%");
     cluster.nodes[2].start()?;
     cluster.wait_settled(NODES, FORM_TIMEOUT)?;
-    report.exactly("noeviction: keys once the node is back", count(&mut client, &["DBSIZE"])?, keys);
+    report.exactly("noeviction: keys once the node is back", client.count(&["DBSIZE"])?, keys);
     Ok(())
 }
 
@@ -89,13 +93,6 @@ fn write(client: &mut RespClient, numbers: Range<u64>) -> Result<u64> {
         }
     }
     Ok(refused)
-}
-
-fn count(client: &mut RespClient, command: &[impl AsRef<[u8]>]) -> Result<u64> {
-    match client.command(command)? {
-        Reply::Integer(number) => Ok(u64::try_from(number)?),
-        other => Err(format!("keys were counted as {other:?}").into()),
-    }
 }
 
 fn connect(node: &Node) -> Result<RespClient> {

@@ -19,6 +19,8 @@ mod kill;
 mod latency;
 mod lua;
 mod malformed;
+mod memory;
+mod messages;
 mod migration;
 mod nemesis;
 mod pause;
@@ -26,6 +28,7 @@ mod redis_benchmark;
 mod redis_tests;
 mod restart;
 mod severed;
+mod slow;
 mod transactions;
 mod upgrade;
 
@@ -67,6 +70,12 @@ pub(crate) const LINES: &[Line] = &[
         what: "invalidations and keyspace events at one node of changes through the others",
         run: events::run,
     },
+    Line { name: "slow", what: "kill -9 of one node while another runs a long command", run: slow::run },
+    Line {
+        name: "messages",
+        what: "published messages while a node restarts, dies or pauses",
+        run: messages::run,
+    },
     Line { name: "pause", what: "a stopped primary goes on after others took over", run: pause::run },
     Line {
         name: "isolated",
@@ -102,6 +111,12 @@ pub(crate) const LINES: &[Line] = &[
     Line { name: "latency", what: "cross-node GET beside local GET", run: latency::run },
     Line { name: "lua", what: "hostile scripts, and the GETs of others meanwhile", run: lua::run },
     Line { name: "full", what: "a cluster at maxmemory loses a node", run: full::run },
+    Line { name: "memory", what: "large and unread requests and replies evict no key", run: memory::run },
+    Line {
+        name: "memory-mixed",
+        what: "all of those clients at once, on three nodes",
+        run: memory::mixed::run,
+    },
     Line { name: "idle-memory", what: "resident memory of idle nodes", run: idle_memory::run },
     Line { name: "http", what: "HTTP GET beside RESP GET on one processor", run: http::run },
     Line {

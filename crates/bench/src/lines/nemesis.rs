@@ -167,7 +167,8 @@ fn play(
     random: &mut Random,
     seen: &mut Seen,
 ) -> Result<Duration> {
-    let mut options = Options::nodes(nodes).flag("--allow-insecure-bind", "yes");
+    let mut options =
+        Options::nodes(nodes).flag("--allow-insecure-bind", "yes").flag("--enable-debug-command", "yes");
     options.hosts = network.nodes();
     options.machines = true;
     let mut cluster = Cluster::formed(&context.binary, &options)?;

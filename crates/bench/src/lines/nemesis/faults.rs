@@ -4,7 +4,10 @@ use crate::Result;
 use crate::cluster::{Cluster, Node};
 use crate::machine::Machine;
 use crate::network::{Loss, Network};
+use crate::resp_client::{RespClient, encode};
 use std::fmt;
+use std::thread::sleep;
+use std::time::Duration;
 use stdx::Random;
 
 /// Of a hundred packets, those that a bad link loses.
@@ -13,6 +16,10 @@ const LOSS_PERCENT: u32 = 20;
 const NARROW_MEGABITS: u32 = 2;
 /// How far a clock is set forward; it is set back by as much.
 const CLOCK_AHEAD_SECONDS: i64 = 600;
+
+/// How long a long command takes, and when primaries have long noticed that its node confirms nothing.
+const BUSY_SECONDS: &str = "3.5";
+const KILL_AFTER: Duration = Duration::from_millis(2_500);
 
 /// A kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,6 +30,10 @@ pub(crate) enum Fault {
     Wipe,
     /// SIGTERM; the node comes back.
     Restart,
+    /// `kill -9` while another node has long been busy with one command.
+    KillBesideBusy,
+    /// A long command keeps a worker of the node busy.
+    Busy,
     /// SIGSTOP and SIGCONT.
     Pause,
     /// Nobody reaches the node.
@@ -48,10 +59,12 @@ pub(crate) enum Fault {
 }
 
 /// All kinds, those that make a node forget what is in its memory first.
-pub(crate) const FAULTS: [Fault; 14] = [
+pub(crate) const FAULTS: [Fault; 16] = [
     Fault::Kill,
     Fault::Wipe,
     Fault::Restart,
+    Fault::KillBesideBusy,
+    Fault::Busy,
     Fault::Pause,
     Fault::Isolated,
     Fault::CutOff,
@@ -66,7 +79,7 @@ pub(crate) const FAULTS: [Fault; 14] = [
 ];
 /// How many of [`FAULTS`] forget. Of two copies one may be lost, so that two of them at once may lose data rightly, as may one that
 /// follows another fault before all copies are whole again.
-const FORGETTING: usize = 3;
+const FORGETTING: usize = 4;
 
 /// A fault that is to last for a while.
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +95,11 @@ pub(crate) struct Trouble {
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} node-{}", self.fault, self.victim + 1)?;
-        if self.fault == Fault::Apart { write!(f, " and node-{}", self.other + 1) } else { Ok(()) }
+        if matches!(self.fault, Fault::Apart | Fault::KillBesideBusy) {
+            write!(f, " and node-{}", self.other + 1)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -106,9 +123,14 @@ impl Trouble {
     /// # Errors
     /// Those of the operating system.
     pub(crate) fn begin(&self, cluster: &mut Cluster, network: &Network) -> Result<()> {
+        if self.fault == Fault::KillBesideBusy {
+            keep_busy(&cluster.nodes[self.other])?;
+            sleep(KILL_AFTER);
+        }
         let node = &mut cluster.nodes[self.victim];
         match self.fault {
-            Fault::Kill | Fault::Wipe => node.kill(),
+            Fault::Kill | Fault::Wipe | Fault::KillBesideBusy => node.kill(),
+            Fault::Busy => keep_busy(node),
             Fault::Restart => node.terminate().map(drop),
             Fault::Pause => node.pause(),
             Fault::Narrow => network.narrow(self.victim, Some(NARROW_MEGABITS)),
@@ -128,7 +150,7 @@ impl Trouble {
         }
         let node = &mut cluster.nodes[self.victim];
         match self.fault {
-            Fault::Kill | Fault::Wipe | Fault::Restart => node.start(),
+            Fault::Kill | Fault::Wipe | Fault::Restart | Fault::KillBesideBusy => node.start(),
             Fault::Pause => node.resume(),
             Fault::Narrow => network.narrow(self.victim, None),
             Fault::FullDisk => machine(node)?.free_disk(),
@@ -157,6 +179,13 @@ impl Trouble {
             _ => Vec::new(),
         }
     }
+}
+
+/// The command runs although its client is gone.
+fn keep_busy(node: &Node) -> Result<()> {
+    let mut request = Vec::new();
+    encode(&["DEBUG", "SLEEP", BUSY_SECONDS], &mut request);
+    Ok(RespClient::connect(node.address.resp, KILL_AFTER)?.send(&request)?)
 }
 
 fn machine(node: &Node) -> Result<&Machine> {
