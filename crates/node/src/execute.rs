@@ -133,16 +133,20 @@ impl<'a> Executor<'a> {
             return Err(Refusal::NeedsTransaction);
         }
         self.check_locks(&mut states, (command, args), Mode::of(command))?;
+        let mut is_in_vain = false;
         if let Run::Blocking(blocking) = run {
             self.note_consumer((command, blocking), args, &mut states);
-            if self.is_in_vain((command, blocking), args, &mut states) {
+            is_in_vain = self.is_in_vain((command, blocking), args, &mut states);
+            if is_in_vain && self.scope != Scope::LastAttempt {
                 drop(states);
                 return Ok(self.finish(locked, Executed::default()));
             }
         }
         let keys = command.key_positions(args).filter_map(|index| args.get(index));
-        let placed = place(routes, spots, keys.clone());
-        self.run_on((command, run), &mut states, &placed, args, reply);
+        if !is_in_vain {
+            let placed = place(routes, spots, keys.clone());
+            self.run_on((command, run), &mut states, &placed, args, reply);
+        }
         let db = self.db;
         let executed = self.close(&mut states, |_, state| match command.derives_keys() {
             true => state.dirty_counter_of_all(db),

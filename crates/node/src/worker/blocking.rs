@@ -321,6 +321,7 @@ impl Worker {
                         blocked.state = State::FindingOut;
                         self.found_out(key, reply);
                     }
+                    By::Attempt if reply.is_empty() => self.await_data(key),
                     By::Attempt => self.answer_blocked(key, reply),
                 }
             }

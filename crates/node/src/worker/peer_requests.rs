@@ -180,6 +180,13 @@ impl Worker {
         if result.is_ok() && !self.admits_reply(key, routes.client, out.len(), may_wait) {
             return self.throttle((key, target.slot), routes, &(out.len() as u64).to_le_bytes());
         }
+        let result = match result {
+            // An attempt has found nothing, and its client is not told so yet.
+            Ok(Outcome::Gated(_)) if out.is_empty() && request.scope != Scope::LastAttempt => {
+                Ok(Outcome::Ready)
+            }
+            other => other,
+        };
         let is_taken = self.answer_link((key, target.slot), routes, result, &mut out);
         self.give_scratch_back(key, out);
         is_taken
@@ -205,8 +212,7 @@ impl Worker {
                 self.send_reply(key, id, std::mem::take(out))
             }
             Ok(Outcome::Ready) => self.respond(key, id, Status::Done, out),
-            // An attempt that has found nothing: there is nothing to be confirmed.
-            Ok(Outcome::Gated(_)) if out.is_empty() => self.respond(key, id, Status::Done, out),
+
             Ok(Outcome::Gated(gates)) => {
                 if let Some(link) = self.links.get_mut(key) {
                     link.gated.insert(id, (HeldReply::from_slice(out), gates));

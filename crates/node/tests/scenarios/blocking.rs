@@ -524,3 +524,28 @@ fn who_waits_comes_before_who_has_just_begun_to() {
         assert_eq!(text(&cluster.wait(late)), format!("[\"{key}\" \"two\"]"), "seed {seed}");
     }
 }
+
+#[test]
+fn rule_5_a_time_out_does_not_show_an_unconfirmed_write() {
+    for (asked, fill, wait) in [0, 1].into_iter().flat_map(|asked| {
+        [
+            (asked, "RPUSH KEY v", "BLPOP KEY 0.01"),
+            (asked, "XADD KEY 1-1 f v", "XREAD BLOCK 10 STREAMS KEY 0"),
+        ]
+    }) {
+        let mut cluster = settled(0);
+        let key = cluster.key_on(0, "key");
+        let replica = cluster.replicas_of(&key)[0];
+        let (writer, waiting) =
+            (cluster.connect(0), cluster.connect(if asked == 0 { 0 } else { 3 - replica }));
+        cluster.call(writer, &fill.replace("KEY", &key));
+        cluster.net.stall(0, replica, true);
+        cluster.send(writer, &format!("DEL {key}"));
+        rest(&mut cluster);
+        cluster.send(waiting, &wait.replace("KEY", &key));
+        cluster.run(Duration::from_millis(200));
+        check_waiting(&mut cluster, &[writer, waiting]);
+        cluster.net.stall(0, replica, false);
+        assert_eq!([writer, waiting].map(|client| text(&cluster.wait(client))), ["(1)", "nil"], "{wait}");
+    }
+}

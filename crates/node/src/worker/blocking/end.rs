@@ -14,10 +14,12 @@ use smallvec::SmallVec;
 use std::cmp::Reverse;
 
 impl Worker {
-    /// An attempt has found something that waits for commits.
+    /// What an attempt has seen waits for commits.
     pub(in crate::worker) fn gate_blocked(&mut self, key: Key, reply: Vec<u8>, gates: u32) {
-        if reply.is_empty() {
-            // It has found nothing, and nothing need be confirmed for that.
+        let is_last =
+            self.blocked.get(key).is_some_and(|blocked| blocked.request.scope == Scope::LastAttempt);
+        if reply.is_empty() && !is_last {
+            // It has found nothing, and the client is not told so yet.
             let round = self.blocked.get(key).map_or(0, |blocked| blocked.round);
             let target = self.target(Owner::Blocked(key), round);
             return self.deliveries.push_back(wakes(target));
@@ -63,11 +65,12 @@ impl Worker {
         }
     }
 
-    /// Answers that there is nothing, after a last attempt if the client may have stood back for another.
+    /// Answers that there is nothing. After a time-out that is a read like any other, by a last attempt: the client may have stood back
+    /// for another, or the write that has emptied its keys may not be confirmed yet.
     pub(super) fn stop_waiting(&mut self, key: Key, end: End) {
         self.cancel_awaits(key);
         let Some(blocked) = self.blocked.get_mut(key) else { return };
-        if end == End::TimedOut && blocked.blocking.takes && self.shared.has_transactions() {
+        if end == End::TimedOut && self.shared.has_transactions() {
             (blocked.request.scope, blocked.end) = (Scope::LastAttempt, Some(End::Nothing));
             return self.begin_round(key);
         }
