@@ -50,10 +50,13 @@ fn writes_are_refused_without_enough_replicas() {
         ("DEL key", REFUSED),
         ("MSET key new other v", REFUSED),
         ("FLUSHALL", REFUSED),
+        ("FUNCTION FLUSH", REFUSED),
     ]);
     let script = client.ask(&["EVAL", "return redis.call('SET', KEYS[1], 'new')", "1", "key"]);
     assert!(script.starts_with(REFUSED), "{script}");
     assert_eq!(client.ask(&["EVAL", "return redis.call('GET', KEYS[1])", "1", "key"]), "old");
+    assert_eq!(client.ask(&["EVAL", "#!lua\nreturn 1", "0"]), REFUSED);
+    assert_eq!(client.ask(&["EVAL", "#!lua flags=no-writes\nreturn 1", "0"]), "1");
     client.check(&[("MULTI", "OK"), ("SET key new", REFUSED)]);
     assert!(client.ask(&["EXEC"]).starts_with("-EXECABORT"));
     client.check(&[("GET key", "old")]);

@@ -119,15 +119,24 @@ impl Worker {
 
     /// Whether the script or function of a command says of itself that it writes nothing.
     pub(super) fn declares_no_writes(&self, command: &Command, args: Args<'_>) -> bool {
-        let (Run::Script(scripted), Some(word)) = (command.run, args.get(1)) else { return false };
-        let flags = if scripted.is_function() {
+        self.declared_flags(command, args).is_some_and(|flags| flags.contains(Flags::NO_WRITES))
+    }
+
+    /// Whether it has flags, and that is not among them.
+    pub(super) fn declares_writes(&self, command: &Command, args: Args<'_>) -> bool {
+        may_write(command)
+            && self.declared_flags(command, args).is_some_and(|flags| !flags.contains(Flags::NO_WRITES))
+    }
+
+    fn declared_flags(&self, command: &Command, args: Args<'_>) -> Option<Flags> {
+        let (Run::Script(scripted), Some(word)) = (command.run, args.get(1)) else { return None };
+        if scripted.is_function() {
             self.shared.libraries.current().function(word).map(|(_, function)| function.flags)
         } else if scripted.is_by_digest() {
             self.shared.scripts.lock().get(word).and_then(Script::flags)
         } else {
             Script::new(word).ok().and_then(|script| script.flags())
-        };
-        flags.is_some_and(|flags| flags.contains(Flags::NO_WRITES))
+        }
     }
 
     /// Looks at a script before it is sent anywhere, in Redis's order, and remembers it.

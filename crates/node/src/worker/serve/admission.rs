@@ -86,14 +86,13 @@ impl Worker {
 
     /// Whether the map says that a write cannot have as many replicas as it must.
     pub(super) fn is_short_of_replicas(&self, command: &Command, args: Args<'_>) -> bool {
-        if !self.may_lack_replicas || !command.flags.has(Flags::WRITE) {
+        if !self.may_lack_replicas
+            || !(command.flags.has(Flags::WRITE) || self.declares_writes(command, args))
+        {
             return false;
         }
-        let partitions = if command.run.is_everywhere() {
-            self.routing.all()
-        } else {
-            self.partitions_named(command, args).to_vec()
-        };
+        let named = self.partitions_named(command, args);
+        let partitions = if named.is_empty() { self.routing.all() } else { named.to_vec() };
         let mut assignments = partitions.into_iter().filter_map(|id| self.routing.map.assignment(id));
         assignments.any(|assignment| assignment.replicas().count() < self.limits.replicas_min)
     }
