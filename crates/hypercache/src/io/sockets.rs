@@ -6,7 +6,7 @@ use super::standby::Standby;
 use super::{Arrival, Connection, Handle, LinkRequest, Settings, Waker};
 use crate::logging::Seldom;
 use crate::tls::Session;
-use node::{Key, Worker};
+use node::{Flush, Key, Worker};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd};
@@ -267,6 +267,14 @@ impl Core {
             Place::Client(key) => self.worker.is_choked(key),
             Place::Link(key) => self.worker.is_link_choked(key),
         }
+    }
+
+    /// Whether the worker has more to do once the output is sent.
+    pub(super) fn awaits_send(&self, place: Place) -> bool {
+        self.worker.awaits_send(match place {
+            Place::Client(key) => Flush::Connection(key),
+            Place::Link(key) => Flush::Link(key),
+        })
     }
 
     /// Whether the worker wants it closed once everything is sent.

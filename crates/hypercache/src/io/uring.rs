@@ -436,6 +436,8 @@ impl Loop {
         let last = ended || self.core.is_closing(place);
         let prompt = !last && outgoing.unsent().len() <= PROMPT_BYTES_MAX;
         let haste = if prompt { Haste::Prompt } else { Haste::Patient };
+        // The end of a prompt send wakes nobody.
+        self.hurry |= prompt && self.core.awaits_send(place);
         if !prompt {
             self.core.still_sends(place, outgoing.unsent().len());
         }

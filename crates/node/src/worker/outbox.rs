@@ -62,6 +62,12 @@ impl Outbox {
         self.frames.is_empty()
     }
 
+    /// Whether pieces or records wait for room.
+    #[inline]
+    pub(super) fn waits(&self) -> bool {
+        !self.frames.is_empty() || !self.starved.is_empty()
+    }
+
     fn has_request_of(&self, tag: u64) -> bool {
         let is_theirs = |queued: &Queued| matches!(queued.body, Body::Request(_, other) if other == tag);
         self.frames.iter().any(is_theirs) && !planted("overtake-a-long-request")
@@ -205,8 +211,7 @@ impl Worker {
         if link.outbox.is_empty() && link.unsent_bytes() == 0 && !link.outbox.replied.is_empty() {
             link.outbox.replied.clear();
         }
-        let waits = !link.outbox.is_empty() || !link.outbox.starved.is_empty();
-        if waits && link.unsent_bytes() < PIECES_UNSENT_MAX * self.limits.piece_bytes {
+        if link.outbox.waits() && link.unsent_bytes() < PIECES_UNSENT_MAX * self.limits.piece_bytes {
             self.go_on_next_turn(Flush::Link(key));
         }
     }

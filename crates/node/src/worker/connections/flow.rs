@@ -61,6 +61,21 @@ impl Worker {
         is_in_line || (has_enough && (connection.stalled || self.limits.has_budget()))
     }
 
+    /// Whether something waits for the driver to have sent this output, so that the next turn has to follow at once.
+    #[inline]
+    pub fn awaits_send(&self, place: Flush) -> bool {
+        match place {
+            Flush::Connection(key) => {
+                let Some(Some(Connection { flow, .. })) = self.connections.get(key).map(Option::as_deref)
+                else {
+                    return false;
+                };
+                flow.is_backed_up || flow.is_throttled || flow.is_spent
+            }
+            Flush::Link(key) => self.links.get(key).is_some_and(|link| link.outbox.waits()),
+        }
+    }
+
     /// After a connection has run what it could: makes room for the rest of a command of which `missing` bytes are still to come.
     #[inline]
     pub(in crate::worker) fn expect_input(&mut self, key: Key, connection: &mut Connection, missing: usize) {
