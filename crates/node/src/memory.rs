@@ -170,9 +170,23 @@ impl Shared {
         self.transit_budget().saturating_add(more)
     }
 
-    /// Whether more than that is in transit.
-    pub(crate) fn is_above_ceiling(&self) -> bool {
-        self.transit_bytes().saturating_sub(self.memory.reservations.granted_bytes()) > self.transit_ceiling()
+    /// By how much more than that is in transit.
+    pub(crate) fn bytes_above_ceiling(&self) -> u64 {
+        self.unreserved_bytes().saturating_sub(self.transit_ceiling())
+    }
+
+    fn unreserved_bytes(&self) -> u64 {
+        self.transit_bytes().saturating_sub(self.memory.reservations.granted_bytes())
+    }
+
+    /// Whether more may be read from a client that can only go on once it has sent everything: up to the ceiling, and without
+    /// `maxmemory-clients` as long as data leaves memory free.
+    pub(crate) fn has_room_for_input(&self) -> bool {
+        let free = match self.memory.transit_limit.load(Relaxed) {
+            0 => self.memory.limit.load(Relaxed).saturating_sub(self.memory_kept()),
+            _ => 0,
+        };
+        self.unreserved_bytes() <= self.transit_ceiling().max(free)
     }
 
     /// Asks for room for a large request or reply that takes so many bytes with all its copies; `None` if there is plenty. `waker`
@@ -215,7 +229,9 @@ impl Shared {
         }
         let rest = self.memory_allocated().saturating_sub(self.data_and_evictor_bytes());
         self.memory.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
-        self.memory.reservations.grant(self.transit_budget().saturating_sub(self.transit_bytes()));
+        let transit = self.transit_bytes();
+        self.memory.reservations.grant(self.transit_budget().saturating_sub(transit));
+        self.memory.reservations.pass_slow_holders(self.transit_ceiling().saturating_sub(transit));
     }
 }
 

@@ -23,7 +23,8 @@ const RECENT_KEYS: u64 = 30_000;
 const COPYING_TIME: Duration = Duration::from_secs(4);
 /// The leeway of a node that takes copies, and what is in transit.
 const OVERFULL_PERCENT_MAX: f64 = 103.0;
-const RESIDENT_PERCENT_MAX: f64 = 130.0;
+/// What a survivor may add to its resident memory, of the limit.
+const GROWTH_PERCENT_MAX: f64 = 5.0;
 
 /// Once as a cache, and once where nothing may be evicted.
 pub(crate) fn run(context: &Context) -> Result<Report> {
@@ -53,14 +54,15 @@ fn evicting(context: &Context, report: &mut Report) -> Result<()> {
 fn not_evicting(context: &Context, report: &mut Report) -> Result<()> {
     let (mut cluster, mut client) = filled(context, "noeviction")?;
     let keys = client.count(&["DBSIZE"])?;
+    let resident = cluster.nodes[0].resident_bytes()?;
     cluster.nodes[2].kill()?;
     sleep(COPYING_TIME);
     let used = client.figure("memory", "used_memory")? - client.figure("memory", "used_memory_startup")?;
     let percent = used as f64 * 100.0 / LIMIT_BYTES as f64;
     report.at_most("noeviction: a survivor's memory, of maxmemory", percent, OVERFULL_PERCENT_MAX, "%");
-    let resident = cluster.nodes[0].resident_bytes()?.max(cluster.nodes[1].resident_bytes()?);
-    let percent = resident as f64 * 100.0 / LIMIT_BYTES as f64;
-    report.at_most("noeviction: resident", percent, RESIDENT_PERCENT_MAX, "%");
+    let percent =
+        cluster.nodes[0].resident_bytes()?.saturating_sub(resident) as f64 * 100.0 / LIMIT_BYTES as f64;
+    report.at_most("noeviction: growth of its resident memory", percent, GROWTH_PERCENT_MAX, "%");
     cluster.nodes[2].start()?;
     cluster.wait_settled(NODES, FORM_TIMEOUT)?;
     report.exactly("noeviction: keys once the node is back", client.count(&["DBSIZE"])?, keys);

@@ -26,6 +26,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         pipelines(context, &mut report, nodes)?;
     }
     uploads(context, &mut report)?;
+    bystanders(context, &mut report)?;
     full(context, &mut report)?;
     paused_replica(context, &mut report)?;
     huge_value(context, &mut report)?;
@@ -61,13 +62,42 @@ fn uploads(context: &Context, report: &mut Report) -> Result<()> {
     cache.judge(report, "30 SETs of 20 MB", peaks, LARGE_BYTES)
 }
 
+/// What one client holds does not keep others from being served, and clients that do no wrong stay connected.
+fn bystanders(context: &Context, report: &mut Report) -> Result<()> {
+    let mut cache = Cache::half_full(context, 1, 100)?;
+    let node = cache.cluster.nodes[0].address.clone();
+    let mut check = |name: &str, outcome: Result<()>| {
+        report.require(
+            name,
+            outcome.is_ok(),
+            outcome.map_or_else(|error| error.to_string(), |()| "served".to_owned()),
+        );
+    };
+    check(
+        "half full: 35 MB of SETs and GETs, sent before any is read",
+        clients::send_before_reading(&node, 350, 100 * 1024),
+    );
+    cache.fill(60)?;
+    check(
+        "full: 100,000 GETs, sent before any is read",
+        clients::set(&node, "small", 1_000).and_then(|()| clients::read_pipeline(&node, "small", 100_000)),
+    );
+    check(
+        "full: a SET of 4 MB beside a blocked client with 4 MB behind",
+        clients::set_beside_blocked(&node, 4 * MEGABYTE),
+    );
+    check("full: a message of 5 MB", clients::publish_large(&node, 5 * MEGABYTE));
+    Ok(())
+}
+
 fn full(context: &Context, report: &mut Report) -> Result<()> {
     let mut cache = Cache::start(context, 1, 200)?;
     let node = cache.cluster.nodes[0].address.clone();
     let keys = cache.fill(110)?;
     let peaks = cache.watch(|| clients::set(&node, "large", LARGE_BYTES))?;
-    // Evicted keys leave holes in their pages, so what is resident says little here.
-    cache.judge_used(report, "full, one SET of 20 MB", peaks, LARGE_BYTES);
+    // Keys go once the value is stored, as in Redis, and its request is still there then. They leave holes in their pages, so what is
+    // resident says little here.
+    cache.judge_used(report, "full, one SET of 20 MB", peaks, 2 * LARGE_BYTES);
     report.at_most(
         "full, one SET of 20 MB: keys evicted",
         cache.percent_gone(keys)?,

@@ -73,10 +73,6 @@ impl Flow {
     pub(crate) fn has_overflow(&self) -> bool {
         !self.overflow.is_empty()
     }
-
-    pub(crate) fn overflow_bytes(&self) -> usize {
-        self.overflow.iter().map(Vec::len).sum()
-    }
 }
 
 /// What a buffer has in transit. The room that it keeps when it is empty is overhead.
@@ -88,6 +84,7 @@ impl Connection {
     /// Where bytes that arrive are appended.
     #[inline]
     pub(crate) fn inlet(&mut self) -> &mut Vec<u8> {
+        self.flow.has_progressed |= self.flow.reads_on;
         let is_full = |buffer: &Vec<u8>| {
             buffer.len() >= CHOKE_BYTES / 2 && buffer.capacity() - buffer.len() < READ_BYTES_MAX
         };
@@ -104,6 +101,11 @@ impl Connection {
         {
             self.input.extend_from_slice(&chunk);
         }
+    }
+
+    /// Bytes that have arrived and have not been run.
+    pub(crate) fn unparsed_bytes(&self) -> usize {
+        self.input.len() + self.flow.overflow.iter().map(Vec::len).sum::<usize>()
     }
 
     /// Bytes that are ready for the client and that it has not read.

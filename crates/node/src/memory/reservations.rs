@@ -9,12 +9,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+/// After so many looks without a grant, those that hold room are slow.
+const LOOKS_MAX: u64 = 5;
+
 /// Those of a node.
 #[derive(Default)]
 pub(crate) struct Reservations {
     waiting: Mutex<VecDeque<Arc<Ticket>>>,
     /// Changes only under that lock.
     granted_bytes: AtomicU64,
+    /// Since the last grant, while somebody waited.
+    looks: AtomicU64,
 }
 
 struct Ticket {
@@ -50,10 +55,25 @@ impl Reservations {
         while waiting.front().is_some_and(fits)
             && let Some(ticket) = waiting.pop_front()
         {
-            self.granted_bytes.fetch_add(ticket.bytes, Release);
-            ticket.is_granted.store(true, Release);
-            (ticket.waker)();
+            self.admit(&ticket);
         }
+    }
+
+    /// Looks whether the line stands still. Slow holders have long allocated what they will, so the oldest request that fits into
+    /// `free` gets it.
+    pub(crate) fn pass_slow_holders(&self, free: u64) {
+        let mut waiting = self.waiting.lock();
+        if !waiting.is_empty() && self.looks.fetch_add(1, Release) >= LOOKS_MAX {
+            let place = waiting.iter().position(|ticket| ticket.bytes <= free);
+            place.and_then(|place| waiting.remove(place)).iter().for_each(|ticket| self.admit(ticket));
+        }
+    }
+
+    fn admit(&self, ticket: &Ticket) {
+        self.granted_bytes.fetch_add(ticket.bytes, Release);
+        self.looks.store(0, Release);
+        ticket.is_granted.store(true, Release);
+        (ticket.waker)();
     }
 }
 
@@ -102,5 +122,15 @@ mod tests {
         assert!(third.is_granted() && !third.is_contended());
         drop(third);
         assert_eq!((all.granted_bytes(), woken.load(Acquire)), (0, 4));
+    }
+
+    #[test]
+    fn what_fits_passes_a_slow_holder() {
+        let all = Arc::new(Reservations::default());
+        let [_slow, huge, small] = [400, 400, 10].map(|bytes| all.request(bytes, Box::new(|| {}), 100));
+        (0..LOOKS_MAX).for_each(|_| all.pass_slow_holders(50));
+        assert!(!small.is_granted());
+        all.pass_slow_holders(50);
+        assert!(small.is_granted() && !huge.is_granted());
     }
 }

@@ -366,9 +366,11 @@ impl Worker {
         if limit > 0 && unsent > limit {
             (connection.closing, connection.killed) = (true, true);
             self.stat(Counter::OutputLimitCloses, 1);
-        } else if !connection.session.no_evict && !connection.killed && self.has_too_many_messages(unsent) {
-            self.stat(Counter::EvictedClients, 1);
-            self.kill(key);
+        } else if !connection.session.no_evict
+            && !connection.killed
+            && self.has_too_many_messages(unsent, bytes.len())
+        {
+            self.evict_client(key, unsent);
         }
         if unsent > CORK_BYTES_MAX {
             self.note_active(key);
@@ -440,7 +442,7 @@ pub(super) fn changes_record(command: &Command) -> bool {
 
 fn buffers_of(connection: &Connection) -> Buffers {
     Buffers {
-        query: connection.input.len() + connection.flow.overflow_bytes(),
+        query: connection.unparsed_bytes(),
         query_free: connection.input.capacity() - connection.input.len(),
         reply_capacity: connection.output.capacity(),
         reply: connection.unsent_bytes(),

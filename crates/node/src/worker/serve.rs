@@ -86,22 +86,28 @@ impl Worker {
         self.ahead = Some(ahead);
         input.drain(..at);
         connection.input = input;
-        if at > 0 {
-            connection.spend_room();
-        } else if connection.stalled {
-            // Nothing was parsed.
-            missing = connection.flow.expected_bytes.saturating_sub(connection.input.len());
-        }
-        self.expect_input(key, &mut connection, missing);
-        if at > LARGE_BYTES {
-            // Not only before the next write, which may never come.
-            self.make_room(Duration::ZERO);
-        }
+        self.settle_input(key, &mut connection, at, missing);
         limit_output(&mut connection, &self.limits, self.shared.stats.of(self.index));
         if let Some(place) = self.connections.get_mut(key) {
             *place = Some(connection);
         }
         self.queue_flush(key);
+    }
+
+    /// After `taken` bytes of input have been run, with `missing` bytes of the next command still to come.
+    #[inline]
+    fn settle_input(&mut self, key: Key, connection: &mut Connection, taken: usize, mut missing: usize) {
+        if taken > 0 {
+            connection.spend_room();
+        } else if connection.stalled {
+            // Nothing was parsed.
+            missing = connection.flow.expected_bytes.saturating_sub(connection.input.len());
+        }
+        self.expect_input(key, connection, missing);
+        if taken > LARGE_BYTES {
+            // Not only before the next write, which may never come.
+            self.make_room(Duration::ZERO);
+        }
     }
 
     /// Runs commands that were parsed ahead; false if it had to stop before the last. `at` moves behind what was run.
@@ -231,20 +237,15 @@ impl Worker {
         }
         self.show_script(&connection.session, connection.session.db, command, args);
         let (started, reads) = (self.now, self.remember_reads(key, connection, command, args));
-        let (commands_before, failed) = match command.run {
-            Run::Session(run) => (1, self.run_session(key, connection, command, run, args, mode)),
-            Run::Connection => match self.run_connection(key, connection, command, args, mode) {
-                Some(failed) => (1, failed),
-                None => return Next::Wait,
-            },
-            _ => match self.run_routed(key, connection, command, (args, spots), mode) {
-                Some(failed) => (1, failed),
-                None => return Next::Wait,
-            },
+        let ran = match command.run {
+            Run::Session(run) => Some(self.run_session(key, connection, command, run, args, mode)),
+            Run::Connection => self.run_connection(key, connection, command, args, mode),
+            _ => self.run_routed(key, connection, command, (args, spots), mode),
         };
+        let Some(failed) = ran else { return Next::Wait };
         self.await_reads(key, connection, (command, args), reads);
         self.show_command(&connection.session, connection.session.db, command, args);
-        self.stat(Counter::Commands, commands_before);
+        self.stat(Counter::Commands, 1);
         self.account(connection, command, args, started, failed);
         Next::Continue
     }

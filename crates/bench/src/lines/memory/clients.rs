@@ -58,10 +58,54 @@ fn gets(key: &str, count: usize) -> Vec<u8> {
 pub(super) fn read_pipeline(node: &NodeAddress, key: &str, count: usize) -> Result<()> {
     let mut client = connect(node)?;
     client.send(&gets(key, count))?;
+    let started = Instant::now();
     (0..count).try_for_each(|_| match client.receive()? {
+        _ if started.elapsed() > FORM_TIMEOUT => Err("the replies come too slowly".into()),
         Reply::Bulk(_) => Ok(()),
         other => Err(format!("a GET was answered {other:?}").into()),
     })
+}
+
+/// As many libraries send a pipeline.
+pub(super) fn send_before_reading(node: &NodeAddress, pairs: usize, bytes: usize) -> Result<()> {
+    let (mut client, mut pair, value) = (connect(node)?, Vec::new(), "v".repeat(bytes));
+    encode(&["SET", "pair", &value], &mut pair);
+    encode(&["GET", "pair"], &mut pair);
+    client.send(&pair.repeat(pairs))?;
+    (0..pairs).try_for_each(|_| match [client.receive()?, client.receive()?] {
+        [Reply::Simple(_), Reply::Bulk(read)] if read == value.as_bytes() => Ok(()),
+        _ => Err("a SET and a GET were answered wrongly".into()),
+    })
+}
+
+/// The blocked client then leaves, and must not take what is pushed.
+pub(super) fn set_beside_blocked(node: &NodeAddress, bytes: usize) -> Result<()> {
+    let (mut blocked, mut other, mut requests) = (connect(node)?, connect(node)?, Vec::new());
+    encode(&["BLPOP", "queue", "0"], &mut requests);
+    (0..4).for_each(|_| encode(&["SET", "behind", &"v".repeat(bytes / 4)], &mut requests));
+    blocked.send(&requests)?;
+    set(node, "beside", bytes)?;
+    drop(blocked);
+    let started = Instant::now();
+    while other.figure("clients", "blocked_clients")? > 0 {
+        if started.elapsed() > PAUSE {
+            return Err("a client that has gone is still blocked".into());
+        }
+        sleep(PAUSE / 100);
+    }
+    Ok(())
+}
+
+pub(super) fn publish_large(node: &NodeAddress, bytes: usize) -> Result<()> {
+    let mut subscriber = connect(node)?;
+    subscriber.command(&["SUBSCRIBE", "large"])?;
+    connect(node)?.count(&["PUBLISH", "large", &"m".repeat(bytes)])?;
+    match subscriber.receive()? {
+        Reply::Array(parts) if matches!(parts.last(), Some(Reply::Bulk(message)) if message.len() == bytes) => {
+            Ok(())
+        }
+        _ => Err("the subscriber got something else".into()),
+    }
 }
 
 /// Sends a pipeline, reads nothing for a while, and leaves.

@@ -12,6 +12,8 @@ use stdx::Random;
 const NODES: usize = 3;
 const LIMIT_MEGABYTES: u64 = 200;
 const LARGE_BYTES: usize = 10 * MEGABYTE;
+/// With the two large values, that is half of the limit.
+const SMALL_PERCENT: u64 = 45;
 const CLIENTS_AT_ONCE: usize = 4;
 const KINDS: u64 = 7;
 const STAY: Duration = Duration::from_secs(1);
@@ -21,7 +23,8 @@ const PAUSE_ONE_IN: u64 = 6;
 /// `--rounds` is the number of seconds.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let time = Duration::from_secs(context.rounds(600, 20));
-    let cache = Cache::half_full(context, NODES, LIMIT_MEGABYTES)?;
+    let mut cache = Cache::start(context, NODES, LIMIT_MEGABYTES)?;
+    cache.fill(SMALL_PERCENT)?;
     let first = &cache.cluster.nodes[0].address;
     clients::set(first, "read", MEGABYTE)?;
     clients::set(first, "large", LARGE_BYTES)?;

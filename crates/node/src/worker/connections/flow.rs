@@ -2,6 +2,7 @@
 //!
 //! - A client that has replies to read runs no further command. One that reads nothing may first want to send a whole pipeline: its
 //!   commands run while half of the budget is free, and then only its input is read.
+//!   So is that of a client that waits for data, which shows when it has gone.
 //! - A large request is read, and a large reply made, when room for it has been reserved.
 //! - Who cannot wait is disconnected: a subscriber whose messages do not fit, and a client that holds memory which is short
 //!   and does nothing for [`STALL_MAX`].
@@ -23,6 +24,8 @@ const SLACK_BYTES: usize = 1024 * 1024;
 const INPUT_SHARE: u64 = 64;
 /// A subscriber with less than this share of the ceiling is not to blame for it.
 const BLAMED_SHARE: u64 = 16;
+/// One message is in so many buffers before a subscriber can read it, and may pass the ceiling by that.
+const MESSAGE_COPIES: u64 = 5;
 
 impl Worker {
     /// Looks whether memory in transit is short.
@@ -52,8 +55,9 @@ impl Worker {
     pub fn is_choked(&self, key: Key) -> bool {
         let Some(Some(connection)) = self.connections.get(key) else { return false };
         let (flow, unparsed) = (&connection.flow, connection.input.len());
-        if flow.reads_on {
-            return self.limits.has_budget() && self.shared.is_above_ceiling();
+        if flow.reads_on || (connection.session.blocked && unparsed > PRESSED_BYTES) {
+            return connection.unparsed_bytes() > self.limits.query_bytes_max
+                || (self.limits.has_budget() && !self.shared.has_room_for_input());
         }
         let has_enough =
             flow.has_overflow() || (unparsed > self.input_bytes_max && unparsed >= flow.expected_bytes);
@@ -95,6 +99,11 @@ impl Worker {
 
     #[inline(never)]
     fn expect_large(&mut self, key: Key, connection: &mut Connection, (expected, missing): (usize, usize)) {
+        if connection.session.blocked {
+            // Others must not wait for as long as it does.
+            (connection.flow.reservation, connection.flow.is_spent) = (None, false);
+            return;
+        }
         connection.flow.has_progressed |= connection.unread_bytes() <= PRESSED_BYTES;
         let queued = connection.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
         let wanted = expected.max(if self.is_pressed { queued } else { 0 });
@@ -230,12 +239,24 @@ impl Worker {
         }
     }
 
-    /// Whether a client that is sent messages has to go, with so many bytes of them unsent.
-    pub(super) fn has_too_many_messages(&self, unsent: usize) -> bool {
+    /// Whether a client that is sent messages has to go, with so many bytes of them unsent, the `latest` one included.
+    pub(super) fn has_too_many_messages(&self, unsent: usize, latest: usize) -> bool {
         unsent > LARGE_BYTES
             && self.limits.has_budget()
             && unsent as u64 > self.shared.transit_ceiling() / BLAMED_SHARE
-            && self.shared.is_above_ceiling()
+            && self.shared.bytes_above_ceiling() > latest as u64 * MESSAGE_COPIES
+    }
+
+    /// Disconnects a client that holds so many bytes, and cannot be made to wait.
+    pub(super) fn evict_client(&mut self, key: Key, bytes: usize) {
+        let Some(Some(connection)) = self.connections.get(key) else { return };
+        tracing::warn!(
+            client = connection.session.addr,
+            bytes,
+            "a client holds memory that is short and does not give it back: disconnected"
+        );
+        self.stat(Counter::EvictedClients, 1);
+        self.kill(key);
     }
 
     /// Counts what this worker has in transit, and deals with clients that make no progress. Some twenty times a second.
@@ -266,6 +287,10 @@ impl Worker {
     fn survey_connection(&mut self, key: Key, has_plenty: bool) -> usize {
         let Some(Some(connection)) = self.connections.get_mut(key) else { return 0 };
         let (bytes, is_unread) = (connection.buffered_bytes(), connection.unread_bytes() > PRESSED_BYTES);
+        if connection.session.blocked && !is_unread {
+            self.survey_blocked(key, bytes);
+            return bytes;
+        }
         let owes_input =
             (connection.flow.expected_bytes > 0 || connection.transaction.is_some()) && !connection.stalled;
         let (may_stay, flow) = (connection.session.no_evict, &mut connection.flow);
@@ -280,26 +305,39 @@ impl Worker {
         let is_in_the_way =
             self.is_pressed || flow.reservation.as_ref().is_some_and(Reservation::is_contended);
         if stalled_for > STALL_MAX && is_in_the_way && bytes > 2 * PRESSED_BYTES && !may_stay {
-            tracing::warn!(
-                client = connection.session.addr,
-                bytes,
-                "a client holds memory that is short and makes no progress: disconnected"
-            );
-            self.stat(Counter::EvictedClients, 1);
-            self.kill(key);
+            self.evict_client(key, bytes);
         } else if is_unread && (flow.is_backed_up || flow.is_throttled) {
             // It reads nothing.
             flow.reads_on = !has_plenty;
             if has_plenty {
                 flow.unsent_max = flow.unsent_max.saturating_mul(2);
             }
-            if connection.input.len() + flow.overflow_bytes() > self.limits.query_bytes_max {
+            if connection.unparsed_bytes() > self.limits.query_bytes_max {
                 self.kill(key);
             }
             self.ready.push(key);
             self.flush_now(key);
         }
         bytes
+    }
+
+    /// A client that waits for data may have any amount of input behind that command.
+    fn survey_blocked(&mut self, key: Key, bytes: usize) {
+        let is_choked = self.is_choked(key);
+        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        (connection.flow.reservation, connection.flow.is_spent) = (None, false);
+        let was_choked = connection.flow.stalled_since.take();
+        if connection.unparsed_bytes() > self.limits.query_bytes_max {
+            self.kill(key);
+        } else if is_choked {
+            let since = *connection.flow.stalled_since.insert(was_choked.unwrap_or(self.now));
+            if self.now.since(since) > STALL_MAX && bytes > LARGE_BYTES && !connection.session.no_evict {
+                self.evict_client(key, bytes);
+            }
+        } else if connection.input.len() > PRESSED_BYTES {
+            // The driver reads again.
+            self.flush_now(key);
+        }
     }
 }
 
