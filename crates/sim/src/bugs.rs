@@ -27,14 +27,14 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "acknowledge-before-replicas",
         what: "a write is confirmed without its replicas",
-        seed: Some(8),
+        seed: Some(17),
     },
     Bug {
         name: "drop-the-replica-late",
         what: "a lost replica is not waited for before the map drops it",
         seed: None,
     },
-    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(46) },
+    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(38) },
     Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(4) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
     Bug { name: "grant-without-quorum", what: "a leader without a quorum grants leases", seed: None },
@@ -43,7 +43,7 @@ pub const BUGS: &[Bug] = &[
         what: "a node is failed over while its lease may still hold",
         seed: Some(3),
     },
-    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(8) },
+    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(12) },
     Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(5) },
     Bug {
         name: "delete-the-source-early",
@@ -171,7 +171,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(5),
+        seed: Some(14),
     },
     Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(0) },
     Bug {
@@ -192,7 +192,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: Some(8),
+        seed: Some(26),
     },
     Bug {
         name: "abort-a-prepare-alone",
@@ -207,7 +207,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "commit-without-prepare",
         what: "a primary logs a write to several partitions without a prepare",
-        seed: Some(159),
+        seed: Some(29),
     },
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",

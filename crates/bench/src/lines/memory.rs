@@ -134,7 +134,7 @@ fn huge_value(context: &Context, report: &mut Report) -> Result<()> {
         clients::set(node, &key, bytes).and_then(|()| Ok(cache::connect(node)?.command(&["GET", &key])?));
     match read {
         Ok(Reply::Bulk(value)) => {
-            report.require(&name, value == vec![b'v'; bytes], format!("{} bytes", value.len()))
+            report.require(&name, value == vec![b'v'; bytes], format!("{} bytes", value.len()));
         }
         other => report.require(&name, false, format!("{other:?}")),
     }

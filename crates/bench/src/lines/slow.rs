@@ -109,7 +109,7 @@ fn keep_busy(node: &NodeAddress, long: Long) -> Result<RespClient> {
     match long {
         Long::Sleep => encode(&["DEBUG", "SLEEP", &BUSY.as_secs_f64().to_string()], &mut request),
         Long::Script => {
-            encode(&["EVAL", WAIT_SCRIPT, "1", &key, &BUSY.as_micros().to_string()], &mut request)
+            encode(&["EVAL", WAIT_SCRIPT, "1", &key, &BUSY.as_micros().to_string()], &mut request);
         }
         Long::Sort => {
             let elements = (0..SORTED_ELEMENTS).map(|number| stdx::hash::mix64(number).to_string());

@@ -209,7 +209,7 @@ impl Worker {
     ) -> bool {
         match result {
             Ok(Outcome::Ready) if out.len() > self.whole_bytes_max() => {
-                self.send_reply(key, id, std::mem::take(out))
+                self.send_reply(key, id, std::mem::take(out));
             }
             Ok(Outcome::Ready) => self.respond(key, id, Status::Done, out),
 
