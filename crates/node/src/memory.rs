@@ -30,6 +30,8 @@ const BUDGET_SHARE: u64 = 50;
 const BUDGET_BYTES_MIN: u64 = 1024 * 1024;
 /// Up to this share is added while data leaves it free. As much again is for what cannot wait, such as messages for subscribers.
 const BORROWED_SHARE: u64 = 8;
+/// Requests that pass slow holders of reservations have this share of the ceiling.
+const PASSING_SHARE: u64 = 4;
 /// For so long memory has to be in use to count as overhead.
 const OVERHEAD_WINDOW: Duration = Duration::from_secs(1);
 /// A known buffer may stand for so many: a request is also kept by its link, a reply by its slot.
@@ -229,9 +231,8 @@ impl Shared {
         }
         let rest = self.memory_allocated().saturating_sub(self.data_and_evictor_bytes());
         self.memory.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
-        let transit = self.transit_bytes();
-        self.memory.reservations.grant(self.transit_budget().saturating_sub(transit));
-        self.memory.reservations.pass_slow_holders(self.transit_ceiling().saturating_sub(transit));
+        self.memory.reservations.grant(self.transit_budget().saturating_sub(self.transit_bytes()));
+        self.memory.reservations.pass_slow_holders(self.transit_ceiling() / PASSING_SHARE);
     }
 }
 

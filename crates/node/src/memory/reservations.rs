@@ -20,11 +20,14 @@ pub(crate) struct Reservations {
     granted_bytes: AtomicU64,
     /// Since the last grant, while somebody waited.
     looks: AtomicU64,
+    /// Of those that have passed slow holders.
+    passed_bytes: AtomicU64,
 }
 
 struct Ticket {
     bytes: u64,
     is_granted: AtomicBool,
+    has_passed: AtomicBool,
     waker: Waker,
 }
 
@@ -37,7 +40,12 @@ pub struct Reservation {
 impl Reservations {
     /// Gets in line. `free` is what the budget has left.
     pub(crate) fn request(self: &Arc<Self>, bytes: u64, waker: Waker, free: u64) -> Reservation {
-        let ticket = Arc::new(Ticket { bytes, is_granted: AtomicBool::new(false), waker });
+        let ticket = Arc::new(Ticket {
+            bytes,
+            is_granted: AtomicBool::new(false),
+            has_passed: AtomicBool::new(false),
+            waker,
+        });
         self.waiting.lock().push_back(Arc::clone(&ticket));
         self.grant(free);
         Reservation { all: Arc::clone(self), ticket }
@@ -59,13 +67,19 @@ impl Reservations {
         }
     }
 
-    /// Looks whether the line stands still. Slow holders have long allocated what they will, so the oldest request that fits into
-    /// `free` gets it.
-    pub(crate) fn pass_slow_holders(&self, free: u64) {
+    /// Looks whether the line stands still. If so the oldest request passes that fits into `passed_max`, with all that have passed
+    /// before: the holders may be waiting for a slow node, where more requests would only pile up.
+    pub(crate) fn pass_slow_holders(&self, passed_max: u64) {
         let mut waiting = self.waiting.lock();
-        if !waiting.is_empty() && self.looks.fetch_add(1, Release) >= LOOKS_MAX {
-            let place = waiting.iter().position(|ticket| ticket.bytes <= free);
-            place.and_then(|place| waiting.remove(place)).iter().for_each(|ticket| self.admit(ticket));
+        if waiting.is_empty() || self.looks.fetch_add(1, Release) < LOOKS_MAX {
+            return;
+        }
+        let place =
+            waiting.iter().position(|ticket| self.passed_bytes.load(Acquire) + ticket.bytes <= passed_max);
+        if let Some(ticket) = place.and_then(|place| waiting.remove(place)) {
+            self.passed_bytes.fetch_add(ticket.bytes, Release);
+            ticket.has_passed.store(true, Release);
+            self.admit(&ticket);
         }
     }
 
@@ -93,6 +107,9 @@ impl Drop for Reservation {
     fn drop(&mut self) {
         let mut waiting = self.all.waiting.lock();
         let mut free = 0;
+        if self.ticket.has_passed.load(Acquire) {
+            self.all.passed_bytes.fetch_sub(self.ticket.bytes, Release);
+        }
         if self.is_granted() {
             free = self.all.granted_bytes.fetch_sub(self.ticket.bytes, Release);
         } else {
@@ -127,10 +144,16 @@ mod tests {
     #[test]
     fn what_fits_passes_a_slow_holder() {
         let all = Arc::new(Reservations::default());
-        let [_slow, huge, small] = [400, 400, 10].map(|bytes| all.request(bytes, Box::new(|| {}), 100));
+        let [_slow, huge, small, next] =
+            [400, 400, 30, 30].map(|bytes| all.request(bytes, Box::new(|| {}), 100));
         (0..LOOKS_MAX).for_each(|_| all.pass_slow_holders(50));
         assert!(!small.is_granted());
         all.pass_slow_holders(50);
         assert!(small.is_granted() && !huge.is_granted());
+        (0..=LOOKS_MAX).for_each(|_| all.pass_slow_holders(50));
+        assert!(!next.is_granted());
+        drop(small);
+        all.pass_slow_holders(50);
+        assert!(next.is_granted());
     }
 }
