@@ -24,6 +24,8 @@ pub struct Log {
     entries: VecDeque<Entry>,
 }
 
+const LONG_RECORD_BYTES: usize = 1024 * 1024;
+
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     epoch: Epoch,
@@ -57,6 +59,9 @@ impl Log {
     /// Appends the next record.
     pub fn push(&mut self, seq: Seq, effects: &[u8]) {
         debug_assert_eq!(seq.counter, self.last().counter + 1);
+        if effects.len() > LONG_RECORD_BYTES {
+            self.make_room(crate::records::RECORD_HEADER_BYTES + effects.len());
+        }
         put_record(&mut self.bytes, seq, effects);
         self.entries.push_back(Entry { epoch: seq.epoch, end: self.gone + self.bytes.len() as u64 });
     }
@@ -67,10 +72,20 @@ impl Log {
         if self.bytes.is_empty() {
             self.bytes = record;
         } else {
-            self.bytes.reserve_exact(record.len());
+            self.make_room(record.len());
             self.bytes.extend_from_slice(&record);
         }
         self.entries.push_back(Entry { epoch: seq.epoch, end: self.gone + self.bytes.len() as u64 });
+    }
+
+    /// Room for a long record: first that of dropped ones, then a quarter more at least. Doubling would take several times what is kept.
+    #[cold]
+    fn make_room(&mut self, bytes: usize) {
+        if self.bytes.capacity() - self.bytes.len() < bytes {
+            self.gone += self.head as u64;
+            self.bytes.drain(..std::mem::take(&mut self.head));
+            self.bytes.reserve_exact(bytes.max(self.bytes.len() / 4));
+        }
     }
 
     /// Drops the oldest records up to `counter` while there are more than [`crate::LOG_BYTES_MAX`], but never the newest: however large
@@ -182,6 +197,17 @@ mod tests {
 
     fn counters(records: Option<Records<'_>>) -> Option<Vec<u64>> {
         Some(records?.iter().map(|(seq, _)| seq.counter).collect())
+    }
+
+    #[test]
+    fn long_records_take_the_room_of_dropped_ones() {
+        let (mut log, effects) = (Log::default(), vec![7; 2 * LONG_RECORD_BYTES]);
+        for counter in 1..20 {
+            log.push(seq(1, counter), &effects);
+            assert!(log.bytes.capacity() <= 3 * (effects.len() + RECORD_HEADER_BYTES), "record {counter}");
+            assert_eq!(counters(log.after(counter - 1)), Some(vec![counter]));
+            log.trim(counter.saturating_sub(2));
+        }
     }
 
     #[test]

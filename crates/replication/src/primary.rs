@@ -113,6 +113,8 @@ pub struct Peer {
     kept_bytes: usize,
     /// Bytes that have been sent of the next record, if that travels in parts.
     part_sent: usize,
+    /// What it has last been told is committed, between parts.
+    told_committed: u64,
 }
 
 /// One partition's primary.
@@ -285,6 +287,7 @@ impl Primary {
                     owed_bytes: 0,
                     kept_bytes: 0,
                     part_sent: 0,
+                    told_committed: 0,
                 }),
             }
         }

@@ -88,7 +88,7 @@ fn send_records(
         };
         let bytes = records.len_bytes();
         let is_sent = match part_bytes.filter(|part_bytes| bytes > *part_bytes) {
-            Some(part_bytes) => send_parts(records.as_bytes(), peer, reign, part_bytes, send),
+            Some(part_bytes) => send_parts(records.as_bytes(), peer, (reign, committed), part_bytes, send),
             None => send(peer.node, Message::Records { reign, stream: peer.stream, committed, records }),
         };
         if !is_sent {
@@ -106,10 +106,15 @@ fn send_records(
 fn send_parts(
     record: &[u8],
     peer: &mut Peer,
-    reign: Epoch,
+    (reign, committed): (Epoch, u64),
     part_bytes: usize,
     send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
 ) -> bool {
+    // Parts do not say what is committed, and the peer keeps all records until it knows.
+    let notice = Message::Records { reign, stream: peer.stream, committed, records: Records::default() };
+    if committed > peer.told_committed && send(peer.node, notice) {
+        peer.told_committed = committed;
+    }
     for part in record[peer.part_sent..].chunks(part_bytes) {
         let left = (record.len() - peer.part_sent - part.len()) as u64;
         if !send(peer.node, Message::RecordPart { reign, stream: peer.stream, left, bytes: part.into() }) {
