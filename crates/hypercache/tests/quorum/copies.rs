@@ -40,8 +40,8 @@ fn writes_are_refused_without_enough_replicas() {
     client.check(&[
         ("CONFIG SET min-slaves-to-write 1", "OK"),
         ("CONFIG GET min-replicas-to-write", "min-replicas-to-write 1"),
-        ("SET key old", "OK"),
     ]);
+    await_reply(&first, "SET key old", "OK");
     second.kill();
     await_reply(&first, "SET other v", REFUSED);
     await_reply(&first, "GET key", "old");
@@ -62,7 +62,7 @@ fn writes_are_refused_without_enough_replicas() {
     client.check(&[("GET key", "old")]);
     second.restart();
     wait_formed(&[&first, &second, &witness]);
-    client.check(&[("SET key new", "OK")]);
+    await_reply(&first, "SET key new", "OK");
 }
 
 /// The first node has lost `key` = `new` with its memory; the second, which was stopped before, still has `old`.
@@ -94,16 +94,19 @@ fn an_older_copy_takes_over_if_that_is_wanted() {
     let [first, second, witness] = lose_the_last_copy("older-copy");
     wait_formed(&[&first, &second, &witness]);
     first.client().check(&[("GET key", "old"), ("SET key newer", "OK")]);
-    await_log(&first, "go on with an older copy");
+    await_log(&witness, "go on with an older copy");
     assert_eq!(metric(&second, "hypercache_older_copies_discarded_total"), 0);
 }
 
 #[test]
 fn lost_partitions_wait_for_the_operator_if_that_is_wanted() {
     let [first, second, witness] = lose_the_last_copy("wait");
-    await_log(&first, "two is up again");
+    await_log(&witness, "two is up again");
+    let wait = Wait::begin();
+    while !first.has_clients_port() || metric(&first, "hypercache_partitions_lost") != 256 {
+        assert!(wait.goes_on(), "{}", first.log());
+    }
     assert!(first.client().ask(&["GET", "key"]).starts_with("-CLUSTERDOWN"));
-    assert_eq!(metric(&first, "hypercache_partitions_lost"), 256);
     for node in [&first, &second] {
         node.client().check(&[("CONFIG SET on-last-copy-lost older-copy", "OK")]);
     }
