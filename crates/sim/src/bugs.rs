@@ -34,7 +34,7 @@ pub const BUGS: &[Bug] = &[
         what: "a lost replica is not waited for before the map drops it",
         seed: None,
     },
-    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(38) },
+    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(78) },
     Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(4) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
     Bug { name: "grant-without-quorum", what: "a leader without a quorum grants leases", seed: None },
@@ -171,7 +171,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(14),
+        seed: Some(127),
     },
     Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(0) },
     Bug {
@@ -207,7 +207,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "commit-without-prepare",
         what: "a primary logs a write to several partitions without a prepare",
-        seed: Some(29),
+        seed: Some(51),
     },
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",
