@@ -95,9 +95,8 @@ fn full(context: &Context, report: &mut Report) -> Result<()> {
     let node = cache.cluster.nodes[0].address.clone();
     let keys = cache.fill(110)?;
     let peaks = cache.watch(|| clients::set(&node, "large", LARGE_BYTES))?;
-    // Keys go once the value is stored, as in Redis, and its request is still there then. They leave holes in their pages, so what is
-    // resident says little here.
-    cache.judge_used(report, "full, one SET of 20 MB", peaks, 2 * LARGE_BYTES);
+    // Evicted keys leave holes in their pages, so what is resident says little here.
+    cache.judge_used(report, "full, one SET of 20 MB", peaks, LARGE_BYTES);
     report.at_most(
         "full, one SET of 20 MB: keys evicted",
         cache.percent_gone(keys)?,
