@@ -46,6 +46,8 @@ pub struct Partition {
     /// Changes append their inverses to `undo`.
     is_recording: bool,
     databases: [Option<Box<Database>>; DATABASES_LEN],
+    /// None from this number on was ever allocated.
+    databases_end: u8,
     hash_seed: u64,
     /// Where the next search for expired keys begins, so that no database starves.
     expiry_turn: u8,
@@ -62,6 +64,7 @@ impl Partition {
             noise: Cell::new(mix64(hash_seed)),
             expiry_turn: 0,
             databases: [const { None }; DATABASES_LEN],
+            databases_end: 0,
             garbage: Garbage::default(),
             watch: None,
             is_recording: false,
@@ -352,7 +355,8 @@ impl Partition {
 
     /// Memory that keys, values, tables and transaction records take, as an allocator would count it; garbage and undo logs are not in it.
     pub fn memory_bytes(&self) -> u64 {
-        let databases: usize = self.databases.iter().flatten().map(|database| database.bytes()).sum();
+        let used = self.databases.iter().take(usize::from(self.databases_end)).flatten();
+        let databases: usize = used.map(|database| database.bytes()).sum();
         (databases + self.transactions.bytes()) as u64
     }
 
@@ -465,8 +469,10 @@ impl Partition {
 
     #[inline]
     fn database_mut(&mut self, db: u8) -> &mut Database {
-        let hash_seed = self.hash_seed;
-        self.databases[usize::from(db)].get_or_insert_with(|| Box::new(Database::new(hash_seed)))
+        self.databases[usize::from(db)].get_or_insert_with(|| {
+            self.databases_end = self.databases_end.max(db + 1);
+            Box::new(Database::new(self.hash_seed))
+        })
     }
 
     fn remove(&mut self, db: u8, key: &[u8], mark: u32) {

@@ -39,13 +39,29 @@ pub(crate) struct Table {
     segments: Vec<Segment>,
     len: u64,
     segment_bytes: usize,
+    /// Of `directory` and `segments` themselves.
+    index_bytes: usize,
 }
 
 impl Table {
     pub(crate) fn new() -> Table {
         let segment = Segment::new(0);
         let segment_bytes = segment.bytes();
-        Table { depth: 0, directory: vec![0], segments: vec![segment], len: 0, segment_bytes }
+        let mut table = Table {
+            depth: 0,
+            directory: vec![0],
+            segments: vec![segment],
+            len: 0,
+            segment_bytes,
+            index_bytes: 0,
+        };
+        table.count_index();
+        table
+    }
+
+    fn count_index(&mut self) {
+        self.index_bytes =
+            slice_bytes::<u32>(self.directory.capacity()) + slice_bytes::<Segment>(self.segments.capacity());
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -54,9 +70,7 @@ impl Table {
 
     /// Memory of the table without what its nodes point to.
     pub(crate) fn bytes(&self) -> usize {
-        self.segment_bytes
-            + slice_bytes::<u32>(self.directory.capacity())
-            + slice_bytes::<Segment>(self.segments.capacity())
+        self.segment_bytes + self.index_bytes
     }
 
     /// Whether it ever grew beyond one segment: then freeing it is work.
@@ -283,6 +297,7 @@ impl Table {
         let first = (u64::from(mark) >> (MARK_BITS - depth)) as usize * entries;
         self.directory[first + entries / 2..first + entries].fill(upper_index);
         self.segments.push(upper);
+        self.count_index();
     }
 }
 
