@@ -302,6 +302,8 @@ pub struct ReplicationInfo {
     pub offset: u64,
     /// Nodes that replicate at least one of them.
     pub replicas: Vec<ReplicaInfo>,
+    /// With `min-replicas-to-write`, the fewest good replicas that any partition has.
+    pub good_replicas: Option<usize>,
     /// How replicas that had fallen behind came to be up to date.
     pub syncs: SyncInfo,
 }

@@ -55,7 +55,11 @@ impl Shared {
             })
         };
         let replicas = figures.lags.iter().filter_map(replica).collect();
-        ReplicationInfo { offset, replicas, syncs: self.syncs(), ..ReplicationInfo::default() }
+        let good =
+            |it: &cluster::Assignment| it.replicas().count().saturating_sub(usize::from(it.slow.is_some()));
+        let fewest = || routing.map.assignments.iter().map(good).min().unwrap_or(0);
+        let good_replicas = (self.limits().replicas_min > 0).then(fewest);
+        ReplicationInfo { offset, replicas, good_replicas, syncs: self.syncs(), ..ReplicationInfo::default() }
     }
 }
 

@@ -320,6 +320,9 @@ fn replication(out: &mut Text, data: &InfoData) {
     let replication = &data.replication;
     out.field("role", "master");
     out.field("connected_slaves", replication.replicas.len());
+    if let Some(count) = replication.good_replicas {
+        out.field("min_slaves_good_slaves", count);
+    }
     for (number, replica) in replication.replicas.iter().enumerate() {
         out.field(
             &format!("slave{number}"),

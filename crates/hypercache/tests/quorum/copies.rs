@@ -45,6 +45,7 @@ fn writes_are_refused_without_enough_replicas() {
     second.kill();
     await_reply(&first, "SET other v", REFUSED);
     await_reply(&first, "GET key", "old");
+    assert!(client.ask(&["INFO", "replication"]).contains("min_slaves_good_slaves:0"));
     client.check(&[
         ("SET key new", REFUSED),
         ("DEL key", REFUSED),
