@@ -3,15 +3,19 @@
 use super::Worker;
 use crate::allowance::Message;
 use crate::eviction::Room;
+use crate::memory::LARGE_BYTES;
 use crate::stats::Counter;
 use crate::target::{Key, Mail};
+use commands::{Args, Command, Flags};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use stdx::NodeId;
+use stdx::{NodeId, PartitionId};
 use store::eviction::Policy;
 
 /// How long a command waits for room while there is much more data than the limit allows.
 const EVICTING_MAX: Duration = Duration::from_millis(5);
+/// One with a large value waits as long for every so many bytes of it.
+const EVICTING_BYTES: u64 = 1024 * 1024;
 
 impl Worker {
     /// Reads the directives that may change while the server runs.
@@ -56,18 +60,49 @@ impl Worker {
     /// Makes room by eviction if there is none, for about as long as `patience`. What is still too much then is evicted in the
     /// next turns.
     pub(super) fn make_room(&mut self, patience: Duration) -> Room {
+        self.make_room_for(0, patience)
+    }
+
+    /// Evicts for a large value before it is stored: afterwards the request and the value would both come on top of the limit.
+    #[inline]
+    pub(super) fn make_room_for_value(&mut self, command: &Command, args: Args<'_>, db: u8) {
+        if self.limits.memory_bytes_max == 0 || !command.flags.has(Flags::DENYOOM) {
+            return;
+        }
+        let longest = args.as_slice().iter().map(|word| word.len()).max().unwrap_or(0);
+        if longest > LARGE_BYTES {
+            // It may take the place of what its keys hold.
+            let keys = command.key_positions(args).filter_map(|index| args.get(index));
+            let replaced: u64 = keys.map(|key| self.bytes_of_key(db, key)).sum();
+            let bytes = (longest as u64).saturating_sub(replaced);
+            self.make_room_for(
+                bytes,
+                EVICTING_MAX * u32::try_from(bytes.div_ceil(EVICTING_BYTES)).unwrap_or(u32::MAX),
+            );
+        }
+    }
+
+    fn bytes_of_key(&self, db: u8, key: &[u8]) -> u64 {
+        let Some(cell) = self.cells.get(PartitionId::of_key(key, self.cells.len().max(1))) else { return 0 };
+        let store = &cell.state.lock().store;
+        store.peek(db, key, store.hash(key), self.wall).map_or(0, |entry| entry.memory_bytes())
+    }
+
+    /// As [`Worker::make_room`], with so many bytes that are about to be stored.
+    #[inline]
+    fn make_room_for(&mut self, bytes: u64, patience: Duration) -> Room {
         self.is_evicting = false;
         let limit = self.limits.memory_bytes_max;
         if limit == 0 {
             return Room::Enough;
         }
-        let aim = limit.min(self.shared.eviction.allowed_bytes.load(Ordering::Relaxed));
+        let aim = limit.saturating_sub(bytes).min(self.shared.eviction.allowed_bytes.load(Ordering::Relaxed));
         let used = self.shared.memory_kept();
         if used <= aim {
             return self.shared.room_at_hand(limit);
         }
         // For the sake of a replica keys are evicted, but no command waits long or is refused.
-        let patience = if used > limit { patience } else { Duration::ZERO };
+        let patience = if used + bytes > limit { patience } else { Duration::ZERO };
         let (mut count, pump) = (0, &mut self.pump);
         let room = self.shared.make_room(aim, (self.now, patience), &mut |evicted| {
             count += 1;

@@ -25,6 +25,7 @@ impl Worker {
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
         let mark = out.len();
+        self.make_room_for_value(command, args, meta.db);
         let has_several_keys = || {
             matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
                 && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
