@@ -88,10 +88,12 @@ pub(crate) enum Status {
     Elsewhere,
     /// Not executed: a script that takes long, which is to come again as a patient one. Likewise.
     TakesLong,
-    /// No answer yet: the request waits for a lock or is part of a transaction, and its time begins anew.
+    /// No answer yet: the request waits for a lock or for room, or is part of a transaction, and its time begins anew.
     Working,
     /// Not executed: the client has too many replies on their way. The body is the size of a reply that needs room first, or empty.
     Throttled,
+    /// No answer yet: there is room for a long request whose head has arrived, and the rest may be sent.
+    Proceed,
 }
 
 impl Status {
@@ -316,6 +318,12 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
 
     out.extend_from_slice(&request.words.count.to_le_bytes());
     end_before(out, start, request.words.len_bytes());
+}
+
+/// The id in the start of a frame, if that is a request.
+pub(crate) fn request_id(head: &[u8]) -> Option<u64> {
+    let [_, _, _, _, REQUEST, rest @ ..] = head else { return None };
+    rest.first_chunk().copied().map(u64::from_le_bytes)
 }
 
 /// Appends a piece of a long frame, of which `left` bytes come later.

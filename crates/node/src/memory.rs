@@ -8,7 +8,7 @@
 mod reservations;
 
 pub use self::reservations::Reservation;
-pub(crate) use self::reservations::Reservations;
+use self::reservations::Reservations;
 
 use crate::partition::State;
 use crate::platform::Limits;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
-use stdx::Mono;
+use stdx::{Mono, planted};
 
 /// A request or reply above this size is large: it may have to wait for room.
 pub const LARGE_BYTES: usize = 256 * 1024;
@@ -61,7 +61,10 @@ pub(crate) struct Memory {
     /// `maxmemory` and `maxmemory-clients`.
     limit: AtomicU64,
     transit_limit: AtomicU64,
-    pub(crate) reservations: Arc<Reservations>,
+    /// Those of this node's clients, and those of requests that other nodes forward. A client keeps its room while its request waits
+    /// for room at another node: with one queue for both, two nodes could wait for each other.
+    client_reservations: Arc<Reservations>,
+    peer_reservations: Arc<Reservations>,
 }
 
 impl Memory {
@@ -74,8 +77,13 @@ impl Memory {
             buffered_bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
             limit: AtomicU64::new(0),
             transit_limit: AtomicU64::new(0),
-            reservations: Arc::default(),
+            client_reservations: Arc::default(),
+            peer_reservations: Arc::default(),
         }
+    }
+
+    fn reserved_bytes(&self) -> u64 {
+        self.client_reservations.granted_bytes() + self.peer_reservations.granted_bytes()
     }
 
     pub(crate) fn note_buffered(&self, worker: usize, bytes: u64) {
@@ -130,6 +138,9 @@ impl Shared {
 
     /// What counts against `maxmemory`: data and overhead.
     pub(crate) fn memory_kept(&self) -> u64 {
+        if planted("evict-for-what-is-in-transit") {
+            return self.memory_allocated();
+        }
         self.data_and_evictor_bytes() + self.memory.overhead_bytes.load(Relaxed)
     }
 
@@ -163,7 +174,8 @@ impl Shared {
         }
     }
 
-    /// How much may be in transit, reserved room apart, before clients that cannot be made to wait are disconnected.
+    /// How much may be in transit before clients that cannot be made to wait are disconnected. Room that is reserved beyond the
+    /// budget comes on top.
     pub(crate) fn transit_ceiling(&self) -> u64 {
         let more = match self.memory.transit_limit.load(Relaxed) {
             0 => self.memory.limit.load(Relaxed) / BORROWED_SHARE,
@@ -174,11 +186,8 @@ impl Shared {
 
     /// By how much more than that is in transit.
     pub(crate) fn bytes_above_ceiling(&self) -> u64 {
-        self.unreserved_bytes().saturating_sub(self.transit_ceiling())
-    }
-
-    fn unreserved_bytes(&self) -> u64 {
-        self.transit_bytes().saturating_sub(self.memory.reservations.granted_bytes())
+        let beyond_budget = self.memory.reserved_bytes().saturating_sub(self.transit_budget());
+        self.transit_bytes().saturating_sub(self.transit_ceiling().saturating_add(beyond_budget))
     }
 
     /// Whether more may be read from a client that can only go on once it has sent everything: up to the ceiling, and without
@@ -188,12 +197,26 @@ impl Shared {
             0 => self.memory.limit.load(Relaxed).saturating_sub(self.memory_kept()),
             _ => 0,
         };
-        self.unreserved_bytes() <= self.transit_ceiling().max(free)
+        self.transit_bytes().saturating_sub(self.memory.reserved_bytes()) <= self.transit_ceiling().max(free)
     }
 
     /// Asks for room for a large request or reply that takes so many bytes with all its copies; `None` if there is plenty. `waker`
     /// is called if it is granted later.
     pub fn reserve(&self, bytes: u64, waker: impl FnOnce() -> Waker) -> Option<Reservation> {
+        self.reserve_in(&self.memory.client_reservations, bytes, waker)
+    }
+
+    /// The same for a request that another node forwards.
+    pub(crate) fn reserve_for_peer(&self, bytes: u64, waker: impl FnOnce() -> Waker) -> Option<Reservation> {
+        self.reserve_in(&self.memory.peer_reservations, bytes, waker)
+    }
+
+    fn reserve_in(
+        &self,
+        queue: &Arc<Reservations>,
+        bytes: u64,
+        waker: impl FnOnce() -> Waker,
+    ) -> Option<Reservation> {
         // So many may come at once without a reservation.
         const UNRESERVED_SHARE: u64 = 16;
         let budget = self.transit_budget();
@@ -204,14 +227,14 @@ impl Shared {
         if bytes <= budget / UNRESERVED_SHARE && transit <= budget / 2 {
             return None;
         }
-        Some(self.memory.reservations.request(bytes, waker(), budget.saturating_sub(transit)))
+        Some(queue.request(bytes, waker(), budget.saturating_sub(transit)))
     }
 
     /// Counts all partitions, which catches what no write has told of, and estimates the overhead anew. Some twenty times a second.
     pub(crate) fn survey_memory(&self, now: Mono) {
         let is_short = self.transit_bytes() > self.transit_budget();
         let workers = self.memory.buffered_bytes.iter().map(|bytes| bytes.load(Relaxed));
-        let mut buffered = workers.fold(self.memory.reservations.granted_bytes(), u64::saturating_add);
+        let mut buffered = workers.fold(self.memory.reserved_bytes(), u64::saturating_add);
         for cell in self.cells().iter() {
             // A long command has it, and may have any amount of memory for that.
             let Some(mut state) = cell.state.try_lock_for(Duration::from_millis(1)) else {
@@ -231,8 +254,10 @@ impl Shared {
         }
         let rest = self.memory_allocated().saturating_sub(self.data_and_evictor_bytes());
         self.memory.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
-        self.memory.reservations.grant(self.transit_budget().saturating_sub(self.transit_bytes()));
-        self.memory.reservations.pass_slow_holders(self.transit_ceiling() / PASSING_SHARE);
+        for queue in [&self.memory.client_reservations, &self.memory.peer_reservations] {
+            queue.grant(self.transit_budget().saturating_sub(self.transit_bytes()));
+            queue.pass_slow_holders(self.transit_ceiling() / PASSING_SHARE);
+        }
     }
 }
 

@@ -161,6 +161,8 @@ pub(crate) enum Mail {
     Resume(Key),
     /// A held request has.
     RetryHeld,
+    /// A long request on a link has.
+    Admit(Key),
     /// Close a connection.
     Kill(Key),
     /// Tell the other nodes which keyspace events are wanted.

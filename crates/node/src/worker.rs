@@ -31,6 +31,7 @@ mod expiry;
 mod forwards;
 mod gather;
 mod held;
+mod inbox;
 mod lane;
 mod links;
 mod missed;
@@ -461,6 +462,7 @@ impl Worker {
                 Mail::Changes(link, changes) => self.take_changes(link, &changes),
                 Mail::Outdated(key, outdated) => self.show_outdated(key, &outdated, true),
                 Mail::Resume(key) => self.ready.push(key),
+                Mail::Admit(key) => self.admit_request(key),
                 Mail::RetryHeld => self.transactions.retry_soon(),
                 Mail::Kill(key) => self.kill(key),
                 Mail::Unblock(key, how) => self.unblock(key, how),

@@ -68,6 +68,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
                 3 => Status::TakesLong,
                 4 => Status::Working,
                 5 => Status::Throttled,
+                6 => Status::Proceed,
                 _ => return Err(Malformed),
             };
             Frame::Response { id, status, reply: reader.bytes }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 /// After so many looks without a grant, those that hold room are slow.
 const LOOKS_MAX: u64 = 5;
 
-/// Those of a node.
+/// One queue of them.
 #[derive(Default)]
 pub(crate) struct Reservations {
     waiting: Mutex<VecDeque<Arc<Ticket>>>,

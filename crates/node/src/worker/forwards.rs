@@ -75,12 +75,14 @@ impl Worker {
         })
     }
 
-    /// The node that has a request still works on it.
-    fn extend_forward(&mut self, key: Key) {
+    /// The node that has a request still works on it, or has found room for it.
+    fn extend_forward(&mut self, key: Key, has_room: bool) {
         let deadline = self.deadline();
         let Some(forward) = self.forwards.get_mut(key) else { return };
         forward.deadline = deadline;
-        if let Target { owner: Owner::Link(link), slot, .. } = forward.target {
+        let (link, target) = (forward.link, forward.target);
+        self.hear_of_room(link, key, has_room);
+        if let Target { owner: Owner::Link(link), slot, .. } = target {
             self.respond(link, slot, Status::Working, &[]);
         }
     }
@@ -88,12 +90,12 @@ impl Worker {
     /// The response to a forwarded command.
     pub(super) fn forwarded(&mut self, id: u64, status: Status, reply: &[u8]) {
         let key = Key { index: (id >> 32) as u32, generation: id as u32 };
-        if status == Status::Working {
-            return self.extend_forward(key);
+        if matches!(status, Status::Working | Status::Proceed) {
+            return self.extend_forward(key, status == Status::Proceed);
         }
         let Some(forward) = self.take_forward(key) else { return };
         match status {
-            Status::Done | Status::Working => {
+            Status::Done | Status::Working | Status::Proceed => {
                 self.deliveries.push_back((forward.target, Delivery::Bytes(reply.to_vec())));
             }
             Status::Stale => {
@@ -236,6 +238,9 @@ impl Worker {
                 continue;
             }
             let Some(forward) = self.take_forward(key) else { continue };
+            // What is queued behind it may wait for nothing else.
+            self.refill_link(forward.link);
+            self.queue_link_flush(forward.link);
             if forward.request.scope == Scope::Await {
                 self.cancel_forward(key, &forward);
             }

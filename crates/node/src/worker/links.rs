@@ -4,6 +4,7 @@
 //! sends requests and, as primary, replication messages; on a link it was given it answers them.
 
 use super::connections::TURN_TIME;
+use super::inbox::Inbox;
 use super::outbox::Outbox;
 use super::peer_lane::FrameRun;
 use super::peer_requests::{GatedReplies, HeldRoutes};
@@ -55,8 +56,8 @@ pub(super) struct Link {
     pub(super) output: Vec<u8>,
     /// What waits for room in the output.
     pub(super) outbox: Outbox,
-    /// What has arrived of a frame that comes in pieces.
-    pub(super) pieces: Vec<u8>,
+    /// What has arrived of frames that come in pieces.
+    pub(super) inbox: Inbox,
     /// Replies that wait for commits, by request id.
     pub(super) gated: GatedReplies,
     /// Routes of held requests, by request id.
@@ -97,7 +98,7 @@ impl Worker {
             input: Vec::new(),
             output: Vec::new(),
             outbox: Outbox::default(),
-            pieces: Vec::new(),
+            inbox: Inbox::default(),
             gated: GatedReplies::default(),
             held_routes: HashMap::new(),
             scratch: Vec::new(),

@@ -2,17 +2,16 @@
 //!
 //! - A long request stays with its [`Forward`], and a long reply is moved here. Other frames pass between their pieces, except later
 //!   requests of the same client. One long frame is under way at a time, and the next begins right behind it: so the receiver knows
-//!   whether older requests are still to come.
+//!   whether older requests are still to come. A long request goes on when the receiver has room for it (see `inbox`).
 //! - Records stay in the logs of their partitions.
 //! - A client whose replies fill the link is throttled: its further requests are refused, and its node sends them again when the
 //!   client has read what it got.
 
-use super::links::{Link, LinkPeer};
-use super::peer_lane::FrameRun;
+use super::links::Link;
 use super::{Flush, Forward, Worker};
-use crate::frame::{self, FRAME_BYTES_MAX, Frame, RESPONSE_HEADER_BYTES, Status, WITHDRAWN};
+use crate::frame::{self, FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Status, WITHDRAWN};
 use crate::memory::LARGE_BYTES;
-use crate::target::{Delivery, Key, Keyed, Target};
+use crate::target::{Key, Keyed};
 use std::collections::{HashMap, HashSet, VecDeque};
 use stdx::{Mono, PartitionId, planted};
 
@@ -25,6 +24,8 @@ const CONGESTED_BYTES: usize = 2 * 1024 * 1024;
 /// Bytes of replies that one client may add to a congested link, and to any while memory is short.
 const CLIENT_BYTES_MAX: usize = 2 * 1024 * 1024;
 const PRESSED_CLIENT_BYTES_MAX: usize = 64 * 1024;
+/// Long replies that wait on one link take this share of the budget for memory in transit, and one more.
+const LINK_SHARE: u64 = 8;
 
 /// What waits for room on a link.
 #[derive(Default)]
@@ -47,6 +48,8 @@ struct Queued {
     body: Body,
     /// Of the body; `None` until the head has gone.
     sent: Option<usize>,
+    /// The body stays until the receiver says that it has room.
+    awaits_room: bool,
 }
 
 enum Body {
@@ -62,10 +65,21 @@ impl Outbox {
         self.frames.is_empty()
     }
 
-    /// Whether pieces or records wait for room.
+    /// Whether pieces or records wait for room in the output.
     #[inline]
     pub(super) fn waits(&self) -> bool {
-        !self.frames.is_empty() || !self.starved.is_empty()
+        self.frames.front().is_some_and(|first| !first.awaits_room) || !self.starved.is_empty()
+    }
+
+    /// A request of this client has run; whether its node had found room for the reply.
+    #[inline]
+    pub(super) fn end_announcement(&mut self, client: u32) -> bool {
+        !self.announced.is_empty() && self.announced.remove(&client)
+    }
+
+    fn reply_bytes(&self) -> usize {
+        let own = |queued: &Queued| if let Body::Reply(reply) = &queued.body { reply.capacity() } else { 0 };
+        self.frames.iter().map(own).sum()
     }
 
     fn has_request_of(&self, tag: u64) -> bool {
@@ -106,17 +120,15 @@ impl Link {
 
     /// Memory that it holds for what is on its way.
     pub(super) fn buffered_bytes(&self) -> usize {
-        let own = |queued: &Queued| if let Body::Reply(reply) = &queued.body { reply.capacity() } else { 0 };
-        let replies =
-            self.gated.values().map(|(reply, _)| reply.len()).chain(self.outbox.frames.iter().map(own));
-        let buffers = [&self.input, &self.output, &self.pieces].map(crate::connection::transit_bytes);
-        replies.chain(buffers).sum::<usize>() + self.outbox.leaving
+        let replies = self.gated.values().map(|(reply, _)| reply.len()).chain([self.outbox.reply_bytes()]);
+        let buffers = [&self.input, &self.output].map(crate::connection::transit_bytes);
+        replies.chain(buffers).sum::<usize>() + self.outbox.leaving + self.inbox.buffered_bytes()
     }
 
     /// Copies as many pieces to the output as that has room for.
     fn feed(&mut self, forwards: &Keyed<Forward>, piece_bytes: usize, now: Mono) {
         let Link { output, outbox, .. } = self;
-        while let Some(Queued { head, body, sent }) = outbox.frames.front_mut() {
+        while let Some(Queued { head, body, sent, awaits_room }) = outbox.frames.front_mut() {
             let body = match body {
                 Body::Reply(reply) => Some(&reply[..]),
                 Body::Request(key, _) => forwards.get(*key).map(|forward| &forward.request.words.bytes[..]),
@@ -128,6 +140,7 @@ impl Link {
             };
             let (piece, end) = match *sent {
                 None => (&head[..], 0),
+                Some(_) if *awaits_room => return,
                 Some(_) if output.len() + outbox.leaving >= PIECES_UNSENT_MAX * piece_bytes => return,
                 Some(sent) => {
                     outbox.progress_at = now;
@@ -179,7 +192,12 @@ impl Worker {
             }
             None => frame::encode_request_head(&mut head, id, era, routes, request),
         }
-        link.outbox.frames.push_back(Queued { head, body: Body::Request(key, tag), sent: None });
+        link.outbox.frames.push_back(Queued {
+            head,
+            body: Body::Request(key, tag),
+            sent: None,
+            awaits_room: is_long,
+        });
         link.feed(&self.forwards, self.limits.piece_bytes, self.now);
     }
 
@@ -190,7 +208,12 @@ impl Worker {
         let Some(link) = self.links.get_mut(key) else { return };
         if is_long {
             let head = frame::response_head(id, Status::Done, reply.len()).to_vec();
-            link.outbox.frames.push_back(Queued { head, body: Body::Reply(reply), sent: None });
+            link.outbox.frames.push_back(Queued {
+                head,
+                body: Body::Reply(reply),
+                sent: None,
+                awaits_room: false,
+            });
             link.feed(&self.forwards, self.limits.piece_bytes, self.now);
         } else {
             frame::encode_response(&mut link.output, id, Status::Done, &reply);
@@ -228,41 +251,18 @@ impl Worker {
         }
     }
 
-    /// Takes a piece, and handles its frame if that is whole now. False if it is malformed.
-    pub(super) fn take_piece(
-        &mut self,
-        key: Key,
-        peer: LinkPeer,
-        (left, bytes): (u32, &[u8]),
-        released: &mut Vec<Target>,
-    ) -> bool {
-        let Some(link) = self.links.get_mut(key) else { return true };
-        link.outbox.progress_at = self.now;
-        if left == WITHDRAWN {
-            link.pieces = Vec::new();
-            return true;
+    /// The node that has the head of a long request says whether it has room for the rest, or is still waiting for that.
+    pub(super) fn hear_of_room(&mut self, key: Key, request: Key, has_room: bool) {
+        let Some(link) = self.links.get_mut(key) else { return };
+        if let Some(Queued { body: Body::Request(first, _), awaits_room, .. }) =
+            link.outbox.frames.front_mut()
+            && *first == request
+        {
+            *awaits_room &= !has_room;
+            link.outbox.progress_at = self.now;
+            link.feed(&self.forwards, self.limits.piece_bytes, self.now);
+            self.queue_link_flush(key);
         }
-        link.pieces.reserve_exact(bytes.len() + left as usize);
-        link.pieces.extend_from_slice(bytes);
-        if left > 0 {
-            return true;
-        }
-        let mut whole = std::mem::take(&mut link.pieces);
-        match frame::decode(&whole) {
-            Ok(Some((Frame::Response { id, status: Status::Done, .. }, len))) if len == whole.len() => {
-                if let Some(forward) =
-                    self.take_forward(Key { index: (id >> 32) as u32, generation: id as u32 })
-                {
-                    whole.drain(..RESPONSE_HEADER_BYTES);
-                    self.deliver(forward.target, Delivery::Bytes(whole));
-                }
-            }
-            Ok(Some((frame @ Frame::Request { .. }, len))) if len == whole.len() => {
-                self.handle_frame(key, peer, frame, &mut FrameRun::default(), released);
-            }
-            _ => return false,
-        }
-        true
     }
 
     /// Whether replies of a client, which its node numbers so, are held to a share of the link now.
@@ -270,10 +270,16 @@ impl Worker {
         client != 0 && self.shared.has_flow_control() && (self.is_pressed || link.is_congested())
     }
 
-    /// Whether the next request of a client is refused because of the replies that it has on their way.
+    /// Whether the next request of a client is refused because of the replies that it has on their way, or because its
+    /// reply is known to be large and the link has enough of those.
     pub(super) fn throttles(&mut self, key: Key, client: u32) -> bool {
         let bytes_max = if self.is_pressed { PRESSED_CLIENT_BYTES_MAX } else { CLIENT_BYTES_MAX };
         let Some(link) = self.links.get_mut(key) else { return false };
+        if link.outbox.announced.contains(&client)
+            && link.outbox.reply_bytes() as u64 > self.shared.transit_budget() / LINK_SHARE
+        {
+            return true;
+        }
         let is_over = link.outbox.replied.get(&client).is_some_and(|bytes| *bytes > bytes_max);
         is_over && link.outbox.replied.remove(&client).is_some()
     }
@@ -282,7 +288,7 @@ impl Worker {
     pub(super) fn admits_reply(&mut self, key: Key, client: u32, bytes: usize, may_wait: bool) -> bool {
         let is_limited = self.links.get(key).is_some_and(|link| self.limits_replies(link, client));
         let Some(link) = self.links.get_mut(key) else { return true };
-        let is_announced = bytes > LARGE_BYTES && link.outbox.announced.remove(&client);
+        let is_announced = link.outbox.end_announcement(client);
         if !is_limited {
             return true;
         }

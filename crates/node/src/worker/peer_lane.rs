@@ -158,6 +158,7 @@ impl Worker {
             let mut start = 0;
             for (request, (end, closed)) in requests.iter().zip(&replies) {
                 let reply = out.get(start..*end).unwrap_or_default();
+                link.outbox.end_announcement(frame::split_era(request.era).1);
                 if closed.waits {
                     link.gated.insert(request.id, (HeldReply::from_slice(reply), 1));
                 } else if reply.len() > whole_bytes_max && *end == out.len() {

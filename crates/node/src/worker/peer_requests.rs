@@ -87,7 +87,7 @@ impl Worker {
             .map_or(0, |routes| routes.client)
     }
 
-    /// Tells other nodes which of their requests wait here for transactions, so that they do not take them for lost.
+    /// Tells other nodes which of their requests wait here for transactions or for room, so that they do not take them for lost.
     pub(super) fn tell_working(&mut self) {
         if self.now < self.working_at {
             return;
@@ -115,6 +115,7 @@ impl Worker {
             if is_replicating {
                 ids.extend(link.gated.keys());
             }
+            ids.extend(link.inbox.waiting());
             ids.sort_unstable();
             ids.into_iter().for_each(|id| self.respond(key, id, Status::Working, &[]));
         }
@@ -175,8 +176,9 @@ impl Worker {
                 Ok(Outcome::Ready)
             }
         };
-        let may_wait =
-            is_plain && result == Ok(Outcome::Ready) && command.is_some_and(super::copies::only_reads);
+        let may_wait = is_plain
+            && matches!(result, Ok(Outcome::Ready | Outcome::Gated(_)))
+            && command.is_some_and(super::copies::only_reads);
         if result.is_ok() && !self.admits_reply(key, routes.client, out.len(), may_wait) {
             return self.throttle((key, target.slot), routes, &(out.len() as u64).to_le_bytes());
         }
@@ -281,7 +283,7 @@ impl Worker {
         let Some(link) = self.links.get_mut(key) else { return false };
         let is_unknown = |refusal: &u64| *refusal > routes.era;
         // A request that is held, or still arriving, may have been sent in an earlier era than this one.
-        if link.waiting.is_empty() && link.pieces.is_empty() {
+        if link.waiting.is_empty() && !link.inbox.is_receiving() {
             link.refused.retain(|_, refusal| is_unknown(refusal));
             link.refused_clients.retain(|_, refusal| is_unknown(refusal));
         }
@@ -331,6 +333,7 @@ impl Worker {
             Delivery::Unconfirmed { wrote } => {
                 if let Some(link) = self.links.get_mut(key) {
                     link.gated.remove(&id);
+                    link.inbox.answered(id);
                 }
                 HeldReply::from_slice(super::unconfirmed(wrote))
             }
@@ -342,6 +345,7 @@ impl Worker {
                     return;
                 }
                 let (reply, _) = gated.remove();
+                link.inbox.answered(id);
                 if !reply.spilled() {
                     frame::encode_response(&mut link.output, id, Status::Done, &reply);
                     return self.queue_link_flush(key);

@@ -344,14 +344,19 @@ impl Worker {
         if outcome == Outcome::Elsewhere {
             connection.note_sent(self.path_of(command, args), matches!(command.run, Run::Script(_)));
         }
-        let may_wait =
-            outcome == Outcome::Ready && out.len() - mark > LARGE_BYTES && super::copies::only_reads(command);
+        let may_wait = matches!(outcome, Outcome::Ready | Outcome::Gated(_))
+            && out.len() - mark > LARGE_BYTES
+            && super::copies::only_reads(command);
         if may_wait
             && connection.session.tracking.is_none()
             && !self.keeps_reply(key, connection, out.len() - mark)
         {
             if direct {
                 connection.output = out[..mark].to_vec();
+            }
+            if let Outcome::Gated(gates) = outcome {
+                // The commits will be told to this slot.
+                connection.gate(&[], gates);
             }
             return None;
         }

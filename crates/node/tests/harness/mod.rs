@@ -14,6 +14,7 @@ mod platform;
 use cluster::map::{ClusterMap, MapCommand, Member, MemberState};
 use cluster::planner;
 use node::{Coordinator, Limits, NodeConfig, ProposalAnswer, Shared, Worker};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use stdx::{Clock, Mono, NodeId, PartitionId, Random, Wall};
@@ -23,6 +24,7 @@ use store::eviction::Policy;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 /// Shorter than the default, so that it can be waited out.
 pub(crate) const COPY_DELAY: Duration = Duration::from_millis(500);
+pub(crate) const REPLICA_LAG_MAX: Duration = Duration::from_millis(200);
 
 /// What a cluster is made of.
 #[derive(Clone, Copy)]
@@ -49,6 +51,10 @@ pub(crate) struct Setup {
     pub(crate) logs_all: bool,
     /// What a client may leave unread; 0 for no limit.
     pub(crate) output_bytes_max: usize,
+    /// `maxmemory-clients`.
+    pub(crate) transit_bytes_max: u64,
+    /// `min-replicas-to-write`.
+    pub(crate) replicas_min: usize,
 }
 
 impl Default for Setup {
@@ -69,6 +75,8 @@ impl Default for Setup {
             is_mixed: false,
             logs_all: false,
             output_bytes_max: 0,
+            transit_bytes_max: 0,
+            replicas_min: 0,
         }
     }
 }
@@ -79,7 +87,10 @@ pub(crate) struct Node {
     /// Its journal, if there is one.
     pub(crate) book: Option<Arc<book::Book>>,
     pub(crate) workers: Vec<Worker>,
+    /// What its allocator is said to hold; 0 if it does not count.
+    pub(crate) allocated: Arc<AtomicU64>,
     coordinator: Coordinator,
+
     lease: control::LeaseState,
     /// Changes of users and libraries that its clients ask for.
     proposals: Arc<Mutex<Vec<(MapCommand, ProposalAnswer)>>>,
@@ -328,6 +339,9 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         copy_delay: COPY_DELAY,
         has_strict_pipelines: setup.has_strict_pipelines,
         output_bytes_max_normal: setup.output_bytes_max,
+        transit_bytes_max: setup.transit_bytes_max,
+        replicas_min: setup.replicas_min,
+        replica_lag_max: REPLICA_LAG_MAX,
         ..Limits::default()
     };
     let limits = match setup.limited {
@@ -337,10 +351,11 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         Some((_, _, eviction)) => Limits { memory_bytes_max: setup.others_limit, eviction, ..limits },
         None => limits,
     };
-    let proposals = Arc::default();
+    let (proposals, allocated) = (Arc::default(), Arc::default());
     let platform = platform::TestPlatform {
         limits,
         proposals: Arc::clone(&proposals),
+        allocated: Arc::clone(&allocated),
         ..platform::TestPlatform::default()
     };
     let shared = Shared::new(config, clock.clone(), Arc::new(platform), 7);
@@ -352,6 +367,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         book,
         workers: (0..setup.workers).map(|worker| Worker::new(worker, Arc::clone(&shared))).collect(),
         proposals,
+        allocated,
         coordinator: Coordinator::new(Arc::clone(&shared)),
         lease: control::LeaseState::default(),
         maps: control::Inbox::default(),

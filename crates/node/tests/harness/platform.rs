@@ -5,7 +5,7 @@ use commands::events::Events;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
 use node::{Ended, Limits, Platform, ProposalAnswer};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use stdx::NodeId;
 
@@ -16,6 +16,8 @@ pub(crate) struct TestPlatform {
     pub(crate) proposals: Arc<Mutex<Vec<(MapCommand, ProposalAnswer)>>>,
     /// What CONFIG SET has asked for since.
     pub(crate) events: AtomicU32,
+    /// What the allocator is said to hold; 0 if it does not count.
+    pub(crate) allocated: Arc<AtomicU64>,
 }
 
 impl Platform for TestPlatform {
@@ -44,6 +46,10 @@ impl Platform for TestPlatform {
 
     fn limits(&self) -> Limits {
         Limits { events: Events::from_bits(self.events.load(Ordering::Relaxed)), ..self.limits }
+    }
+
+    fn memory_used(&self) -> Option<u64> {
+        Some(self.allocated.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
     fn complete_info(&self, _info: &mut InfoData) {}

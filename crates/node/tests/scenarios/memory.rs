@@ -1,8 +1,9 @@
 //! `maxmemory` on nodes that hold copies of each other's partitions.
 
-use crate::harness::{COPY_DELAY, Cluster, Setup, id};
+use crate::harness::{COPY_DELAY, Cluster, Setup, fails_with, id};
 use cluster::map::MapCommand;
 use cluster::planner::{self, PlanLimits};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use store::eviction::Policy;
 
@@ -140,4 +141,29 @@ fn nobody_evicts_for_what_a_returning_node_has_kept() {
     cluster.commit(&MapCommand::Changes(one));
     cluster.run(Duration::from_secs(2));
     assert!(keys(&cluster, 2) * 100 >= before * 98, "{} of {before}", keys(&cluster, 2));
+}
+
+#[test]
+fn no_key_is_evicted_for_memory_in_transit() {
+    let test = || {
+        let mut cluster = unequal(2, 100, "allkeys-lru");
+        write(&mut cluster, "old", 300, "");
+        cluster.nodes[0].allocated.store(10 * LIMIT, Relaxed);
+        write(&mut cluster, "new", 10, "");
+        assert_eq!(keys(&cluster, 2), 310);
+    };
+    test();
+    assert!(fails_with("evict-for-what-is-in-transit", test));
+}
+
+#[test]
+fn nothing_is_evicted_for_a_large_value_that_replaces_one() {
+    let limited = Some((0, 3 * LIMIT, Policy::parse("allkeys-lru").expect("one of ours")));
+    let mut cluster = Cluster::settled(Setup { nodes: 1, copies: 1, limited, ..Setup::default() });
+    write(&mut cluster, "key", 1_000, "");
+    let client = cluster.connect(0);
+    for _ in 0..2 {
+        cluster.check(client, &format!("SET large {}", "v".repeat(LIMIT as usize)), "OK");
+        assert_eq!(keys(&cluster, 1), 1_001);
+    }
 }

@@ -25,6 +25,8 @@ const KEEPS: Setup = Setup {
     is_mixed: false,
     logs_all: false,
     output_bytes_max: 0,
+    transit_bytes_max: 0,
+    replicas_min: 0,
 };
 
 /// A partition with a few thousand keys whose primary is node 0, its replica, and a client.

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | 6 | the first release |
 //! | 7 | this negotiation; the control requests that raise the feature level; support for feature level 2 |
-//! | 8 | support for feature level 3: pieces, throttling, notices of missed messages, the request for older copies |
+//! | 8 | support for feature level 3: pieces and room for them, throttling, notices of missed messages, the request for older copies |
 
 use cluster::FeatureLevel;
 use std::fmt;

@@ -9,6 +9,7 @@
 
 use crate::connection::{CHOKE_BYTES, Connection, PRESSED_BYTES};
 use crate::memory::{LARGE_BYTES, LONG_TRANSACTION, Reservation, STALL_MAX};
+use crate::shared::Waker;
 use crate::stats::Counter;
 use crate::target::{Key, Mail, Owner, Target};
 use crate::worker::{Flush, Worker};
@@ -134,10 +135,13 @@ impl Worker {
     }
 
     fn reserve(&self, mail: impl Fn() -> Mail + Send + Sync + 'static, bytes: u64) -> Option<Reservation> {
+        self.shared.reserve(bytes, || self.waker(mail))
+    }
+
+    /// What posts to this worker when room has been granted.
+    pub(in crate::worker) fn waker(&self, mail: impl Fn() -> Mail + Send + Sync + 'static) -> Waker {
         let (shared, worker) = (Arc::downgrade(&self.shared), self.index);
-        self.shared.reserve(bytes, || {
-            Box::new(move || shared.upgrade().into_iter().for_each(|shared| shared.post(worker, mail())))
-        })
+        Box::new(move || shared.upgrade().into_iter().for_each(|shared| shared.post(worker, mail())))
     }
 
     /// Whether a read may keep a reply of so many bytes. If not, it runs again when there is room.
@@ -270,6 +274,7 @@ impl Worker {
         for key in self.links.keys() {
             bytes += self.links.get(key).map_or(0, |link| link.buffered_bytes());
             self.link_has_sent(key);
+            self.release_stalled_request(key);
         }
         let forwards = self.forwards.keys();
         let requests =

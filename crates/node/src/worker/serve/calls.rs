@@ -1,8 +1,11 @@
 //! Commands of callers inside the process, which have no connection.
 
+use crate::frame::Request;
+use crate::memory::LARGE_BYTES;
 use crate::stats::Counter;
-use crate::target::Owner;
+use crate::target::{Key, Owner};
 use crate::worker::Caller;
+use crate::worker::copies::only_reads;
 use crate::worker::dispatch::Outcome;
 use crate::worker::{OUT_OF_MEMORY, Worker};
 use commands::{Args, Flags, Run};
@@ -72,8 +75,26 @@ impl Worker {
         self.shared.stats.of(self.index).ran(command.index(), 1, nanos, u64::from(failed));
         match outcome {
             Outcome::Ready => self.deliver_to_caller(key, crate::target::Delivery::Bytes(out)),
+            Outcome::Gated(_)
+                if out.len() > LARGE_BYTES
+                    && only_reads(command)
+                    && !call.has_room
+                    && self.refresh_pressure() =>
+            {
+                self.read_again_with_room(key, meta.request(args), out.len());
+            }
             Outcome::Gated(gates) => self.deliver_gated(target, out, gates),
             Outcome::Elsewhere | Outcome::Held => {}
         }
+    }
+
+    /// Holds a read until there is room for its reply, which would otherwise be kept while it waits for a commit.
+    fn read_again_with_room(&mut self, key: Key, request: Request, reply_bytes: usize) {
+        // Under a new key, since the commit will be told to the former.
+        let Some(caller) = self.callers.remove(key) else { return };
+        let key = self.callers.insert(caller);
+        let target = self.target(Owner::Call(key), 0);
+        self.note_throttled(target, Some(reply_bytes as u64));
+        self.hold(request, target, self.deadline());
     }
 }
