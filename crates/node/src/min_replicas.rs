@@ -5,7 +5,7 @@
 
 use crate::partition::{Role, State};
 use crate::platform::Limits;
-use stdx::Mono;
+use stdx::{Mono, planted};
 
 /// Redis's words.
 pub(crate) const NO_REPLICAS: &str = "NOREPLICAS Not enough good replicas to write.";
@@ -18,7 +18,8 @@ impl State {
         let is_good = |peer: &&replication::Peer| {
             peer.in_sync
                 && (peer.acked >= primary.last().counter
-                    || now.since(peer.progress_at) <= limits.replica_lag_max)
+                    || now.since(peer.progress_at) <= limits.replica_lag_max
+                    || planted("count-a-lagging-replica"))
         };
         primary.peers().iter().filter(is_good).count() < limits.replicas_min
     }

@@ -18,7 +18,7 @@ use commands::generic::sort;
 use commands::{Args, Command, Gather, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
-use stdx::{Mono, PartitionId, Random};
+use stdx::{Mono, PartitionId, Random, planted};
 
 /// Most commands held back by one worker; above it they are refused at once.
 const HELD_MAX: usize = 100_000;
@@ -194,14 +194,16 @@ impl Worker {
                 | Scope::Beforehand,
                 _,
             ) => self.attempt_routed(command, args, meta, target, out),
-            (Scope::Node | Scope::Follow, _) => match self.node_of_part(target) {
-                // It has come back from there, and this node has run its own part long ago.
-                Some(node) => {
-                    self.send_to_one_node(node, args, meta, target);
-                    Some(Outcome::Elsewhere)
+            (Scope::Node | Scope::Follow, _) => {
+                match self.node_of_part(target).filter(|_| !planted("publish-again-at-home")) {
+                    // It has come back from there, and this node has run its own part long ago.
+                    Some(node) => {
+                        self.send_to_one_node(node, args, meta, target);
+                        Some(Outcome::Elsewhere)
+                    }
+                    None => self.run_here(command, args, meta, &[], target, out).ok(),
                 }
-                None => self.run_here(command, args, meta, &[], target, out).ok(),
-            },
+            }
             (Scope::Copy, _) => {
                 self.attempt(command, args, &Meta { scope: Scope::Keys, ..*meta }, target, out)
             }

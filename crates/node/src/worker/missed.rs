@@ -11,7 +11,7 @@ use commands::Args;
 use commands::session::ChannelKind;
 use protocol::Version;
 use std::collections::BTreeSet;
-use stdx::NodeId;
+use stdx::{NodeId, planted};
 
 /// Most bytes of channel names that are remembered for one node. Beyond that, all channels count as missed.
 const NAMES_BYTES_MAX: usize = 64 * 1024;
@@ -111,7 +111,7 @@ impl Worker {
     /// Another node says that this one may have missed messages.
     pub(super) fn take_missed(&mut self, args: Args<'_>) {
         let own = self.routing.map.member(self.routing.me).map(|member| member.incarnation.to_le_bytes());
-        if own.is_none_or(|own| own != args.name()) {
+        if own.is_none_or(|own| own != args.name()) || planted("keep-who-has-missed-messages") {
             return;
         }
         let registry = &self.shared.registry;

@@ -257,3 +257,22 @@ fn rule_10_a_successor_hides_what_has_expired() {
     cluster.check(other, &format!("GET {key}"), "nil");
     cluster.check(other, &format!("SET {key} w NX"), "OK");
 }
+
+#[test]
+fn a_replica_that_lags_does_not_count_for_min_replicas() {
+    let test = || {
+        let (mut cluster, key, replica) = with_key(Setup { replicas_min: 1, ..Setup::default() });
+        let [first, second] = [(); 2].map(|()| cluster.connect(0));
+        cluster.net.stall(0, replica, true);
+        cluster.send(first, &format!("SET {key} first"));
+        cluster.run(2 * crate::harness::REPLICA_LAG_MAX);
+        cluster.send(second, &format!("MSET {key} second {{{key}}}2 second"));
+        cluster.run(A_WHILE);
+        cluster.net.stall(0, replica, false);
+        assert_eq!(text(&cluster.wait(first)), "OK");
+        assert!(text(&cluster.wait(second)).contains("NOREPLICAS"));
+        cluster.check(second, &format!("GET {key}"), "\"first\"");
+    };
+    test();
+    assert!(crate::harness::fails_with("count-a-lagging-replica", test));
+}

@@ -18,6 +18,7 @@ mod groups;
 mod leases;
 mod limits;
 mod memory;
+mod messages;
 mod monitor;
 mod near_cache;
 mod order;
