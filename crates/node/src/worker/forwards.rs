@@ -16,15 +16,19 @@ use stdx::{Mono, NodeId, planted};
 
 /// Longest that a release without transactions runs a script that takes long.
 const PATIENT_MAX: Duration = Duration::from_secs(60);
+/// Primary and replica are silent while they copy a large value into their stores and logs: at least so fast.
+const COPIED_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 /// Numbers of clients that are no connections have these bits.
 const OF_CALL: u32 = 1 << 23;
 const OF_LINK: u32 = 3 << 22;
 
 impl Forward {
-    /// Whether it is given up by now.
-    fn is_over(&self, now: Mono) -> bool {
+    /// Whether it is given up by now. `progress_at` is when a piece of a long frame moved on its link, which it may wait behind.
+    fn is_over(&self, now: Mono, progress_at: Mono, timeout: Duration) -> bool {
         let more = if self.request.scope.is_patient() { PATIENT_MAX } else { Duration::ZERO };
-        self.deadline + more <= now
+        let copying = Duration::from_secs(self.request.words.len_bytes() as u64 / COPIED_BYTES_PER_SECOND);
+        self.deadline + more + copying <= now
+            && (progress_at.0 == 0 || progress_at + timeout + copying <= now)
     }
 }
 
@@ -227,16 +231,21 @@ impl Worker {
         self.deliveries.push_back((*target, Delivery::Bytes(reply.to_vec())));
     }
 
-    /// Gives up requests whose time is over. It counts from the last progress of a long frame on their link, which they may wait behind.
+    /// Gives up requests whose time is over.
     pub(super) fn time_out_forwards(&mut self) {
         for key in self.forwards.keys() {
-            let Some(forward) = self.forwards.get(key).filter(|forward| forward.is_over(self.now)) else {
+            let Some(forward) = self.forwards.get(key).filter(|forward| forward.deadline <= self.now) else {
                 continue;
             };
             let link = self.links.get(forward.link).map(|link| (link.peer.node, link.outbox.progress_at));
-            if link.is_some_and(|(_, at)| at.0 > 0 && self.now < at + self.shared.config.forward_timeout) {
+            if !forward.is_over(
+                self.now,
+                link.map_or(Mono(0), |(_, at)| at),
+                self.shared.config.forward_timeout,
+            ) {
                 continue;
             }
+
             let Some(forward) = self.take_forward(key) else { continue };
             // What is queued behind it may wait for nothing else.
             self.refill_link(forward.link);
