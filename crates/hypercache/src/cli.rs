@@ -10,16 +10,17 @@ mod watch;
 mod witness;
 
 use std::ffi::OsString;
-use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
-use crate::config::{self, Config, DIRECTIVES, Directive, Mistake};
-use crate::platform::Allocator;
-use crate::{demo, import, load, server};
+use crate::server;
+use config::{Config, DIRECTIVES, Directive, Mistake};
+use process::console::{complain, print};
+use process::usage::Allocator;
+use tools::{demo, import, load};
 
 /// Exit code for wrong flags, wrong or contradictory values.
 const EXIT_USAGE: u8 = 2;
@@ -328,23 +329,6 @@ fn refuse(mistakes: &[Mistake]) -> ExitCode {
     let plural = if mistakes.len() == 1 { "mistake" } else { "mistakes" };
     complain(&format!("{} {plural} in the configuration", mistakes.len()));
     ExitCode::from(EXIT_USAGE)
-}
-
-/// Writes to standard error. If even that is closed there is nobody left to tell.
-fn complain(text: &impl std::fmt::Display) {
-    let _ = writeln!(io::stderr(), "{text}");
-}
-
-/// Writes to standard output; a reader that has seen enough, such as `head`, is no failure.
-pub(crate) fn print(text: &str) -> ExitCode {
-    let mut out = io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
-            complain(&format!("cannot write: {error}"));
-            ExitCode::FAILURE
-        }
-        _ => ExitCode::SUCCESS,
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The thread that frees large values, so that no client waits for it.
 
-use crate::platform::Allocator;
+use process::usage::Allocator;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;

@@ -1,7 +1,6 @@
 //! The limit of open files: every connection takes one.
 
-use crate::config::Config;
-use crate::http;
+use config::Config;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Files that are no clients' connections: links between nodes, the log, snapshots.
@@ -18,8 +17,8 @@ pub(crate) fn prepare(config: &Config) -> u32 {
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
         tracing::warn!(%error, "the limit of open files could not be raised");
     }
-    let Some(files) = getrlimit(Resource::Nofile).current else { return http::CONNECTIONS_MAX };
-    let http = u32::try_from(files / HTTP_PART).unwrap_or(u32::MAX).clamp(1, http::CONNECTIONS_MAX);
+    let Some(files) = getrlimit(Resource::Nofile).current else { return http_api::CONNECTIONS_MAX };
+    let http = u32::try_from(files / HTTP_PART).unwrap_or(u32::MAX).clamp(1, http_api::CONNECTIONS_MAX);
     let possible = files.saturating_sub(OTHERS + u64::from(http)).max(1);
     let wanted = directives.maxclients();
     if wanted <= possible {

@@ -1,26 +1,25 @@
 //! The process around the node: directives, secrets and facts about memory and processor time.
 
-use crate::config::{BufferLimit, Directives, redis_names};
-use crate::control::Control;
 use crate::garbage::GarbageThread;
-use crate::io::{self, Backend};
-use crate::logging;
-use crate::memory_limit;
-use crate::persist::Persistence;
 use crate::shutdown::Shutdown;
-use crate::users_file;
 use cluster::MapCommand;
 use commands::acl::Users;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
+use config::{BufferLimit, Directives, acl_file, redis_names};
+use control::Control;
+use durability::Persistence;
+use net::io::{self, Backend};
 use node::{Ended, Fragmentation, Limits, Platform, ProposalAnswer, ProposalOutcome, SoftLimit};
+use process::{logging, memory_limit};
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stdx::NodeId;
 use store::Garbage;
+
+pub use process::usage::{Allocator, processor_time, resident_bytes};
 
 /// Facts that the control plane adds to INFO, and its opinion of members.
 pub trait ClusterFacts: Send + Sync {
@@ -95,29 +94,10 @@ pub struct ServerPlatform {
 /// In `apart`: the memory of every thread is counted.
 const NOBODY: usize = usize::MAX;
 
-/// What the process allocates with.
-#[derive(Clone, Copy, Debug)]
-pub struct Allocator {
-    /// Its name, for INFO.
-    pub name: &'static str,
-    /// Bytes that it has handed out, as size classes.
-    pub held_bytes: fn() -> u64,
-    /// The place in which the calling thread counts, and the bytes of one: see [`stdx::allocator`].
-    pub own_place: fn() -> usize,
-    /// Bytes counted in a place.
-    pub bytes_of: fn(usize) -> i64,
-    /// Gives back to the system what is free, and what the calling thread does not need.
-    pub collect: fn(),
-    /// Has it wait so long for `collect` before it gives back what is free by itself.
-    pub delay_purges: fn(Duration),
-    /// Its own statistics, for people.
-    pub report: fn() -> String,
-}
-
 impl ServerPlatform {
     /// The platform of a process that listens on `ports`; clients ask for its end at `shutdown`.
     pub fn new(
-        config: &crate::config::Config,
+        config: &config::Config,
         ports: Ports,
         shutdown: Arc<Shutdown>,
         allocator: Allocator,
@@ -125,7 +105,7 @@ impl ServerPlatform {
         let mut id = [0; 20];
         stdx::random::entropy(&mut id);
         let users_file = config.directives.aclfile();
-        let first_users = users_file::first_users(&config.directives, users_file.as_deref())?;
+        let first_users = acl_file::first_users(&config.directives, users_file.as_deref())?;
         if config.is_exposed() && !config.allow_insecure_bind && first_users.default_user().is_open() {
             let bind = config.bind;
             return Err(format!(
@@ -249,7 +229,7 @@ impl Platform for ServerPlatform {
 
     fn save_users(&self, text: &[u8]) -> Result<(), String> {
         let path = self.users_file.as_ref().ok_or("there is no file")?;
-        users_file::save(path, text).map_err(|error| {
+        acl_file::save(path, text).map_err(|error| {
             tracing::error!(path = %path.display(), %error, "ACL SAVE");
             error.to_string()
         })
@@ -435,29 +415,4 @@ fn refusal(pairs: &[(&str, &[u8])], text: &str) -> ConfigError {
     let name = named.or(pairs.first()).map_or("", |(name, _)| *name).to_owned();
     let reason = text.rsplit_once("') - ").map_or(text, |(_, reason)| reason).to_owned();
     ConfigError::Refused { name, reason }
-}
-
-/// Resident memory of this process in bytes; 0 where the system does not tell.
-pub fn resident_bytes() -> u64 {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages: u64 = statm.split_whitespace().nth(1).and_then(|pages| pages.parse().ok()).unwrap_or(0);
-    pages * rustix::param::page_size() as u64
-}
-
-/// Processor time of the calling thread.
-pub(crate) fn thread_time() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    time.try_into().unwrap_or_default()
-}
-
-/// User and system time of this process.
-pub fn processor_time() -> (Duration, Duration) {
-    let ticks_per_second = rustix::param::clock_ticks_per_second().max(1);
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks = |index: usize| -> u64 {
-        fields.split_whitespace().nth(index).and_then(|ticks| ticks.parse().ok()).unwrap_or(0)
-    };
-    let time = |ticks: u64| Duration::from_millis(ticks * 1_000 / ticks_per_second);
-    (time(ticks(11)), time(ticks(12)))
 }

@@ -12,18 +12,19 @@
 //!
 //! Control has a thread of its own so that no load of clients delays a lease renewal or a heartbeat.
 
-use crate::config::{Acks, Config, Fsync};
-use crate::control::{self, Addresses, Control, StartConfig};
-use crate::http::{self, HttpState, NodeBackend, UsersGate};
-use crate::io;
-use crate::logging;
-use crate::memory_thread::MemoryThread;
 use crate::open_files;
-use crate::persist::{self, OnlyHere, Persistence};
-use crate::platform::{Allocator, Ports, ServerPlatform};
+use crate::platform::{Ports, ServerPlatform};
 use crate::shutdown::Shutdown;
-use crate::tls::{Session, Tls};
+use config::{Acks, Config, Fsync};
+use control::{Addresses, Control, StartConfig};
+use durability::{OnlyHere, Persistence};
+use http_api::{HttpState, NodeBackend, UsersGate};
+use net::io;
+use net::tls::{Session, Tls};
 use node::{NodeConfig, Shared};
+use process::logging;
+use process::memory_thread::MemoryThread;
+use process::usage::Allocator;
 use sha2::{Digest, Sha256};
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
@@ -65,7 +66,8 @@ struct Bound {
 pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     logging::start(config.directives.loglevel());
     let clock = Clock::system();
-    let mut disk = control::disk::open(&config.dir, &config.node_id, &clock, || persist::make_room(&config))?;
+    let mut disk =
+        control::disk::open(&config.dir, &config.node_id, &clock, || durability::make_room(&config))?;
     let node_id = disk.node_id;
     let bound = bind(&config)?;
     let ports = bound.ports;
@@ -100,7 +102,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let last_map = cluster::raft::last_map(&disk.raft_log())?;
     control::refuse_copy(&last_map, disk.node_id, SocketAddr::new(address, ports.http))?;
     let persistence = Persistence::new(&config, &shared)?;
-    persist::miss_no_log(&config, &disk, &last_map)?;
+    durability::miss_no_log(&config, disk.node_id, disk.log_kept.as_deref(), &last_map)?;
     if let Some(persistence) = &persistence {
         platform.set_persistence(Arc::clone(persistence));
     }
@@ -171,7 +173,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     http_runtime.spawn(look_for_big_keys(Arc::clone(&shared)));
     let (close_http, http_closes) = watch::channel(false);
     let secured = serve_tls(tls.as_ref(), bound.over_tls, &http_runtime, threads.handle(), &http_closes);
-    let http_done = http_runtime.spawn(http::serve(bound.http, secured, state, http_closes));
+    let http_done = http_runtime.spawn(http_api::serve(bound.http, secured, state, http_closes));
     announce(&config, ports);
 
     http_runtime.block_on(async {
@@ -217,7 +219,7 @@ fn load(
 ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
     let progress = Arc::clone(persistence);
     let progress = move || progress.loaded_bytes();
-    let door = runtime.spawn(http::loading::serve(listener.try_clone()?, node_name.to_owned(), progress));
+    let door = runtime.spawn(http_api::loading::serve(listener.try_clone()?, node_name.to_owned(), progress));
     let loaded = persistence.start(is_only_here, no_cluster);
     door.abort();
     if let Ok(Err(error)) = runtime.block_on(door) {
@@ -275,7 +277,7 @@ fn serve_tls(
     runtime: &Runtime,
     data: io::Handle,
     stop: &watch::Receiver<bool>,
-) -> mpsc::UnboundedReceiver<http::Secured> {
+) -> mpsc::UnboundedReceiver<http_api::Secured> {
     let (https_sender, secured) = mpsc::unbounded_channel();
     let Some(tls) = tls else { return secured };
     runtime.spawn(Arc::clone(tls).watch());

@@ -113,7 +113,7 @@ impl RepliesToCome {
 
 /// The state of one client connection.
 pub(crate) struct Connection {
-    pub(crate) session: Session,
+    pub session: Session,
     /// Bytes received and not yet consumed.
     pub(crate) input: Vec<u8>,
     /// Bytes to send.

@@ -6,8 +6,8 @@
 
 #![allow(clippy::print_stdout, reason = "printing is what the program is for")]
 
-use hypercache::allocator::Mimalloc;
 use parking_lot::Mutex;
+use process::allocator::Mimalloc;
 use sim::{BUGS, Bug, Report, Scale, Setup, run_with, scale};
 use std::collections::BTreeMap;
 use std::process::ExitCode;

@@ -4,7 +4,7 @@
 //! request may be executed although its asker only hears that the link broke.
 
 use crate::world::World;
-use hypercache::control::simulated::Wire;
+use control::simulated::Wire;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;

@@ -19,11 +19,8 @@ const SIMULATED: &str = "50";
 const SIMULATED_IN_FULL: &str = "500";
 
 /// For the quick tier of `ci`, which starts from nothing: optimising the crates at the top takes longer than it saves in one run.
-const SINGLE_USE_BUILD: &[&str] = &[
-    "--config=profile.dev.package.hypercache.opt-level=0",
-    "--config=profile.dev.package.sim.opt-level=0",
-    "--config=profile.dev.package.bench.opt-level=0",
-];
+const UNOPTIMISED: &[&str] =
+    &["process", "config", "net", "control", "durability", "http-api", "tools", "hypercache", "sim", "bench"];
 
 /// Features that no server for users may have.
 const TEST_FEATURES: &[&str] = &["planted-bugs", "test-support", "test-util"];
@@ -75,7 +72,9 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
         summary.step("clippy", || cargo(root, &clippy));
     }
     if goes_on(&summary) {
-        run_tests(root, options, if options.full { &[] } else { SINGLE_USE_BUILD }, &mut summary);
+        let unoptimised = |name| format!("--config=profile.dev.package.{name}.opt-level=0");
+        let profile: Vec<String> = UNOPTIMISED.iter().filter(|_| !options.full).map(unoptimised).collect();
+        run_tests(root, options, &profile.iter().map(String::as_str).collect::<Vec<_>>(), &mut summary);
     }
     summary.finish()
 }

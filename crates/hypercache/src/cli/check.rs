@@ -15,8 +15,8 @@ use persistence::{Damage, Disk, FileReport, RealDisk, Report};
 use stdx::{Clock, PartitionId};
 
 use super::{EXIT_USAGE, complain, print};
-use crate::config::DIRECTIVES;
-use crate::persist::extract::{Extracted, Partial, extract};
+use config::DIRECTIVES;
+use durability::extract::{Extracted, Partial, extract};
 
 /// Lines about one kind of finding; a damaged disk may have thousands.
 const LINES_MAX: usize = 100;

@@ -11,8 +11,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::Value;
 
 use super::{complain, print};
-use crate::admin_client::{AdminClient, ClientError, Response};
-use crate::config::Kind;
+use config::Kind;
+use net::admin_client::{AdminClient, ClientError, Response};
 
 /// How long a status may take.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use clap::{ArgMatches, Command};
 
 use super::{flag, flags_given, start_as};
-use crate::config::{Config, DIRECTIVES, Directive, Section, WITNESS_FLAGS};
-use crate::platform::Allocator;
+use config::{Config, DIRECTIVES, Directive, Section, WITNESS_FLAGS};
+use process::usage::Allocator;
 
 /// Directives that mean something to a witness, besides the timings.
 const NAMES: &[&str] = &[

@@ -24,10 +24,10 @@ const UNFINISHED: &[&str] = &[
 /// Modules that may hold `unsafe`: each block there has a SAFETY comment and a test, under Miri or shuttle
 /// unless it calls C or the kernel, where neither can follow.
 const UNSAFE_MODULES: &[&str] = &[
-    "crates/hypercache/src/allocator.rs",
-    "crates/hypercache/src/huge_pages.rs",
-    "crates/hypercache/src/io/epoll/aio.rs",
-    "crates/hypercache/src/io/uring/sys.rs",
+    "crates/process/src/allocator.rs",
+    "crates/process/src/huge_pages.rs",
+    "crates/net/src/io/epoll/aio.rs",
+    "crates/net/src/io/uring/sys.rs",
     "crates/node/src/script/fiber.rs",
     "crates/protocol/src/append.rs",
     "crates/scripting/build.rs",

@@ -6,9 +6,10 @@ use std::thread::sleep;
 use serde_json::Value;
 
 use super::{accepted, nothing};
-use crate::admin_client::AdminClient;
+use crate::cli::complain;
 use crate::cli::watch::PERIOD;
-use crate::cli::{complain, print};
+use net::admin_client::AdminClient;
+use process::console::print;
 
 /// Drains the node with this name or id. Whoever interrupts this stops waiting, not the node's partitions.
 pub(super) fn run(client: &AdminClient, node: &str) -> ExitCode {

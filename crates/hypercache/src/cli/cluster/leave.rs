@@ -6,9 +6,10 @@ use std::thread::sleep;
 use serde_json::Value;
 
 use super::{accepted, nothing};
-use crate::admin_client::{AdminClient, ClientError};
+use crate::cli::complain;
 use crate::cli::watch::PERIOD;
-use crate::cli::{complain, print};
+use net::admin_client::{AdminClient, ClientError};
+use process::console::print;
 
 /// How often the others may still list a node that has ended, and how often a node that has left may still answer.
 const LOOKS_MAX: usize = 5;

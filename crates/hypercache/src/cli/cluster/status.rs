@@ -5,8 +5,9 @@ use std::process::ExitCode;
 use serde_json::Value;
 
 use super::accepted;
-use crate::admin_client::AdminClient;
-use crate::cli::{complain, print};
+use crate::cli::complain;
+use net::admin_client::AdminClient;
+use process::console::print;
 
 /// Shows the status once.
 pub(super) fn show(client: &AdminClient, as_json: bool) -> ExitCode {

@@ -1,0 +1,203 @@
+//! Values that are each right and together wrong: checked at start, by `config check`, and before CONFIG SET changes anything.
+
+use crate::acl_file::read_users;
+use commands::acl::described;
+use std::net::IpAddr;
+
+use super::source::{Mistake, Place, Settings};
+use super::table::{DIRECTIVES, index_of};
+use super::value::Value;
+
+const APPENDONLY: usize = index_of("appendonly");
+const SAVE: usize = index_of("save");
+const SECRET: usize = index_of("cluster-secret");
+const TLS_CLUSTER: usize = index_of("tls-cluster");
+
+/// Every contradiction between the values of `settings`.
+pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
+    let mut mistakes = Vec::new();
+    let mut report = |indices: &[usize], text: String| {
+        // Blame the first value that somebody wrote; a default is only to blame if all are defaults.
+        let written =
+            indices.iter().map(|index| settings.place(*index)).find(|place| **place != Place::Default);
+        mistakes.push(Mistake { place: written.cloned().unwrap_or(Place::Default), text });
+    };
+    numbers(settings, &mut report);
+    ports(settings, &mut report);
+    tls(settings, &mut report);
+    let saves = matches!(settings.value(SAVE), Value::SavePoints(points) if !points.0.is_empty());
+    if saves && settings.value(APPENDONLY) == &Value::Bool(false) {
+        let text = "save needs appendonly yes: snapshots shorten the log, and without one this node keeps nothing on disk";
+        report(&[SAVE, APPENDONLY], text.to_owned());
+    }
+    if settings.value(TLS_CLUSTER) == &Value::Bool(true) && settings.secret(SECRET).is_empty() {
+        let text = "tls-cluster needs cluster-secret, by which nodes prove who they are: without it they would encrypt for anybody";
+        report(&[TLS_CLUSTER, SECRET], text.to_owned());
+    }
+    exposure(settings, &mut report);
+    mistakes
+}
+
+/// Every line of `user` that describes none, and an `aclfile` that cannot be used.
+pub(super) fn wrong_users(settings: &Settings) -> Vec<Mistake> {
+    const USER: usize = index_of("user");
+    const FILE: usize = index_of("aclfile");
+    let mut mistakes = Vec::new();
+    for line in settings.secret(USER).expose().lines().map(str::trim).filter(|line| !line.is_empty()) {
+        let (name, rules) = line.split_once(' ').unwrap_or((line, ""));
+        if let Err(error) = described(name.as_bytes(), rules.as_bytes(), false) {
+            mistakes.push(Mistake {
+                place: settings.place(USER).clone(),
+                text: format!("the rules of user {name} have a mistake at {error}"),
+            });
+        }
+    }
+    if let Value::Path(path) = settings.value(FILE)
+        && !path.as_os_str().is_empty()
+        && let Err(text) = read_users(path, false)
+    {
+        mistakes.push(Mistake { place: settings.place(FILE).clone(), text });
+    }
+    mistakes
+}
+
+type Report<'a> = &'a mut dyn FnMut(&[usize], String);
+
+fn numbers(settings: &Settings, report: Report<'_>) {
+    let number = |index| settings.number(index);
+    let partitions = const { index_of("partitions") };
+    if number(partitions).count_ones() != 1 {
+        let near = number(partitions).cast_unsigned().next_power_of_two();
+        report(
+            &[partitions],
+            format!("partitions must be a power of two, such as {near}, not {}", number(partitions)),
+        );
+    }
+    let mut at_most = |small: usize, factor: i64, large: usize, strictly: bool| {
+        let (left, right) = (number(small) * factor, number(large));
+        if left < right || (left == right && !strictly) {
+            return;
+        }
+        let (small_name, large_name) = (DIRECTIVES[small].name, DIRECTIVES[large].name);
+        let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
+        let relation = if strictly { "less than" } else { "at most" };
+        let text =
+            format!("{times}{small_name} ({}) must be {relation} {large_name} ({right})", number(small));
+        report(&[small, large], text);
+    };
+    at_most(const { index_of("raft-election-min-ms") }, 1, const { index_of("raft-election-max-ms") }, true);
+    at_most(const { index_of("raft-heartbeat-ms") }, 2, const { index_of("raft-election-min-ms") }, true);
+    at_most(const { index_of("lease-renew-ms") }, 3, const { index_of("lease-ms") }, false);
+    at_most(
+        const { index_of("gossip-probe-timeout-ms") },
+        2,
+        const { index_of("gossip-probe-interval-ms") },
+        true,
+    );
+    at_most(
+        const { index_of("gossip-probe-interval-ms") },
+        1,
+        const { index_of("gossip-suspicion-ms") },
+        false,
+    );
+}
+
+fn ports(settings: &Settings, report: Report<'_>) {
+    const PORTS: [usize; 5] = [
+        index_of("port"),
+        index_of("tls-port"),
+        index_of("http-port"),
+        index_of("https-port"),
+        index_of("gossip-port"),
+    ];
+    for (position, first) in PORTS.iter().enumerate() {
+        for second in &PORTS[position + 1..] {
+            let port = settings.number(*first);
+            if port != 0 && port == settings.number(*second) {
+                let (first_name, second_name) = (DIRECTIVES[*first].name, DIRECTIVES[*second].name);
+                report(&[*second, *first], format!("{second_name} and {first_name} are both {port}"));
+            }
+        }
+    }
+}
+
+/// TLS without the files that it takes.
+fn tls(settings: &Settings, report: Report<'_>) {
+    const PORTS: [usize; 2] = [index_of("tls-port"), index_of("https-port")];
+    const FILES: [usize; 2] = [index_of("tls-cert-file"), index_of("tls-key-file")];
+    const AUTHORITIES: usize = index_of("tls-ca-cert-file");
+    const CLIENTS: usize = index_of("tls-auth-clients");
+    let Some(port) = PORTS.into_iter().find(|port| settings.number(*port) != 0) else { return };
+    let port_name = DIRECTIVES[port].name;
+    let is_missing =
+        |file: usize| matches!(settings.value(file), Value::Path(path) if path.as_os_str().is_empty());
+    for file in FILES.into_iter().filter(|file| is_missing(*file)) {
+        report(&[port, file], format!("{port_name} needs {}", DIRECTIVES[file].name));
+    }
+    if settings.value(CLIENTS) != &Value::Word("no") && is_missing(AUTHORITIES) {
+        let text = format!(
+            "{port_name} needs tls-ca-cert-file, by which certificates of clients are judged; with tls-auth-clients no they \
+             need none"
+        );
+        report(&[CLIENTS, port], text);
+    }
+}
+
+/// Whether `address` can be reached from other machines.
+pub(super) fn is_exposed(address: IpAddr) -> bool {
+    !address.is_loopback()
+}
+
+fn exposure(settings: &Settings, report: Report<'_>) {
+    const BIND: usize = index_of("bind");
+    const JOIN: usize = index_of("join");
+    const PASSWORD: usize = index_of("requirepass");
+    const ADVERTISE: usize = index_of("advertise-address");
+    const USER: usize = index_of("user");
+    const FILE: usize = index_of("aclfile");
+    let has_file = matches!(settings.value(FILE), Value::Path(path) if !path.as_os_str().is_empty());
+    if has_file && !settings.secret(USER).is_empty() {
+        report(
+            &[USER, FILE],
+            "users are described by user and by aclfile: only one of them is possible".to_owned(),
+        );
+    }
+    if let Value::Address(Some(address)) = settings.value(ADVERTISE)
+        && address.is_unspecified()
+    {
+        report(
+            &[ADVERTISE],
+            format!("advertise-address {address} is not an address that others could connect to"),
+        );
+    }
+    let Value::Address(Some(bind)) = settings.value(BIND) else { return };
+    let allowed = settings.value(const { index_of("allow-insecure-bind") }) == &Value::Bool(true);
+    let joins = matches!(settings.value(JOIN), Value::HostPorts(seeds) if !seeds.is_empty());
+    let joins_openly = joins && settings.secret(SECRET).is_empty();
+    if allowed {
+        return;
+    }
+    if !is_exposed(*bind) {
+        if joins_openly && !settings.secret(PASSWORD).is_empty() {
+            let text = "join and requirepass are set but cluster-secret is empty: a member reads everything without a \
+                        password, so set cluster-secret, or allow-insecure-bind yes";
+            report(&[JOIN, PASSWORD], text.to_owned());
+        }
+        return;
+    }
+    // Whether the default user that these make wants a password is seen when the server starts.
+    let has_users = !settings.secret(USER).is_empty() || has_file;
+    if settings.secret(PASSWORD).is_empty() && !has_users {
+        let text = format!(
+            "bind {bind} is open to other machines but requirepass is empty: set requirepass, or allow-insecure-bind yes"
+        );
+        report(&[BIND, PASSWORD], text);
+    }
+    if joins_openly {
+        let text = format!(
+            "bind {bind} is open to other machines and join is set but cluster-secret is empty: set cluster-secret, \
+             or allow-insecure-bind yes"
+        );
+        report(&[JOIN, BIND], text);
+    }
+}

@@ -1,0 +1,32 @@
+//! A copy of a running node's directory is not started.
+//!
+//! It has that node's identity: to the others it would be the same node, restarted elsewhere, and the running one would lose
+//! its lease, its partitions and its vote to it.
+
+use cluster::ClusterMap;
+use net::admin_client::AdminClient;
+use std::net::SocketAddr;
+use std::time::Duration;
+use stdx::NodeId;
+
+use super::hex;
+
+/// Longest wait for the other process: if there is none, its machine may be gone as well.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Asks at the address where this node served last, if that was another one than `http`, whether it still does.
+///
+/// # Errors
+/// If so; says where.
+pub fn refuse_copy(map: &ClusterMap, me: NodeId, http: SocketAddr) -> Result<(), String> {
+    let Some(member) = map.member(me).filter(|member| member.http != http) else { return Ok(()) };
+    let answer = AdminClient::new(&member.http.to_string(), PATIENCE).get("/livez");
+    if !answer.is_ok_and(|answer| answer.json()["id"] == hex::node(me)) {
+        return Ok(());
+    }
+    Err(format!(
+        "this directory is a copy of that of {}, which runs at {}: with its identity this process would take its place. Start a new node \
+         with an empty directory; `hypercache check` shows what is in the copy",
+        member.name, member.http
+    ))
+}

@@ -1,0 +1,366 @@
+//! Saves: snapshots of all partitions, written at a bounded rate while commands run, by request and when they are due.
+
+use commands::host::SaveError;
+use commands::info::SavingInfo;
+use node::{Ended, LiveCopy, NoCopy, Shared};
+use parking_lot::{Condvar, Mutex};
+use persistence::{Failure, Flusher, SnapshotError, SnapshotSummary, SnapshotWriter, Snapshots};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use stdx::{Mono, PartitionId, Wall};
+
+use super::journal::LogJournal;
+use super::load::Read;
+use config::Directives;
+
+/// How often it is looked whether a save is due.
+const LOOK_PERIOD: Duration = Duration::from_millis(200);
+/// How long a save waits for a partition that is being synced from its primary.
+const PARTITION_PATIENCE: Duration = Duration::from_secs(30);
+/// Pause between tries on such a partition, and after a save that failed.
+const PARTITION_PAUSE: Duration = Duration::from_millis(50);
+const FAILURE_PAUSE: Duration = Duration::from_secs(5);
+/// So much of the disk a save leaves to the log, or this part of a small one.
+const FREE_BYTES_MIN: u64 = 64 * 1024 * 1024;
+const FREE_SHARE: u64 = 8;
+/// Once so much was written to a partition while it is saved, the save makes no more pauses in it: one that grows faster than the
+/// rate allows would not come to an end.
+const WRITTEN_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Writes snapshots on a thread of its own.
+pub(crate) struct Saver {
+    dir: PathBuf,
+    shared: Arc<Shared>,
+    journal: Arc<LogJournal>,
+    flusher: Arc<Mutex<Flusher>>,
+    directives: Arc<Directives>,
+    desk: Mutex<Desk>,
+    changed: Condvar,
+    partitions_done: AtomicU64,
+}
+
+/// What is asked for, and what became of it.
+#[derive(Default)]
+struct Desk {
+    requested: bool,
+    stopping: bool,
+    /// When the save under way began.
+    running: Option<Mono>,
+    /// Who wants to know how the save ends that was asked for.
+    tell: Option<Ended>,
+    saves: u64,
+    failure: Option<String>,
+    took: Option<Duration>,
+    saved_at: Option<(Mono, Wall)>,
+    /// When a save was last begun.
+    begun_at: Option<Mono>,
+    /// Records given to the log when the last save began.
+    records: u64,
+    /// Bytes of effects in the last snapshot, and of the log when it began.
+    base_bytes: u64,
+    log_bytes: u64,
+    /// Bytes of effects that the start has found in the log, until a snapshot replaces them.
+    found_bytes: u64,
+}
+
+impl Saver {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        journal: Arc<LogJournal>,
+        flusher: Arc<Mutex<Flusher>>,
+        directives: Arc<Directives>,
+        (dir, read): (PathBuf, Read),
+    ) -> Saver {
+        Saver {
+            dir,
+            shared,
+            journal,
+            flusher,
+            directives,
+            desk: Mutex::new(Desk {
+                base_bytes: read.from_snapshot,
+                found_bytes: read.from_log,
+                ..Desk::default()
+            }),
+            changed: Condvar::new(),
+            partitions_done: AtomicU64::new(0),
+        }
+    }
+
+    /// Asks for a save. Who wants to know is told of its outcome by the thread that saves.
+    pub(crate) fn request(&self, ended: Option<Ended>) -> Result<(), SaveError> {
+        let mut desk = self.desk.lock();
+        if desk.requested || desk.running.is_some() {
+            return Err(SaveError::InProgress);
+        }
+        if desk.stopping {
+            return Err(SaveError::Failed("the server stops".to_owned()));
+        }
+        (desk.requested, desk.tell) = (true, ended);
+        self.changed.notify_all();
+        Ok(())
+    }
+
+    /// Ends [`Saver::run`]; a save under way is given up.
+    pub(crate) fn stop(&self) {
+        self.desk.lock().stopping = true;
+        self.changed.notify_all();
+    }
+
+    /// What INFO tells, and when the last save was.
+    pub(crate) fn info(&self) -> (SavingInfo, Option<Wall>) {
+        let desk = self.desk.lock();
+        let info = SavingInfo {
+            since: desk.running.map(|began| self.now().since(began)),
+            partitions: if desk.running.is_some() { u64::from(self.shared.map().partitions) } else { 0 },
+            partitions_done: self.partitions_done.load(Ordering::Relaxed),
+            took: desk.took,
+            failed: desk.failure.is_some(),
+            saves: desk.saves,
+            changes: self.journal.records() - desk.records,
+        };
+        (info, desk.saved_at.map(|(_, wall)| wall))
+    }
+
+    /// Bytes of log since the last save, and of what was saved then.
+    pub(crate) fn log_bytes(&self) -> (u64, u64) {
+        let desk = self.desk.lock();
+        (self.grown(&desk), desk.base_bytes)
+    }
+
+    /// Saves when asked and when due, until [`Saver::stop`]; on a thread of its own.
+    pub(crate) fn run(&self, mut snapshots: Snapshots) {
+        let started = self.now();
+        loop {
+            let mut desk = self.desk.lock();
+            if !desk.requested && !desk.stopping {
+                self.changed.wait_for(&mut desk, LOOK_PERIOD);
+            }
+            if desk.stopping {
+                let tell = desk.tell.take();
+                drop(desk);
+                if let Some(tell) = tell {
+                    tell(Err("the server stops".to_owned()));
+                }
+                return;
+            }
+            if !desk.requested && !self.is_due(&desk, started) {
+                continue;
+            }
+            desk.requested = true;
+            let now = self.now();
+            (desk.running, desk.begun_at) = (Some(now), Some(now));
+            drop(desk);
+            let (records, bytes) = (self.journal.records(), self.journal.position_bytes());
+            let outcome = self.save(&mut snapshots);
+            if outcome.is_err() {
+                // What was written so far is of no use, and may be what fills the disk.
+                snapshots.remove_unneeded();
+            }
+            self.ended(outcome, records, bytes);
+        }
+    }
+
+    fn now(&self) -> Mono {
+        self.shared.clock().mono()
+    }
+
+    /// Bytes of log that a snapshot would replace.
+    fn grown(&self, desk: &Desk) -> u64 {
+        self.journal.position_bytes().saturating_sub(desk.log_bytes) + desk.found_bytes
+    }
+
+    fn is_due(&self, desk: &Desk, started: Mono) -> bool {
+        let now = self.now();
+        let since = now.since(desk.saved_at.map_or(started, |(at, _)| at));
+        if desk.failure.is_some() && desk.begun_at.is_some_and(|at| now.since(at) < FAILURE_PAUSE) {
+            return false;
+        }
+        let changes = self.journal.records() - desk.records;
+        let grown = self.grown(desk);
+        let percentage = self.directives.auto_aof_rewrite_percentage();
+        let is_large = percentage > 0
+            && grown >= self.directives.auto_aof_rewrite_min_size()
+            && u128::from(grown) * 100 >= u128::from(desk.base_bytes) * u128::from(percentage);
+        is_large || self.directives.save().is_due(since, changes)
+    }
+
+    fn ended(&self, outcome: Result<SnapshotSummary, String>, records: u64, bytes: u64) {
+        let mut desk = self.desk.lock();
+        let took = desk.running.take().map(|began| self.now().since(began));
+        desk.requested = false;
+        desk.took = took;
+        match outcome {
+            Ok(summary) => {
+                desk.saves += 1;
+                desk.failure = None;
+                (desk.records, desk.log_bytes, desk.base_bytes) = (records, bytes, summary.effect_bytes);
+                desk.found_bytes = 0;
+                tracing::info!(
+                    snapshot = summary.number,
+                    bytes = summary.file_bytes,
+                    partitions = summary.partitions,
+                    seconds = took.unwrap_or_default().as_secs_f64(),
+                    "saved"
+                );
+            }
+            Err(failure) => {
+                if desk.stopping {
+                    tracing::info!(%failure, "saving ended");
+                } else {
+                    tracing::error!(%failure, "saving failed");
+                }
+                desk.failure = Some(failure);
+            }
+        }
+        desk.saved_at = match desk.failure {
+            None => Some((self.now(), self.shared.clock().wall())),
+            Some(_) => desk.saved_at,
+        };
+        let (tell, failure) = (desk.tell.take(), desk.failure.clone());
+        drop(desk);
+        if let Some(tell) = tell {
+            tell(failure.map_or(Ok(()), Err));
+        }
+    }
+
+    /// One snapshot. Only what concerns the log as a whole fails it for ever; that is the writer's to report.
+    fn save(&self, snapshots: &mut Snapshots) -> Result<SnapshotSummary, String> {
+        let text = |error: SnapshotError| error.to_string();
+        self.sync()?;
+        self.flusher.lock().rotate().map_err(|failure| failure.to_string())?;
+        let mut writer = snapshots.begin().map_err(text)?;
+        self.partitions_done.store(0, Ordering::Relaxed);
+        let mut pace = Pace { directives: Arc::clone(&self.directives), began: self.now(), bytes: 0 };
+        for partition in (0..self.shared.map().partitions).map(PartitionId) {
+            self.save_partition(partition, &mut writer, &mut pace)?;
+            self.partitions_done.fetch_add(1, Ordering::Relaxed);
+        }
+        // The marks have to be on the disk before the manifest relies on them.
+        self.sync()?;
+        loop {
+            let mut flusher = self.flusher.lock();
+            flusher.write().and_then(|_| flusher.sync()).map_err(|failure| failure.to_string())?;
+            drop(flusher);
+            match snapshots.commit(&mut writer) {
+                // A partition has begun anew since then: the log has to be durable up to there as well.
+                Err(SnapshotError::NotDurable(_)) => {}
+                committed => return committed.map_err(text),
+            }
+        }
+    }
+
+    /// A save that fills the disk would take the log down with it.
+    fn disk_is_nearly_full(&self) -> bool {
+        let Ok(disk) = rustix::fs::statvfs(&self.dir) else { return false };
+        let (all, free) = (disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize);
+        free < FREE_BYTES_MIN.min(all / FREE_SHARE)
+    }
+
+    /// Syncs most of the log while its writer goes on, so that a sync which holds the writer up has little to do.
+    fn sync(&self) -> Result<(), String> {
+        let text = |failure: Failure| failure.to_string();
+        let sync = self.flusher.lock().begin_sync();
+        let Some(sync) = sync else { return Ok(()) };
+        let synced = sync.run().map_err(text)?;
+        self.flusher.lock().synced(synced).map_err(text)
+    }
+
+    /// Waits until then, or until the server stops.
+    fn pause(&self, until: Mono) {
+        let mut desk = self.desk.lock();
+        while !desk.stopping && self.now() < until {
+            self.changed.wait_for(&mut desk, until.since(self.now()));
+        }
+    }
+
+    fn save_partition(
+        &self,
+        partition: PartitionId,
+        writer: &mut SnapshotWriter,
+        pace: &mut Pace,
+    ) -> Result<(), String> {
+        let mut began = self.now();
+        loop {
+            self.may_go_on()?;
+            match self.shared.begin_copy(partition) {
+                Ok(copy) => {
+                    if self.write_copy(partition, copy, writer, pace)? {
+                        return Ok(());
+                    }
+                    began = self.now();
+                }
+                Err(NoCopy::NotHeld) => return Ok(()),
+                Err(NoCopy::NotNow) => {}
+            }
+            if self.now().since(began) >= PARTITION_PATIENCE {
+                return Err(format!("partition {partition} has been syncing for {PARTITION_PATIENCE:?}"));
+            }
+            std::thread::sleep(PARTITION_PAUSE);
+        }
+    }
+
+    /// Writes the pieces of a copy as they are taken; false if the copy was lost before its end.
+    fn write_copy(
+        &self,
+        partition: PartitionId,
+        mut copy: LiveCopy,
+        writer: &mut SnapshotWriter,
+        pace: &mut Pace,
+    ) -> Result<bool, String> {
+        let text = |error: SnapshotError| error.to_string();
+        writer.begin_partition(partition, &self.journal.state(copy.born())).map_err(text)?;
+        while !copy.is_complete() {
+            self.may_go_on()?;
+            // One string is one piece however long it is, and no key is to be evicted for that.
+            self.shared.set_apart(true);
+            let step = write_pieces(&mut copy, writer);
+            self.shared.set_apart(false);
+            let Some(bytes) = step.map_err(text)? else {
+                return writer.abandon_partition().map(|()| false).map_err(text);
+            };
+            if copy.written_bytes() < WRITTEN_BYTES_MAX {
+                self.pause(pace.due(bytes));
+            }
+        }
+        writer.end_partition().map(|()| true).map_err(text)
+    }
+
+    /// Whether a save may go on, or why not.
+    fn may_go_on(&self) -> Result<(), String> {
+        if self.desk.lock().stopping {
+            return Err("given up, because the server stops".to_owned());
+        }
+        if self.disk_is_nearly_full() {
+            return Err("the disk is nearly full: what is left is for the log".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Writes the next pieces of a copy, and says how many bytes were read from the partition for them; `None` if the copy is lost.
+fn write_pieces(copy: &mut LiveCopy, writer: &mut SnapshotWriter) -> Result<Option<usize>, SnapshotError> {
+    let (mut marked, before) = (Ok(()), copy.written_bytes());
+    let Ok(pieces) = copy.take(|| marked = writer.mark().map(drop)) else { return Ok(None) };
+    marked?;
+    pieces.iter().try_for_each(|piece| writer.chunk(piece))?;
+    Ok(Some(pieces.iter().map(Vec::len).sum::<usize>() - (copy.written_bytes() - before)))
+}
+
+/// Keeps a save from reading faster than `save-bytes-per-second`.
+struct Pace {
+    directives: Arc<Directives>,
+    began: Mono,
+    bytes: u64,
+}
+
+impl Pace {
+    /// When more may be read, after so many more bytes.
+    fn due(&mut self, bytes: usize) -> Mono {
+        self.bytes += bytes as u64;
+        let rate = self.directives.save_bytes_per_second() as f64;
+        self.began + Duration::from_secs_f64(self.bytes as f64 / rate)
+    }
+}

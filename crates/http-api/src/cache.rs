@@ -1,0 +1,278 @@
+//! The cache API: `GET`, `PUT`, `POST` and `DELETE /api/cache/{key}`.
+
+use super::backend::{Place, Reply, Respond};
+use super::failure::Failure;
+use super::respond::{self, Body};
+use super::room::Room;
+use super::{Server, auth, body, json, value};
+use commands::acl::User;
+use hyper::body::Incoming;
+use hyper::header::{HeaderMap, HeaderValue, IF_MATCH, IF_NONE_MATCH};
+use hyper::{Method, Request, Response, StatusCode};
+use net::percent;
+use std::borrow::Cow;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+use tracing::debug;
+
+/// The methods of a key.
+pub(crate) const ALLOW: &str = "GET, HEAD, PUT, POST, DELETE";
+/// What a response of the hot route takes besides key and value, about.
+const ENVELOPE_BYTES: usize = 128;
+
+/// Carries out a request on the key written as `encoded` in its path.
+pub(crate) async fn handle(
+    server: &Server,
+    user: &Arc<User>,
+    correlation: &HeaderValue,
+    encoded: &str,
+    request: &mut Request<Incoming>,
+) -> Result<Response<Body>, Failure> {
+    let key = decode(encoded)?;
+    match *request.method() {
+        Method::GET | Method::HEAD => {
+            get(server, (user, correlation), &key, request.extensions_mut().remove()).await
+        }
+        Method::PUT | Method::POST => set(server, (user, correlation), &key, request).await,
+        _ => delete(server, user, correlation, (&key, request.headers())).await,
+    }
+}
+
+/// Answers a read of a key that lives here, without waiting for anything. If that is not possible because the value is large,
+/// the error is its place in the line for memory.
+#[inline]
+pub(crate) fn get_now(server: &Server, user: &User, encoded: &str) -> Result<Response<Body>, Option<Room>> {
+    let key = decode(encoded).map_err(|_| None)?;
+    // Whoever may not is refused, and noted, by the node.
+    if !user.is_unrestricted() && !auth::permits(user, &[b"get", &key]) {
+        return Err(None);
+    }
+    let found = server.backend.read_now(&key).ok_or(None)?;
+    let room = Room::request(server, found.as_ref().map_or(0, Vec::len));
+    if room.as_ref().is_some_and(|room| !room.is_granted()) {
+        return Err(room);
+    }
+    let mut response = answer_read(server, &key, found.as_deref(), None);
+    response.body_mut().hold(room);
+    Ok(response)
+}
+
+fn decode(encoded: &str) -> Result<Cow<'_, [u8]>, Failure> {
+    let key = percent::decode(encoded).map_err(|at| {
+        Failure::bad_request(format!(
+            "the key has a % without two hex digits after it, at character {}",
+            at + 1
+        ))
+    })?;
+    if key.is_empty() { Err(Failure::bad_request("the key is empty")) } else { Ok(key) }
+}
+
+/// `room` is there if the value is known to be large.
+async fn get(
+    server: &Server,
+    (user, correlation): (&Arc<User>, &HeaderValue),
+    key: &[u8],
+    mut room: Option<Room>,
+) -> Result<Response<Body>, Failure> {
+    let place = server.backend.place_of(key);
+    note(server, correlation, "GET", &place);
+    let reply = loop {
+        let words = [b"GET", key];
+        let reply = match &room {
+            Some(room) => {
+                room.wait().await;
+                let (respond, reply) = reply_channel();
+                server.backend.call_with_room(user, &words, respond);
+                reply.await?
+            }
+            None => call(server, user, &words).await?,
+        };
+        room = room.or_else(|| Room::request(server, reply.len()));
+        // The value is not kept while the request waits.
+        if room.as_ref().is_none_or(Room::is_granted) {
+            break reply;
+        }
+    };
+    let found = match Reply::parse(&reply) {
+        Some(Reply::Bulk(found)) => Some(found),
+        Some(Reply::Null) => None,
+        other => return Err(Failure::from_reply(other)),
+    };
+    let mut response = answer_read(server, key, found, Some(&place));
+    response.body_mut().hold(room);
+    Ok(response)
+}
+
+async fn set(
+    server: &Server,
+    (user, correlation): (&Arc<User>, &HeaderValue),
+    key: &[u8],
+    request: &mut Request<Incoming>,
+) -> Result<Response<Body>, Failure> {
+    let condition = condition(request.headers())?;
+    // Before a body that may be long, and takes memory.
+    auth::demand(server, user, &[b"SET", key, b""])?;
+    let (body, _room) = body::read(server, request).await?;
+    let store = value::parse(&body)?;
+    drop(body);
+    let place = server.backend.place_of(key);
+    note(server, correlation, "SET", &place);
+    let ttl = store.ttl_ms.map(|ms| ms.to_string());
+    let mut words: Vec<&[u8]> = vec![b"SET", key, &store.value];
+    if let Some(ttl) = &ttl {
+        words.extend([&b"PX"[..], ttl.as_bytes()]);
+    }
+    words.extend(condition.map(Condition::word));
+    let reply = call(server, user, &words);
+    drop(store);
+    let reply = reply.await?;
+    match Reply::parse(&reply) {
+        Some(Reply::Simple) => {}
+        Some(Reply::Null) => {
+            let message = match condition {
+                Some(Condition::Absent) => "the key is there already",
+                _ => "the key is not there",
+            };
+            return Err(Failure::new(StatusCode::PRECONDITION_FAILED, message));
+        }
+        other => return Err(Failure::from_reply(other)),
+    }
+    let message = if place.local { "Stored locally" } else { "Forwarded to primary node" };
+    let mut out = Vec::with_capacity(ENVELOPE_BYTES);
+    out.extend_from_slice(b"{\"success\":true,\"message\":");
+    json::string(&mut out, message);
+    write_nodes(&mut out, server, Some(&place));
+    out.push(b'}');
+    Ok(respond::json(StatusCode::OK, out))
+}
+
+/// What a write demands of its key (RFC 9110, section 13).
+#[derive(Clone, Copy)]
+enum Condition {
+    /// `If-None-Match: *`.
+    Absent,
+    /// `If-Match: *`.
+    Present,
+}
+
+impl Condition {
+    /// The option of SET that demands the same.
+    fn word(self) -> &'static [u8] {
+        match self {
+            Condition::Absent => b"NX",
+            Condition::Present => b"XX",
+        }
+    }
+}
+
+/// What a write demands of its key. Values have no entity tags here, so a tag that another server gave matches none:
+/// `If-None-Match` with one demands nothing, and `If-Match` with one cannot hold (RFC 9110, 13.1).
+fn condition(headers: &HeaderMap) -> Result<Option<Condition>, Failure> {
+    let any = |header: &HeaderValue| header.as_bytes().trim_ascii() == b"*";
+    match (headers.get(IF_NONE_MATCH), headers.get(IF_MATCH)) {
+        (None, None) => Ok(None),
+        (Some(header), None) if !any(header) => Ok(None),
+        (Some(_), None) => Ok(Some(Condition::Absent)),
+        (None, Some(header)) if any(header) => Ok(Some(Condition::Present)),
+        _ => Err(Failure::new(
+            StatusCode::PRECONDITION_FAILED,
+            "values have no entity tags: a write can demand If-None-Match: * or If-Match: *",
+        )),
+    }
+}
+
+async fn delete(
+    server: &Server,
+    user: &Arc<User>,
+    correlation: &HeaderValue,
+    (key, headers): (&[u8], &HeaderMap),
+) -> Result<Response<Body>, Failure> {
+    let condition = condition(headers)?;
+    if matches!(condition, Some(Condition::Absent)) {
+        return Err(Failure::new(
+            StatusCode::PRECONDITION_FAILED,
+            "a key that is not there cannot be deleted",
+        ));
+    }
+    let place = server.backend.place_of(key);
+    note(server, correlation, "DEL", &place);
+    let reply = call(server, user, &[b"DEL", key]).await?;
+    let deleted = match Reply::parse(&reply) {
+        Some(Reply::Integer(count)) => count > 0,
+        other => return Err(Failure::from_reply(other)),
+    };
+    if !deleted && condition.is_some() {
+        return Err(Failure::new(StatusCode::PRECONDITION_FAILED, "the key is not there"));
+    }
+    let mut out = Vec::with_capacity(ENVELOPE_BYTES);
+    out.extend_from_slice(b"{\"success\":true,\"message\":\"Delete processed\"");
+    write_nodes(&mut out, server, Some(&place));
+    out.extend_from_slice(b",\"deleted\":");
+    json::boolean(&mut out, deleted);
+    out.push(b'}');
+    Ok(respond::json(StatusCode::OK, out))
+}
+
+/// The response to a read; `place` is `None` for a key that was read here.
+fn answer_read(server: &Server, key: &[u8], found: Option<&[u8]>, place: Option<&Place>) -> Response<Body> {
+    let local = place.is_none_or(|place| place.local);
+    let length = found.map_or(0, <[u8]>::len);
+    // With some to spare: a buffer that is a byte short doubles.
+    let mut out = Vec::with_capacity(ENVELOPE_BYTES + key.len() + length + length / 64);
+    let status = match found {
+        Some(value) => {
+            out.extend_from_slice(b"{\"success\":true,\"data\":{\"key\":");
+            json::string(&mut out, &String::from_utf8_lossy(key));
+            out.extend_from_slice(b",\"value\":");
+            value::write(&mut out, value);
+            out.push(b'}');
+            StatusCode::OK
+        }
+        None => {
+            out.extend_from_slice(
+                b"{\"success\":false,\"message\":\"Key not found\",\"error\":\"Key not found\"",
+            );
+            StatusCode::NOT_FOUND
+        }
+    };
+    write_nodes(&mut out, server, place);
+    out.extend_from_slice(b",\"local\":");
+    json::boolean(&mut out, local);
+    out.extend_from_slice(b",\"forwarded\":");
+    json::boolean(&mut out, !local);
+    out.push(b'}');
+    respond::json(status, out)
+}
+
+fn write_nodes(out: &mut Vec<u8>, server: &Server, place: Option<&Place>) {
+    out.extend_from_slice(b",\"node\":");
+    json::string(out, &server.node_name);
+    out.extend_from_slice(b",\"primary\":");
+    json::string(out, place.map_or(&server.node_name, |place| &place.primary_name));
+}
+
+/// The links between nodes carry commands, not requests: where a request goes on to is noted here, under its id.
+fn note(server: &Server, correlation: &HeaderValue, command: &str, place: &Place) {
+    if !place.local {
+        let correlation_id = correlation.to_str().unwrap_or_default();
+        debug!(correlation_id, command, node = server.node_name, primary = place.primary_name, "forwarding");
+    }
+}
+
+/// Starts a command for this user; the future gives its reply.
+pub(crate) fn call(
+    server: &Server,
+    user: &Arc<User>,
+    words: &[&[u8]],
+) -> impl Future<Output = Result<Vec<u8>, Failure>> + use<> {
+    let (respond, reply) = reply_channel();
+    server.backend.call(user, words, respond);
+    reply
+}
+
+fn reply_channel() -> (Respond, impl Future<Output = Result<Vec<u8>, Failure>>) {
+    let (sender, receiver) = oneshot::channel();
+    let stopping = |_| Failure::unavailable("the node is stopping and did not run the command");
+    // The receiver is gone when the client is: then nobody wants the reply.
+    (Box::new(move |reply| drop(sender.send(reply))), async move { receiver.await.map_err(stopping) })
+}

@@ -1,0 +1,209 @@
+//! One HTTP connection: hyper drives it; this module ends it when it is stopped, silent or stuck.
+//!
+//! hyper's own timeout for request heads sets a timer for every request. Here one timer per connection looks every
+//! now and then whether a request was finished, or a piece of a long response taken, since it looked last: between one and
+//! two periods without, the connection is closed. That covers heads that trickle in, clients that do not read their response,
+//! and connections that are merely idle, and costs a request one increment. Event streams and requests under way are left alone.
+
+use super::respond::Body;
+use super::room::Room;
+use super::{Server, service};
+use hyper::Response;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use node::STALL_MAX;
+use parking_lot::Mutex;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::time::sleep;
+use tracing::{debug, warn};
+
+/// How long a new connection may take to send its first request.
+const FIRST_REQUEST_MAX: Duration = Duration::from_secs(15);
+/// A connection without a finished request for one to two of these periods is closed.
+const IDLE_MAX: Duration = Duration::from_secs(75);
+/// Most headers of a request.
+const HEADERS_MAX: usize = 64;
+/// Most bytes of a request's head.
+const HEAD_BYTES_MAX: usize = 128 * 1024;
+
+/// What happens on one connection, as its timer sees it.
+pub(crate) struct Activity {
+    /// Whose it is.
+    pub(crate) peer: IpAddr,
+    steps: AtomicU64,
+    under_way: AtomicU32,
+    /// Somebody else needs its place.
+    leaves: Notify,
+    /// The room of the large response that is leaving, and word of a new one.
+    room: Mutex<Weak<Room>>,
+    has_room: Notify,
+}
+
+/// A request or an event stream under way.
+pub(crate) struct Busy(Arc<Activity>);
+
+impl Activity {
+    pub(super) fn of(peer: IpAddr) -> Activity {
+        Activity {
+            peer,
+            steps: AtomicU64::default(),
+            under_way: AtomicU32::default(),
+            leaves: Notify::new(),
+            room: Mutex::default(),
+            has_room: Notify::new(),
+        }
+    }
+
+    /// Whether nothing is under way.
+    pub(super) fn is_idle(&self) -> bool {
+        self.under_way.load(Ordering::Relaxed) == 0
+    }
+
+    /// Asks the connection to end unless a request has come meanwhile.
+    pub(super) fn leave(&self) {
+        self.leaves.notify_one();
+    }
+
+    /// Waits for [`Activity::leave`].
+    pub(super) async fn told_to_leave(&self) {
+        self.leaves.notified().await;
+    }
+
+    /// A response that holds `room` begins to leave.
+    pub(super) fn holds(&self, room: &Arc<Room>) {
+        *self.room.lock() = Arc::downgrade(room);
+        self.has_room.notify_one();
+    }
+
+    /// Returns when the client has stopped reading a response whose room others wait for.
+    async fn stalls(&self) {
+        loop {
+            self.has_room.notified().await;
+            while self.room.lock().strong_count() > 0 {
+                let seen = self.steps.load(Ordering::Relaxed);
+                sleep(STALL_MAX).await;
+                let is_contended = self.room.lock().upgrade().is_some_and(|room| room.is_contended());
+                if is_contended && self.steps.load(Ordering::Relaxed) == seen {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Marks the connection busy until the mark is dropped.
+    pub(crate) fn begin(self: &Arc<Activity>) -> Busy {
+        self.under_way.fetch_add(1, Ordering::Relaxed);
+        Busy(Arc::clone(self))
+    }
+
+    /// Something has gone forward.
+    #[inline]
+    pub(crate) fn progressed(&self) {
+        self.steps.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        self.0.progressed();
+        self.0.under_way.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// What requests come over.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for S {}
+
+/// Drives a connection to its end.
+pub(super) async fn drive(
+    server: Arc<Server>,
+    stream: impl Stream,
+    activity: Arc<Activity>,
+    place: OwnedSemaphorePermit,
+) {
+    server.counts.open.fetch_add(1, Ordering::Relaxed);
+    if let Err(error) = run(&server, stream, &activity).await {
+        debug!(%error, "an HTTP connection broke");
+    }
+    server.counts.open.fetch_sub(1, Ordering::Relaxed);
+    drop(place);
+}
+
+async fn run(server: &Arc<Server>, stream: impl Stream, activity: &Arc<Activity>) -> hyper::Result<()> {
+    let service = service_fn(|request| {
+        let (server, activity) = (Arc::clone(server), Arc::clone(activity));
+        async move { Ok::<Response<Body>, Infallible>(service::handle(&server, &activity, request).await) }
+    });
+    // The stream goes in as it is: links take it out again after their upgrade, as `TokioIo<TcpStream>`.
+    let connection = hyper::server::conn::http1::Builder::new()
+        .max_headers(HEADERS_MAX)
+        .max_buf_size(HEAD_BYTES_MAX)
+        // Tools like `nc -N` end their side once they have asked.
+        .half_close(true)
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades();
+    let mut connection = pin!(connection);
+    let mut look = pin!(sleep(FIRST_REQUEST_MAX));
+    let mut stall = pin!(activity.stalls());
+    let mut stop = server.stop.clone();
+    let (mut seen, mut stopping) = (0, false);
+    loop {
+        tokio::select! {
+            biased;
+            ended = connection.as_mut() => return ended,
+            () = look.as_mut() => {
+                let steps = activity.steps.load(Ordering::Relaxed);
+                if steps == seen && activity.is_idle() {
+                    return Ok(());
+                }
+                seen = steps;
+                look.set(sleep(IDLE_MAX));
+            }
+            () = stall.as_mut() => {
+                warn!(client = %activity.peer, "closing an HTTP connection that does not read its response, whose memory others wait for");
+                return Ok(());
+            }
+            () = activity.told_to_leave() => {
+                if activity.is_idle() {
+                    return Ok(());
+                }
+            }
+            _ = stop.wait_for(|stopped| *stopped), if !stopping => {
+                stopping = true;
+                connection.as_mut().graceful_shutdown();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::respond;
+    use http_body_util::BodyExt;
+    use hyper::StatusCode;
+    use std::net::Ipv4Addr;
+
+    #[test]
+    fn a_long_response_is_no_idleness_as_long_as_it_is_taken() {
+        let activity = Arc::new(Activity::of(IpAddr::V4(Ipv4Addr::LOCALHOST)));
+        let text = vec![7; 1_000_000];
+        let mut response = respond::json(StatusCode::OK, text.clone());
+        response.body_mut().follow(&activity);
+        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        let first =
+            runtime.block_on(response.body_mut().frame()).expect("there is more").expect("infallible");
+        assert_eq!(activity.steps.load(Ordering::Relaxed), 1);
+        let rest = runtime.block_on(response.into_body().collect()).expect("infallible").to_bytes();
+        assert_eq!([first.into_data().expect("data"), rest].concat(), text);
+        assert!(activity.steps.load(Ordering::Relaxed) > 10);
+    }
+}

@@ -1,0 +1,126 @@
+//! TLS in front of the RESP and the HTTP port.
+//!
+//! Hands are shaken by tasks on the HTTP threads: a signature takes as long as a hundred commands. Behind that an io thread decrypts and
+//! encrypts its clients' bytes itself ([`Session`]), and hyper is given a stream that does.
+
+mod certificates;
+mod session;
+
+use certificates::Certificates;
+pub use certificates::{authorities, certificates, private_key, provider};
+use config::{Config, Directives};
+use process::logging::Seldom;
+pub use session::Session;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use stdx::Clock;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+/// How long a new connection may take until both sides trust each other.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// How long accepting rests after it failed, as it does when the process is out of file descriptors.
+const ACCEPT_REST: Duration = Duration::from_millis(100);
+
+/// What ports for TLS have in common.
+pub struct Tls {
+    certificates: Certificates,
+    clock: Clock,
+    directives: Arc<Directives>,
+    /// Connections that still shake hands.
+    shaking: AtomicU64,
+}
+
+impl Tls {
+    /// Reads the certificates, if there is a port that needs them; the error names the file that is wrong.
+    pub fn load(config: &Config, clock: &Clock) -> Result<Option<Arc<Tls>>, String> {
+        let Some(files) = config.tls.clone() else { return Ok(None) };
+        Ok(Some(Arc::new(Tls {
+            certificates: Certificates::load(files)?,
+            clock: clock.clone(),
+            directives: Arc::clone(&config.directives),
+            shaking: AtomicU64::new(0),
+        })))
+    }
+
+    /// How many connections are not handed over yet.
+    pub fn shaking(&self) -> u64 {
+        self.shaking.load(Ordering::Relaxed)
+    }
+
+    /// Reads the certificates again whenever they change, for as long as it is polled.
+    pub async fn watch(self: Arc<Tls>) {
+        self.certificates.watch().await;
+    }
+
+    /// Accepts until `stop` says true or its sender is gone; `hand_over` takes each connection once both sides trust each other.
+    pub async fn serve(
+        self: Arc<Tls>,
+        listener: std::net::TcpListener,
+        hand_over: impl Fn(TlsStream<TcpStream>) -> io::Result<()> + Send + Sync + 'static,
+        mut stop: watch::Receiver<bool>,
+    ) -> io::Result<()> {
+        listener.set_nonblocking(true)?;
+        let listener = TcpListener::from_std(listener)?;
+        let hand_over = Arc::new(hand_over);
+        let mut complaints = Seldom::default();
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                // An error says that the sender is gone: nobody could stop us later, so it is a stop too.
+                () = async { drop(stop.wait_for(|stopped| *stopped).await) } => return Ok(()),
+                accepted = listener.accept() => accepted,
+            };
+            match accepted {
+                // As many as there may be clients: whoever is one too many behind it is told so.
+                Ok((stream, _)) if self.shaking() <= self.directives.maxclients() => {
+                    let (shaking, hand_over) = (Shaking::one_more(&self), Arc::clone(&hand_over));
+                    tokio::spawn(async move {
+                        let shaken = shaking.0.shake(stream).await;
+                        if let Err(error) = shaken.and_then(|stream| hand_over(stream)) {
+                            tracing::debug!(%error, "a TLS connection did not come about");
+                        }
+                    });
+                }
+                Ok(_) => {
+                    if complaints.tells(self.clock.mono()) {
+                        tracing::warn!("there are too many TLS connections for another one");
+                    }
+                }
+                Err(error) => {
+                    if complaints.tells(self.clock.mono()) {
+                        tracing::warn!(%error, "cannot accept a TLS connection");
+                    }
+                    sleep(ACCEPT_REST).await;
+                }
+            }
+        }
+    }
+
+    async fn shake(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        stream.set_nodelay(true)?;
+        let acceptor = TlsAcceptor::from(self.certificates.current());
+        timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await?
+    }
+}
+
+/// One of the connections that are counted.
+struct Shaking(Arc<Tls>);
+
+impl Shaking {
+    fn one_more(tls: &Arc<Tls>) -> Shaking {
+        tls.shaking.fetch_add(1, Ordering::Relaxed);
+        Shaking(Arc::clone(tls))
+    }
+}
+
+impl Drop for Shaking {
+    fn drop(&mut self) {
+        self.0.shaking.fetch_sub(1, Ordering::Relaxed);
+    }
+}

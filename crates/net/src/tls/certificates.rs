@@ -1,0 +1,125 @@
+//! Certificates and keys from files, read again when these change: certificates live for weeks, servers longer.
+
+use config::TlsFiles;
+use parking_lot::Mutex;
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{RootCertStore, ServerConfig};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+/// How often the files are looked at.
+const LOOK_PERIOD: Duration = Duration::from_secs(10);
+
+/// What new connections are made with.
+pub(crate) struct Certificates {
+    files: TlsFiles,
+    current: Mutex<Arc<ServerConfig>>,
+}
+
+/// When each file was changed last and its length; `None` where there is none.
+type Versions = Vec<Option<(SystemTime, u64)>>;
+
+impl Certificates {
+    /// Reads the files; the error names the one that is wrong.
+    pub(crate) fn load(files: TlsFiles) -> Result<Certificates, String> {
+        let current = Mutex::new(Arc::new(read(&files)?));
+        Ok(Certificates { files, current })
+    }
+
+    pub(crate) fn current(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.current.lock())
+    }
+
+    /// Reads the files again whenever one of them has changed, for as long as it is polled. What cannot be used leaves all as it is.
+    pub(crate) async fn watch(&self) {
+        let mut seen = self.versions();
+        loop {
+            tokio::time::sleep(LOOK_PERIOD).await;
+            let now = self.versions();
+            if now == seen {
+                continue;
+            }
+            match read(&self.files) {
+                Ok(config) => {
+                    *self.current.lock() = Arc::new(config);
+                    tracing::info!("new TLS connections get the changed certificates");
+                }
+                Err(error) => tracing::warn!("the changed certificates cannot be used: {error}"),
+            }
+            seen = now;
+        }
+    }
+
+    fn versions(&self) -> Versions {
+        let TlsFiles { certificates, key, authorities, .. } = &self.files;
+        let version = |path: &Path| {
+            let file = path.metadata().ok()?;
+            Some((file.modified().ok()?, file.len()))
+        };
+        [Some(certificates), Some(key), authorities.as_ref()]
+            .into_iter()
+            .flatten()
+            .map(|path| version(path))
+            .collect()
+    }
+}
+
+fn read(files: &TlsFiles) -> Result<ServerConfig, String> {
+    let certificates = certificates("tls-cert-file", &files.certificates)?;
+    let key = private_key("tls-key-file", &files.key)?;
+    let verifier = files.authorities.as_ref().map(|path| verifier(path, files.admits_anyone)).transpose()?;
+    let config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?;
+    let config = match verifier {
+        Some(verifier) => config.with_client_cert_verifier(verifier),
+        None => config.with_no_client_auth(),
+    };
+    config
+        .with_single_cert(certificates, key)
+        .map_err(|error| format!("tls-cert-file and tls-key-file cannot be used together: {error}"))
+}
+
+/// The key in a file that `what` names.
+pub fn private_key(what: &str, path: &Path) -> Result<PrivateKeyDer<'static>, String> {
+    PrivateKeyDer::from_pem_file(path).map_err(|error| format!("{what} {}: {error}", path.display()))
+}
+
+/// The certificates in a file that `what` names, at least one.
+pub fn certificates(what: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let told = |error: &dyn std::fmt::Display| format!("{what} {}: {error}", path.display());
+    let certificates = CertificateDer::pem_file_iter(path)
+        .and_then(|certificates| certificates.collect::<Result<Vec<_>, _>>())
+        .map_err(|error| told(&error))?;
+    if certificates.is_empty() { Err(told(&"it holds no certificate")) } else { Ok(certificates) }
+}
+
+/// The authorities in a file that `what` names.
+pub fn authorities(what: &str, path: &Path) -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates(what, path)? {
+        roots.add(certificate).map_err(|error| format!("{what} {}: {error}", path.display()))?;
+    }
+    Ok(roots)
+}
+
+fn verifier(path: &Path, admits_anyone: bool) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    let roots = authorities("tls-ca-cert-file", path)?;
+    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+    let builder = if admits_anyone { builder.allow_unauthenticated() } else { builder };
+    builder.build().map_err(|error| format!("tls-ca-cert-file {}: {error}", path.display()))
+}
+
+/// What all TLS of this process is computed by.
+#[expect(
+    deprecated,
+    reason = "what is to take its place has algorithms against quantum computers, and needs cmake to build"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}

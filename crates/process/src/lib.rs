@@ -1,0 +1,12 @@
+//! The operating system's process: allocator, log, threads, limits and usage.
+//!
+//! Must not know keys or directives.
+
+pub mod allocator;
+pub mod console;
+pub mod critical_thread;
+mod huge_pages;
+pub mod logging;
+pub mod memory_limit;
+pub mod memory_thread;
+pub mod usage;

@@ -1,0 +1,62 @@
+//! The process's log: lines on standard error, of a level that CONFIG SET changes.
+
+use std::io::IsTerminal;
+use std::sync::OnceLock;
+use std::time::Duration;
+use stdx::Mono;
+use tracing_subscriber::Registry;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::layer::{Layer, SubscriberExt};
+use tracing_subscriber::reload;
+use tracing_subscriber::util::SubscriberInitExt;
+
+/// What is logged, to be changed; there is one log in a process.
+static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
+
+/// How often a failure that repeats is told.
+const SELDOM: Duration = Duration::from_secs(60);
+
+/// Lets a message through now and then: for failures that repeat many times a second, or for as long as a disk is full.
+#[derive(Default, Debug)]
+pub struct Seldom(Option<Mono>);
+
+impl Seldom {
+    /// Whether to tell it, at `now`.
+    pub fn tells(&mut self, now: Mono) -> bool {
+        let tells = self.0.is_none_or(|told| now.since(told) >= SELDOM);
+        if tells {
+            self.0 = Some(now);
+        }
+        tells
+    }
+}
+
+/// Begins to log. Embedded, or in tests, there may be a log already; then that stays.
+pub fn start(level: &str) {
+    let format = tracing_subscriber::fmt::layer()
+        .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())
+        .with_target(false)
+        .with_writer(std::io::stderr);
+    let (filter, handle) = reload::Layer::new(targets(level));
+    match tracing_subscriber::registry().with(format.with_filter(filter)).try_init() {
+        Ok(()) => drop(FILTER.set(handle)),
+        Err(error) => tracing::debug!(%error, "logging was set up before"),
+    }
+}
+
+/// Logs what this `loglevel` asks for from now on.
+pub fn set_level(level: &str) {
+    if let Some(Err(error)) = FILTER.get().map(|filter| filter.reload(targets(level))) {
+        tracing::warn!(%error, "the level of the log was not changed");
+    }
+}
+
+fn targets(level: &str) -> Targets {
+    let level = match level {
+        "debug" => LevelFilter::DEBUG,
+        "verbose" | "notice" => LevelFilter::INFO,
+        _ => LevelFilter::WARN,
+    };
+    // The Raft library tells of every lost heartbeat; what matters of it the control plane reports itself.
+    Targets::new().with_default(level).with_target("openraft", LevelFilter::OFF)
+}

@@ -1,0 +1,115 @@
+//! Servers as the command line names them: `HOST:PORT`, or `redis://[USER[:PASSWORD]@]HOST[:PORT]`, and `rediss://` over TLS.
+
+use super::stream::Trust;
+use net::percent;
+use std::fmt;
+
+const DEFAULT_PORT: u16 = 6379;
+
+/// Where a server is, and who asks it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Address {
+    /// A name or an address, IPv6 in brackets.
+    pub(super) host: String,
+    /// Its TCP port.
+    pub(super) port: u16,
+    /// `default` if none is named.
+    pub(super) user: Option<String>,
+    /// For AUTH.
+    pub(super) password: Option<String>,
+    /// Whom to trust, if TLS is spoken there.
+    pub(super) tls: Option<Trust>,
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)
+    }
+}
+
+impl Address {
+    /// The address in a URL; `None` if it is another kind of word, such as a file's name.
+    ///
+    /// # Errors
+    /// For a person.
+    pub(super) fn of_url(text: &str) -> Option<Result<Address, String>> {
+        let (scheme, rest) = text.split_once("://")?;
+        let tls = match scheme {
+            "redis" | "valkey" => None,
+            "rediss" | "valkeys" => Some(Trust::default()),
+            _ => return None,
+        };
+        Some(Address::of_authority(rest.trim_end_matches('/')).map(|address| Address { tls, ..address }))
+    }
+
+    /// The address in `[USER[:PASSWORD]@]HOST[:PORT]`.
+    ///
+    /// # Errors
+    /// For a person.
+    pub(super) fn of_authority(text: &str) -> Result<Address, String> {
+        let (who, place) = text.rsplit_once('@').map_or((None, text), |(who, place)| (Some(who), place));
+        // An IPv6 address has colons of its own.
+        let colon = place.rfind(':').filter(|colon| !place.get(*colon..).unwrap_or_default().contains(']'));
+        let (host, port) = match colon.and_then(|colon| place.split_at_checked(colon)) {
+            Some((host, port)) => (host, port.trim_start_matches(':').parse().ok().filter(|port| *port > 0)),
+            None => (place, Some(DEFAULT_PORT)),
+        };
+        let Some(port) = port.filter(|_| !host.is_empty() && !host.contains('/')) else {
+            return Err(format!("{place:?} is not HOST:PORT"));
+        };
+        let (user, password) = match who.map(|who| who.split_once(':').unwrap_or((who, ""))) {
+            Some((user, password)) => (text_of(user)?, text_of(password)?),
+            None => (None, None),
+        };
+        Ok(Address { host: host.to_owned(), port, user, password, tls: None })
+    }
+
+    /// The same with a password from elsewhere, if it has none: `PASSWORD`, or `USER:PASSWORD` if no user was named.
+    pub(super) fn or_password(mut self, given: Option<String>) -> Address {
+        if self.password.is_none() {
+            self.password = given.filter(|password| !password.is_empty());
+        }
+        self
+    }
+
+    /// The same with these files for TLS, if it is spoken there.
+    pub(super) fn or_trust(mut self, trust: &Trust) -> Address {
+        self.tls = self.tls.map(|_| trust.clone());
+        self
+    }
+}
+
+/// A part of a URL that may have been escaped; `None` if it is empty.
+fn text_of(part: &str) -> Result<Option<String>, String> {
+    let decoded = percent::decode(part).ok().and_then(|bytes| String::from_utf8(bytes.into_owned()).ok());
+    let text = decoded.ok_or("a percent sign in user or password is written %25")?;
+    Ok(Some(text).filter(|text| !text.is_empty()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls() {
+        let check = |text: &str, host: &str, port: u16, user: Option<&str>, password: Option<&str>| {
+            let (user, password) = (user.map(str::to_owned), password.map(str::to_owned));
+            let expected = Address { host: host.to_owned(), port, user, password, tls: None };
+            assert_eq!(Address::of_url(text), Some(Ok(expected)), "{text}");
+        };
+        check("redis://cache", "cache", 6379, None, None);
+        check("redis://10.0.0.1:7000/", "10.0.0.1", 7000, None, None);
+        check("redis://[::1]", "[::1]", 6379, None, None);
+        check("valkey://[::1]:7", "[::1]", 7, None, None);
+        check("redis://:p%40ss@h:1", "h", 1, None, Some("p@ss"));
+        check("redis://ann:a:b@h", "h", 6379, Some("ann"), Some("a:b"));
+        check("redis://ann@h", "h", 6379, Some("ann"), None);
+        assert_eq!(Address::of_url("dump.rdb"), None);
+        let over_tls = Address::of_url("rediss://h:7").and_then(Result::ok).expect("it is one");
+        let trust = Trust { authorities: Some("ca.crt".into()), identity: None };
+        assert_eq!(over_tls.or_trust(&trust).tls, Some(trust));
+        for wrong in ["redis://", "redis://h:0", "redis://h:x", "redis://:50%@h", "redis://h/3"] {
+            assert!(Address::of_url(wrong).is_some_and(|address| address.is_err()), "{wrong}");
+        }
+    }
+}

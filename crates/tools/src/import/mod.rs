@@ -1,0 +1,260 @@
+//! `hypercache import`: brings what a Redis or Valkey holds into running nodes, and what is written there meanwhile.
+//!
+//! ```text
+//!            snapshot (RDB)      RESTORE, over several connections
+//!  source  ------------------>  --------------------------------->  target
+//!            commands            in their order, over one
+//! ```
+//! To the source this process is a replica, to the target a client. A value is never decoded: its RDB encoding is what
+//! RESTORE takes, so it is measured, framed and sent on. The memory needed is that of the largest value. Only the server that is
+//! written to reads the values, and refuses those that it does not know; they are named at the end.
+//!
+//! Nothing is kept here that a second run would need: whatever ends an import, the next begins from the start. So the target is
+//! asked first whether it is empty. Left out are partial resynchronisation, and append-only files without a snapshot.
+
+mod address;
+pub mod command;
+mod deadlines;
+mod follow;
+mod link;
+mod primary;
+mod progress;
+mod scan;
+mod stream;
+mod target;
+
+use address::Address;
+use commands::generic::payload::{RdbReader, Record};
+use deadlines::Delay;
+use follow::Follower;
+use link::Link;
+use primary::Primary;
+use progress::{Progress, bytes};
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use stdx::Clock;
+use target::Target;
+
+/// Bytes of a file that are read at once.
+const READ_BYTES: usize = 1024 * 1024;
+
+/// Where the data comes from.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Source {
+    File(PathBuf),
+    Primary(Address),
+    /// A server that is asked as by any client.
+    Scan(Address),
+}
+
+/// What becomes of keys that the target has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Existing {
+    /// There must be none.
+    Refuse,
+    /// Those of the source take the place of those with the same name.
+    Replace,
+    /// All are deleted first.
+    Flush,
+}
+
+/// Everything an import is told.
+#[derive(Clone, Debug)]
+struct Options {
+    source: Source,
+    target: Address,
+    existing: Existing,
+    /// End after the snapshot.
+    once: bool,
+    connections: usize,
+}
+
+/// What has come of an import that ran to its end.
+struct Outcome {
+    text: String,
+    /// Whether nothing was refused.
+    is_complete: bool,
+}
+
+/// Runs an import.
+///
+/// # Errors
+/// For a person: when it cannot begin or does not come to its end.
+fn run(options: &Options) -> Result<Outcome, String> {
+    let mut target = Target::connect(&options.target, options.connections)?;
+    if options.existing == Existing::Refuse && target.keys_before > 0 {
+        return Err(format!(
+            "{} holds {} keys: --flush deletes them first, as a replica of Redis does; --replace keeps those that the \
+             source has not",
+            options.target, target.keys_before
+        ));
+    }
+    let mut progress = Progress::begin();
+    let mut import = Import { must_flush: options.existing == Existing::Flush, expired: 0, delay: None };
+    let followed = import.bring(options, &mut target, &mut progress);
+    progress.end_line();
+    match followed {
+        Ok(followed) => Ok(import.outcome(&target, followed, &progress)),
+        Err(error) if target.keys == 0 => Err(error),
+        Err(error) => {
+            let flag = if options.existing == Existing::Replace { "--replace" } else { "--flush" };
+            Err(format!(
+                "{error}\n{} has only a part of the data: start the import again, with {flag}",
+                options.target
+            ))
+        }
+    }
+}
+
+fn open(path: &Path) -> Result<BufReader<File>, String> {
+    let file = File::open(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    Ok(BufReader::with_capacity(READ_BYTES, file))
+}
+
+/// Follows the source until somebody interrupts it; how many commands that were.
+fn follow(
+    primary: Primary,
+    source: &Address,
+    options: &Options,
+    delay: Delay,
+    target: &mut Target,
+) -> Result<u64, String> {
+    let stop = Arc::new(AtomicBool::new(false));
+    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
+        // The second one ends the process at once.
+        signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(&stop))
+            .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&stop)))
+            .map_err(|error| format!("cannot listen for signals: {error}"))?;
+    }
+    let databases = target.databases;
+    let mut follower =
+        Follower::begin(primary, source, (&options.target, databases), delay, &mut target.refusals)?;
+    follower.run(&stop, &mut || {
+        process::console::print(&format!(
+            "caught up: {} has what {source} has. To switch over, have nobody write to the source any more, interrupt \
+             this command (Ctrl-C), and send the application to {} when it has ended.\n",
+            options.target, options.target
+        ));
+    })
+}
+
+/// What is counted here while keys go to the target.
+struct Import {
+    /// Whether the keys of the target are still to be deleted: not before the source has shown that it can be read.
+    must_flush: bool,
+    /// Keys that were left out because their time was over.
+    expired: u64,
+    /// If the commands of the source will follow.
+    delay: Option<Delay>,
+}
+
+impl Import {
+    fn make_room(&mut self, target: &mut Target) -> Result<(), String> {
+        if std::mem::take(&mut self.must_flush) { target.flush() } else { Ok(()) }
+    }
+
+    /// Brings everything over; the number of commands that followed the snapshot, if any were to.
+    fn bring(
+        &mut self,
+        options: &Options,
+        target: &mut Target,
+        progress: &mut Progress,
+    ) -> Result<Option<u64>, String> {
+        match &options.source {
+            Source::File(path) => {
+                let mut file = open(path)?;
+                let length = file.get_ref().metadata().map(|metadata| metadata.len()).ok();
+                self.snapshot(&mut file, length, target, progress)?;
+                if file.fill_buf().is_ok_and(|rest| !rest.is_empty()) {
+                    return Err("the file goes on behind its snapshot, as append-only files do: have the server write a \
+                                plain one by SAVE"
+                        .to_owned());
+                }
+                Ok(None)
+            }
+            Source::Scan(address) => {
+                let mut source = Link::connect(address)?;
+                target.must_differ_from(&mut source)?;
+                self.make_room(target)?;
+                scan::scan(&mut source, target, progress)?;
+                Ok(None)
+            }
+            Source::Primary(address) => {
+                target.must_differ_from(&mut Link::connect(address)?)?;
+                progress.say("waiting for the snapshot of the source");
+                let mut primary = Primary::connect(address)?;
+                self.delay = (!options.once).then(Delay::new);
+                let length = primary.snapshot_bytes();
+                let read = self.snapshot(&mut primary.link, length, target, progress)?;
+                primary.end_snapshot(read)?;
+                self.delay.map(|delay| follow(primary, address, options, delay, target)).transpose()
+            }
+        }
+    }
+
+    /// Sends a snapshot to the target, and waits until all of it is there. How many bytes it had.
+    fn snapshot<R: BufRead>(
+        &mut self,
+        input: R,
+        length: Option<u64>,
+        target: &mut Target,
+        progress: &mut Progress,
+    ) -> Result<u64, String> {
+        let mut reader = RdbReader::new(input);
+        let now = Clock::system().wall().0;
+        loop {
+            let record =
+                reader.next_record().map_err(|error| format!("the snapshot cannot be read: {error}"))?;
+            self.make_room(target)?;
+            match record {
+                Record::Key { db, key, expire_at, code, value } => {
+                    let deadline = match (expire_at, self.delay) {
+                        (Some(deadline), Some(delay)) => delay.put_off(deadline),
+                        (Some(deadline), None) if deadline <= now => {
+                            self.expired += 1;
+                            continue;
+                        }
+                        (deadline, _) => deadline.unwrap_or_default(),
+                    };
+                    target.restore(db, key, deadline, (code, value))?;
+                }
+                Record::Unreadable { key, why, .. } => target.refusals.add(&[key], &why),
+                Record::Library(code) => target.load_library(&code),
+                Record::End => break,
+            }
+            if let Some(rate) = progress.is_due(target.keys) {
+                let read = reader.offset();
+                let share = length.filter(|length| *length > 0).map(|length| read * 100 / length);
+                let share = share.map(|share| format!(" ({share}%)")).unwrap_or_default();
+                progress.say(&format!("{} keys, {}{share}, {rate}", target.keys, bytes(read)));
+            }
+        }
+        target.finish()?;
+        Ok(reader.offset())
+    }
+
+    /// The report for a person.
+    fn outcome(&self, target: &Target, followed: Option<u64>, progress: &Progress) -> Outcome {
+        let (keys, size) = (target.keys, bytes(target.bytes));
+        let mut text = format!("{keys} keys, {size}, in {:.1} s\n", progress.elapsed().as_secs_f64());
+        if let Some(commands) = followed {
+            text += &format!("{commands} commands that the source has executed meanwhile\n");
+        }
+        if self.expired > 0 {
+            text += &format!("{} keys whose time to live has ended are left out\n", self.expired);
+        }
+        let refusals = &target.refusals;
+        if refusals.count > 0 {
+            text += &format!("\n{} could not be brought over:\n", refusals.count);
+            refusals.named.iter().for_each(|line| text += &format!("{line}\n"));
+            let more = refusals.count - refusals.named.len() as u64;
+            if more > 0 {
+                text += &format!("and {more} more\n");
+            }
+        }
+        Outcome { text, is_complete: refusals.count == 0 }
+    }
+}

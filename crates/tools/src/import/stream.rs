@@ -1,0 +1,100 @@
+//! The bytes of a connection: plain, or over TLS as `redis-cli --tls` speaks it.
+
+use net::tls::{authorities, certificates, private_key, provider};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Whom to trust over TLS, and what to show.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Trust {
+    /// A file with authorities; those of the system if there is none.
+    pub(super) authorities: Option<PathBuf>,
+    /// Files with a certificate and its key, for servers that ask for one.
+    pub(super) identity: Option<(PathBuf, PathBuf)>,
+}
+
+impl Trust {
+    fn config(&self) -> Result<ClientConfig, String> {
+        let roots = match &self.authorities {
+            Some(path) => authorities("--cacert", path)?,
+            None => authorities_of_the_system()?,
+        };
+        let config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(|error| error.to_string())?
+            .with_root_certificates(roots);
+        match &self.identity {
+            None => Ok(config.with_no_client_auth()),
+            Some((certificate, key)) => config
+                .with_client_auth_cert(certificates("--cert", certificate)?, private_key("--key", key)?)
+                .map_err(|error| format!("--cert and --key cannot be used together: {error}")),
+        }
+    }
+}
+
+fn authorities_of_the_system() -> Result<RootCertStore, String> {
+    let found = rustls_native_certs::load_native_certs();
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(found.certs);
+    if roots.is_empty() {
+        return Err("this system has no certificates of authorities: name a file with --cacert".to_owned());
+    }
+    Ok(roots)
+}
+
+/// A connection.
+pub(super) enum Stream {
+    Plain(TcpStream),
+    Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
+}
+
+impl Stream {
+    /// TLS over a connection to this host. The handshake comes with the first bytes.
+    ///
+    /// # Errors
+    /// When a file cannot be used; for a person.
+    pub(super) fn over_tls(stream: TcpStream, host: &str, trust: &Trust) -> Result<Stream, String> {
+        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        let name = ServerName::try_from(host).map_err(|error| error.to_string())?;
+        let session =
+            ClientConnection::new(Arc::new(trust.config()?), name).map_err(|error| error.to_string())?;
+        Ok(Stream::Tls(Box::new(StreamOwned::new(session, stream))))
+    }
+
+    /// The socket below.
+    pub(super) fn socket(&self) -> &TcpStream {
+        match self {
+            Stream::Plain(stream) => stream,
+            Stream::Tls(stream) => stream.get_ref(),
+        }
+    }
+}
+
+impl Read for Stream {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Stream::Plain(stream) => stream.read(out),
+            Stream::Tls(stream) => stream.read(out),
+        }
+    }
+}
+
+impl Write for Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Stream::Plain(stream) => stream.write(bytes),
+            Stream::Tls(stream) => stream.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match self {
+            Stream::Plain(stream) => stream.flush(),
+            Stream::Tls(stream) => stream.flush(),
+        }
+    }
+}
