@@ -1,4 +1,4 @@
-//! `acceptance transaction-cost`, run by `cargo xtask bench transactions`: what requests over several nodes cost.
+//! `compare transaction-cost`, run by `cargo xtask bench transactions`: what requests over several nodes cost.
 //!
 //! The figure is server CPU time per request, summed over three default nodes, as a multiple of that of one Valkey and its
 //! replica. A request is a workload's whole sequence of commands. `valkey-benchmark` sends it on 50 connections to one node,
@@ -6,13 +6,13 @@
 //!
 //! Then it measures what `pipeline-order strict` costs pipelined SETs.
 
-use crate::Result;
-use crate::cluster::{Cluster, Options};
-use crate::context::Context;
-use crate::multi_key::{Tags, execute};
-use crate::peers::servers::{BOTH_PROCESSORS, Running, Target, cpu_of};
-use crate::report::Report;
-use crate::resp_client::{Reply, RespClient};
+use harness::Result;
+use harness::cluster::{Cluster, Options};
+use harness::context::Context;
+use harness::multi_key::{Tags, execute};
+use harness::report::Report;
+use harness::resp_client::{Reply, RespClient};
+use harness::servers::{BOTH_PROCESSORS, Running, Target, cpu_of};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -20,8 +20,7 @@ use std::time::{Duration, Instant};
 
 /// Its name on the command line.
 pub(crate) const NAME: &str = "transaction-cost";
-const USAGE: &str =
-    "usage: acceptance transaction-cost [--short] [--rounds N] [--operations N] [--binary PATH]";
+const USAGE: &str = "usage: compare transaction-cost [--short] [--rounds N] [--operations N] [--binary PATH]";
 /// From the repository's root.
 const LOAD_PROGRAM: &str = ".tools/valkey/bin/valkey-benchmark";
 const NODES: usize = 3;
@@ -101,7 +100,7 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
         Ok(context) => measure(&context).unwrap_or_else(|error| Report::broken(&error.to_string())),
         Err(error) => {
             eprintln!("acceptance {NAME}: {error}\n\n{USAGE}");
-            return ExitCode::from(crate::EXIT_USAGE);
+            return ExitCode::from(harness::EXIT_USAGE);
         }
     };
     report.rows().iter().for_each(|row| println!("{row}"));

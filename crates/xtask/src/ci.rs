@@ -19,8 +19,20 @@ const SIMULATED: &str = "50";
 const SIMULATED_IN_FULL: &str = "500";
 
 /// For the quick tier of `ci`, which starts from nothing: optimising the crates at the top takes longer than it saves in one run.
-const UNOPTIMISED: &[&str] =
-    &["process", "config", "net", "control", "durability", "http-api", "tools", "hypercache", "sim", "bench"];
+const UNOPTIMISED: &[&str] = &[
+    "process",
+    "config",
+    "net",
+    "control",
+    "durability",
+    "http-api",
+    "tools",
+    "hypercache",
+    "sim",
+    "harness",
+    "acceptance",
+    "bench",
+];
 
 /// Features that no server for users may have.
 const TEST_FEATURES: &[&str] = &["planted-bugs", "test-support", "test-util"];
@@ -249,7 +261,7 @@ mod tests {
     fn the_full_tier_has_every_listed_scenario_that_is_not_excepted() {
         let names = [CORE_SCENARIOS, &["latency", "new"]].concat();
         let rows: Vec<String> = names.iter().map(|name| format!("  {name}  what it shows")).collect();
-        let help = format!("usage: acceptance\n\nruns:\n{}\n\nor: acceptance peers\n", rows.join("\n"));
+        let help = format!("usage: acceptance\n\nruns:\n{}\n", rows.join("\n"));
         assert_eq!(scenarios_in(&help), Ok([CORE_SCENARIOS, &["new"]].concat()));
         assert!(scenarios_in("usage: acceptance").is_err());
     }

@@ -1,4 +1,4 @@
-//! `acceptance durability`: what persistence costs, and how fast data come back, beside Redis.
+//! `compare durability`: what persistence costs, and how fast data come back, beside Redis.
 //!
 //! - `set`: throughput of SET with 50 connections. HyperCache with `appendfsync everysec` against itself without a log, and with `always`
 //!   against Redis with `always`. Each server has processor 0 with all its threads, its log's included; the load has processor 1.
@@ -13,17 +13,17 @@ mod recovery;
 mod set;
 mod snapshot;
 
-use crate::Result;
-use crate::peers::servers::Target;
-use crate::report::Report;
-use crate::resp_client::{Reply, RespClient};
+use harness::Result;
+use harness::report::Report;
+use harness::resp_client::{Reply, RespClient};
+use harness::servers::Target;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 const USAGE: &str = "\
-usage: acceptance durability [set] [recovery] [snapshot] [--short] [--rounds N] [--binary PATH]";
+usage: compare durability [set] [recovery] [snapshot] [--short] [--rounds N] [--binary PATH]";
 
 /// The parts, by name.
 const PARTS: [(&str, Part); 3] =
@@ -94,8 +94,8 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
     let settings = match Settings::parse(arguments) {
         Ok(settings) => settings,
         Err(error) => {
-            eprintln!("acceptance durability: {error}\n\n{USAGE}");
-            return ExitCode::from(crate::EXIT_USAGE);
+            eprintln!("compare durability: {error}\n\n{USAGE}");
+            return ExitCode::from(harness::EXIT_USAGE);
         }
     };
     match measure(&settings) {
@@ -105,7 +105,7 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
             if report.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         Err(error) => {
-            eprintln!("acceptance durability: {error}");
+            eprintln!("compare durability: {error}");
             ExitCode::FAILURE
         }
     }

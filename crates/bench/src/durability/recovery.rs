@@ -1,10 +1,10 @@
 //! How fast ten million keys come back after a restart.
 
 use super::{Servers, Settings, median, order, persistence_figure};
-use crate::Result;
-use crate::peers::load::{Generator, words};
-use crate::peers::servers::{BOTH_PROCESSORS, Running, SERVER_PROCESSOR, Target};
-use crate::report::Report;
+use harness::Result;
+use harness::generator::{Generator, words};
+use harness::report::Report;
+use harness::servers::{BOTH_PROCESSORS, Running, SERVER_PROCESSOR, Target};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

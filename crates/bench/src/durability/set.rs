@@ -1,10 +1,10 @@
 //! Throughput of SET with a log, against none and against Redis; and of a server that does nothing else, see `floor`.
 
 use super::{Servers, Settings, median};
-use crate::Result;
-use crate::peers::load::{Generator, Sample, words};
-use crate::peers::servers::{Running, SERVER_PROCESSOR, Target};
-use crate::report::Report;
+use harness::Result;
+use harness::generator::{Generator, Sample, words};
+use harness::report::Report;
+use harness::servers::{Running, SERVER_PROCESSOR, Target};
 
 const KEYS: u64 = 1_000_000;
 const VALUE_BYTES: u64 = 64;

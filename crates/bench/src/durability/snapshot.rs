@@ -1,10 +1,10 @@
 //! What a save of 5 GB costs while writes go on: memory, and the slowest command.
 
 use super::{Servers, Settings, order, persistence_figure};
-use crate::Result;
-use crate::peers::load::{Generator, words};
-use crate::peers::servers::{Running, SERVER_PROCESSOR, Target};
-use crate::report::Report;
+use harness::Result;
+use harness::generator::{Generator, words};
+use harness::report::Report;
+use harness::servers::{Running, SERVER_PROCESSOR, Target};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};

@@ -8,11 +8,11 @@
 use super::dead_keys::keys_held;
 use super::paced::Paced;
 use super::wall_ms;
-use crate::Result;
-use crate::histogram::Histogram;
-use crate::peers::servers::{Running, SERVER_PROCESSOR, Target};
-use crate::report::Report;
-use crate::resp_client::{RespClient, encode};
+use harness::Result;
+use harness::histogram::Histogram;
+use harness::report::Report;
+use harness::resp_client::{RespClient, encode};
+use harness::servers::{Running, SERVER_PROCESSOR, Target};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread::sleep;

@@ -1,6 +1,6 @@
 //! A connection that never blocks: it keeps what the socket did not take, and counts replies instead of collecting them.
 
-use crate::Result;
+use harness::Result;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use std::io::{ErrorKind, Read, Write};

@@ -5,11 +5,11 @@
 
 use super::paced::Paced;
 use super::wall_ms;
-use crate::Result;
-use crate::histogram::Histogram;
-use crate::peers::servers::{Running, SERVER_PROCESSOR, Target, cpu_of};
-use crate::report::Report;
-use crate::resp_client::{Reply, RespClient, encode};
+use harness::Result;
+use harness::histogram::Histogram;
+use harness::report::Report;
+use harness::resp_client::{Reply, RespClient, encode};
+use harness::servers::{Running, SERVER_PROCESSOR, Target, cpu_of};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use stdx::Random;

@@ -6,10 +6,10 @@
 //! memory beyond that of its start, which `INFO` tells, and all of Redis's.
 
 use super::connection::Connection;
-use crate::Result;
-use crate::peers::servers::{Running, SERVER_PROCESSOR, Target};
-use crate::report::Report;
-use crate::resp_client::{RespClient, encode};
+use harness::Result;
+use harness::report::Report;
+use harness::resp_client::{RespClient, encode};
+use harness::servers::{Running, SERVER_PROCESSOR, Target};
 use mio::{Events, Poll};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -100,7 +100,7 @@ fn measure(target: &Target, policy: &str, duration: Duration, seed: u64) -> Resu
         is_over.store(true, Ordering::Relaxed);
         let mut found = looks.join().map_err(|_| "the thread that looks has panicked")??;
         found.commands = commands?;
-        Ok::<Found, crate::Error>(found)
+        Ok::<Found, harness::Error>(found)
     })?;
     let mut client = RespClient::connect(server.address, TIMEOUT)?;
     found.evicted = client.figure("stats", "evicted_keys")?;

@@ -1,4 +1,4 @@
-//! `acceptance expiry`: what deadlines and a limit of memory cost, and how well both are kept, beside Redis.
+//! `compare expiry`: what deadlines and a limit of memory cost, and how well both are kept, beside Redis.
 //!
 //! | part | what it shows |
 //! |---|---|
@@ -15,17 +15,17 @@ mod dead_keys;
 mod memory;
 mod paced;
 
-use crate::Result;
-use crate::load::pin_to;
-use crate::peers::servers::{LOAD_PROCESSOR, Target};
-use crate::report::Report;
+use harness::Result;
+use harness::load::pin_to;
+use harness::report::Report;
+use harness::servers::{LOAD_PROCESSOR, Target};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use stdx::Random;
 
 const USAGE: &str = "\
-usage: acceptance expiry [dead-keys|burst|memory]... [--short] [--rounds N] [--seconds N] [--seed N] [--binary PATH]
+usage: compare expiry [dead-keys|burst|memory]... [--short] [--rounds N] [--seconds N] [--seed N] [--binary PATH]
 
 All three parts without a name. --seconds is the length of dead-keys (60) and of memory with each policy (600), --rounds that of burst (7).";
 
@@ -98,15 +98,15 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
     let settings = match Settings::parse(arguments) {
         Ok(settings) => settings,
         Err(error) => {
-            eprintln!("acceptance expiry: {error}\n\n{USAGE}");
-            return ExitCode::from(crate::EXIT_USAGE);
+            eprintln!("compare expiry: {error}\n\n{USAGE}");
+            return ExitCode::from(harness::EXIT_USAGE);
         }
     };
     match run_all(&settings) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            eprintln!("acceptance expiry: {error}");
+            eprintln!("compare expiry: {error}");
             ExitCode::FAILURE
         }
     }

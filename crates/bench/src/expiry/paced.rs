@@ -3,8 +3,8 @@
 //! The thread spins, because `epoll_wait` sleeps for whole milliseconds: it wants a processor for itself.
 
 use super::connection::Connection;
-use crate::Result;
-use crate::histogram::Histogram;
+use harness::Result;
+use harness::histogram::Histogram;
 use mio::{Events, Poll};
 use std::collections::VecDeque;
 use std::net::SocketAddr;

@@ -5,8 +5,8 @@ use super::figures::{Row, Unit};
 use super::limit::{Limit, counted, value_bytes};
 use super::replay::{Found, replay, window_for};
 use super::trace::Request;
-use crate::Result;
-use crate::peers::servers::{BOTH_PROCESSORS, Running, Target};
+use harness::Result;
+use harness::servers::{BOTH_PROCESSORS, Running, Target};
 use std::collections::HashSet;
 
 /// How policies of Redis are named.

@@ -5,8 +5,8 @@
 //! at during the replay, and the limit corrected whenever it is off by more than half a hundredth.
 
 use super::connection::{Answer, Connection, memory_figure};
-use crate::Result;
-use crate::peers::servers::{Running, Target};
+use harness::Result;
+use harness::servers::{Running, Target};
 use std::thread::sleep;
 use std::time::Duration;
 

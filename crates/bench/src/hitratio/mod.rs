@@ -1,4 +1,4 @@
-//! `acceptance hitratio`: how many requests of recorded traces find their key, in real servers with a limit of memory.
+//! `compare hitratio`: how many requests of recorded traces find their key, in real servers with a limit of memory.
 //!
 //! Reads `../shared/traces` beside the checkout, or the directory `HYPERCACHE_TRACES`; its README describes what is there. For every
 //! cache of its `FIGURES.csv` a server of one node is started, given `maxmemory` for as many keys ([`limit`]), and the trace is
@@ -17,17 +17,17 @@ mod replay;
 mod table;
 mod trace;
 
-use crate::Result;
-use crate::peers::servers::Target;
 use contender::Contender;
 use figures::{BY_BYTES, JUDGED, Row, Unit};
+use harness::Result;
+use harness::servers::Target;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 use table::Measured;
 
 const USAGE: &str = "\
-usage: acceptance hitratio [--short] [--trace NAME...] [--share SHARE...] [--policy NAME...] [--binary PATH]
+usage: compare hitratio [--short] [--trace NAME...] [--share SHARE...] [--policy NAME...] [--binary PATH]
 
 A share is of a trace's keys, such as 0.01. A policy is a value of maxmemory-policy, with redis: before it for that of Redis. Without --policy all rows are measured with
 those that are judged, and some with the others.";
@@ -123,8 +123,8 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
     let settings = match Settings::parse(arguments) {
         Ok(settings) => settings,
         Err(error) => {
-            eprintln!("acceptance hitratio: {error}\n\n{USAGE}");
-            return ExitCode::from(crate::EXIT_USAGE);
+            eprintln!("compare hitratio: {error}\n\n{USAGE}");
+            return ExitCode::from(harness::EXIT_USAGE);
         }
     };
     let Ok(figures) = std::fs::read_to_string(settings.traces_dir.join("FIGURES.csv")) else {
@@ -135,7 +135,7 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
         Ok(passed) if passed => ExitCode::SUCCESS,
         Ok(_) => ExitCode::FAILURE,
         Err(error) => {
-            eprintln!("acceptance hitratio: {error}");
+            eprintln!("compare hitratio: {error}");
             ExitCode::FAILURE
         }
     }

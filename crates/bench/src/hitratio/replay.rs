@@ -10,7 +10,7 @@
 use super::connection::{Answer, Connection};
 use super::limit::Limit;
 use super::trace::Request;
-use crate::Result;
+use harness::Result;
 use std::ops::RangeInclusive;
 
 /// Requests of a window; it is a fiftieth of the cache between these.

@@ -2,7 +2,7 @@
 
 use super::figures::{JUDGED, Row};
 use super::replay::Found;
-use crate::report::Report;
+use harness::report::Report;
 
 /// Mean reduction of misses against exact LRU that is aimed at, in percent, over all rows that are judged.
 const REDUCTION_AIM: f64 = 6.5;

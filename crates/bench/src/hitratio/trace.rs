@@ -2,7 +2,7 @@
 //!
 //! Times to live are left out: the simulators that we are held against ignored them.
 
-use crate::Result;
+use harness::Result;
 use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::Path;

@@ -2,12 +2,12 @@
 
 use super::memory::{SHORT_DIVISOR, one_of_ours, settle};
 use super::results::{Direction, Grid, Results};
-use super::servers::{LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target, VALKEY};
 use super::workloads::{BIG_VALUES, COLLECTIONS};
 use super::{Settings, progress};
-use crate::Result;
-use crate::load::pin_to;
-use crate::resp_client::{Reply, RespClient, encode};
+use harness::Result;
+use harness::load::pin_to;
+use harness::resp_client::{Reply, RespClient, encode};
+use harness::servers::{LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target, VALKEY};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

@@ -1,9 +1,9 @@
 //! Keeps the results: a generated section of `docs/performance.md` and the plot beside it.
 
 use super::results::{Results, Table};
-use super::servers::Target;
 use super::{Settings, plot, progress};
-use crate::Result;
+use harness::Result;
+use harness::servers::Target;
 use std::fs;
 use std::process::Command;
 

@@ -2,12 +2,12 @@
 
 use super::memory::one_of_ours;
 use super::results::{Direction, Grid, Results};
-use super::servers::{FLOOR, LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target};
 use super::workloads::GROWTH;
 use super::{Settings, progress};
-use crate::Result;
-use crate::load::pin_to;
-use crate::resp_client::encode;
+use harness::Result;
+use harness::load::pin_to;
+use harness::resp_client::encode;
+use harness::servers::{FLOOR, LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};

@@ -1,11 +1,11 @@
 //! What keys and connections cost in resident memory.
 
-use super::load::Generator;
 use super::results::{Direction, Grid, Results};
-use super::servers::{Running, SERVER_PROCESSOR, Target, VALKEY};
 use super::workloads::{IDLE, MEMORY};
 use super::{Settings, main_target, progress};
-use crate::Result;
+use harness::Result;
+use harness::generator::Generator;
+use harness::servers::{Running, SERVER_PROCESSOR, Target, VALKEY};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::thread::sleep;

@@ -1,4 +1,4 @@
-//! `acceptance peers`: HyperCache beside Valkey, Redis and memcached on the same processor, in the same run.
+//! `compare peers`: HyperCache beside Valkey, Redis and memcached on the same processor, in the same run.
 //!
 //! Absolute figures of a virtual machine drift by a third from hour to hour, so nothing is compared across runs: every server is
 //! filled once, all take turns of a quarter of a second at a workload while the others are stopped, the order rotates, and what counts
@@ -11,26 +11,25 @@
 mod collections;
 mod document;
 mod growth;
-pub(crate) mod load;
 mod memory;
 mod moving;
 mod pairs;
 mod plot;
 mod redis_benchmark;
 mod results;
-pub(crate) mod servers;
+mod targets;
 mod throughput;
 mod workloads;
 
-use crate::Result;
+use harness::Result;
+use harness::servers::Target;
 use results::{Results, Verdict};
-use servers::Target;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 const USAGE: &str = "\
-usage: acceptance peers [--rounds N] [--workload NAME]... [--peers NAME,..] [--short] [--seconds S] [--binary PATH]
+usage: compare peers [--rounds N] [--workload NAME]... [--peers NAME,..] [--short] [--seconds S] [--binary PATH]
 
 Peers are valkey, redis and memcached. Without valkey there are no ratios, and no limits to hold them against.
 
@@ -143,8 +142,8 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
     let settings = match Settings::parse(arguments) {
         Ok(settings) => settings,
         Err(error) => {
-            eprintln!("acceptance peers: {error}\n\n{USAGE}\n  {}", names.join(" "));
-            return ExitCode::from(crate::EXIT_USAGE);
+            eprintln!("compare peers: {error}\n\n{USAGE}\n  {}", names.join(" "));
+            return ExitCode::from(harness::EXIT_USAGE);
         }
     };
     match compare(&settings) {
@@ -153,7 +152,7 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
             if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         Err(error) => {
-            eprintln!("acceptance peers: {error}");
+            eprintln!("compare peers: {error}");
             ExitCode::FAILURE
         }
     }
@@ -163,7 +162,7 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
 fn compare(settings: &Settings) -> Result<usize> {
     let started = Instant::now();
     let mut results = Results::default();
-    let targets = servers::targets(settings, &mut results)?;
+    let targets = targets::targets(settings, &mut results)?;
     for target in &targets {
         println!("{:<18} {}", target.name, target.version);
     }

@@ -1,14 +1,14 @@
 //! How long it takes to move half of the data to a new node: ours joins and gets it, Valkey's is met and has the slots migrated to it
 //! in one atomic migration, its fastest way.
 
-use super::load::{Generator, words};
 use super::results::{Direction, Grid, Results, median};
-use super::servers::{BOTH_PROCESSORS, Running, Target, VALKEY};
 use super::workloads::MOVING;
 use super::{Settings, main_target, progress};
-use crate::Result;
-use crate::ports::free_ports;
-use crate::resp_client::{Reply, RespClient};
+use harness::Result;
+use harness::generator::{Generator, words};
+use harness::ports::free_ports;
+use harness::resp_client::{Reply, RespClient};
+use harness::servers::{BOTH_PROCESSORS, Running, Target, VALKEY};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

@@ -1,13 +1,13 @@
 //! Comparisons of two set-ups: one server thread against two, and replicated writes against Valkey's.
 
-use super::load::{Generator, words};
 use super::results::{Direction, Grid, Results};
-use super::servers::{BOTH_PROCESSORS, Running, Target, VALKEY};
 use super::workloads::{REPLICATED, SECOND_THREAD};
 use super::{Settings, main_target, progress};
-use crate::Result;
-use crate::cluster::{Cluster, Options};
-use crate::resp_client::{Reply, RespClient};
+use harness::Result;
+use harness::cluster::{Cluster, Options};
+use harness::generator::{Generator, words};
+use harness::resp_client::{Reply, RespClient};
+use harness::servers::{BOTH_PROCESSORS, Running, Target, VALKEY};
 use std::time::{Duration, Instant};
 
 const KEYS: u64 = 1_000_000;

@@ -1,8 +1,8 @@
 //! The plot of throughput ratios, as SVG written by hand: bars need no library.
 
 use super::results::Results;
-use super::servers::{Target, VALKEY};
 use super::workloads::DATASETS;
+use harness::servers::{Target, VALKEY};
 
 const WIDTH: f64 = 900.0;
 const LABEL_WIDTH: f64 = 330.0;

@@ -4,12 +4,12 @@
 //! The program has one thread and is busier than either server, so that throughput says what it can do. Judged is what an operation costs the
 //! server. With one command at a time a server that does nothing takes part, because what it costs is the system's.
 
-use super::load::words;
 use super::results::{Direction, Grid, Results, median};
-use super::servers::{FLOOR, LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target, VALKEY, cpu_of};
 use super::workloads::REDIS_BENCHMARK;
 use super::{Settings, main_target, progress};
-use crate::Result;
+use harness::Result;
+use harness::generator::words;
+use harness::servers::{FLOOR, LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target, VALKEY, cpu_of};
 use std::process::Command;
 
 const PROGRAM: &str = "/usr/bin/redis-benchmark";

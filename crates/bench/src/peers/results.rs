@@ -1,8 +1,8 @@
 //! Everything that was found: samples, their medians, limits and tables.
 
-use super::load::Sample;
-use super::servers::{Target, VALKEY};
 use super::workloads::{DATASETS, LATENCY};
+use harness::generator::Sample;
+use harness::servers::{Target, VALKEY};
 
 /// Above this the load generator, not the server, may have set the pace.
 const BUSY_SHARE: f64 = 0.97;

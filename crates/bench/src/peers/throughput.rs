@@ -1,11 +1,11 @@
 //! Closed loop over every workload, then latency at a rate that Valkey sustains.
 
-use super::load::{Generator, Sample, words};
 use super::results::{Direction, Results};
-use super::servers::{Running, SERVER_PROCESSOR, Target, VALKEY};
 use super::workloads::{DATASETS, Dataset, LATENCY, Workload};
 use super::{Settings, main_target, progress};
-use crate::Result;
+use harness::Result;
+use harness::generator::{Generator, Sample, words};
+use harness::servers::{Running, SERVER_PROCESSOR, Target, VALKEY};
 use std::time::Duration;
 
 const CONNECTIONS: &str = "50";

@@ -76,12 +76,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "durability",
         ],
     ),
-    ("bench", &["stdx", "history", "workload", "protocol"]),
+    ("harness", &["stdx"]),
+    ("acceptance", &["stdx", "harness", "history", "workload", "protocol"]),
+    ("bench", &["stdx", "harness"]),
     ("xtask", &[]),
 ];
 
 /// Crates that stand at the top and have nothing they must not know.
-const TOP: &[&str] = &["hypercache", "sim", "bench", "xtask"];
+const TOP: &[&str] = &["hypercache", "sim", "acceptance", "bench", "xtask"];
 
 /// Checks every crate's manifest and the opening of its root file.
 ///

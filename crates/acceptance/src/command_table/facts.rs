@@ -1,0 +1,73 @@
+//! The reply of COMMAND as one set of facts for each command, so that two rows can be subtracted from each other.
+
+use crate::differential::link::Link;
+use crate::differential::value::Value;
+use harness::Result;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What COMMAND says of one command.
+pub(super) struct Row {
+    /// Words that it takes, its name included; negative: at least so many.
+    pub(super) arity: i64,
+    /// Whether there are subcommands.
+    pub(super) is_container: bool,
+    /// All of it, a subcommand's own row excepted: `arity 2`, `flag fast`, `category @read`, `tip ...`, `keys ...`.
+    pub(super) facts: BTreeSet<String>,
+}
+
+/// The rows of all commands and subcommands by their full names.
+///
+/// # Errors
+/// Those of the connection, and a reply that is none of COMMAND.
+pub(super) fn rows(link: &mut Link) -> Result<BTreeMap<String, Row>> {
+    let reply = link.ask(&["COMMAND"])?;
+    let mut rows = BTreeMap::new();
+    for row in reply.elements().ok_or("COMMAND answers with no array")? {
+        read(row, &mut rows).ok_or_else(|| format!("COMMAND has a row that is none: {row}"))?;
+    }
+    Ok(rows)
+}
+
+/// The fields of a row in the order of COMMAND: name, arity, flags, first key, last key, step, categories, tips, key
+/// specifications, subcommands.
+fn read(row: &Value, rows: &mut BTreeMap<String, Row>) -> Option<()> {
+    let [name, arity, flags, first, last, step, categories, tips, keys, subcommands] = row.elements()? else {
+        return None;
+    };
+    let Value::Integer(arity) = *arity else { return None };
+    let mut facts = BTreeSet::from([format!("arity {arity}")]);
+    for (what, number) in [("first key", first), ("last key", last), ("step", step)] {
+        let Value::Integer(number) = number else { return None };
+        facts.insert(format!("{what} {number}"));
+    }
+    for (what, texts) in [("flag", flags), ("category", categories), ("tip", tips)] {
+        for text in texts.elements()? {
+            facts.insert(format!("{what} {}", String::from_utf8_lossy(text.bytes()?)));
+        }
+    }
+    for (index, specification) in keys.elements()?.iter().enumerate() {
+        facts.insert(format!("keys {index} {specification}"));
+    }
+    let subcommands = subcommands.elements()?;
+    subcommands.iter().try_for_each(|subcommand| read(subcommand, rows))?;
+    let name = String::from_utf8_lossy(name.bytes()?).into_owned();
+    rows.insert(name, Row { arity, is_container: !subcommands.is_empty(), facts });
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_is_taken_apart() {
+        let reply =
+            b"*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+fast\r\n:1\r\n:1\r\n:1\r\n*1\r\n+@read\r\n*0\r\n*0\r\n*0\r\n";
+        let value = Value::read(&mut &reply[..]).expect("valid");
+        let mut rows = BTreeMap::new();
+        read(&value, &mut rows).expect("a row");
+        let facts = ["arity 2", "category @read", "first key 1", "flag fast", "last key 1", "step 1"];
+        assert_eq!(rows["get"].facts, BTreeSet::from(facts.map(str::to_owned)));
+        assert!(read(&Value::Integer(1), &mut rows).is_none());
+    }
+}

@@ -1,0 +1,99 @@
+//! Keyspace events of a program: of every key, the same ones in the same order.
+//!
+//! Left out are `expired`, which comes when a server notices, and `keymiss`, which the comparison itself would raise.
+
+use super::checks::check_of;
+use super::link::Link;
+use super::program::Line;
+use super::value::{Value, shown};
+use harness::Result;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+/// `notify-keyspace-events` while they are compared.
+const LETTERS: &str = "Kg$lshztn";
+/// Keys whose events say that all earlier ones have come: so many that every node has some.
+const MARKS: usize = 48;
+const MARK: &str = "~mark:";
+
+/// Whether a line leaves the events of both servers comparable. Conversations write in one of them only; what Redis tells of a key whose
+/// time is over depends on whether it has noticed; and of a string that `BITFIELD ... OVERFLOW FAIL` has merely made longer it tells nothing.
+pub(super) fn are_comparable(line: &Line) -> bool {
+    let may_fail = line.words.iter().any(|word| word.eq_ignore_ascii_case(b"FAIL"));
+    !check_of(&line.words).is_conversation() && line.pause_ms == 0 && !may_fail
+}
+
+/// A subscriber of one server or cluster.
+pub(super) struct Listener {
+    subscriber: Link,
+    /// One to each node.
+    nodes: Vec<Link>,
+    /// Events by the channel of their key.
+    heard: BTreeMap<Vec<u8>, Vec<Value>>,
+}
+
+impl Listener {
+    /// Turns events on at these nodes, and subscribes at the first.
+    ///
+    /// # Errors
+    /// Those of the connections.
+    pub(super) fn start(addresses: &[SocketAddr]) -> Result<Listener> {
+        let nodes = addresses.iter().map(|address| Link::connect(*address)).collect::<Result<_>>()?;
+        let mut listener =
+            Listener { subscriber: Link::connect(addresses[0])?, nodes, heard: BTreeMap::new() };
+        listener.configure(LETTERS)?;
+        listener.subscriber.ask(&["PSUBSCRIBE", "__keyspace@*"])?;
+        Ok(listener)
+    }
+
+    /// Turns events off.
+    ///
+    /// # Errors
+    /// Those of the connections.
+    pub(super) fn stop(mut self) -> Result<()> {
+        // Not by closing: the next program may count subscriptions before the server has noticed that.
+        self.subscriber.ask(&["PUNSUBSCRIBE"])?;
+        self.configure("")
+    }
+
+    /// Takes the events of all commands that have been answered. Leaves keys of its own behind.
+    ///
+    /// # Errors
+    /// Those of the connections.
+    pub(super) fn catch_up(&mut self) -> Result<()> {
+        let pairs = (0..MARKS).flat_map(|number| [format!("{MARK}{number}"), String::new()]);
+        self.nodes[0].ask(&std::iter::once("MSET".to_owned()).chain(pairs).collect::<Vec<_>>())?;
+        let (mark, mut marks) = (format!("__keyspace@0__:{MARK}"), 0);
+        while marks < MARKS {
+            let message = self.subscriber.receive()?;
+            let Some([_, _, Value::Bulk(channel), event]) = message.elements() else {
+                return Err(format!("no event: {message}").into());
+            };
+            if channel.starts_with(mark.as_bytes()) {
+                marks += usize::from(event.bytes() == Some(b"set"));
+            } else {
+                self.heard.entry(channel.clone()).or_default().push(event.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// A channel on which the two have heard different things, and what each has heard from the first difference on.
+    pub(super) fn difference(&self, other: &Listener) -> Option<(String, [Vec<Value>; 2])> {
+        self.heard.keys().chain(other.heard.keys()).find_map(|channel| {
+            let both = [self, other].map(|side| side.heard.get(channel).map_or(&[][..], Vec::as_slice));
+            let same = both[0].iter().zip(both[1]).take_while(|(left, right)| left == right).count();
+            (both[0] != both[1]).then(|| (shown(channel), both.map(|events| events[same..].to_vec())))
+        })
+    }
+
+    fn configure(&mut self, letters: &str) -> Result<()> {
+        for node in &mut self.nodes {
+            let reply = node.ask(&["CONFIG", "SET", "notify-keyspace-events", letters])?;
+            if reply.error().is_some() {
+                return Err(format!("notify-keyspace-events: {reply}").into());
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,189 @@
+//! The servers of a comparison: redis-server as the reference, one HyperCache node, and a cluster of three.
+
+use super::events::Listener;
+use super::link::Link;
+use harness::Result;
+use harness::cluster::{Cluster, Options, launcher};
+use harness::context::Context;
+use harness::ports::free_ports;
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+/// The reference, by its name among the tools.
+const REDIS: &str = "Redis";
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(10);
+const NODES: usize = 3;
+
+/// Connections that a program has to each server.
+pub(super) const CONNECTIONS: usize = 2;
+
+/// One side of the comparison, with connections to each of its nodes.
+pub(super) struct Party {
+    /// Its name in findings.
+    pub(super) name: &'static str,
+    addresses: Vec<SocketAddr>,
+    links: Vec<Link>,
+    first_node: usize,
+    /// While keyspace events are on.
+    pub(super) listener: Option<Listener>,
+}
+
+impl Party {
+    fn new(name: &'static str, addresses: Vec<SocketAddr>) -> Result<Party> {
+        let mut party = Party { name, addresses, links: Vec::new(), first_node: 0, listener: None };
+        party.reconnect()?;
+        Ok(party)
+    }
+
+    /// Replaces all connections by new ones.
+    ///
+    /// # Errors
+    /// When a server is not there any more.
+    pub(super) fn reconnect(&mut self) -> Result<()> {
+        self.links.clear();
+        for address in &self.addresses {
+            for _ in 0..CONNECTIONS {
+                self.links.push(Link::connect(*address).map_err(|error| format!("{}: {error}", self.name))?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Turns keyspace events on, with a subscriber that has heard nothing yet, or off.
+    ///
+    /// # Errors
+    /// Those of the connections.
+    pub(super) fn listen(&mut self, has_events: bool) -> Result<()> {
+        self.listener.take().map_or(Ok(()), Listener::stop)?;
+        self.listener = has_events.then(|| Listener::start(&self.addresses)).transpose()?;
+        Ok(())
+    }
+
+    /// Chooses the node that a program talks to by its first connection; the second goes to the following node.
+    pub(super) fn choose_node(&mut self, choice: u64) {
+        self.first_node = (choice % self.addresses.len() as u64) as usize;
+    }
+
+    /// A connection of the program.
+    pub(super) fn link(&mut self, connection: usize) -> &mut Link {
+        let node = (self.first_node + connection) % self.addresses.len();
+        &mut self.links[node * CONNECTIONS + connection]
+    }
+}
+
+/// All processes; they end with this value.
+pub(super) struct Servers {
+    /// The reference.
+    pub(super) redis: Party,
+    /// What is compared with it.
+    pub(super) ours: Vec<Party>,
+    /// What the reference says of its version.
+    pub(super) version: String,
+    _process: RedisProcess,
+    _clusters: Vec<Cluster>,
+}
+
+impl Servers {
+    /// Starts all of them and connects.
+    ///
+    /// # Errors
+    /// When one of them does not come up.
+    pub(super) fn start(context: &Context, reference: &Path) -> Result<Servers> {
+        let process = RedisProcess::start(reference, &[])?;
+        let single = Options::nodes(1).flag("--replication-factor", "1");
+        let clusters = [single, Options::nodes(NODES)]
+            .iter()
+            .map(|options| Cluster::formed(&context.binary, options))
+            .collect::<Result<Vec<_>>>()?;
+        let mut ours = Vec::new();
+        for (cluster, name) in clusters.iter().zip(["one node", "cluster of three"]) {
+            let addresses: Vec<SocketAddr> = cluster.addresses().iter().map(|node| node.resp).collect();
+            ours.push(Party::new(name, addresses)?);
+        }
+        let redis = Party::new(REDIS, vec![process.address])?;
+        Ok(Servers { redis, ours, version: version(reference)?, _process: process, _clusters: clusters })
+    }
+}
+
+/// A redis-server that ends with this value.
+pub(crate) struct RedisProcess {
+    child: Child,
+    dir: PathBuf,
+    /// Where it listens.
+    pub(crate) address: SocketAddr,
+}
+
+impl RedisProcess {
+    /// Starts a program with this command line, keeping nothing on disk unless `further` words say otherwise.
+    ///
+    /// # Errors
+    /// When it does not answer in time.
+    pub(crate) fn start(program: &Path, further: &[&str]) -> Result<RedisProcess> {
+        let [port] = free_ports(1)?[..] else { return Err("one port was asked for".into()) };
+        let dir = std::env::temp_dir().join(format!("hypercache-reference-{port}"));
+        fs::create_dir_all(&dir)?;
+        let mut words = launcher(None);
+        words.push(program.display().to_string());
+        let child = Command::new(&words[0])
+            .args(&words[1..])
+            .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
+            .args(["--loglevel", "warning", "--dir", &dir.display().to_string()])
+            .args(further)
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .spawn()
+            .map_err(|error| format!("{}: {error}", program.display()))?;
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let mut process = RedisProcess { child, dir, address };
+        let started = Instant::now();
+        loop {
+            if let Some(status) = process.child.try_wait()? {
+                return Err(format!("{} {further:?} ended at its start: {status}", program.display()).into());
+            }
+            match Link::connect(address).and_then(|mut link| link.ask(&["PING"])) {
+                Ok(_) => return Ok(process),
+                Err(error) if started.elapsed() > START_TIMEOUT => {
+                    return Err(format!("{} does not answer: {error}", program.display()).into());
+                }
+                Err(_) => sleep(POLL),
+            }
+        }
+    }
+}
+
+impl Drop for RedisProcess {
+    fn drop(&mut self) {
+        // It may have ended by itself; then there is nothing left to stop.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        // A directory left behind in /tmp harms nobody.
+        let _ = fs::remove_dir_all(&self.dir);
+    }
+}
+
+/// The Redis 7.2 that every reply is compared with; or why it could not be installed.
+pub(crate) fn reference(context: &Context) -> std::result::Result<PathBuf, String> {
+    installed(context, REDIS)
+}
+
+/// The program of a server that `cargo xtask setup` installs from conda-forge; or why it could not.
+pub(crate) fn installed(context: &Context, name: &str) -> std::result::Result<PathBuf, String> {
+    let (tools, lower) = (context.root.join(".tools"), name.to_lowercase());
+    let program = tools.join(&lower).join(format!("bin/{lower}-server"));
+    if program.exists() {
+        return Ok(program);
+    }
+    let note = fs::read_to_string(tools.join("missing").join(name));
+    Err(format!("{name}: {}", note.as_deref().unwrap_or("not installed").trim()))
+}
+
+/// What a server says of its version.
+pub(crate) fn version(program: &Path) -> Result<String> {
+    let output = Command::new(program).arg("--version").output()?;
+    Ok(String::from_utf8_lossy(&output.stdout).split(" sha=").next().unwrap_or_default().to_owned())
+}

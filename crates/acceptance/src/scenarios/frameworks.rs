@@ -1,0 +1,66 @@
+//! Frameworks of other people that use Redis, each with a flow of its own: jobs with retries and delays, caches, sessions, metrics.
+//!
+//! Scripts in `tests/frameworks` connect plain clients to one node and look at the outcome through another. They run side by side, as they wait most
+//! of the time, each in a database of its own. `cargo xtask setup` installs the frameworks and notes which of them cannot be had.
+
+use super::clients::{Script, run_script};
+use harness::Result;
+use harness::cluster::{Cluster, NodeAddress, Options};
+use harness::context::Context;
+use harness::report::Report;
+use harness::resp_client::RespClient;
+use std::thread;
+use std::time::Duration;
+
+const NODES: usize = 3;
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Name, script, and what runs it.
+const FRAMEWORKS: &[(&str, &str, &str)] = &[
+    ("BullMQ", "bullmq.mjs", "node"),
+    ("Celery", "celery_flow.py", "python"),
+    ("RQ", "rq_flow.py", "python"),
+    ("django-redis", "django_flow.py", "python"),
+    ("Flask-Caching", "flask_flow.py", "python"),
+    ("connect-redis", "sessions.mjs", "node"),
+    ("Sidekiq", "sidekiq_flow.rb", "ruby"),
+    ("redis_exporter", "exporter.py", "python"),
+];
+
+/// Runs every framework, through every node or, in the short form, through one.
+pub(crate) fn run(context: &Context) -> Result<Report> {
+    let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
+    let nodes = cluster.addresses();
+    // Whoever may not do everything has each command of each script checked, wherever that runs.
+    RespClient::connect(nodes[0].resp, ANSWER_TIMEOUT)?.command(&["ACL", "SETUSER", "default", "-debug"])?;
+    let mut report = Report::default();
+    let reports: Vec<Result<Report>> = thread::scope(|scope| {
+        let start = |(number, framework)| {
+            let nodes = &nodes;
+            scope.spawn(move || run_one(context, framework, nodes, number))
+        };
+        let running: Vec<_> = FRAMEWORKS.iter().enumerate().map(start).collect();
+        running.into_iter().map(|thread| thread.join().expect("a run does not panic")).collect()
+    });
+    for one in reports {
+        report.append(one?);
+    }
+    Ok(report)
+}
+
+fn run_one(
+    context: &Context,
+    (name, file, interpreter): &(&str, &str, &str),
+    nodes: &[NodeAddress],
+    number: usize,
+) -> Result<Report> {
+    let mut report = Report::default();
+    let path = context.root.join("tests/frameworks").join(file);
+    let Some(script) = Script::new(context, &mut report, name, path, interpreter)? else { return Ok(report) };
+    let times = if context.short { 1 } else { nodes.len() };
+    for index in number..number + times {
+        let (node, beside) = (&nodes[index % nodes.len()], &nodes[(index + 1) % nodes.len()]);
+        run_script(context, &mut report, &script, node, beside)?;
+    }
+    Ok(report)
+}

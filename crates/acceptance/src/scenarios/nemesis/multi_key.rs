@@ -1,0 +1,263 @@
+//! The multi-key workloads of the crate `workload` on real connections.
+//!
+//! Clients work through every round. When the cluster is whole again they are held for an audit: no node may keep a lock or a prepared
+//! transaction, every key group is read a last time, and its history is checked and dropped. So memory does not grow with the run.
+
+use harness::Result;
+use harness::cluster::NodeAddress;
+use harness::report::Report;
+use harness::resp_client::{Reply, RespClient, encode};
+use protocol::Value;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard, RwLock};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use stdx::{Mono, Random};
+use workload::{Anomaly, Client, CommandLine, Figures, KeyGroup, Violation, Workload, Workloads};
+
+/// The workload of each client.
+pub(super) const CLIENTS: [Workload; 12] = {
+    use Workload::{Append, Bank, Generic};
+    [Append, Append, Append, Append, Bank, Bank, Bank, Generic, Generic, Generic, Generic, Generic]
+};
+/// Share of key groups whose keys have one hash tag.
+const ONE_SLOT_SHARE: f64 = 0.1;
+const TIMEOUT: Duration = Duration::from_secs(4);
+const PACE: Duration = Duration::from_micros(500);
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
+/// Share of operations before which a client connects to another node.
+const RECONNECTS: f64 = 0.002;
+/// How long a node may hold a lock once the cluster is whole and the clients have stopped.
+const LOCKS_END_WITHIN: Duration = Duration::from_secs(5);
+/// How long a whole cluster may go without a single success.
+const STALL_MAX: Duration = Duration::from_secs(10);
+/// Witnesses that are kept of each kind of violation.
+const WITNESSES_MAX: usize = 100;
+
+/// What audits have found.
+#[derive(Default)]
+struct Findings {
+    /// How many of each kind, and the first witnesses.
+    violations: BTreeMap<Anomaly, (u64, Vec<String>)>,
+    /// Each node that still held a lock at an audit, with what it said.
+    locks_held: Vec<String>,
+}
+
+/// The workloads on one cluster.
+pub(super) struct MultiKey {
+    start: Instant,
+    workloads: Mutex<Workloads>,
+    /// A client holds it shared during an operation, and an audit exclusively.
+    running: RwLock<()>,
+    findings: Mutex<Findings>,
+}
+
+impl MultiKey {
+    pub(super) fn new(seed: u64) -> MultiKey {
+        MultiKey {
+            start: Instant::now(),
+            workloads: Mutex::new(Workloads::new(seed, ONE_SLOT_SHARE)),
+            running: RwLock::default(),
+            findings: Mutex::default(),
+        }
+    }
+
+    /// Loads the functions that the workloads call.
+    pub(super) fn load_library(node: &NodeAddress) -> Result<()> {
+        match RespClient::connect(node.resp, TIMEOUT)?.command(&workload::load_library())? {
+            Reply::Bulk(_) => Ok(()),
+            other => Err(format!("FUNCTION LOAD was answered {other:?}").into()),
+        }
+    }
+
+    /// One of [`CLIENTS`]: sends operations through random nodes until told to stop.
+    pub(super) fn work_until(
+        &self,
+        number: usize,
+        nodes: &[NodeAddress],
+        stop: &AtomicBool,
+        mut random: Random,
+    ) {
+        while !stop.load(Relaxed) {
+            let client = Client { number, node: 1 + random.below(nodes.len() as u64) as usize };
+            // A node that is down takes no connection; then nothing was sent, and the client tries another.
+            if let Ok(mut connection) = RespClient::connect(nodes[client.node - 1].resp, TIMEOUT) {
+                while !stop.load(Relaxed) && !random.chance(RECONNECTS) {
+                    let running = self.running.read().expect("no audit panics");
+                    let request = lock(&self.workloads).begin(client, CLIENTS[number], self.now());
+                    if !self.finish(number, &mut connection, request) {
+                        break;
+                    }
+                    drop(running);
+                    sleep(PACE);
+                }
+            }
+            sleep(RETRY_PAUSE);
+        }
+    }
+
+    /// Waits until so many operations on several keys have been acknowledged.
+    pub(super) fn await_operations(&self, wanted: u64) -> Result<()> {
+        let (mut done, mut progress_at) = (0, Instant::now());
+        while done < wanted {
+            let now_done = lock(&self.workloads).figures().multi_key;
+            if now_done > done {
+                (done, progress_at) = (now_done, Instant::now());
+            } else if progress_at.elapsed() > STALL_MAX {
+                return Err(format!("no multi-key operation has succeeded for {STALL_MAX:?}").into());
+            }
+            sleep(RETRY_PAUSE);
+        }
+        Ok(())
+    }
+
+    /// Holds the clients, looks for locks, and reads all key groups; then checks those. The cluster has to be whole.
+    pub(super) fn audit(&self, nodes: &[NodeAddress]) -> Result<()> {
+        let stopped = self.running.write().expect("no client panics");
+        let deadline = Instant::now() + LOCKS_END_WITHIN;
+        for node in nodes {
+            let held = await_no_locks(node, deadline).map_err(|error| format!("{}: {error}", node.name))?;
+            lock(&self.findings).locks_held.extend(held);
+        }
+        self.read_all_groups(&nodes[0])?;
+        drop(stopped);
+        let finished = lock(&self.workloads).take_finished();
+        self.check(&finished);
+        Ok(())
+    }
+
+    /// Checks what no audit has, reports all findings, and writes their witnesses to `directory`.
+    pub(super) fn judge(&self, report: &mut Report, nodes: usize, directory: &Path) -> Result<Figures> {
+        let rest = lock(&self.workloads).take_all(self.now());
+        self.check(&rest);
+        let (figures, findings) = (lock(&self.workloads).figures().clone(), lock(&self.findings));
+        let Figures { acknowledged, multi_key, refused, in_doubt, .. } = figures;
+        report.note(format!(
+            "{nodes} nodes, multi-key workloads: acknowledged {acknowledged}, of them on several keys {multi_key}; \
+             refused {refused}, in doubt {in_doubt}"
+        ));
+        let (mut cycles, mut halves, mut others, mut all_witnesses) = (0, 0, 0, String::new());
+        for (anomaly, (count, witnesses)) in &findings.violations {
+            report.note(format!("{count} times {}", witnesses[0]));
+            all_witnesses.extend(witnesses.iter().map(|witness| format!("{witness}\n\n")));
+            match anomaly {
+                Anomaly::Cycle => cycles += count,
+                Anomaly::HalfApplied | Anomaly::WrongTotal => halves += count,
+                _ => others += count,
+            }
+        }
+        if !all_witnesses.is_empty() {
+            let path = directory.join(format!("nemesis-{nodes}-nodes.txt"));
+            std::fs::create_dir_all(directory)?;
+            std::fs::write(&path, all_witnesses)?;
+            report.note(format!("more witnesses are in {}", path.display()));
+        }
+        findings.locks_held.iter().for_each(|held| report.note(held));
+        report.exactly(&format!("dependency cycles, {nodes} nodes"), cycles, 0);
+        report.exactly(&format!("transactions half applied, {nodes} nodes"), halves, 0);
+        report.exactly(&format!("other multi-key violations, {nodes} nodes"), others, 0);
+        let held = findings.locks_held.len() as u64;
+        report.exactly(&format!("locks held 5 s after healing, {nodes} nodes"), held, 0);
+        Ok(figures)
+    }
+
+    fn read_all_groups(&self, node: &NodeAddress) -> Result<()> {
+        let client = Client { number: CLIENTS.len(), node: 1 };
+        let mut connection = RespClient::connect(node.resp, TIMEOUT)?;
+        let mut progress_at = Instant::now();
+        lock(&self.workloads).retire_all();
+        loop {
+            let due = lock(&self.workloads).final_reads_due();
+            let Some(request) = lock(&self.workloads).begin_final_read(client, self.now()) else {
+                return Ok(());
+            };
+            if !self.finish(client.number, &mut connection, request) {
+                connection = RespClient::connect(node.resp, TIMEOUT)?;
+            }
+            if lock(&self.workloads).final_reads_due() < due {
+                progress_at = Instant::now();
+            } else if progress_at.elapsed() > STALL_MAX {
+                return Err(format!("{due} key groups cannot be read after healing").into());
+            } else {
+                sleep(RETRY_PAUSE);
+            }
+        }
+    }
+
+    /// Takes an operation from its first pipeline to its end; false if the connection broke.
+    fn finish(&self, client: usize, connection: &mut RespClient, first: Vec<CommandLine>) -> bool {
+        let mut next = Some(first);
+        while let Some(pipeline) = next {
+            let replies = exchange(connection, &pipeline);
+            let now = self.now();
+            let Ok(replies) = replies else {
+                lock(&self.workloads).abandon(client, now);
+                return false;
+            };
+            next = lock(&self.workloads).receive(client, &replies, now);
+        }
+        true
+    }
+
+    fn check(&self, groups: &[KeyGroup]) {
+        let unexpected = lock(&self.workloads).take_unexpected();
+        let violations: Vec<Violation> = groups.iter().flat_map(KeyGroup::check).chain(unexpected).collect();
+        let mut findings = lock(&self.findings);
+        for violation in violations {
+            let (count, witnesses) = findings.violations.entry(violation.anomaly).or_default();
+            *count += 1;
+            if witnesses.len() < WITNESSES_MAX {
+                witnesses.push(violation.to_string());
+            }
+        }
+    }
+
+    fn now(&self) -> Mono {
+        Mono(self.start.elapsed().as_nanos() as u64)
+    }
+}
+
+/// What a node still holds at `deadline`; `None` as soon as it holds nothing.
+fn await_no_locks(node: &NodeAddress, deadline: Instant) -> Result<Option<String>> {
+    let mut connection = RespClient::connect(node.resp, TIMEOUT)?;
+    loop {
+        let held = match connection.command(&["INFO", "transactions"])? {
+            Reply::Bulk(info) => workload::held_by_transactions(&info),
+            other => return Err(format!("INFO was answered {other:?}").into()),
+        };
+        if held.is_empty() {
+            return Ok(None);
+        }
+        if Instant::now() >= deadline {
+            return Ok(Some(format!("{} has {}", node.name, held.join(", "))));
+        }
+        sleep(RETRY_PAUSE);
+    }
+}
+
+fn exchange(connection: &mut RespClient, pipeline: &[CommandLine]) -> io::Result<Vec<Value>> {
+    let mut request = Vec::new();
+    pipeline.iter().for_each(|command| encode(command, &mut request));
+    connection.send(&request)?;
+    pipeline.iter().map(|_| connection.receive().map(value)).collect()
+}
+
+/// A reply of our own decoder as the checkers take it.
+fn value(reply: Reply) -> Value {
+    match reply {
+        Reply::Simple(text) => Value::Simple(text.into()),
+        Reply::Error(text) => Value::Error(text.into()),
+        Reply::Integer(number) => Value::Integer(number),
+        Reply::Bulk(bytes) => Value::Bulk(bytes),
+        Reply::Nil => Value::Null,
+        Reply::Array(items) => Value::Array(items.into_iter().map(value).collect()),
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no thread panics while it holds this lock")
+}

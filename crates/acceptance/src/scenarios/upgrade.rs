@@ -1,0 +1,251 @@
+//! A cluster of the released server is upgraded node by node under writers and readers.
+//!
+//! After each restart, every kind of command over two keys is sent through every node. The first node is also downgraded
+//! once, which shows that a mixed cluster writes nothing that the released server cannot read. At the end the feature level
+//! must have risen, and the released server must be refused.
+
+use crate::models::registers::Registers;
+use harness::Result;
+use harness::cluster::{Cluster, FORM_TIMEOUT, Node, NodeAddress, Options};
+use harness::context::Context;
+use harness::http_client::HttpClient;
+use harness::multi_key::{CASES, Prepared, Tags, Verdict};
+use harness::report::Report;
+use harness::resp_client::RespClient;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use stdx::Random;
+
+/// The previous release, from the repository's root.
+const RELEASED: &str = ".tools/released/hypercache";
+const NODES: usize = 3;
+const WRITERS: usize = 4;
+const LANES_PER_WRITER: usize = 64;
+const PACE: Duration = Duration::from_millis(2);
+const POLL: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Long enough for two attempts of the leader to raise the level.
+const RAISE_WINDOW: Duration = Duration::from_millis(1_200);
+/// The feature level of the released server, which does not report one.
+const RELEASED_LEVEL: u64 = 1;
+/// Commands that work over several nodes in a mixed cluster.
+const ALWAYS_SERVED: [&str; 4] = ["MGET", "MSET", "DEL", "EXISTS"];
+/// The released server tries this one for as long as it runs, if an upgraded node refuses it.
+const NEVER_GIVEN_UP: &str = "EVAL with an undeclared key";
+const SAMPLES_MAX: usize = 10;
+
+/// Upgrades three clusters: in memory, with an append-only log, and with encrypted links.
+pub(crate) fn run(context: &Context) -> Result<Report> {
+    let released = context.root.join(RELEASED);
+    if !released.exists() {
+        return Ok(Report::not_for_here(&format!("the released server is missing: {RELEASED}")));
+    }
+    let mut report = Report::default();
+    report.note(format!("seed {}", context.seed));
+    let mut random = Random::seeded(context.seed);
+    let plain = Options::nodes(0);
+    let encrypted = plain.clone().flag("--cluster-secret", "upgrade").flag("--tls-cluster", "yes");
+    let logged = plain.clone().flag("--appendonly", "yes");
+    for (title, options) in [("in memory", plain), ("appendonly", logged), ("tls-cluster", encrypted)] {
+        let mut cluster = Cluster::start(&context.binary, &options)?;
+        for _ in 0..NODES {
+            cluster.add_node_of(&released)?;
+        }
+        cluster.wait_settled(NODES, FORM_TIMEOUT)?;
+        let mut upgrade =
+            Upgrade { title, cluster, old: &released, new: &context.binary, report: &mut report };
+        upgrade.under_load(&mut random)?;
+        upgrade.refuse_released()?;
+    }
+    Ok(report)
+}
+
+/// One cluster on its way from the old server to the new one.
+struct Upgrade<'a> {
+    title: &'static str,
+    cluster: Cluster,
+    old: &'a Path,
+    new: &'a Path,
+    report: &'a mut Report,
+}
+
+impl Upgrade<'_> {
+    fn under_load(&mut self, random: &mut Random) -> Result<()> {
+        let (nodes, stop) = (self.cluster.addresses(), AtomicBool::new(false));
+        let registers = Registers::new("upgrade", WRITERS * LANES_PER_WRITER);
+        std::thread::scope(|scope| {
+            for node in &nodes {
+                let (registers, stop, random) = (&registers, &stop, Random::seeded(random.next_u64()));
+                scope.spawn(move || registers.read_until(node, stop, PACE, random));
+            }
+            let played = registers.under_writes(&nodes, WRITERS, PACE, random, |random| self.roll(random));
+            stop.store(true, Relaxed);
+            played
+        })?;
+        registers.verify_all(&nodes);
+        registers.samples().into_iter().for_each(|sample| self.report.note(sample));
+        let (title, acknowledged) = (self.title, registers.acknowledged.load(Relaxed));
+        self.report.at_least(&format!("{title}: writes acknowledged"), acknowledged as f64, 100.0, "");
+        for (name, counter) in [
+            ("acknowledged writes lost", &registers.lost),
+            ("stale reads", &registers.stale),
+            ("refused or unsent writes seen", &registers.phantoms),
+        ] {
+            self.report.exactly(&format!("{title}: {name}"), counter.load(Relaxed), 0);
+        }
+        Ok(())
+    }
+
+    /// Restarts every node with the new server, beginning with a random one.
+    fn roll(&mut self, random: &mut Random) -> Result<()> {
+        let (title, old, new) = (self.title, self.old, self.new);
+        let start = random.below(NODES as u64) as usize;
+        let [first, second, last] = [0, 1, 2].map(|offset| (start + offset) % NODES);
+        let (mut mixed, mut are_old) = (Tally::default(), [true; NODES]);
+        for (index, binary) in [(first, new), (second, new), (first, old), (first, new)] {
+            self.stop(index)?;
+            self.start(index, binary)?;
+            are_old[index] = binary == old;
+            mixed.probe(&self.cluster.addresses(), are_old)?;
+        }
+        mixed.add_to(self.report, &format!("{title}, mixed"));
+        // A member that is down may come back with the old server.
+        self.stop(last)?;
+        sleep(RAISE_WINDOW);
+        let (level, _) = levels(&self.cluster.nodes[first])?;
+        self.report.exactly(&format!("{title}: level before the last node"), level, RELEASED_LEVEL);
+        self.start(last, new)?;
+        let has_risen = holds_soon(|| {
+            let levels: Vec<(u64, u64)> = self.cluster.nodes.iter().map(levels).collect::<Result<_>>()?;
+            Ok(levels.iter().all(|(level, supported)| level == supported && *level > RELEASED_LEVEL))
+        })?;
+        self.report.require(&format!("{title}: level has risen everywhere"), has_risen, has_risen);
+        let mut upgraded = Tally::default();
+        upgraded.probe(&self.cluster.addresses(), [false; NODES])?;
+        upgraded.add_to(self.report, &format!("{title}, upgraded"));
+        Ok(())
+    }
+
+    /// The released server can neither join nor return.
+    fn refuse_released(&mut self) -> Result<()> {
+        let title = self.title;
+        let joiner = self.cluster.add_node_of(self.old)?;
+        let is_logged = holds_soon(|| {
+            let members = self.cluster.nodes[..NODES].iter();
+            Ok(members.map(|node| node.logged("its release does not support")).sum::<Result<usize>>()? > 0)
+        })?;
+        let members = self.cluster.nodes[0].status()?.members.len();
+        let seen = format!("{members} members, logged: {is_logged}");
+        self.report.require(
+            &format!("{title}: released server cannot join"),
+            is_logged && members == NODES,
+            seen,
+        );
+        self.cluster.nodes[joiner].kill()?;
+
+        self.stop(0)?;
+        let node = &mut self.cluster.nodes[0];
+        node.set_binary(self.old)?;
+        node.start()?;
+        let status = node.wait_exit(TIMEOUT)?;
+        let is_refused = !status.success() && node.logged("RequiresFeatureLevel")? > 0;
+        self.report.require(&format!("{title}: released server cannot return"), is_refused, status);
+        self.start(0, self.new)
+    }
+
+    fn stop(&mut self, index: usize) -> Result<()> {
+        let status = self.cluster.nodes[index].terminate()?;
+        if status.success() {
+            Ok(())
+        } else {
+            Err(format!("a node that was stopped ended with {status}").into())
+        }
+    }
+
+    fn start(&mut self, index: usize, binary: &Path) -> Result<()> {
+        self.cluster.nodes[index].set_binary(binary)?;
+        self.cluster.nodes[index].start()?;
+        self.cluster.wait_settled(NODES, FORM_TIMEOUT).map(drop)
+    }
+}
+
+/// What came of commands over two keys.
+#[derive(Default)]
+struct Tally {
+    executed: u64,
+    refused: u64,
+    failures: Vec<String>,
+}
+
+impl Tally {
+    /// Sends every case through every node, for every pair of primaries.
+    fn probe(&mut self, nodes: &[NodeAddress], are_old: [bool; NODES]) -> Result<()> {
+        let (tags, is_mixed, mut slow) = (Tags::find(nodes)?, are_old.contains(&true), Vec::new());
+        for (node, is_old) in nodes.iter().zip(are_old) {
+            let mut client = RespClient::connect(node.resp, TIMEOUT)?;
+            for (a, b) in (0..NODES).flat_map(|a| (0..NODES).map(move |b| (a, b))) {
+                for case in CASES {
+                    let may_be_refused = is_mixed && a != b && !ALWAYS_SERVED.contains(&case.name);
+                    let prepared = Prepared::new(case, [tags.key(a), tags.key(b)], &mut client)?;
+                    let (name, a, b) = (case.name, &nodes[a].name, &nodes[b].name);
+                    let title = format!("{name} through {}, keys at {a} and {b}", node.name);
+                    if !(is_old && may_be_refused) {
+                        self.count(&title, prepared.run(&mut client)?, may_be_refused);
+                    } else if name != NEVER_GIVEN_UP {
+                        slow.push((title, prepared, node.resp));
+                    }
+                }
+            }
+        }
+        // The released server refuses only after its time-out, so these wait together.
+        std::thread::scope(|scope| {
+            let start = |(_, prepared, address): &'_ (String, Prepared, SocketAddr)| -> Result<Verdict> {
+                prepared.run(&mut RespClient::connect(*address, TIMEOUT)?)
+            };
+            let threads: Vec<_> = slow.iter().map(|it| scope.spawn(move || start(it))).collect();
+            for ((title, ..), thread) in slow.iter().zip(threads) {
+                self.count(title, thread.join().map_err(|_| "a probe has panicked")??, true);
+            }
+            Ok(())
+        })
+    }
+
+    fn count(&mut self, title: &str, verdict: Verdict, may_be_refused: bool) {
+        let is_safe = |error: &str| error.starts_with("TRYAGAIN") || error.starts_with("CLUSTERDOWN");
+        match verdict {
+            Verdict::Executed => self.executed += 1,
+            Verdict::Refused(error) if may_be_refused && is_safe(&error) => self.refused += 1,
+            verdict => self.failures.push(format!("{title}: {verdict:?}")),
+        }
+    }
+
+    fn add_to(&self, report: &mut Report, title: &str) {
+        report.note(format!("{title}: {} commands executed, {} refused", self.executed, self.refused));
+        self.failures.iter().take(SAMPLES_MAX).for_each(|failure| report.note(failure));
+        report.exactly(&format!("{title}: commands that failed"), self.failures.len() as u64, 0);
+    }
+}
+
+/// The cluster's feature level as an upgraded node sees it, and the highest that the node supports.
+fn levels(node: &Node) -> Result<(u64, u64)> {
+    let status =
+        HttpClient::new(node.address.http, TIMEOUT).request("GET", "/api/cluster/status", b"")?.json()?;
+    let levels = status["feature_level"].as_u64().zip(status["feature_level_supported"].as_u64());
+    levels.ok_or_else(|| format!("{} reports no feature level", node.address.name).into())
+}
+
+/// Whether `condition` holds within the timeout.
+fn holds_soon(mut condition: impl FnMut() -> Result<bool>) -> Result<bool> {
+    let started = Instant::now();
+    while started.elapsed() < TIMEOUT {
+        if condition()? {
+            return Ok(true);
+        }
+        sleep(POLL);
+    }
+    Ok(false)
+}

@@ -1,0 +1,524 @@
+//! A cluster of real server processes on this machine's loopback address.
+//!
+//! Every node has a directory, a log file and three fixed ports of its own, so that it can be killed and started
+//! again as the same node with the very same command line, as a supervisor would. Signals go to process ids this
+//! program started, and dropping a cluster kills what is left of it.
+
+use crate::http_client::HttpClient;
+use crate::machine::Machine;
+use crate::ports::free_ports;
+use crate::resp_client::{Reply, RespClient};
+use crate::{Error, Result};
+use rustix::process::{Pid, Signal, kill_process};
+use serde::Deserialize;
+use std::fs::{self, OpenOptions};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(10);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const LOG_TAIL_LINES: usize = 12;
+
+/// How long forming may take before a run gives up (the limit that counts is the `form` run's).
+pub const FORM_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What differs between the clusters that runs ask for.
+#[derive(Clone)]
+pub struct Options {
+    /// How many nodes start at first.
+    pub nodes: usize,
+    /// Further flags for every node.
+    pub flags: Vec<String>,
+    /// The processor that every node is bound to, if any.
+    pub processor: Option<usize>,
+    /// Where the nodes run, in the order in which they are started; those beyond run on the loopback address.
+    pub hosts: Vec<Host>,
+    /// Whether every node has a disk and a clock of its own, which root can make.
+    pub machines: bool,
+}
+
+/// A network namespace with an address that the others reach.
+#[derive(Clone, Debug)]
+pub struct Host {
+    /// Its name, as `ip netns` knows it.
+    pub namespace: String,
+    /// Its address.
+    pub address: Ipv4Addr,
+}
+
+impl Options {
+    /// A cluster of `nodes` with the defaults of the server.
+    pub fn nodes(nodes: usize) -> Options {
+        Options { nodes, flags: Vec::new(), processor: None, hosts: Vec::new(), machines: false }
+    }
+
+    /// The same with one more flag and its value.
+    pub fn flag(mut self, name: &str, value: &str) -> Options {
+        self.flags.extend([name.to_owned(), value.to_owned()]);
+        self
+    }
+}
+
+/// Where a node listens: all that a client needs.
+#[derive(Clone, Debug)]
+pub struct NodeAddress {
+    /// The node's name.
+    pub name: String,
+    /// Its RESP address.
+    pub resp: SocketAddr,
+    /// Its HTTP address.
+    pub http: SocketAddr,
+}
+
+/// One server process, running or not.
+pub struct Node {
+    /// Where it listens.
+    pub address: NodeAddress,
+    /// Its own disk and clock, if it was given them.
+    pub machine: Option<Machine>,
+    dir: PathBuf,
+    data: PathBuf,
+    command: Vec<String>,
+    child: Option<Child>,
+}
+
+/// The processes of one cluster and the directory they live in.
+pub struct Cluster {
+    /// The nodes, in the order in which they were first started.
+    pub nodes: Vec<Node>,
+    dir: PathBuf,
+    binary: PathBuf,
+    options: Options,
+    /// Gossip addresses of the nodes; through the first one the others join.
+    gossip: Vec<SocketAddr>,
+}
+
+/// What `GET /api/cluster/status` says.
+#[derive(Debug, Deserialize)]
+pub struct Status {
+    /// True when placement is as the ring wants it and every replica is in sync.
+    pub settled: bool,
+    /// Partitions with fewer in-sync copies than asked for.
+    pub under_replicated: u64,
+    /// Version of the cluster map.
+    pub epoch: u64,
+    /// Name of the Raft leader, if one is known.
+    pub leader: Option<String>,
+    /// All members known to the node.
+    pub members: Vec<Member>,
+}
+
+/// One member in a [`Status`].
+#[derive(Debug, Deserialize)]
+pub struct Member {
+    /// The node's name.
+    pub name: String,
+    /// `up`, `suspect`, `down` or `leaving`.
+    pub state: String,
+    /// Partitions it executes.
+    pub primaries: u64,
+}
+
+impl Cluster {
+    /// Starts all nodes at once and returns without waiting for them to form.
+    ///
+    /// # Errors
+    /// When the program does not exist or no ports or directories are to be had.
+    pub fn start(binary: &Path, options: &Options) -> Result<Cluster> {
+        if !binary.exists() {
+            return Err(format!("{} is not built", binary.display()).into());
+        }
+        let mut cluster = Cluster {
+            nodes: Vec::new(),
+            dir: fresh_directory(binary)?,
+            binary: binary.to_path_buf(),
+            options: options.clone(),
+            gossip: Vec::new(),
+        };
+        for _ in 0..options.nodes {
+            cluster.define_node()?;
+        }
+        for node in &mut cluster.nodes {
+            node.start()?;
+        }
+        Ok(cluster)
+    }
+
+    /// Starts all nodes and waits until they have formed.
+    ///
+    /// # Errors
+    /// As for [`Cluster::start`], and when they do not form in time.
+    pub fn formed(binary: &Path, options: &Options) -> Result<Cluster> {
+        let cluster = Cluster::start(binary, options)?;
+        cluster.wait_settled(options.nodes, FORM_TIMEOUT)?;
+        Ok(cluster)
+    }
+
+    /// Starts one more node, which joins through the first; returns its index.
+    ///
+    /// # Errors
+    /// As for [`Cluster::start`].
+    pub fn add_node(&mut self) -> Result<usize> {
+        self.add_node_of(&self.binary.clone())
+    }
+
+    /// The same with another server program.
+    ///
+    /// # Errors
+    /// As for [`Cluster::start`].
+    pub fn add_node_of(&mut self, binary: &Path) -> Result<usize> {
+        self.define_node()?;
+        let index = self.nodes.len() - 1;
+        self.nodes[index].set_binary(binary)?;
+        self.nodes[index].start()?;
+        Ok(index)
+    }
+
+    /// Removes what a node that was killed has left on its disk.
+    ///
+    /// The first node is told whom to join from then on, as its operator has to: without a past and without anybody to join it would
+    /// create a cluster of its own.
+    ///
+    /// # Errors
+    /// Those of the operating system.
+    pub fn wipe(&mut self, index: usize) -> Result<()> {
+        let node = &mut self.nodes[index];
+        fs::remove_dir_all(&node.data)?;
+        if !node.command.iter().any(|word| word == "--join") {
+            let other = self.gossip.get(index + 1).ok_or("nobody is left to be joined")?;
+            node.command.extend(["--join".to_owned(), other.to_string()]);
+        }
+        Ok(())
+    }
+
+    /// The addresses of all nodes.
+    pub fn addresses(&self) -> Vec<NodeAddress> {
+        self.nodes.iter().map(|node| node.address.clone()).collect()
+    }
+
+    /// Waits until every running node answers ready and counts `size` members.
+    ///
+    /// # Errors
+    /// When that takes longer than `timeout`: says what each node answered last, with the end of its log.
+    pub fn wait_ready(&self, size: usize, timeout: Duration) -> Result<Duration> {
+        self.wait_for("ready", timeout, |node| node.ready(size))
+    }
+
+    /// Waits until every running node says: settled, nothing under-replicated, exactly `size` members and all up.
+    ///
+    /// # Errors
+    /// As for [`Cluster::wait_ready`].
+    pub fn wait_settled(&self, size: usize, timeout: Duration) -> Result<Duration> {
+        self.wait_for("settled", timeout, |node| {
+            node.ready(size)?;
+            let status = node.status()?;
+            let up = status.members.iter().filter(|member| member.state == "up").count();
+            let known = status.members.iter().filter(|member| member.state != "down").count();
+            if status.settled && status.under_replicated == 0 && up == size && known == size {
+                return Ok(());
+            }
+            let states: Vec<String> =
+                status.members.iter().map(|member| format!("{} {}", member.name, member.state)).collect();
+            let (settled, missing) = (status.settled, status.under_replicated);
+            Err(format!("settled={settled} under_replicated={missing} members: {}", states.join(", ")).into())
+        })
+    }
+
+    fn wait_for(
+        &self,
+        what: &str,
+        timeout: Duration,
+        check: impl Fn(&Node) -> Result<()>,
+    ) -> Result<Duration> {
+        let started = Instant::now();
+        loop {
+            let running: Vec<&Node> = self.nodes.iter().filter(|node| node.child.is_some()).collect();
+            let failures: Vec<String> = running
+                .iter()
+                .filter_map(|node| check(node).err().map(|error| format!("{}: {error}", node.address.name)))
+                .collect();
+            if failures.is_empty() {
+                return Ok(started.elapsed());
+            }
+            let ended = running.iter().find(|node| node.has_ended());
+            if let Some(node) = ended {
+                return Err(format!("{} ended by itself\n{}", node.address.name, node.log_tail()).into());
+            }
+            if started.elapsed() > timeout {
+                let logs: String = running.iter().map(|node| node.log_tail()).collect();
+                return Err(format!("not {what} after {timeout:?}: {}\n{logs}", failures.join("; ")).into());
+            }
+            sleep(POLL);
+        }
+    }
+
+    fn define_node(&mut self) -> Result<()> {
+        let [resp, http, gossip] = free_ports(3)?[..] else {
+            return Err("three ports were asked for".into());
+        };
+        let name = format!("node-{}", self.nodes.len() + 1);
+        let dir = self.dir.join(&name);
+        fs::create_dir_all(&dir)?;
+        let machine = self.options.machines.then(|| Machine::new(&dir)).transpose()?;
+        let data = machine.as_ref().map_or(dir.clone(), Machine::disk).join("data");
+        let host = self.options.hosts.get(self.nodes.len());
+        let ip = host.map_or(Ipv4Addr::LOCALHOST, |host| host.address);
+        let mut command = launcher(self.options.processor);
+        if let Some(host) = host {
+            command.extend(["nsenter".to_owned(), format!("--net=/run/netns/{}", host.namespace)]);
+        }
+        command.extend(machine.iter().flat_map(Machine::launcher));
+        command.push(self.binary.display().to_string());
+        command.extend(["server", "--node-id", &name, "--bind", &ip.to_string()].map(str::to_owned));
+        for (flag, port) in [("--port", resp), ("--http-port", http), ("--gossip-port", gossip)] {
+            command.extend([flag.to_owned(), port.to_string()]);
+        }
+        command.extend(["--dir".to_owned(), data.display().to_string()]);
+        let at = |port| SocketAddr::from((ip, port));
+        if let Some(seed) = self.gossip.first() {
+            command.extend(["--join".to_owned(), seed.to_string()]);
+        }
+        self.gossip.push(at(gossip));
+        command.extend(self.options.flags.iter().cloned());
+        let address = NodeAddress { name, resp: at(resp), http: at(http) };
+        self.nodes.push(Node { address, machine, dir, data, command, child: None });
+        Ok(())
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for node in &mut self.nodes {
+            if let Err(error) = node.kill() {
+                eprintln!("{}: {error}", node.address.name);
+            }
+            node.machine = None;
+        }
+        // The logs of a run that panicked are what explains it: they stay.
+        if !std::thread::panicking()
+            && std::env::var_os("ACCEPTANCE_KEEP_LOGS").is_none()
+            && let Err(error) = fs::remove_dir_all(&self.dir)
+        {
+            eprintln!("{}: {error}", self.dir.display());
+        }
+    }
+}
+
+impl Node {
+    /// Starts the process with the same command line as ever.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    pub fn start(&mut self) -> Result<()> {
+        fs::create_dir_all(&self.data)?;
+        let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
+        let (program, arguments) = self.command.split_first().ok_or("an empty command line")?;
+        let child = Command::new(program)
+            .args(arguments)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()
+            .map_err(|error| format!("{program}: {error}"))?;
+        self.child = Some(child);
+        Ok(())
+    }
+
+    /// Runs another server program from the next start on.
+    ///
+    /// # Errors
+    /// When the command line starts no server.
+    pub fn set_binary(&mut self, binary: &Path) -> Result<()> {
+        let place = self.command.windows(2).position(|words| words[1] == "server");
+        self.command[place.ok_or("the command line starts no server")?] = binary.display().to_string();
+        Ok(())
+    }
+
+    /// The process id of the running process.
+    ///
+    /// # Errors
+    /// When it is not running.
+    pub fn pid(&self) -> Result<u32> {
+        Ok(self.child.as_ref().ok_or_else(|| self.not_running())?.id())
+    }
+
+    /// `kill -9`, and waits until the process is gone. Nothing happens when it does not run.
+    ///
+    /// # Errors
+    /// Those of the operating system.
+    pub fn kill(&mut self) -> Result<()> {
+        if let Some(mut child) = self.child.take() {
+            child.kill()?;
+            child.wait()?;
+        }
+        Ok(())
+    }
+
+    /// SIGSTOP: the process stays but does nothing.
+    ///
+    /// # Errors
+    /// Those of the operating system.
+    pub fn pause(&self) -> Result<()> {
+        self.signal(Signal::STOP)
+    }
+
+    /// SIGCONT.
+    ///
+    /// # Errors
+    /// Those of the operating system.
+    pub fn resume(&self) -> Result<()> {
+        self.signal(Signal::CONT)
+    }
+
+    /// True while the process runs.
+    pub fn alive(&mut self) -> bool {
+        self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
+    }
+
+    /// Waits for the process to end by itself.
+    ///
+    /// # Errors
+    /// When it still runs after `timeout`.
+    pub fn wait_exit(&mut self, timeout: Duration) -> Result<ExitStatus> {
+        let not_running = self.not_running();
+        let child = self.child.as_mut().ok_or(not_running)?;
+        let started = Instant::now();
+        while started.elapsed() < timeout {
+            if let Some(status) = child.try_wait()? {
+                self.child = None;
+                return Ok(status);
+            }
+            sleep(POLL);
+        }
+        Err(format!("{} still runs after {timeout:?}\n{}", self.address.name, self.log_tail()).into())
+    }
+
+    /// Asks the node to leave the cluster, which it does by itself; then its process ends.
+    ///
+    /// # Errors
+    /// When it refuses, or does not answer in time.
+    pub fn leave(&self, timeout: Duration) -> Result<()> {
+        let reply =
+            HttpClient::new(self.address.http, timeout).request("POST", "/api/cluster/leave", b"{}")?;
+        if (200..300).contains(&reply.status) {
+            return Ok(());
+        }
+        Err(format!("leave was answered {}", reply.status).into())
+    }
+
+    /// Lines of its log, of all its processes so far, with `text` in them.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn logged(&self, text: &str) -> Result<usize> {
+        Ok(fs::read_to_string(self.log_path())?.lines().filter(|line| line.contains(text)).count())
+    }
+
+    /// SIGTERM, and the exit status of the clean shutdown that must follow.
+    ///
+    /// # Errors
+    /// When it does not stop in time.
+    pub fn terminate(&mut self) -> Result<ExitStatus> {
+        self.signal(Signal::TERM)?;
+        self.wait_exit(STOP_TIMEOUT)
+    }
+
+    /// The resident memory of the process, in bytes.
+    ///
+    /// # Errors
+    /// When it does not run.
+    pub fn resident_bytes(&self) -> Result<u64> {
+        resident_bytes(self.pid()?)
+    }
+
+    /// What the node says of the cluster.
+    ///
+    /// # Errors
+    /// When it does not answer, or with something else.
+    pub fn status(&self) -> Result<Status> {
+        let reply =
+            HttpClient::new(self.address.http, STATUS_TIMEOUT).request("GET", "/api/cluster/status", b"")?;
+        Ok(serde_json::from_value(reply.json()?)?)
+    }
+
+    fn ready(&self, size: usize) -> Result<()> {
+        let mut client = HttpClient::new(self.address.http, STATUS_TIMEOUT);
+        let ready = client.request("GET", "/readyz", b"")?.status;
+        let health = client.request("GET", "/health", b"")?.json()?;
+        let counted = health["cluster_size"].as_u64().unwrap_or_default();
+        if ready == 200 && health["healthy"] == true && counted == size as u64 {
+            // Ready means that a Redis client is served, too.
+            let reply = RespClient::connect(self.address.resp, STATUS_TIMEOUT)?.command(&["PING"])?;
+            let pong = reply == Reply::Simple("PONG".to_owned());
+            return if pong { Ok(()) } else { Err(format!("PING was answered {reply:?}").into()) };
+        }
+        Err(format!("readyz {ready}, health {health}").into())
+    }
+
+    /// True when the process has ended but nobody has asked for its exit status yet.
+    fn has_ended(&self) -> bool {
+        let Ok(pid) = self.pid() else { return true };
+        // The state follows the name in brackets; Z is a process that only waits to be asked.
+        fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| stat.contains(") Z "))
+    }
+
+    fn signal(&self, signal: Signal) -> Result<()> {
+        let raw = i32::try_from(self.pid()?)?;
+        let pid = Pid::from_raw(raw).ok_or("no process has id 0")?;
+        Ok(kill_process(pid, signal)?)
+    }
+
+    fn not_running(&self) -> Error {
+        format!("{} is not running", self.address.name).into()
+    }
+
+    fn log_path(&self) -> PathBuf {
+        self.dir.join("log")
+    }
+
+    fn log_tail(&self) -> String {
+        let text = fs::read_to_string(self.log_path()).unwrap_or_else(|error| error.to_string());
+        let lines: Vec<&str> = text.lines().collect();
+        let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n    ");
+        format!("  {} log:\n    {tail}\n", self.address.name)
+    }
+}
+
+/// The resident memory of any process, in bytes.
+///
+/// # Errors
+/// When there is no such process.
+pub fn resident_bytes(pid: u32) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let line =
+        status.lines().find(|line| line.starts_with("VmRSS:")).ok_or("no VmRSS: the process has ended")?;
+    let kib: u64 = line.split_whitespace().nth(1).ok_or("VmRSS without a number")?.parse()?;
+    Ok(kib * 1024)
+}
+
+/// What comes before the program: it dies with us even if we are killed, and keeps to its processor.
+pub fn launcher(processor: Option<usize>) -> Vec<String> {
+    let mut command: Vec<String> = Vec::new();
+    if Path::new("/usr/bin/setpriv").exists() {
+        command.extend(["setpriv", "--pdeathsig", "KILL"].map(str::to_owned));
+    }
+    if let Some(processor) = processor {
+        command.extend(["taskset".to_owned(), "-c".to_owned(), processor.to_string()]);
+    }
+    command
+}
+
+/// An empty directory for one cluster, beside the program under test.
+fn fresh_directory(binary: &Path) -> Result<PathBuf> {
+    static SERIAL: AtomicU32 = AtomicU32::new(0);
+    let base = binary.parent().and_then(Path::parent).unwrap_or(Path::new("target")).join("acceptance");
+    let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
+    let dir = base.join(format!("{}-{serial}", std::process::id()));
+    fs::create_dir_all(&dir)?;
+    Ok(dir)
+}

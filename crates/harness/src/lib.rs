@@ -1,0 +1,35 @@
+//! What acceptance runs and benchmarks share: clusters of real processes, other servers, clients, load and reports.
+//!
+//! Must not know the server's code. Its clients have codecs of their own: a shared one would hide a mistake made on both sides.
+
+#![allow(clippy::print_stdout, reason = "printing figures is what this program is for")]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "measures other processes from outside, by the wall clock; nothing here is simulated"
+)]
+
+pub mod cluster;
+pub mod context;
+pub mod floor;
+pub mod generator;
+pub mod histogram;
+pub mod http_client;
+pub mod load;
+pub mod machine;
+pub mod multi_key;
+pub mod network;
+pub mod placement;
+pub mod ports;
+pub mod processors;
+pub mod report;
+pub mod resp_client;
+pub mod servers;
+
+/// What every run may fail with: a message for a person, never matched on.
+pub type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// The result of a step of a run.
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// The exit code for a command line that cannot be understood.
+pub const EXIT_USAGE: u8 = 2;

@@ -1,0 +1,192 @@
+//! Hosts of our own on this machine: network namespaces joined by a bridge, whose packets can be lost.
+//!
+//! Every host has one interface and one address; the last one is the clients'. What is not to arrive is dropped where it
+//! would arrive, by the receiver's packet filter, so that the sender notices as little as it would of a cable that is cut.
+//! Everything is made for one run and removed with it, and nothing of it reaches a network that was there before.
+
+use crate::Result;
+use crate::cluster::Host;
+use crate::report::Report;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use std::fs::File;
+use std::io::Write;
+use std::net::Ipv4Addr;
+use std::os::fd::AsFd;
+use std::process::{Command, Stdio};
+use std::thread;
+
+/// The hosts' network, which only they are in.
+const SUBNET: [u8; 3] = [10, 99, 0];
+
+/// The hosts of one run.
+pub struct Network {
+    prefix: String,
+    hosts: usize,
+}
+
+/// Packets from one host that do not arrive at another.
+#[derive(Clone, Copy, Debug)]
+pub struct Loss {
+    /// Index of the host that sends.
+    pub from: usize,
+    /// Index of the host that does not receive.
+    pub to: usize,
+    /// How many of a hundred are lost.
+    pub percent: u32,
+}
+
+/// Plays a run between so many hosts for nodes and one for clients, unless they are not to be had here.
+///
+/// # Errors
+/// As for [`Network::new`] and [`Network::at_clients`].
+pub fn play_on_hosts(nodes: usize, play: impl FnOnce(&Network) -> Result<Report> + Send) -> Result<Report> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(Report::not_for_here("hosts of our own are for root to make"));
+    }
+    let network = Network::new(nodes)?;
+    network.at_clients(|| play(&network))
+}
+
+impl Network {
+    /// So many hosts for nodes, and one for clients.
+    ///
+    /// # Errors
+    /// When namespaces, bridges or packet filters are not to be had here, as without the rights of root.
+    pub fn new(nodes: usize) -> Result<Network> {
+        let network = Network { prefix: format!("hc{}", std::process::id()), hosts: nodes + 1 };
+        let switch = network.switch();
+        run("ip", &["netns", "add", &switch])?;
+        run("ip", &["-n", &switch, "link", "add", "bridge", "type", "bridge"])?;
+        run("ip", &["-n", &switch, "link", "set", "bridge", "up"])?;
+        for host in network.all_hosts() {
+            let (name, port) = (&host.namespace, format!("port{}", host.address.octets()[3]));
+            let address = format!("{}/24", host.address);
+            run("ip", &["netns", "add", name])?;
+            run(
+                "ip",
+                &["-n", name, "link", "add", "eth0", "type", "veth", "peer", "name", &port, "netns", &switch],
+            )?;
+            run("ip", &["-n", &switch, "link", "set", &port, "master", "bridge", "up"])?;
+            run("ip", &["-n", name, "address", "add", &address, "dev", "eth0"])?;
+            run("ip", &["-n", name, "link", "set", "eth0", "up"])?;
+            run("ip", &["-n", name, "link", "set", "lo", "up"])?;
+        }
+        network.lose(&[])?;
+        Ok(network)
+    }
+
+    /// The hosts for nodes.
+    pub fn nodes(&self) -> Vec<Host> {
+        self.all_hosts().take(self.hosts - 1).collect()
+    }
+
+    /// The index of the clients' host.
+    pub fn clients(&self) -> usize {
+        self.hosts - 1
+    }
+
+    /// Plays something at the clients' host, threads and processes that it starts included. The calling thread stays where it is.
+    ///
+    /// # Errors
+    /// Those of the operating system and of `play`.
+    pub fn at_clients<R: Send>(&self, play: impl FnOnce() -> Result<R> + Send) -> Result<R> {
+        let moved = || {
+            let namespace = File::open(format!("/run/netns/{}", self.host(self.clients()).namespace))?;
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+            play()
+        };
+        thread::scope(|scope| scope.spawn(moved).join().expect("a run does not panic"))
+    }
+
+    /// Loses exactly these packets from now on.
+    ///
+    /// # Errors
+    /// Those of `nft`.
+    pub fn lose(&self, losses: &[Loss]) -> Result<()> {
+        for to in 0..self.hosts {
+            let mut rules = String::from(
+                "table ip faults\ndelete table ip faults\ntable ip faults {\n\
+                 chain arriving {\ntype filter hook input priority 0\n",
+            );
+            for loss in losses.iter().filter(|loss| loss.to == to) {
+                let from = self.host(loss.from).address;
+                let share = if loss.percent < 100 {
+                    format!("numgen random mod 100 < {}", loss.percent)
+                } else {
+                    String::new()
+                };
+                rules.push_str(&format!("ip saddr {from} {share} drop\n"));
+            }
+            rules.push_str("}\n}\n");
+            let name = self.host(to).namespace;
+            feed("ip", &["netns", "exec", &name, "nft", "-f", "-"], &rules)?;
+        }
+        Ok(())
+    }
+
+    /// Narrows the way out of a host to so many megabits a second; `None` makes it wide again.
+    ///
+    /// # Errors
+    /// Those of `tc`.
+    pub fn narrow(&self, host: usize, megabits: Option<u32>) -> Result<()> {
+        let name = self.host(host).namespace;
+        let Some(megabits) = megabits else {
+            return run("tc", &["-n", &name, "qdisc", "delete", "dev", "eth0", "root"]);
+        };
+        let rate = format!("{megabits}mbit");
+        let queue = ["rate", &rate, "burst", "32kbit", "latency", "50ms"];
+        run("tc", &[&["-n", &name, "qdisc", "add", "dev", "eth0", "root", "tbf"][..], &queue].concat())
+    }
+
+    fn switch(&self) -> String {
+        format!("{}-switch", self.prefix)
+    }
+
+    fn host(&self, index: usize) -> Host {
+        let [a, b, c] = SUBNET;
+        let last = u8::try_from(index + 1).expect("hosts are few");
+        Host { namespace: format!("{}-{last}", self.prefix), address: Ipv4Addr::new(a, b, c, last) }
+    }
+
+    fn all_hosts(&self) -> impl Iterator<Item = Host> + '_ {
+        (0..self.hosts).map(|index| self.host(index))
+    }
+}
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        let names = self.all_hosts().map(|host| host.namespace).chain([self.switch()]);
+        for name in names.filter(|name| std::path::Path::new("/run/netns").join(name).exists()) {
+            if let Err(error) = run("ip", &["netns", "delete", &name]) {
+                eprintln!("{name}: {error}");
+            }
+        }
+    }
+}
+
+fn run(program: &str, arguments: &[&str]) -> Result<()> {
+    feed(program, arguments, "")
+}
+
+/// Runs a program that reads `input`.
+///
+/// # Errors
+/// When it fails: what it said.
+pub fn feed(program: &str, arguments: &[&str], input: &str) -> Result<()> {
+    let mut child = Command::new(program)
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .map_err(|error| format!("{program}: {error}"))?;
+    if let Some(mut stdin) = child.stdin.take() {
+        stdin.write_all(input.as_bytes())?;
+    }
+    let output = child.wait_with_output()?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let said = String::from_utf8_lossy(&output.stderr);
+    Err(format!("{program} {}: {}", arguments.join(" "), said.trim()).into())
+}
