@@ -143,10 +143,8 @@ impl Worker {
         let mut out =
             self.links.get_mut(key).map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
         let started = self.now;
-        let (command, is_plain) = (
-            find(request.scope, args),
-            matches!(request.scope, Scope::Keys | Scope::Limited | Scope::Transaction),
-        );
+        let command = find(request.scope, args);
+        let is_plain = matches!(request.scope, Scope::Keys | Scope::Limited | Scope::Transaction);
         let result = match command {
             // Of a patient client nothing else is under way.
             _ if !request.scope.is_patient() && self.overtakes(key, routes) => Err(Refusal::Stale),

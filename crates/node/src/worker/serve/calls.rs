@@ -8,7 +8,7 @@ use crate::worker::Caller;
 use crate::worker::copies::only_reads;
 use crate::worker::dispatch::Outcome;
 use crate::worker::{OUT_OF_MEMORY, Worker};
-use commands::{Args, Flags, Run};
+use commands::{Args, Command, Flags, Run};
 use protocol::Reply;
 
 impl Worker {
@@ -16,32 +16,15 @@ impl Worker {
     pub(in crate::worker) fn run_call(&mut self, call: crate::call::Call) {
         let words: Vec<&[u8]> = call.words.iter().collect();
         let args = Args::new(&words);
-        let command = match commands::find(args) {
+        let command = match self.admit_call(&call, args) {
             Ok(command) => command,
-            Err(error) => {
+            Err(text) => {
                 let mut bytes = Vec::new();
-                Reply::new(&mut bytes, call.version).error(&error.to_string());
-                (call.respond)(bytes);
-                return;
+                Reply::new(&mut bytes, call.version).error(&text);
+                return (call.respond)(bytes);
             }
         };
-        if let Some(user) = &call.user
-            && let Err(text) = self.check_call(user, command, args)
-        {
-            let mut bytes = Vec::new();
-            Reply::new(&mut bytes, call.version).error(&text);
-            (call.respond)(bytes);
-            return;
-        }
-        let is_limited = call.user.as_ref().is_some_and(|user| !user.is_unrestricted());
-        if matches!(command.run, Run::Session(_) | Run::Connection | Run::Container)
-            || is_limited && matches!(command.run, Run::Script(_))
-        {
-            let mut bytes = Vec::new();
-            Reply::new(&mut bytes, call.version).error("ERR this command needs a connection of its own");
-            (call.respond)(bytes);
-            return;
-        }
+
         if self.paused(command, args, None) {
             self.paused_calls.push(call);
             return;
@@ -86,6 +69,21 @@ impl Worker {
             Outcome::Gated(gates) => self.deliver_gated(target, out, gates),
             Outcome::Elsewhere | Outcome::Held => {}
         }
+    }
+
+    /// Finds the command, and checks whether this caller may run it.
+    fn admit_call(&mut self, call: &crate::call::Call, args: Args<'_>) -> Result<&'static Command, String> {
+        let command = commands::find(args).map_err(|error| error.to_string())?;
+        if let Some(user) = &call.user {
+            self.check_call(user, command, args)?;
+        }
+        let is_limited = call.user.as_ref().is_some_and(|user| !user.is_unrestricted());
+        if matches!(command.run, Run::Session(_) | Run::Connection | Run::Container)
+            || is_limited && matches!(command.run, Run::Script(_))
+        {
+            return Err("ERR this command needs a connection of its own".to_owned());
+        }
+        Ok(command)
     }
 
     /// Holds a read until there is room for its reply, which would otherwise be kept while it waits for a commit.
