@@ -7,21 +7,24 @@
 //! process that was paused in the middle never answers with a value that was overwritten elsewhere meanwhile.
 
 mod admission;
-mod noting;
-mod waiting;
+mod blocking;
+pub(crate) mod host;
+mod keyspace_events;
+pub(crate) mod participant;
+pub(crate) mod script;
 
-use crate::cells::{Cells, Held, Locked};
-use crate::frame::{Route, Scope};
+use self::script::{Reached, Runner};
+use crate::base::key_location::Spot;
+use crate::base::platform::Limits;
+use crate::base::reply_to::Target;
+use crate::base::stats::Stats;
+use crate::base::subscriptions::{Outgoing, Published};
+use crate::base::transaction_id::Mode;
 use crate::partition::State;
-use crate::platform::Limits;
-use crate::pubsub::{Outgoing, Published};
-use crate::script::{Reached, Runner};
+use crate::partition::key_locks::{ALL_KEYS, Blocker};
+use crate::partition::locks::{Cells, Held, Locked};
 use crate::shared::Shared;
-use crate::spot::Spot;
-use crate::stats::Stats;
-use crate::target::Target;
-use crate::transaction::Mode;
-use crate::transaction::locks::{ALL_KEYS, Blocker};
+use crate::wire::frame::{Route, Scope};
 use commands::acl::Refused;
 use commands::error::TOO_MUCH;
 use commands::events::Event;

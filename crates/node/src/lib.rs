@@ -11,59 +11,29 @@
 //! ```
 //!
 //! A [`Worker`] is driven by one thread at a time and shares the partitions with the others through [`Shared`].
-//! Must not know sockets, files or threads: the `hypercache` crate brings those, and so does the simulator.
+//! Must not know sockets, files or threads: the `net` crate brings those, and so does the simulator.
+//!
+//! The modules are layers, and each uses only those before it: `base`, `wire`, `partition`, `shared`, `transaction`, `execute`, `worker`.
 
-mod agreed;
-mod allowance;
-mod big_keys;
-mod blocked;
-mod call;
-mod cells;
-mod changes;
-mod connection;
-mod coordinator;
-mod copy;
-mod eviction;
+mod base;
 mod execute;
-mod figures;
-mod frame;
-mod host;
-mod hot_keys;
-mod inspect;
-mod journal;
-mod lease;
-mod libraries;
-mod live_copy;
-mod memory;
-mod merge;
-mod min_replicas;
 mod partition;
-mod platform;
-mod pubsub;
-mod routing;
-mod script;
 mod shared;
-mod spot;
-pub mod stats;
-mod target;
-mod tracking;
 mod transaction;
-mod upkeep;
-mod users;
-mod watches;
-mod words;
+mod wire;
 mod worker;
 
-pub use agreed::{ProposalAnswer, ProposalOutcome, replace_users};
-pub use call::{CALLER, Call};
-pub use coordinator::Coordinator;
-pub use journal::Journal;
-pub use lease::Lease;
-pub use live_copy::{LiveCopy, NoCopy};
-pub use memory::{LARGE_BYTES, Reservation, STALL_MAX};
-pub use platform::{Ended, Fragmentation, Limits, Platform, SoftLimit, Unread};
+pub use base::argv::Words;
+pub use base::lease::Lease;
+pub use base::local_call::{CALLER, Call};
+pub use base::platform::{Ended, Fragmentation, Limits, Platform, SoftLimit, Unread};
+pub use base::proposal::{ProposalAnswer, ProposalOutcome, replace_users};
+pub use base::slab::Key;
+pub use base::stats;
+pub use partition::journal::Journal;
+pub use shared::coordinator::Coordinator;
+pub use shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
+pub use shared::snapshot::{LiveCopy, NoCopy};
 pub use shared::{NodeConfig, Place, Shared, Waker};
-pub use target::Key;
-pub use words::Words;
-pub use worker::connections::MAX_CLIENTS_REACHED;
+pub use worker::client::connections::MAX_CLIENTS_REACHED;
 pub use worker::{Flush, LinkPeer, WantedLink, Worker};

@@ -3,20 +3,30 @@
 //! Everything about a partition lives behind one lock, so that a command, its effect record, its place in the log
 //! and the registration of the waiting reply are one step. Methods here assume the lock is held.
 
+pub(crate) mod blocked_clients;
+pub(crate) mod branch;
+mod change_times;
+mod commit_gate;
+pub(crate) mod data_meter;
 mod expiry;
-mod gate;
+pub(crate) mod journal;
+pub(crate) mod key_locks;
+pub(crate) mod locks;
+pub(crate) mod min_replicas;
+pub(crate) mod pending_invalidations;
+mod replica_data;
 mod role;
+mod watched_keys;
 
-use crate::blocked::BlockedClients;
-use crate::changes::Unheard;
-use crate::copy::{Chunks, Copy, apply_all};
-use crate::journal::Kept;
-use crate::live_copy::Copying;
-use crate::memory::DataMeter;
-use crate::target::Target;
-use crate::transaction::branch::Branches;
-use crate::transaction::changes::ChangeTimes;
-use crate::watches::Watches;
+use self::blocked_clients::BlockedClients;
+use self::branch::Branches;
+use self::change_times::ChangeTimes;
+use self::data_meter::DataMeter;
+use self::journal::{Copying, Kept};
+use self::pending_invalidations::Unheard;
+use self::replica_data::{Chunks, Copy, apply_all};
+use self::watched_keys::Watches;
+use crate::base::reply_to::Target;
 use commands::context::Touched;
 use effect::RecordBuilder;
 use replication::{ChunkSource, Follower, FollowerStage, Message, Primary};

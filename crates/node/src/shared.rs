@@ -1,26 +1,52 @@
 //! What the workers of a node share: partitions, routing, lease, subscriptions, statistics, mailboxes.
 
-mod new_map;
+mod big_keys;
+pub(crate) mod coordinator;
+pub(crate) mod defrag;
+mod durability;
+pub(crate) mod eviction;
+mod hot_keys;
+mod info;
+mod inspect;
+mod lease;
+pub(crate) mod libraries;
+pub(crate) mod listeners;
+pub(crate) mod mail;
+pub(crate) mod memory;
+pub(crate) mod memory_budget;
+mod monitor;
+mod notifications;
+pub(crate) mod routing;
+pub(crate) mod running_scripts;
+pub(crate) mod script_cache;
+mod slowlog;
+pub(crate) mod snapshot;
+mod topology;
+pub(crate) mod totals;
 mod transactions;
+mod users;
 
-use crate::big_keys::BigKeys;
-use crate::cells::Cells;
-use crate::changes::Listeners;
-use crate::eviction::Eviction;
-use crate::hot_keys::HotKeys;
-use crate::journal::{Awaiting, HeldAnswer, Journal, Kept};
-use crate::lease::Lease;
-use crate::libraries::LibraryState;
-use crate::memory::Memory;
+use self::big_keys::BigKeys;
+use self::defrag::Defrag;
+use self::eviction::Eviction;
+use self::hot_keys::HotKeys;
+use self::libraries::LibraryState;
+use self::listeners::Listeners;
+use self::mail::Mail;
+use self::memory::Memory;
+use self::routing::Routing;
+use self::running_scripts::ScriptTurn;
+use self::script_cache::Scripts;
+use self::users::UserState;
+use crate::base::lease::Lease;
+use crate::base::platform::{Limits, Platform};
+use crate::base::reply_to::{Delivery, Target};
+use crate::base::slab::Key;
+use crate::base::stats::{AllStats, Counter};
+use crate::base::subscriptions::{Registry, Subscriber};
+use crate::partition::journal::{Awaiting, HeldAnswer, Journal, Kept};
+use crate::partition::locks::Cells;
 use crate::partition::{Door, Role};
-use crate::platform::Platform;
-use crate::pubsub::{Registry, Subscriber};
-use crate::routing::Routing;
-use crate::script::{ScriptTurn, Scripts};
-use crate::stats::{AllStats, Counter};
-use crate::target::{Delivery, Key, Mail, Target};
-use crate::users::UserState;
-use crate::worker::Defrag;
 use cluster::map::ClusterMap;
 use commands::acl::Users;
 use commands::events::Event;
@@ -321,7 +347,7 @@ impl Shared {
     }
 
     /// The limits that this node is configured with now.
-    pub fn limits(&self) -> crate::Limits {
+    pub fn limits(&self) -> Limits {
         self.platform.limits()
     }
 
@@ -402,7 +428,7 @@ impl Shared {
     }
 
     /// Runs a command for somebody outside the workers.
-    pub fn call(&self, worker: usize, call: crate::call::Call) {
+    pub fn call(&self, worker: usize, call: crate::base::local_call::Call) {
         self.post(worker % self.mailboxes.len(), Mail::Call(call));
     }
 

@@ -13,64 +13,34 @@
 //!
 //! Nothing here blocks, and nothing waits for another thread except for the short lock of a partition.
 
-pub(crate) mod agree;
-mod ahead;
-mod awaited;
-mod away;
 mod blocking;
-mod cancel;
-pub(crate) mod connections;
-mod copies;
-mod copy_room;
-mod defrag;
-mod deliver;
-mod detours;
-mod dispatch;
-mod events;
-mod expiry;
-mod forwards;
-mod gather;
-mod held;
-mod inbox;
-mod lane;
-mod links;
-mod missed;
-mod monitor;
-pub(crate) mod multi;
-pub(crate) mod order;
-mod outbox;
-mod outdated;
-mod peer_lane;
-mod peer_requests;
-mod reads;
-mod redirect;
-mod room;
-mod rows;
-mod sampling;
-mod scan;
-mod scripts;
-mod serve;
-mod slow;
-mod tracking;
+pub(crate) mod client;
+mod cron;
+mod fast_path;
+mod multi;
+mod multi_node;
+mod notify;
+mod peer;
+mod route;
+mod stats;
 mod transaction;
-pub(crate) mod users;
-mod wait;
-mod waiting_clients;
 
-use crate::cells::Cells;
-use crate::changes::Change;
-use crate::connection::Connection;
-use crate::frame::{Request, Route};
-use crate::host::NodeHost;
-use crate::platform::Limits;
-use crate::pubsub::Published;
-use crate::routing::Routing;
-use crate::script::Runner;
-use crate::script::caller::Callers;
+use self::client::connection::Connection;
+use crate::base::invalidation::Change;
+use crate::base::platform::Limits;
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::script_caller::Callers;
+use crate::base::slab::{Key, Keyed};
+use crate::base::stats::Counter;
+use crate::base::subscriptions::Published;
+use crate::execute::host::NodeHost;
+use crate::execute::script::Runner;
+use crate::partition::key_locks::Blocker;
+use crate::partition::locks::Cells;
 use crate::shared::Shared;
-use crate::stats::Counter;
-use crate::target::{Delivery, Key, Keyed, Mail, Owner, Target};
-use crate::transaction::locks::Blocker;
+use crate::shared::mail::Mail;
+use crate::shared::routing::Routing;
+use crate::wire::frame::{Request, Route};
 use commands::events::Event;
 use smallvec::SmallVec;
 use std::cmp::Reverse;
@@ -80,8 +50,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::{Mono, NodeId, PartitionId, Random, Wall};
 
-pub(crate) use defrag::Defrag;
-pub use links::{LinkPeer, WantedLink};
+pub use self::peer::links::{LinkPeer, WantedLink};
 
 /// How often peers that have not answered an Attach are asked again.
 const ATTACH_PERIOD: Duration = Duration::from_millis(20);
@@ -93,7 +62,7 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 const TIMEOUT_PERIOD: Duration = Duration::from_millis(50);
 
 /// A command held back: not executed, to be tried again.
-struct Held {
+pub(crate) struct Held {
     request: Request,
     target: Target,
     deadline: Mono,
@@ -102,7 +71,7 @@ struct Held {
 }
 
 /// A command sent to another node.
-struct Forward {
+pub(crate) struct Forward {
     request: Request,
     routes: SmallVec<[Route; 1]>,
     target: Target,
@@ -121,7 +90,7 @@ struct Caller {
     respond: Box<dyn FnOnce(Vec<u8>) + Send>,
     /// Room for a large reply from another node, unless who asks has some.
     has_room: bool,
-    reservation: Option<crate::memory::Reservation>,
+    reservation: Option<crate::shared::memory::Reservation>,
 }
 
 /// Something a driver has to write out or close.
@@ -146,18 +115,18 @@ pub struct Worker {
     wall: Wall,
     random: Random,
     connections: Keyed<Option<Box<Connection>>>,
-    links: Keyed<links::Link>,
-    peers: away::Peers,
-    detours: HashMap<NodeId, detours::Detour>,
+    links: Keyed<self::peer::links::Link>,
+    peers: self::fast_path::forwarder::Peers,
+    detours: HashMap<NodeId, self::peer::relay::Detour>,
     way_changes: u64,
     forwards: Keyed<Forward>,
-    gatherings: Keyed<gather::Gathering>,
+    gatherings: Keyed<self::multi_node::scatter_gather::Gathering>,
     transactions: transaction::Transactions,
     /// Connections whose clients have gone, and whose last commands are still being run.
     departed: Vec<Key>,
     callers: Keyed<Caller>,
     /// Requests from outside that CLIENT PAUSE holds back.
-    paused_calls: Vec<crate::call::Call>,
+    paused_calls: Vec<crate::base::local_call::Call>,
     /// Clients whose commands wait for data, in what order their time is over, and by their connections.
     blocked: Keyed<blocking::Blocked>,
     blocked_until: BinaryHeap<Reverse<(Mono, u32, u32)>>,
@@ -172,9 +141,9 @@ pub struct Worker {
     parts_sent: HashMap<Key, u32>,
     pump: Vec<PartitionId>,
     /// Room for commands parsed ahead, used again for every connection.
-    ahead: Option<Box<ahead::Ahead>>,
+    ahead: Option<Box<self::fast_path::parsed_batch::Ahead>>,
     /// The replies of a run; its room is used again.
-    replies: lane::Replies,
+    replies: self::fast_path::batch::Replies,
     flush: Vec<Flush>,
     /// Room for whose commits have happened, used again for every link.
     released: Vec<Target>,
@@ -190,7 +159,7 @@ pub struct Worker {
     unfinished: Vec<Flush>,
     overdue: Vec<Flush>,
     deliveries: VecDeque<(Target, Delivery)>,
-    outgoing: Vec<crate::pubsub::Outgoing>,
+    outgoing: Vec<crate::base::subscriptions::Outgoing>,
     /// What scripts have published, and events, for subscribers on other nodes.
     published: Published,
     /// What runs scripts, and for whom.
@@ -199,12 +168,12 @@ pub struct Worker {
     /// What has happened to keys in this turn, while anybody wants to know.
     events: Vec<Event>,
     /// Clients that keep copies of values, and changes that are to be handed on to those of all nodes.
-    trackers: tracking::Trackers,
+    trackers: self::notify::tracking::Trackers,
     changes: Vec<Change>,
-    waits: Vec<wait::Wait>,
+    waits: Vec<self::client::wait::Wait>,
     /// Connections whose records for CLIENT LIST are out of date.
     active: Vec<Key>,
-    expiry: expiry::Expiry,
+    expiry: self::cron::expiry::Expiry,
     /// There is more data than the limit allows, and some of it can be evicted.
     is_evicting: bool,
     /// Memory in transit was short at the last look, and how much unparsed input a connection may have.
@@ -213,10 +182,10 @@ pub struct Worker {
     /// Some partition may be short of `min-replicas-to-write`.
     may_lack_replicas: bool,
     /// Channels whose messages may not have reached other nodes.
-    missed: BTreeMap<NodeId, missed::Missed>,
+    missed: BTreeMap<NodeId, self::peer::missed_messages::Missed>,
     /// Members that were seen to go down and are down still, with the time.
     fallen: Vec<(NodeId, Mono)>,
-    sampler: sampling::Sampler,
+    sampler: self::stats::hot_key_sampling::Sampler,
     /// Generation of the users when connections were looked at last.
     users_seen: u64,
     attach_at: Mono,
@@ -244,7 +213,7 @@ impl Worker {
             random: Random::system(),
             connections: Keyed::new(),
             links: Keyed::new(),
-            peers: away::Peers::default(),
+            peers: self::fast_path::forwarder::Peers::default(),
             detours: HashMap::new(),
             way_changes: 0,
             forwards: Keyed::new(),
@@ -262,7 +231,7 @@ impl Worker {
             parts_sent: HashMap::new(),
             pump: Vec::new(),
             ahead: None,
-            replies: lane::Replies::default(),
+            replies: self::fast_path::batch::Replies::default(),
             flush: Vec::new(),
             released: Vec::new(),
             corked: Default::default(),
@@ -277,18 +246,18 @@ impl Worker {
             engine: None,
             script_callers: Callers::default(),
             events: Vec::new(),
-            trackers: tracking::Trackers::default(),
+            trackers: self::notify::tracking::Trackers::default(),
             changes: Vec::new(),
             waits: Vec::new(),
             active: Vec::new(),
-            expiry: expiry::Expiry::default(),
+            expiry: self::cron::expiry::Expiry::default(),
             is_evicting: false,
             is_pressed: false,
-            input_bytes_max: crate::connection::CHOKE_BYTES,
+            input_bytes_max: self::client::connection::CHOKE_BYTES,
             may_lack_replicas: false,
             missed: BTreeMap::new(),
             fallen: Vec::new(),
-            sampler: sampling::Sampler::default(),
+            sampler: self::stats::hot_key_sampling::Sampler::default(),
             users_seen: 0,
             attach_at: now,
             retry_at: now,
@@ -511,39 +480,3 @@ impl Worker {
         Target { worker: u16::try_from(self.index).expect("workers are few"), owner, slot }
     }
 }
-
-/// The reply to a write that was executed but not confirmed.
-pub(crate) const IN_DOUBT: &[u8] =
-    b"-INDOUBT the write was executed but not confirmed by all in-sync replicas; it may or may not survive\r\n";
-/// The reply to a command whose result was not confirmed.
-pub(crate) fn unconfirmed(wrote: bool) -> &'static [u8] {
-    if wrote { IN_DOUBT } else { TRY_AGAIN }
-}
-
-/// The reply to a command that found no primary in time.
-pub(crate) const CLUSTER_DOWN: &[u8] = b"-CLUSTERDOWN The partition has no primary that can serve now\r\n";
-/// The same of a node whose own disk is to blame.
-pub(crate) const FENCED: &[u8] =
-    b"-CLUSTERDOWN This node serves no more because its disk has failed or is full, and no other has the partition: see its log\r\n";
-/// The reply to any command while no quorum is to be had.
-pub(crate) const NO_QUORUM: &[u8] =
-    b"-CLUSTERDOWN This node has no contact with a quorum of the cluster and serves nothing until it has\r\n";
-/// The reply to a command that has waited for a lock in vain.
-pub(crate) fn locked_out(blocker: Blocker) -> &'static [u8] {
-    match blocker {
-        Blocker::Running => BUSY,
-        Blocker::Ending => b"-TRYAGAIN A key is locked by a transaction whose outcome is not known yet\r\n",
-    }
-}
-
-/// Redis's words.
-const BUSY: &[u8] =
-    b"-BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n";
-
-/// The reply to a request over several nodes while some node is of a release without transactions.
-const UPGRADING: &[u8] =
-    b"-TRYAGAIN Commands with keys on several nodes are refused until all nodes of the cluster are upgraded\r\n";
-/// The error of a command that needs room where there is none.
-pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
-/// The reply to a read that was not answered in time, or that saw what was never confirmed.
-pub(crate) const TRY_AGAIN: &[u8] = b"-TRYAGAIN The node that owns the key could not answer in time\r\n";

@@ -1,9 +1,10 @@
-//! House rules that no compiler checks: crate edges, file and function sizes, forbidden words, links.
+//! House rules that no compiler checks: crate edges, layers, file and function sizes, forbidden words, links.
 //!
 //! Each rule is a function from text to findings, and every finding names its file and line. Exceptions are
 //! written at the place itself, with a reason, never in a list here, so that they are seen in review.
 
 mod edges;
+mod layers;
 mod links;
 mod rust;
 mod scan;
@@ -29,7 +30,9 @@ pub(crate) fn tidy(root: &Path) -> Result<()> {
         match path.extension().and_then(|extension| extension.to_str()) {
             Some("rs") => {
                 rust_files += 1;
-                findings.extend(rust::check(&name, &read(path)?));
+                let source = read(path)?;
+                findings.extend(rust::check(&name, &source));
+                findings.extend(layers::check(&name, &source));
             }
             Some("md") => {
                 documents += 1;

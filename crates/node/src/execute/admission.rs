@@ -1,11 +1,11 @@
 //! Whether a command may run as one step, now that the mutexes of its partitions are held.
 
 use super::{Executor, Refusal};
-use crate::cells::Held;
-use crate::frame::Route;
+use crate::base::transaction_id::Mode;
+use crate::partition::key_locks::ALL_KEYS;
+use crate::partition::locks::Held;
 use crate::partition::{Door, Role, State};
-use crate::transaction::Mode;
-use crate::transaction::locks::ALL_KEYS;
+use crate::wire::frame::Route;
 use commands::table::KeyFlags;
 use commands::{Args, Command, Flags};
 use stdx::{PartitionId, planted};

@@ -1,12 +1,11 @@
 //! Changes of role: what becomes of a partition's data, log and waiting replies when the map gives it a new assignment.
 
+use super::journal::Kept;
+use super::watched_keys::Watches;
 use super::{Aftermath, Role, State, note_uncommitted};
-use crate::journal::Kept;
-use crate::watches::Watches;
 use cluster::map::{Assignment, Role as MapRole};
 use replication::{Follower, FollowerStage, Log, Primary};
-use stdx::Wall;
-use stdx::{Epoch, Mono, NodeId, planted};
+use stdx::{Epoch, Mono, NodeId, Wall, planted};
 
 impl State {
     /// Moves to what the map says. Called for every partition whose epoch has changed. `keep`: where there is no role any

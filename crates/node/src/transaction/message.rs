@@ -10,10 +10,10 @@
 //!
 //! The routes of the frame name the partitions that a message is about. A reply that begins with `-` is an error of the link.
 
-use super::branch::Votes;
-use super::locks::Blocker;
-use super::{Mode, TransactionId};
-use crate::words::{WordIter, Words};
+use crate::base::argv::{WordIter, Words};
+use crate::base::transaction_id::{Mode, TransactionId};
+use crate::partition::branch::Votes;
+use crate::partition::key_locks::Blocker;
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -147,7 +147,7 @@ pub(crate) enum Action {
     Watch,
     /// Runs a command as MULTI would.
     Run,
-    /// The same with copies of the keys that other nodes have, which come first; see [`super::operands`].
+    /// The same with copies of the keys that other nodes have, which come first; see [`crate::transaction::operands`].
     RunWithCopies,
     /// Runs a blocking command. The result is empty if there is nothing.
     Try,

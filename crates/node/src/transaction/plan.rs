@@ -14,12 +14,12 @@ mod moves;
 
 pub(crate) use self::each::parts_by_primary;
 
-use super::Mode;
 use super::message::{Action, Operation};
 use super::round::{Rounds, Slot};
-use crate::frame::Scope;
-use crate::merge::{ScanPlan, merge_parts};
-use crate::routing::Routing;
+use crate::base::merge::{ScanPlan, merge_parts};
+use crate::base::transaction_id::Mode;
+use crate::shared::routing::Routing;
+use crate::wire::frame::Scope;
 use commands::generic::{scan, sort};
 use commands::table::Blocking;
 use commands::{Args, Command, Merge, Run};

@@ -4,9 +4,9 @@
 //! which ends with the prepare.
 
 use super::message::{End, Header, Kind, Operation, encode_partitions};
-use crate::frame::Route;
-use crate::routing::Routing;
-use crate::words::{WordIter, Words};
+use crate::base::argv::{WordIter, Words};
+use crate::shared::routing::Routing;
+use crate::wire::frame::Route;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use stdx::{NodeId, PartitionId};

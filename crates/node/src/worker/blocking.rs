@@ -12,19 +12,22 @@
 //! line. So nothing is lost with whatever is lost on the way: an await that ends for any reason (a link breaks, a primary resigns, its
 //! time is over) is merely another attempt. While a client is blocked, nothing that comes after it on its connection is run.
 
-mod beforehand;
-mod end;
+mod prepare;
+pub(crate) mod primary;
+mod unblock;
 
-use super::dispatch::{Meta, Outcome, Routes};
-use super::gather::meta_of;
-use super::{Worker, unconfirmed};
-use crate::blocked::Client;
+use self::prepare::{must_find_out, questions_of};
+use super::Worker;
+use super::multi_node::scatter_gather::meta_of;
+use super::route::dispatch::{Meta, Outcome, Routes};
+use crate::base::errors::unconfirmed;
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::slab::Key;
 use crate::execute::Refusal;
-use crate::frame::{Request, Scope, Words};
-use crate::routing::Destination;
-use crate::target::{Delivery, Key, Owner, Target};
+use crate::partition::blocked_clients::Client;
+use crate::shared::routing::Destination;
 use crate::transaction::plan::parts_by_primary;
-use beforehand::{must_find_out, questions_of};
+use crate::wire::frame::{Request, Scope, Words};
 use commands::table::{Blocking, Wait};
 use commands::{Args, Command};
 use protocol::Reply;
@@ -207,7 +210,7 @@ impl Worker {
         let list: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
         let meta = meta_of(request, deadline);
         let mut out = Vec::new();
-        let Some(command) = super::rows::find(request.scope, Args::new(&list)) else {
+        let Some(command) = super::peer::rows::find(request.scope, Args::new(&list)) else {
             Reply::new(&mut out, request.version)
                 .error("ERR the command cannot be run on a part of its keys");
             return self.deliveries.push_back((target, Delivery::Bytes(out)));

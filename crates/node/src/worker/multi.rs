@@ -6,22 +6,20 @@
 //! places, but they are not part of the atomic step. Scripts and functions that they load are known to the commands behind them.
 //! WATCH asks the primary for a token; EXEC hands the tokens in, and the primary compares.
 
-pub(crate) mod wire;
-
 mod run;
 mod watch;
 
 use super::Worker;
-use super::dispatch::Meta;
-use super::dispatch::Outcome;
-use super::gather::meta_of;
-use super::gather::{Gathering, Kind};
-use super::order::Path;
-use super::tracking;
+use super::client::connection::{Connection, Queued};
+use super::client::order::Path;
+use super::multi_node::scatter_gather::{Gathering, Kind, meta_of};
+use super::notify::tracking;
+use super::route::dispatch::{Meta, Outcome};
 use super::transaction::Hints;
-use crate::connection::{Connection, Queued};
-use crate::frame::{Request, Scope, Words};
-use crate::target::{Delivery, Key, Owner, Target};
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::slab::Key;
+use crate::transaction::multi::{command_header, encode_watches, split_array};
+use crate::wire::frame::{Request, Scope, Words};
 use commands::acl::{LogContext, check_command};
 use commands::session::ReplyMode;
 use commands::table::lookup;
@@ -30,10 +28,9 @@ use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 use stdx::PartitionId;
-use wire::{command_header, encode_watches, split_array};
 
 /// What EXEC still has to do when its keyed commands have been run.
-pub(super) struct ExecPlan {
+pub(crate) struct ExecPlan {
     connection: Key,
     /// The queue in order: keyed ones, which run first and together, and those to be run here.
     entries: Vec<Entry>,
@@ -45,7 +42,7 @@ pub(super) struct ExecPlan {
 }
 
 /// What is done for a queued command.
-pub(super) enum Entry {
+pub(crate) enum Entry {
     Keyed {
         is_function: bool,
     },
@@ -108,7 +105,8 @@ impl Worker {
             }
             "multi" => {
                 let db = connection.session.db;
-                connection.transaction = Some(crate::connection::Transaction { db, ..Default::default() });
+                connection.transaction =
+                    Some(super::client::connection::Transaction { db, ..Default::default() });
                 (connection.session.in_multi, connection.session.multi_len) = (true, 0);
                 self.answer(connection, Ok(()), mode)
             }

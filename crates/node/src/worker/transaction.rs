@@ -2,6 +2,8 @@
 
 mod coordinator;
 mod execution;
+mod group;
+mod member;
 mod participant;
 mod recovery;
 mod scheduling;
@@ -10,14 +12,14 @@ mod scripts;
 pub(super) use self::recovery::Recovery;
 pub(super) use self::scheduling::Hints;
 
+use self::group::Group;
 use self::participant::WaitingStep;
 use super::Worker;
-use crate::script::Interpreters;
+use crate::base::slab::{IdHasher, Key, Keyed};
+use crate::base::transaction_id::TransactionId;
+use crate::execute::script::Interpreters;
+use crate::partition::key_locks::Blocker;
 use crate::shared::Shared;
-use crate::target::{IdHasher, Key, Keyed};
-use crate::transaction::TransactionId;
-use crate::transaction::group::Group;
-use crate::transaction::locks::Blocker;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
 use stdx::PartitionId;

@@ -28,7 +28,7 @@ const UNSAFE_MODULES: &[&str] = &[
     "crates/process/src/huge_pages.rs",
     "crates/net/src/io/epoll/aio.rs",
     "crates/net/src/io/uring/sys.rs",
-    "crates/node/src/script/fiber.rs",
+    "crates/node/src/execute/script/fiber.rs",
     "crates/protocol/src/append.rs",
     "crates/scripting/build.rs",
     "crates/scripting/src/bridge.rs",

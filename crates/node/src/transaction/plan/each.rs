@@ -3,11 +3,11 @@
 //! They run on neighbouring keys of one primary at a time. The keys that were found empty stay locked.
 
 use super::{Answer, Next, Plan, Planner, is_error, partitions_of};
-use crate::merge::append_elements;
-use crate::routing::Routing;
+use crate::base::argv::Words;
+use crate::base::merge::append_elements;
+use crate::shared::routing::Routing;
 use crate::transaction::message::Action;
 use crate::transaction::round::Slot;
-use crate::words::Words;
 use commands::across::waiting_form;
 use commands::table::{Blocking, OnSomeFn};
 use commands::{Args, Command, Run};

@@ -1,9 +1,9 @@
 //! LMOVE, SMOVE and their like between two primaries: only the element travels, however large the collections are.
 
 use super::{Answer, Next, Plan, Planner, is_error};
-use crate::frame::Scope;
 use crate::transaction::message::{Action, Operation};
 use crate::transaction::round::Slot;
+use crate::wire::frame::Scope;
 use commands::Run;
 use commands::across::{Transfer, transfer};
 use protocol::Value;

@@ -1,15 +1,15 @@
 //! A transaction at the primary of its keys: all queued commands under the same locks.
 
-use super::wire::WirePlan;
-use super::wire::{WireCommand, decode_transaction};
+use crate::base::errors::OUT_OF_MEMORY;
+use crate::base::reply_to::{Owner, Target};
+use crate::base::script_caller::{self, Caller};
+use crate::base::transaction_id::Mode;
+use crate::execute::script::{Reached, ScriptCall};
 use crate::execute::{Executed, Executor, Refusal};
-use crate::frame::Route;
-use crate::script::caller::{self, Caller};
-use crate::script::{Reached, ScriptCall};
-use crate::target::{Owner, Target};
-use crate::transaction::Mode;
-use crate::worker::dispatch::Meta;
-use crate::worker::{OUT_OF_MEMORY, Worker};
+use crate::transaction::multi::{WireCommand, WirePlan, decode_transaction};
+use crate::wire::frame::Route;
+use crate::worker::Worker;
+use crate::worker::route::dispatch::Meta;
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Run};
 use protocol::Reply;
@@ -17,7 +17,7 @@ use stdx::{Mono, PartitionId};
 
 impl Worker {
     /// At the primary: checks the watched keys and runs the commands as one.
-    pub(in crate::worker) fn run_transaction(
+    pub(crate) fn run_transaction(
         &mut self,
         args: Args<'_>,
         meta: &Meta<'_>,
@@ -36,7 +36,8 @@ impl Worker {
         }
         // All scripts of a transaction run for the same user.
         let behind = plan.commands.iter().find(|command| command.has_caller);
-        let caller = behind.map(|command| self.script_callers.read(caller::split(command.words, true).1));
+        let caller =
+            behind.map(|command| self.script_callers.read(script_caller::split(command.words, true).1));
         let count = self.cells.len();
         let has_scripts = plan.has_scripts();
         let is_full = has_scripts && self.is_out_of_memory();
@@ -108,7 +109,7 @@ fn run_queued<'a>(
 ) -> Option<Vec<(u8, Option<Vec<u8>>)>> {
     let db = queued.db;
     executor.db = db;
-    let (words, _) = caller::split(queued.words, queued.has_caller);
+    let (words, _) = script_caller::split(queued.words, queued.has_caller);
     let args = Args::new(words);
     let command = match &queued.command {
         Ok(command) => *command,

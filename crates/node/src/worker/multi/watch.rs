@@ -1,16 +1,17 @@
 //! WATCH: the primaries of keys give tokens, by which EXEC finds out whether the keys have changed.
 
-use super::wire::encode_token;
-use crate::connection::{Connection, Watched};
+use crate::base::reply_to::Owner;
+use crate::base::slab::Key;
+use crate::base::transaction_id::Mode;
 use crate::execute::{Executed, Refusal};
-use crate::frame::{Request, Route, Scope, Words};
 use crate::partition::WatchToken;
-use crate::target::{Key, Owner};
-use crate::transaction::Mode;
+use crate::transaction::multi::{Watched, encode_token};
+use crate::wire::frame::{Request, Route, Scope, Words};
 use crate::worker::Worker;
-use crate::worker::dispatch::Meta;
-use crate::worker::gather::{Gathering, Kind};
-use crate::worker::order::Path;
+use crate::worker::client::connection::Connection;
+use crate::worker::client::order::Path;
+use crate::worker::multi_node::scatter_gather::{Gathering, Kind};
+use crate::worker::route::dispatch::Meta;
 use commands::Args;
 use commands::session::ReplyMode;
 use commands::table::lookup;
@@ -74,7 +75,7 @@ impl Worker {
     }
 
     /// At the primary: registers a watched key and answers with its token.
-    pub(in crate::worker) fn run_watch(
+    pub(crate) fn run_watch(
         &mut self,
         args: Args<'_>,
         meta: &Meta<'_>,

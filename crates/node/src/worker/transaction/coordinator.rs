@@ -1,18 +1,21 @@
 //! A coordinator sends the rounds of a transaction, and acts on what comes of them: go on, commit, start again or give up.
 
 use super::execution::Pause;
-use crate::frame::{Request, Route, Scope, Words};
-use crate::min_replicas::NO_REPLICAS;
-use crate::stats::Counter;
-use crate::target::{Delivery, Key, Owner, Target};
-use crate::transaction::TransactionId;
-use crate::transaction::group::{Attempt, Group, Phase};
-use crate::transaction::member::Member;
+use super::group::{Attempt, Group, Phase};
+use super::member::Member;
+use crate::base::errors::{CLUSTER_DOWN, FENCED, IN_DOUBT, NO_QUORUM, TRY_AGAIN, UPGRADING};
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::slab::Key;
+use crate::base::stats::Counter;
+use crate::base::transaction_id::TransactionId;
+use crate::partition::key_locks::locked_out;
+use crate::partition::min_replicas::NO_REPLICAS;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::transaction::round::Rounds;
-use crate::worker::gather::{self, Gathering};
-use crate::worker::tracking::Part;
-use crate::worker::{CLUSTER_DOWN, FENCED, IN_DOUBT, NO_QUORUM, TRY_AGAIN, UPGRADING, Worker, locked_out};
+use crate::wire::frame::{Request, Route, Scope, Words};
+use crate::worker::Worker;
+use crate::worker::multi_node::scatter_gather::{self, Gathering};
+use crate::worker::notify::tracking::Part;
 use commands::error::TOO_MUCH;
 use protocol::Version;
 use smallvec::SmallVec;
@@ -51,7 +54,7 @@ impl Worker {
     }
 
     /// The round of a transaction is over, or one participant has refused it.
-    pub(in crate::worker) fn round_ended(&mut self, key: Key, responses: Vec<Vec<u8>>) {
+    pub(crate) fn round_ended(&mut self, key: Key, responses: Vec<Vec<u8>>) {
         let Some(group) = self.take_group(key) else { return };
         let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
         self.now = self.shared.clock.mono();
@@ -109,7 +112,7 @@ impl Worker {
             if self.now < group.members[0].deadline {
                 return Turn::Wait(Phase::BackingOff);
             }
-            return Turn::Fail(locked_out(crate::transaction::locks::Blocker::Running).to_vec());
+            return Turn::Fail(locked_out(crate::partition::key_locks::Blocker::Running).to_vec());
         }
         Turn::Plan
     }
@@ -174,7 +177,7 @@ impl Worker {
         let gathering = self.gatherings.insert(Gathering::new(
             asker,
             Version::Resp2,
-            gather::Kind::Round(key),
+            scatter_gather::Kind::Round(key),
             addressed.len(),
         ));
         let is_alone = addressed.len() == 1;
@@ -259,7 +262,7 @@ impl Worker {
 
     fn send_commit(&mut self, group: &Group) {
         let Attempt { id, rounds, .. } = &group.attempt;
-        let kind = gather::Kind::Commit(*id, rounds.partitions().collect());
+        let kind = scatter_gather::Kind::Commit(*id, rounds.partitions().collect());
         let asker = group.client().unwrap_or_else(|| self.nobody());
         let gathering =
             self.gatherings.insert(Gathering::new(asker, Version::Resp2, kind, rounds.participants.len()));
@@ -272,7 +275,7 @@ impl Worker {
     }
 
     /// The participants have answered a commit. If all have it on their replicas, none will ask for the outcome.
-    pub(in crate::worker) fn commit_ended(
+    pub(crate) fn commit_ended(
         &mut self,
         id: TransactionId,
         partitions: &[PartitionId],

@@ -1,15 +1,16 @@
 //! A coordinator turns the requests of a transaction into operations, as far as it can without results.
 
-use crate::frame::Scope;
-use crate::target::Target;
-use crate::transaction::Mode;
-use crate::transaction::group::{Attempt, Group};
-use crate::transaction::member::Member;
+use super::group::{Attempt, Group};
+use super::member::Member;
+use crate::base::errors::OUT_OF_MEMORY;
+use crate::base::reply_to::Target;
+use crate::base::transaction_id::Mode;
 use crate::transaction::message::{Action, Operation};
+use crate::transaction::multi::encode_token;
 use crate::transaction::plan::{Next, Planner};
 use crate::transaction::round::Rounds;
-use crate::worker::multi::wire::encode_token;
-use crate::worker::{OUT_OF_MEMORY, Worker};
+use crate::wire::frame::Scope;
+use crate::worker::Worker;
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command};
 use protocol::Reply;

@@ -1,13 +1,15 @@
 //! A worker takes the messages of coordinators. A step that has to wait does so here, and holds up nothing else on its link.
 
-use crate::frame::Words;
-use crate::stats::Counter;
-use crate::target::{Delivery, Key, Mail, Owner, Target};
+use crate::base::argv::WordIter;
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::slab::Key;
+use crate::base::stats::Counter;
+use crate::execute::participant::{Step, Stop};
+use crate::shared::mail::Mail;
 use crate::transaction::message::{Header, Kind, Refused, Response, decode_outcome};
-use crate::transaction::participant::{Step, Stop};
-use crate::words::WordIter;
+use crate::wire::frame::Words;
 use crate::worker::Worker;
-use crate::worker::dispatch::Routes;
+use crate::worker::route::dispatch::Routes;
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -27,10 +29,10 @@ type Taken = (Vec<u8>, u32);
 
 impl Worker {
     /// A message that has come over a link.
-    pub(in crate::worker) fn take_remote_message(&mut self, words: &[u8], routes: Routes, target: Target) {
+    pub(crate) fn take_remote_message(&mut self, words: &[u8], routes: Routes, target: Target) {
         let taken = self.take_transaction_message(words, routes, SmallVec::new(), target);
         if let (Some(response), Owner::Link(link)) = (self.gate_response(taken, target), target.owner) {
-            self.respond(link, target.slot, crate::frame::Status::Done, &response);
+            self.respond(link, target.slot, crate::wire::frame::Status::Done, &response);
         }
     }
 
@@ -159,7 +161,7 @@ impl Worker {
     }
 
     /// A link is gone: the coordinators at its other end take their transactions for failed.
-    pub(in crate::worker) fn lose_coordinators(&mut self, link: Key) {
+    pub(crate) fn lose_coordinators(&mut self, link: Key) {
         let place = Some((self.nobody().worker, link));
         self.refuse_steps(|waiting| waiting.step.link == place);
         for cell in self.shared.partitions_with_transactions().filter_map(|id| self.cells.get(id)) {
@@ -174,7 +176,7 @@ impl Worker {
     }
 
     /// Tells workers that locks which they wait for were released.
-    pub(in crate::worker) fn wake_workers(&mut self, mut workers: Vec<(u16, PartitionId)>) {
+    pub(crate) fn wake_workers(&mut self, mut workers: Vec<(u16, PartitionId)>) {
         workers.sort_unstable();
         workers.dedup();
         for (worker, partition) in workers {

@@ -12,16 +12,16 @@
 //! "No record" cannot mean "committed and forgotten" to a partition that is still prepared: an outcome is forgotten only when every
 //! participant has it on its replicas. The coordinator says so. Where it does not, the same question finds out.
 
-use crate::frame::Route;
+use crate::base::reply_to::Owner;
+use crate::base::stats::Counter;
+use crate::base::transaction_id::TransactionId;
 use crate::partition::State;
-use crate::stats::Counter;
-use crate::target::Owner;
-use crate::transaction::TransactionId;
-use crate::transaction::branch::{Vote, Votes};
+use crate::partition::branch::{Vote, Votes};
 use crate::transaction::message::{Header, Kind, Response, encode_outcome};
+use crate::wire::frame::Route;
 use crate::worker::Worker;
-use crate::worker::dispatch::Routes;
-use crate::worker::gather::{self, Gathering};
+use crate::worker::multi_node::scatter_gather::{self, Gathering};
+use crate::worker::route::dispatch::Routes;
 use protocol::Version;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ const OUTCOME_AGE_MAX: Duration = Duration::from_secs(2);
 const OUTCOMES_ASKED_MAX: usize = 1_024;
 
 /// A transaction whose participants are being asked.
-pub(in crate::worker) struct Recovery {
+pub(crate) struct Recovery {
     id: TransactionId,
     /// The partitions here that have a record of it.
     routes: Routes,
@@ -106,7 +106,7 @@ impl Worker {
         recovery.participants.sort_unstable();
         let (id, shares) = (recovery.id, self.routes_by_primary(recovery.participants.iter().copied()));
         // Those that have no primary are one more part, which gives no vote.
-        let kind = gather::Kind::Recovery(Box::new(recovery));
+        let kind = scatter_gather::Kind::Recovery(Box::new(recovery));
         let gathering =
             self.gatherings.insert(Gathering::new(self.nobody(), Version::Resp2, kind, shares.len()));
         self.transactions.recovering.insert(id);
@@ -114,13 +114,13 @@ impl Worker {
             let target = self.target(Owner::Gathering(gathering), part);
             match node {
                 Some(node) => self.send_message(node, routes, Header::of(Kind::Query, id).message(), target),
-                None => self.deliveries.push_back(crate::target::wakes(target)),
+                None => self.deliveries.push_back(crate::base::reply_to::wakes(target)),
             }
         }
     }
 
     /// The participants have answered, or will not.
-    pub(in crate::worker) fn recovery_ended(&mut self, recovery: &Recovery, responses: &[Vec<u8>]) {
+    pub(crate) fn recovery_ended(&mut self, recovery: &Recovery, responses: &[Vec<u8>]) {
         let Recovery { id, routes, is_undecided, .. } = recovery;
         self.transactions.recovering.remove(id);
         let (mut votes, mut is_complete) = (Votes::default(), true);

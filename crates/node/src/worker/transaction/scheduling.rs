@@ -1,13 +1,14 @@
-//! Which transaction a request becomes part of, and when that starts: see [`crate::transaction::group`].
+//! Which transaction a request becomes part of, and when that starts: see [`crate::worker::transaction::group`].
 
-use crate::connection::Connection;
+use super::group::{Group, Phase};
+use super::member::{Member, Progress, statements_of};
+use crate::base::reply_to::{Owner, Target};
+use crate::base::slab::Key;
+use crate::base::stats::Counter;
 use crate::execute::Refusal;
-use crate::stats::Counter;
-use crate::target::{Key, Owner, Target};
-use crate::transaction::group::{Group, Phase};
-use crate::transaction::member::{Member, Progress, statements_of};
 use crate::worker::Worker;
-use crate::worker::dispatch::{Meta, Outcome, refuse};
+use crate::worker::client::connection::Connection;
+use crate::worker::route::dispatch::{Meta, Outcome, refuse};
 use commands::{Args, Command};
 use scripting::Libraries;
 use smallvec::SmallVec;
@@ -24,16 +25,16 @@ const TOO_MANY: &str = "TRYAGAIN Too many transactions are under way at this nod
 
 /// What is known of a request that becomes a transaction.
 #[derive(Default)]
-pub(in crate::worker) struct Hints {
+pub(crate) struct Hints {
     /// Why it could not run as one step, if that was tried.
-    pub(in crate::worker) refusal: Option<Refusal>,
-    /// See [`crate::transaction::member::Statement::libraries`]: one for each command, or none at all.
-    pub(in crate::worker) libraries: Vec<Option<Arc<Libraries>>>,
+    pub(crate) refusal: Option<Refusal>,
+    /// See [`crate::worker::transaction::member::Statement::libraries`]: one for each command, or none at all.
+    pub(crate) libraries: Vec<Option<Arc<Libraries>>>,
 }
 
 impl Worker {
     /// Runs a request as a transaction that this worker coordinates. The reply is delivered to `target`.
-    pub(in crate::worker) fn begin_transaction(
+    pub(crate) fn begin_transaction(
         &mut self,
         (command, args): (&'static Command, Args<'_>),
         meta: &Meta<'_>,
@@ -69,12 +70,12 @@ impl Worker {
     }
 
     /// Whether the next request of a connection may join the transaction of those before it.
-    pub(in crate::worker) fn has_open_group(&self, connection: Key) -> bool {
+    pub(crate) fn has_open_group(&self, connection: Key) -> bool {
         self.open_group_of(connection).is_some()
     }
 
     /// The same, and all that the connection waits for is in that transaction.
-    pub(in crate::worker) fn may_extend_group(&self, key: Key, connection: &Connection) -> bool {
+    pub(crate) fn may_extend_group(&self, key: Key, connection: &Connection) -> bool {
         let joined = self.transactions.by_connection.get(&key).map(|(_, joined)| *joined);
         joined == Some(connection.held) && self.has_open_group(key)
     }
@@ -141,7 +142,7 @@ impl Worker {
     }
 
     /// Starts a transaction whose turn it is; false if there is none.
-    pub(in crate::worker) fn start_ready(&mut self) -> bool {
+    pub(crate) fn start_ready(&mut self) -> bool {
         let Some(key) = self.transactions.ready.pop_front() else { return false };
         if self.group(key).is_some_and(|group| matches!(group.phase, Phase::Collecting | Phase::BackingOff)) {
             self.start(key);

@@ -2,12 +2,13 @@
 //! is suspended there: for the results of a call, and between time slices, in which the worker serves other clients.
 
 use super::execution::{Context, Pause};
-use crate::frame::Scope;
-use crate::host::NodeHost;
-use crate::script::{Called, INLINE_MAX, Question, Rules, Step, Suspended, Verdict, caller, prepare};
+use crate::base::script_caller;
+use crate::execute::host::NodeHost;
+use crate::execute::script::{Called, INLINE_MAX, Question, Rules, Step, Suspended, Verdict, prepare};
+use crate::wire::frame::Scope;
 
-use crate::transaction::group::Attempt;
-use crate::transaction::member::{Member, Statement};
+use super::group::Attempt;
+use super::member::{Member, Statement};
 use crate::transaction::message::Operation;
 use crate::transaction::plan::{Answer, Next};
 use crate::worker::Worker;
@@ -86,7 +87,7 @@ impl Worker {
     ) -> Result<Suspended, String> {
         let Run::Script(scripted) = statement.command.run else { unreachable!("it was looked at") };
         let words: SmallVec<[&[u8]; 16]> = statement.words.iter().collect();
-        let (own, behind) = caller::split(&words, statement.has_caller);
+        let (own, behind) = script_caller::split(&words, statement.has_caller);
         let libraries = statement.libraries.clone().unwrap_or_else(|| self.shared.libraries.current());
         let prepared = prepare(&self.shared, &libraries, scripted, Args::new(own), context.is_full)?;
         attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
@@ -167,7 +168,7 @@ impl Worker {
         let context = context_of_call(context, script, &called);
         let next = if !command.run.is_keyed() {
             let mut host = NodeHost {
-                script_time_us: Some(crate::script::time_us(attempt.began_us, &self.shared.clock)),
+                script_time_us: Some(crate::execute::script::time_us(attempt.began_us, &self.shared.clock)),
                 ..NodeHost::new(&self.shared, context.target.worker, &mut attempt.outgoing, self.now)
             };
             script.rules.ask_node(

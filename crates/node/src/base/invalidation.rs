@@ -1,0 +1,46 @@
+//! Changes of keys as client-side caching sees them, and its statistics.
+
+use super::reply_to::Target;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// One change.
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    /// The key; `None` if it may be any.
+    pub(crate) key: Option<Box<[u8]>>,
+    /// Whose command it was, if that is known.
+    pub(crate) by: Option<Target>,
+}
+
+impl Change {
+    pub(crate) fn key(&self) -> Option<&[u8]> {
+        self.key.as_deref()
+    }
+
+    pub(crate) fn by(&self) -> Option<Target> {
+        self.by
+    }
+}
+
+/// Keys that a client may no longer trust its copies of, or `None`: any.
+pub(crate) type Outdated = Option<Arc<[Vec<u8>]>>;
+
+/// What INFO says of a worker's tracking clients.
+#[derive(Debug, Default)]
+pub(crate) struct Figures {
+    pub(crate) clients: AtomicU64,
+    pub(crate) keys: AtomicU64,
+    pub(crate) items: AtomicU64,
+    pub(crate) prefixes: AtomicU64,
+}
+
+impl Figures {
+    /// Replaces them.
+    pub(crate) fn set(&self, clients: usize, (keys, items): (u64, u64), prefixes: usize) {
+        self.clients.store(clients as u64, Ordering::Relaxed);
+        self.keys.store(keys, Ordering::Relaxed);
+        self.items.store(items, Ordering::Relaxed);
+        self.prefixes.store(prefixes as u64, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,90 @@
+//! Ids that outlive what they name: a slab whose indexes carry a generation.
+
+use std::hash::Hasher;
+
+/// A place in a slab, with the generation that tells a reused place from the one meant.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Key {
+    /// Index in the slab.
+    pub index: u32,
+    /// Running number of the occupant.
+    pub generation: u32,
+}
+
+/// For keys that are ids of requests or nodes, or hashes already: one multiplication spreads them well enough.
+#[derive(Default)]
+pub(crate) struct IdHasher(u64);
+
+impl Hasher for IdHasher {
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.write_u64(u64::from(*byte));
+        }
+    }
+
+    fn write_u64(&mut self, value: u64) {
+        self.0 = stdx::hash::mix64(self.0 ^ value);
+    }
+}
+
+/// Keyed slab with generations.
+#[derive(Debug)]
+pub(crate) struct Keyed<T> {
+    slab: slab::Slab<(u32, T)>,
+    generation: u32,
+}
+
+impl<T> Keyed<T> {
+    pub(crate) fn new() -> Keyed<T> {
+        Keyed { slab: slab::Slab::new(), generation: 0 }
+    }
+
+    pub(crate) fn insert(&mut self, value: T) -> Key {
+        self.generation = self.generation.wrapping_add(1);
+        let index = self.slab.insert((self.generation, value));
+        Key { index: u32::try_from(index).expect("fewer than 2^32 entries"), generation: self.generation }
+    }
+
+    /// The key of what is inserted next.
+    pub(crate) fn next_key(&self) -> Key {
+        let index = u32::try_from(self.slab.vacant_key()).expect("fewer than 2^32 entries");
+        Key { index, generation: self.generation.wrapping_add(1) }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.slab.is_empty()
+    }
+
+    pub(crate) fn get_mut(&mut self, key: Key) -> Option<&mut T> {
+        let (generation, value) = self.slab.get_mut(key.index as usize)?;
+        (*generation == key.generation).then_some(value)
+    }
+
+    pub(crate) fn get(&self, key: Key) -> Option<&T> {
+        let (generation, value) = self.slab.get(key.index as usize)?;
+        (*generation == key.generation).then_some(value)
+    }
+
+    pub(crate) fn remove(&mut self, key: Key) -> Option<T> {
+        self.get(key)?;
+        Some(self.slab.remove(key.index as usize).1)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.slab.len()
+    }
+
+    pub(crate) fn keys(&self) -> Vec<Key> {
+        self.slab
+            .iter()
+            .map(|(index, (generation, _))| Key {
+                index: u32::try_from(index).expect("fewer than 2^32 entries"),
+                generation: *generation,
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,119 @@
+//! Commands that wait for data, under the locks of their partitions: who stands in line, and whose turn it is.
+
+use super::{Executor, Refusal, access};
+use crate::base::reply_to::Target;
+use crate::partition::State;
+use crate::partition::blocked_clients::Client;
+use crate::partition::locks::Held;
+use crate::wire::frame::{Route, Scope};
+use commands::table::Blocking;
+use commands::{Access, Args, Command, ReadCtx};
+use std::sync::atomic::Ordering;
+use stdx::PartitionId;
+
+impl Executor<'_> {
+    /// Has `client` wait for the keys of a command, unless it might find something now: then true.
+    pub(crate) fn await_data(
+        &mut self,
+        command: &Command,
+        blocking: &Blocking,
+        args: Args<'_>,
+        routes: &[Route],
+        client: &Client,
+    ) -> Result<bool, Refusal> {
+        let mut locked = self.lock(routes)?;
+        let mut states = locked.states(routes);
+        self.admit(routes, &states)?;
+        if self.is_ready(blocking, args, &mut states)
+            && (!blocking.takes || self.may_take(command, args, &mut states))
+        {
+            return Ok(true);
+        }
+        self.each_key(command, args, &mut states, |state, place, key| {
+            state.blocked.add(place, key, client.clone());
+        });
+        self.shared.has_blocked.store(true, Ordering::Relaxed);
+        Ok(false)
+    }
+
+    /// Whether this is an attempt that finds nothing without being run: others come first, or its client is waiting already and
+    /// there is nothing of the kind that it waits for.
+    pub(crate) fn is_in_vain(
+        &self,
+        (command, blocking): (&Command, &Blocking),
+        args: Args<'_>,
+        states: &mut [Held<'_>],
+    ) -> bool {
+        if self.scope.is_attempt() && blocking.takes && !self.may_take(command, args, states) {
+            return true;
+        }
+        self.scope.is_reattempt() && blocking.kind.is_some() && !self.is_ready(blocking, args, states)
+    }
+
+    /// Notes that a consumer of a group has come for what it was woken for. Unlike the elements of a list, that is not kept from one that
+    /// has just begun: its first attempt also makes it a consumer, or tells it what is wrong.
+    pub(crate) fn note_consumer(
+        &self,
+        (command, blocking): (&Command, &Blocking),
+        args: Args<'_>,
+        states: &mut [Held<'_>],
+    ) {
+        if let (true, Some(group)) = (self.scope.is_reattempt(), blocking.group) {
+            let group = group(args);
+            self.each_key(command, args, states, |state, place, _| {
+                state.blocked.has_come(place, group, self.target);
+            });
+        }
+    }
+
+    fn is_ready(&self, blocking: &Blocking, args: Args<'_>, states: &mut [Held<'_>]) -> bool {
+        let mut accesses: Vec<Access<'_>> =
+            states.iter_mut().map(|(id, state)| access(*id, state, self.encodes)).collect();
+        let mut context = ReadCtx::new(self.db, self.wall, self.cells.len(), &mut accesses);
+        context.touch = false;
+        (blocking.ready)(&mut context, args)
+    }
+
+    /// Whether an attempt finds something that nobody was woken for: who has come later waits, as he would have if the others had been
+    /// served at once.
+    pub(crate) fn may_take(&self, command: &Command, args: Args<'_>, states: &mut [Held<'_>]) -> bool {
+        if states.iter().all(|(_, state)| state.blocked.is_empty()) {
+            return true;
+        }
+        let mut may_take = self.scope == Scope::LastAttempt;
+        self.each_key(command, args, states, |state, place, _| {
+            may_take |= state.blocked.may_take(place, self.target);
+        });
+        may_take
+    }
+
+    /// Undoes [`Executor::await_data`].
+    pub(crate) fn cancel_await(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+        routes: &[Route],
+        target: Target,
+    ) -> Result<(), Refusal> {
+        let mut locked = self.lock(routes)?;
+        let mut states = locked.states(routes);
+        self.each_key(command, args, &mut states, |state, place, _| state.blocked.remove(place, target));
+        Ok(())
+    }
+
+    fn each_key(
+        &self,
+        command: &Command,
+        args: Args<'_>,
+        states: &mut [Held<'_>],
+        mut visit: impl FnMut(&mut State, (u8, u64), &[u8]),
+    ) {
+        for key in command.awaited().key_positions(args).filter_map(|index| args.get(index)) {
+            let id = PartitionId::of_key(key, self.cells.len());
+            if let Some((_, state)) = states.iter_mut().find(|(held, _)| *held == id) {
+                let hash = state.store.hash(key);
+                visit(state, (self.db, hash), key);
+            }
+        }
+    }
+}

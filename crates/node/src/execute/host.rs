@@ -1,0 +1,446 @@
+//! The node as commands see it: implements [`Host`] over the shared state and the platform.
+
+use crate::base::platform::Ended;
+use crate::base::reply_to::{Delivery, Target};
+use crate::base::slab::Key;
+use crate::base::stats::denied;
+use crate::base::subscriptions::{Outgoing, Subscriber};
+use crate::partition::locks::HeldStates;
+use crate::partition::{Role, State};
+use crate::shared::mail::Mail;
+use crate::shared::totals::Figures;
+use crate::shared::{ClientRecord, Shared, libraries};
+use cluster::map::Role as MapRole;
+use commands::acl::{AclLog, Refused, Users};
+use commands::host::{
+    ClientInfo, ClusterView, ConfigError, Host, LatencyEvent, LibraryInfo, LibraryText, Pause, Restore,
+    RunningScript, SaveError, ShutdownMode, SlowlogEntry, Unblock,
+};
+use commands::info::{CommandStats, InfoData, ReplicationInfo};
+use commands::session::ChannelKind;
+use protocol::{Reply, Version};
+use scripting::{Engine, Script, ScriptError, Settings};
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use stdx::{Mono, PartitionId, Slot, Wall};
+
+/// A worker's view of the node for the duration of one command.
+pub(crate) struct NodeHost<'a> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) worker: u16,
+    /// The connection that asks; `None` for a request of another node or of HTTP.
+    pub(crate) connection: Option<Key>,
+    /// Messages published by the command, for the worker to hand on.
+    pub(crate) outgoing: &'a mut Vec<Outgoing>,
+    pub(crate) now: Mono,
+    /// What another thread needs to answer the client later, and whether it will.
+    pub(crate) later: Option<(&'a Arc<Shared>, Target, Version)>,
+    pub(crate) is_late: bool,
+    /// The partitions that a script holds which asks this.
+    pub(crate) held: Option<RefCell<&'a mut dyn HeldStates>>,
+    /// The time at which a script stands that asks.
+    pub(crate) script_time_us: Option<u64>,
+    /// The libraries as earlier commands of a MULTI will leave them, in place of those that the cluster has.
+    pub(crate) libraries: Option<Arc<scripting::Libraries>>,
+}
+
+impl<'a> NodeHost<'a> {
+    /// One for a command without a connection, which is answered at once.
+    pub(crate) fn new(
+        shared: &'a Shared,
+        worker: u16,
+        outgoing: &'a mut Vec<Outgoing>,
+        now: Mono,
+    ) -> NodeHost<'a> {
+        let (connection, later, held, script_time_us, libraries) = (None, None, None, None, None);
+        NodeHost {
+            shared,
+            worker,
+            connection,
+            outgoing,
+            now,
+            later,
+            is_late: false,
+            held,
+            script_time_us,
+            libraries,
+        }
+    }
+
+    fn current_libraries(&self) -> Arc<scripting::Libraries> {
+        self.libraries.clone().unwrap_or_else(|| self.shared.libraries.current())
+    }
+}
+
+impl NodeHost<'_> {
+    /// Looks at the state of a partition, which is locked for that time unless whoever asks has done so.
+    fn with_state(&self, id: PartitionId, look: impl FnOnce(&mut State)) {
+        if let Some(held) = &self.held
+            && let Some(state) = held.borrow_mut().held(id)
+        {
+            return look(state);
+        }
+        if let Some(cell) = self.shared.cells().get(id) {
+            look(&mut cell.state.lock());
+        }
+    }
+
+    pub(crate) fn figures(&self) -> Figures {
+        let mut figures = Figures::default();
+        for id in 0..self.shared.cells().len() {
+            self.with_state(PartitionId(id), |state| figures.add(state));
+        }
+        figures
+    }
+
+    /// Visits the keys of database 0 in `slot` that this node holds, until `visit` says no.
+    fn scan_slot(&self, slot: Slot, visit: &mut dyn FnMut(&[u8]) -> bool) {
+        const SCAN_STEP: usize = 256;
+        let partitions = self.shared.cells().len();
+        if partitions == 0 {
+            return;
+        }
+        let partition = PartitionId::of_slot(slot, partitions);
+        let (mut cursor, mut more, now) = (0, true, self.shared.clock.wall());
+        while more {
+            let is_ours = self.shared.map().role_of(self.shared.me(), partition) != MapRole::None;
+            more = false;
+            self.with_state(partition, |state| {
+                if !is_ours || matches!(state.role, Role::None) {
+                    return;
+                }
+                more = true;
+                cursor = state.store.scan(0, cursor, SCAN_STEP, now, &mut |key, _| {
+                    if more && stdx::crc16::slot_of(key) == slot {
+                        more = visit(key);
+                    }
+                });
+                more &= cursor != 0;
+            });
+        }
+    }
+
+    fn subscriber(&self) -> Option<Subscriber> {
+        Some(Subscriber { worker: self.worker, connection: self.connection? })
+    }
+
+    /// Answers the command in its turn once it is known how something has ended.
+    fn answer_later(&self) -> Option<Ended> {
+        let (shared, target, version) = self.later?;
+        let shared = Arc::clone(shared);
+        Some(Box::new(move |outcome| {
+            let mut bytes = Vec::new();
+            let mut reply = Reply::new(&mut bytes, version);
+            match outcome {
+                Ok(()) => reply.ok(),
+                Err(reason) if reason.is_empty() => {}
+                Err(reason) => reply.error(&format!("ERR {reason}")),
+            }
+            shared.post(usize::from(target.worker), Mail::Deliver(vec![(target, Delivery::Bytes(bytes))]));
+        }))
+    }
+}
+
+fn text_of(error: ScriptError) -> String {
+    String::from_utf8_lossy(error.text()).into_owned()
+}
+
+impl Host for NodeHost<'_> {
+    fn wall(&self) -> Wall {
+        self.shared.clock.wall()
+    }
+
+    fn wall_us(&self) -> u64 {
+        self.script_time_us.unwrap_or_else(|| self.shared.clock.wall_us())
+    }
+
+    fn mono(&self) -> Mono {
+        self.shared.clock.mono()
+    }
+
+    fn users(&self) -> Arc<Users> {
+        self.shared.users.users()
+    }
+
+    fn all_channels_by_default(&self) -> bool {
+        self.shared.platform.all_channels_by_default()
+    }
+
+    fn users_file(&self) -> Option<String> {
+        self.shared.platform.users_file()
+    }
+
+    fn read_users(&self) -> Result<Vec<u8>, String> {
+        self.shared.platform.read_users()
+    }
+
+    fn save_users(&mut self, text: &[u8]) -> Result<(), String> {
+        self.shared.platform.save_users(text)
+    }
+
+    fn refused(&mut self, refused: Refused) {
+        self.shared.count(usize::from(self.worker), denied(refused.reason), 1);
+        self.shared.note_refused(refused);
+    }
+
+    fn acl_log(&mut self, with: &mut dyn FnMut(&mut AclLog)) {
+        with(&mut self.shared.users.log.lock());
+    }
+
+    fn cluster_enabled(&self) -> bool {
+        // Clients see one server, unless they are to be redirected; those that ask for CLUSTER SLOTS get it in any case.
+        self.shared.platform.limits().redirects
+    }
+
+    fn config(&self) -> Vec<(String, String)> {
+        self.shared.platform.config()
+    }
+
+    fn config_set(&mut self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError> {
+        if pairs.iter().any(|(name, _)| *name == "requirepass") && self.shared.users.default_is_agreed() {
+            let reason =
+                "the cluster has agreed on the default user: use ACL SETUSER default resetpass >PASSWORD";
+            return Err(ConfigError::Refused { name: "requirepass".to_owned(), reason: reason.to_owned() });
+        }
+        let mut asked_at = self.shared.events_asked_at.lock();
+        self.shared.platform.config_set(pairs)?;
+        self.shared.limits_version.fetch_add(1, Ordering::Release);
+        if let Some((_, password)) = pairs.iter().find(|(name, _)| *name == "requirepass") {
+            self.shared.users.set_default_password(password);
+            self.shared.changed();
+        }
+        if pairs.iter().any(|(name, _)| *name == "notify-keyspace-events") {
+            *asked_at = self.shared.clock.wall_us().max(asked_at.saturating_add(1));
+            self.shared.refresh_events();
+            // Each worker has links of its own, on which the next write of this client must not come first.
+            (0..self.shared.config.workers).for_each(|worker| self.shared.post(worker, Mail::WantEvents));
+        }
+        Ok(())
+    }
+
+    fn config_rewrite(&mut self) -> Result<(), String> {
+        self.shared.platform.config_rewrite()
+    }
+
+    fn reset_statistics(&mut self) {
+        self.shared.stats.reset();
+    }
+
+    fn info(&self) -> InfoData {
+        self.shared.info_with(self.figures())
+    }
+
+    fn replication(&self) -> ReplicationInfo {
+        self.shared.replication(&self.figures())
+    }
+
+    fn command_stats(&self) -> Vec<CommandStats> {
+        self.shared.stats.commands()
+    }
+
+    fn error_stats(&self) -> Vec<(String, u64)> {
+        self.shared.stats.errors()
+    }
+
+    fn clients(&self) -> Vec<ClientInfo> {
+        let waiting = self.shared.waiting_clients();
+        let as_of_now = |record: &ClientRecord| {
+            let since = self.now.since(record.described).as_secs();
+            let mut info = record.info.clone();
+            info.age_seconds += since;
+            info.idle_seconds += since;
+            info.flags.blocked = waiting.contains(&(record.worker, record.connection));
+            info
+        };
+        self.shared.clients.lock().values().map(as_of_now).collect()
+    }
+
+    fn kill_client(&mut self, id: u64) -> bool {
+        let place = self.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
+        match place {
+            Some((worker, connection)) => {
+                self.shared.post(usize::from(worker), Mail::Kill(connection));
+                true
+            }
+            None => false,
+        }
+    }
+
+    fn pause_clients(&mut self, until: Mono, what: Pause) {
+        self.shared.pause(until, what, self.now);
+    }
+
+    fn unpause_clients(&mut self) {
+        self.shared.unpause();
+    }
+
+    fn unblock_client(&mut self, id: u64, how: Unblock) -> bool {
+        let place = self.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
+        let Some((worker, connection)) = place else { return false };
+        let is_blocked = self.shared.blocked.lock().contains(&(worker, connection));
+        if is_blocked {
+            self.shared.post(usize::from(worker), Mail::Unblock(connection, how));
+        }
+        is_blocked
+    }
+
+    fn subscribe(&mut self, _session: u64, kind: ChannelKind, name: &[u8]) {
+        if let Some(who) = self.subscriber() {
+            self.shared.registry.subscribe(kind, name, who);
+        }
+    }
+
+    fn unsubscribe(&mut self, _session: u64, kind: ChannelKind, name: &[u8]) {
+        if let Some(who) = self.subscriber() {
+            self.shared.registry.unsubscribe(kind, name, who);
+        }
+    }
+
+    fn publish(&mut self, kind: ChannelKind, channel: &[u8], message: &[u8]) -> u64 {
+        let outgoing = self.shared.registry.receivers(kind, channel, message);
+        let receivers = outgoing.len() as u64;
+        self.outgoing.extend(outgoing);
+        receivers
+    }
+
+    fn subscribed_names(&self, kind: ChannelKind) -> Vec<Vec<u8>> {
+        self.shared.registry.subscribed(kind)
+    }
+
+    fn subscriber_count(&self, kind: ChannelKind, name: &[u8]) -> u64 {
+        self.shared.registry.count(kind, name)
+    }
+
+    fn script_load(&mut self, body: &[u8]) -> Result<String, String> {
+        let script = Script::new(body).map_err(text_of)?;
+        Engine::new(Settings::default()).check(&script).map_err(text_of)?;
+        let script = self.shared.scripts.lock().load(body).map_err(text_of)?;
+        Ok(String::from_utf8_lossy(script.sha()).into_owned())
+    }
+
+    fn script_exists(&self, digest: &[u8]) -> bool {
+        self.shared.scripts.lock().get(digest).is_some()
+    }
+
+    fn script_flush(&mut self) {
+        self.shared.scripts.lock().flush();
+    }
+
+    fn running_script(&self) -> Option<RunningScript> {
+        self.shared.script_turn.running(self.shared.clock.mono())
+    }
+
+    fn libraries(&self) -> Vec<LibraryInfo> {
+        libraries::describe(&self.current_libraries())
+    }
+
+    fn load_library(&self, code: &[u8], replaces: bool) -> Result<LibraryText, String> {
+        let current = self.current_libraries();
+        let loaded = libraries::load(&current, code, replaces, &self.shared.clock);
+        loaded.map(|library| (library.name().to_vec(), library.to_text())).map_err(text_of)
+    }
+
+    fn restore_libraries(&self, codes: &[Vec<u8>], policy: Restore) -> Result<Vec<LibraryText>, String> {
+        let current = self.current_libraries();
+        let restored = libraries::restore(&current, codes, policy, &self.shared.clock).map_err(text_of)?;
+        Ok(restored.iter().map(|library| (library.name().to_vec(), library.to_text())).collect())
+    }
+
+    fn script_kill(&mut self, is_function: bool) -> Result<(), String> {
+        self.shared.script_turn.kill(is_function).map_err(|refusal| refusal.text().to_owned())
+    }
+
+    fn slowlog(&self, count: usize) -> Vec<SlowlogEntry> {
+        self.shared.slowlog.lock().entries.iter().rev().take(count).cloned().collect()
+    }
+
+    fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
+        self.shared.hot_keys(count)
+    }
+
+    fn big_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
+        self.shared.big_keys(count)
+    }
+
+    fn big_prefixes(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
+        self.shared.big_prefixes(count)
+    }
+
+    fn slowlog_len(&self) -> usize {
+        self.shared.slowlog.lock().entries.len()
+    }
+
+    fn slowlog_reset(&mut self) {
+        self.shared.slowlog.lock().entries.clear();
+    }
+
+    fn latency_events(&self) -> Vec<LatencyEvent> {
+        self.shared.latency_events.lock().values().cloned().collect()
+    }
+
+    fn latency_reset(&mut self, event: Option<&[u8]>) -> usize {
+        let mut events = self.shared.latency_events.lock();
+        let before = events.len();
+        match event {
+            None => events.clear(),
+            Some(name) => events.retain(|event, _| event.as_bytes() != name),
+        }
+        before - events.len()
+    }
+
+    fn cluster_view(&self) -> ClusterView {
+        self.shared.cluster_view(self.figures().offset)
+    }
+
+    fn count_keys_in_slot(&self, slot: Slot) -> u64 {
+        let mut count = 0;
+        self.scan_slot(slot, &mut |_| {
+            count += 1;
+            true
+        });
+        count
+    }
+
+    fn keys_in_slot(&self, slot: Slot, count: usize) -> Vec<Vec<u8>> {
+        let mut keys = Vec::new();
+        self.scan_slot(slot, &mut |key| {
+            if keys.len() < count {
+                keys.push(key.to_vec());
+            }
+            keys.len() < count
+        });
+        keys
+    }
+
+    fn save(&mut self, wait: bool) -> Result<(), SaveError> {
+        let ended = if wait { self.answer_later() } else { None };
+        let is_late = ended.is_some();
+        self.shared.platform.save(ended)?;
+        self.is_late = is_late;
+        Ok(())
+    }
+
+    fn shutdown(&mut self, mode: ShutdownMode) {
+        let asker = self.answer_later();
+        self.is_late = asker.is_some();
+        self.shared.platform.shutdown(mode, asker);
+    }
+
+    fn abort_shutdown(&mut self) -> bool {
+        self.shared.platform.abort_shutdown()
+    }
+
+    fn purge_memory(&mut self) {
+        self.shared.platform.purge_memory();
+    }
+
+    fn memory_report(&self) -> Option<String> {
+        self.shared.platform.memory_report()
+    }
+
+    fn stand_still(&mut self, time: Duration) {
+        self.shared.platform.stand_still(time);
+    }
+}

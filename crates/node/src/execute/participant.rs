@@ -1,0 +1,369 @@
+//! A participant runs the operations of a step: each locks its keys and executes in the transaction's branches.
+//!
+//! An operation that has to wait has done nothing but take some of its locks, and is run again. The mutexes of partitions are held
+//! for one operation at a time.
+
+mod ending;
+
+use super::{Executor, Refusal, access};
+use crate::base::argv::WordIter;
+use crate::base::reply_to::Target;
+use crate::base::slab::Key;
+use crate::base::transaction_id::Mode;
+use crate::partition::State;
+use crate::partition::key_locks::{ALL_KEYS, Blocker, Denial, Requester};
+use crate::partition::locks::Held;
+use crate::transaction::message::{Action, Conflict, End, Header, Kind, Operation, Refused, Response};
+use crate::transaction::multi::token_from;
+use crate::transaction::operands::{self, Scratch};
+use crate::wire::frame::{Route, Scope};
+use commands::table::{Blocking, lookup};
+use commands::{Access, Args, Command, Gather, Run, WriteCtx, across};
+use protocol::Reply;
+use smallvec::SmallVec;
+use stdx::limits::COPIED_BYTES_MAX;
+use stdx::{PartitionId, Random, Wall, planted};
+
+/// Why a step has stopped before its end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Stop {
+    /// For a lock, or else for a lease, a newer map or the end of a hand-over.
+    Wait(Option<Blocker>),
+    Refused(Refused),
+}
+
+const UNAVAILABLE: Stop = Stop::Refused(Refused::Unavailable);
+
+/// A key, or all keys, of a partition.
+type Lock = (PartitionId, u64);
+
+/// A step, and how far it has come.
+pub(crate) struct Step {
+    pub(crate) header: Header,
+    pub(crate) routes: SmallVec<[Route; 1]>,
+    /// The worker and the link that it came over.
+    pub(crate) link: Option<(u16, Key)>,
+    /// Who asks, by member, as the queues of blocked clients know them; the last one stands for all further members.
+    pub(crate) clients: SmallVec<[Target; 1]>,
+    /// Bytes of its operations that have been run.
+    done_bytes: usize,
+    /// What it has read without locks, with the database.
+    unlocked: SmallVec<[(Lock, u8); 4]>,
+    /// The operation that runs is a write.
+    is_write: bool,
+    /// Its reply so far.
+    pub(crate) out: Vec<u8>,
+}
+
+impl Step {
+    pub(crate) fn new(
+        header: Header,
+        routes: SmallVec<[Route; 1]>,
+        link: Option<(u16, Key)>,
+        clients: SmallVec<[Target; 1]>,
+    ) -> Step {
+        Step {
+            header,
+            routes,
+            link,
+            clients,
+            done_bytes: 0,
+            unlocked: SmallVec::new(),
+            is_write: false,
+            out: Response::begin(),
+        }
+    }
+
+    fn is_unlocked(&self) -> bool {
+        self.header.kind == Kind::Step(End::Unlocked)
+    }
+
+    fn route(&self, partition: PartitionId) -> Option<Route> {
+        let at = self.routes.binary_search_by_key(&partition, |route| route.partition).ok()?;
+        Some(self.routes[at])
+    }
+}
+
+impl Executor<'_> {
+    /// Runs what is left of a step whose arguments behind the header are `body`. Gives the commits that its reply waits for.
+    pub(crate) fn step(&mut self, step: &mut Step, body: &[u8]) -> Result<u32, Stop> {
+        if self.cells.len() == 0 {
+            // This node has no map yet.
+            return Err(Stop::Wait(None));
+        }
+        let mut words = WordIter { bytes: body };
+        let participants = words.next().ok_or(UNAVAILABLE)?;
+        let (operations, target) = (words.bytes, self.target);
+        while let Some(rest) = operations.get(step.done_bytes..).filter(|rest| !rest.is_empty()) {
+            let mut words = WordIter { bytes: rest };
+            let (operation, arguments) = Operation::decode(&mut words).ok_or(UNAVAILABLE)?;
+            let start = step.out.len();
+            step.out.extend_from_slice(&[0; 4]);
+            let client = step.clients.get(usize::from(operation.member)).or(step.clients.last());
+            self.target = client.copied().unwrap_or(target);
+            self.counts_lookups = !operation.is_uncounted;
+            let ran = self.operation(step, operation, &arguments);
+            (self.target, self.counts_lookups) = (target, true);
+            if let Err(stop) = ran {
+                step.out.truncate(start);
+                return Err(stop);
+            }
+            let len =
+                u32::try_from(step.out.len() - start - 4).map_err(|_| Stop::Refused(Refused::TooLarge))?;
+            step.out[start..start + 4].copy_from_slice(&len.to_le_bytes());
+            step.done_bytes = operations.len() - words.bytes.len();
+        }
+        self.end_step(step, participants)
+    }
+
+    fn operation(&mut self, step: &mut Step, operation: Operation, arguments: &[&[u8]]) -> Result<(), Stop> {
+        (self.db, self.touch, self.origin) = (operation.db, operation.touch, None);
+        step.is_write = false;
+        self.scope = match operation.action {
+            Action::Attempt => Scope::Attempt,
+            Action::Reattempt => Scope::Reattempt,
+            Action::LastAttempt => Scope::LastAttempt,
+            _ => Scope::Keys,
+        };
+        let (first, rest) = arguments.split_first().ok_or(UNAVAILABLE)?;
+        let row = |name: &[u8]| lookup(name).expect("it is in the table");
+        let (command, words, copies) = match operation.action {
+            Action::Lock => {
+                let Conflict { partition, key } = Conflict::decode(first).ok_or(UNAVAILABLE)?;
+                return self.with_locks(step, &[(partition, key)], operation.mode, |_, _, _| {});
+            }
+            Action::Watch => return self.compare_watched(step, operation.mode, first, rest),
+            // Their key is where these rows have theirs.
+            Action::Fetch => (row(b"dump"), arguments, None),
+            Action::Apply => (row(b"restore"), arguments, None),
+            Action::RunWithCopies if !rest.is_empty() => (find(rest)?, rest, Some(*first)),
+            _ => (find(arguments)?, arguments, None),
+        };
+        let args = Args::new(words);
+        step.is_write = command.flags.has(commands::Flags::WRITE);
+        if command.run.is_everywhere() {
+            return self.run_everywhere(step, operation, command, args);
+        }
+        let run = run_of(operation.action, command).ok_or(UNAVAILABLE)?;
+        let (mut locks, mut foreign) = (SmallVec::<[Lock; 4]>::new(), Vec::new());
+        for key in command.key_positions(args).filter_map(|at| args.get(at)) {
+            let lock = self.lock_of(key);
+            if step.route(lock.0).is_some() { locks.push(lock) } else { foreign.push(lock.0) }
+        }
+        foreign.sort_unstable();
+        foreign.dedup();
+        if locks.is_empty() || (copies.is_none() && !foreign.is_empty()) {
+            return Err(UNAVAILABLE);
+        }
+        self.origin = across::origin(args).filter(|_| operation.action == Action::Apply);
+        let is_peek = operation.action == Action::Peek;
+        let mut is_sound = true;
+        self.with_locks(step, &locks, operation.mode, |executor, states, out| {
+            if let Some(copies) = copies {
+                let call = (command, &run, args, operation.version);
+                is_sound = executor.run_with_copies(call, (copies, &foreign), states, out).is_some();
+                return;
+            }
+            if let Run::Blocking(blocking) = run {
+                executor.note_consumer((command, blocking), args, states);
+                if executor.is_in_vain((command, blocking), args, states) {
+                    return;
+                }
+            }
+            if !is_peek || executor.may_take(command, args, states) {
+                executor.run_on((command, &run), states, &[], args, &mut Reply::new(out, operation.version));
+            }
+        })?;
+        if is_sound { Ok(()) } else { Err(UNAVAILABLE) }
+    }
+
+    fn lock_of(&self, key: &[u8]) -> Lock {
+        let (slot, hash) = stdx::key::slot_and_hash(self.shared.hash_seed(), key);
+        (PartitionId::of_slot(slot, self.cells.len()), hash)
+    }
+
+    fn compare_watched(
+        &mut self,
+        step: &mut Step,
+        mode: Mode,
+        token: &[u8],
+        rest: &[&[u8]],
+    ) -> Result<(), Stop> {
+        let (Some(token), [key]) = (token_from(token), rest) else { return Err(UNAVAILABLE) };
+        self.with_locks(step, &[self.lock_of(key)], mode, |executor, states, out| {
+            let is_intact = |(_, state): &Held<'_>| state.unchanged(executor.db, key, &token, executor.wall);
+            if states.iter().all(is_intact) || planted("skip-the-watch") {
+                out.push(1);
+            }
+        })
+    }
+
+    fn run_with_copies(
+        &mut self,
+        (command, run, args, version): (&Command, &Run, Args<'_>, protocol::Version),
+        (copies, foreign): (&[u8], &[PartitionId]),
+        states: &mut [Held<'_>],
+        out: &mut Vec<u8>,
+    ) -> Option<()> {
+        let place = (self.cells.len(), self.shared.hash_seed(), self.wall);
+        let mut scratches = Scratch::filled(foreign.iter().copied(), copies, place)?;
+        let own = states.iter_mut().map(|(id, state)| access(*id, state, true));
+        let mut all: Vec<Access<'_>> = own.chain(scratches.iter_mut().map(Scratch::access)).collect();
+        all.sort_by_key(|access| access.id);
+        self.run((command, run), &mut all, &[], args, &mut Reply::new(out, version));
+        operands::append_effects(&scratches, out);
+        Some(())
+    }
+
+    /// Runs a command over all keys, in every partition of the step.
+    fn run_everywhere(
+        &mut self,
+        step: &mut Step,
+        operation: Operation,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Result<(), Stop> {
+        let locks: Vec<Lock> = step.routes.iter().map(|route| (route.partition, ALL_KEYS)).collect();
+        let Run::Partitions { local, merge, .. } = command.run else {
+            return self.with_locks(step, &locks, operation.mode, |executor, states, out| {
+                let reply = &mut Reply::new(out, operation.version);
+                executor.run_on((command, &command.run), states, &[], args, reply);
+            });
+        };
+        // All locks first. Then one mutex at a time: KEYS takes long, and the control plane needs them too.
+        self.with_locks(step, &locks, operation.mode, |_, _, _| {})?;
+        let mut gather = Gather::new(Random::system());
+        for lock in locks {
+            let ran = self.with_locks(step, &[lock], operation.mode, |executor, states, _| {
+                let (db, wall, count) = (executor.db, executor.wall, executor.cells.len());
+                for (id, state) in states {
+                    local(
+                        &mut WriteCtx::new(db, wall, count, &mut [access(*id, state, true)]),
+                        args,
+                        &mut gather,
+                    );
+                }
+            });
+            // A part of it is done, so it cannot be run again.
+            ran.map_err(|stop| if matches!(stop, Stop::Wait(_)) { UNAVAILABLE } else { stop })?;
+        }
+        gather.finish(merge, &mut Reply::new(&mut step.out, operation.version));
+        Ok(())
+    }
+
+    /// Takes locks, then runs `body` in the branches of their partitions.
+    fn with_locks(
+        &mut self,
+        step: &mut Step,
+        locks: &[Lock],
+        mode: Mode,
+        body: impl FnOnce(&mut Self, &mut [Held<'_>], &mut Vec<u8>),
+    ) -> Result<(), Stop> {
+        let routes: Option<SmallVec<[Route; 2]>> = locks.iter().map(|(id, _)| step.route(*id)).collect();
+        let mut routes = routes.ok_or(UNAVAILABLE)?;
+        routes.sort_unstable_by_key(|route| route.partition);
+        routes.dedup();
+        let mut locked = self.lock(&routes).map_err(|_| Stop::Wait(None))?;
+        let mut states = locked.states(&routes);
+        self.admit_step(&step.header, &routes, &states)?;
+        if step.is_write && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now)) {
+            // An older coordinator would not understand, and starts again.
+            return Err(if self.shared.has_flow_control() || step.link.is_none() {
+                Stop::Refused(Refused::NoReplicas)
+            } else {
+                UNAVAILABLE
+            });
+        }
+        for lock in locks {
+            let at =
+                routes.binary_search_by_key(&lock.0, |route| route.partition).map_err(|_| UNAVAILABLE)?;
+            self.take_lock(step, states[at].1, *lock, mode)?;
+        }
+        if step.is_unlocked() {
+            body(self, &mut states, &mut step.out);
+            self.shared.note_events(self.events);
+            return Ok(());
+        }
+        let (id, wall, encodes) = (step.header.id, self.wall, std::mem::replace(&mut self.encodes, true));
+        self.wall = states.iter_mut().filter_map(|(_, state)| state.enter_branch(id)).min().unwrap_or(wall);
+        body(self, &mut states, &mut step.out);
+        (self.wall, self.encodes) = (wall, encodes);
+        states.iter_mut().for_each(|(_, state)| state.leave_branch(id));
+        // Those of copies are made by the primaries that apply their effects.
+        for event in self.events.drain(..) {
+            let partition = PartitionId::of_key(&event.key, self.cells.len());
+            let state = states.iter_mut().find(|(other, _)| *other == partition);
+            if let Some(branch) = state.and_then(|(_, state)| state.branches.get_mut(id)) {
+                branch.events.push(event);
+            }
+        }
+        let is_too_large = |(_, state): &mut Held<'_>| {
+            state.is_logged()
+                && state.branches.get_mut(id).is_some_and(|it| it.effects_len() > COPIED_BYTES_MAX)
+        };
+        if states.iter_mut().any(is_too_large) { Err(Stop::Refused(Refused::TooLarge)) } else { Ok(()) }
+    }
+
+    fn take_lock(&mut self, step: &mut Step, state: &mut State, lock: Lock, mode: Mode) -> Result<(), Stop> {
+        let (Header { id, age_us, holds_locks, elapsed, .. }, worker) = (step.header, self.target.worker);
+        if step.is_unlocked() {
+            step.unlocked.push((lock, self.db));
+            let checked = state.branches.locks.check(lock.1, Mode::Shared, worker, self.now);
+            return match checked {
+                Err(_) if !planted("read-through-locks") => Err(Stop::Refused(Refused::NeedsLocks)),
+                _ => Ok(()),
+            };
+        }
+        let requester = Requester { age: (age_us, id), holds_locks, is_long: step.header.is_long() };
+        match state.branches.locks.acquire((lock.1, mode), requester, (worker, self.now)) {
+            Ok(()) => {
+                step.header.holds_locks = true;
+                let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+                state.open_branch(id, step.link, self.now, Wall(self.wall.0.saturating_sub(elapsed_ms)));
+                self.shared.note_transactions(lock.0);
+                Ok(())
+            }
+            Err(Denial::Wait(blocker)) => Err(Stop::Wait(Some(blocker))),
+            Err(Denial::Restart) => {
+                Err(Stop::Refused(Refused::Conflict(Conflict { partition: lock.0, key: lock.1 })))
+            }
+        }
+    }
+
+    /// Whether a transaction may work in these partitions now. One that has a branch may go on while the partition is drained for
+    /// a hand-over; others make way unless they have much to lose.
+    fn admit_step(&self, header: &Header, routes: &[Route], states: &[Held<'_>]) -> Result<(), Stop> {
+        match self.is_primary(routes, states) {
+            Ok(()) => {}
+            Err(Refusal::Behind) => return Err(Stop::Wait(None)),
+            Err(_) => return Err(UNAVAILABLE),
+        }
+        for (_, state) in states.iter().filter(|(_, state)| !state.branches.has(header.id)) {
+            if state.branches.is_fenced(header.id) || (state.is_handing_over && !header.is_long()) {
+                return Err(UNAVAILABLE);
+            }
+            if state.is_handing_over {
+                return Err(Stop::Wait(None));
+            }
+        }
+        if self.shared.may_serve(self.now) { Ok(()) } else { Err(Stop::Wait(None)) }
+    }
+}
+
+fn find(words: &[&[u8]]) -> Result<&'static Command, Stop> {
+    commands::find(Args::new(words)).map_err(|_| UNAVAILABLE)
+}
+
+/// What runs for an action; `None` if the command is not one for it.
+fn run_of(action: Action, command: &Command) -> Option<Run> {
+    match (action, command.run) {
+        (Action::Fetch, _) => Some(Run::Read(across::fetch)),
+        (Action::Apply, _) => Some(Run::Write(across::apply)),
+        (Action::Try, Run::Blocking(blocking)) => Some(blocking.attempt),
+        (Action::Beforehand, Run::Blocking(Blocking { beforehand, .. })) => {
+            Some(Run::Read((*beforehand)?.find))
+        }
+        (_, run @ (Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_))) => Some(run),
+        _ => None,
+    }
+}

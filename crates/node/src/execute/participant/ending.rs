@@ -1,0 +1,250 @@
+//! How a participant ends branches: prepare, commit, abort, and its part in recovery.
+//!
+//! Prepare records and votes always wait for the in-sync replicas, whatever `acks` says: other partitions commit on their word.
+
+use super::{Step, Stop, UNAVAILABLE};
+use crate::base::transaction_id::TransactionId;
+use crate::execute::{Executed, Executor};
+use crate::partition::State;
+use crate::partition::branch::{Vote, Votes};
+use crate::partition::key_locks::ALL_KEYS;
+use crate::partition::locks::Held;
+use crate::transaction::message::{End, Kind, Response, decode_partitions};
+use crate::wire::frame::Route;
+use std::time::Duration;
+use stdx::{PartitionId, planted};
+
+impl Executor<'_> {
+    /// What follows the operations of a step. Gives the commits that its reply waits for.
+    pub(super) fn end_step(&mut self, step: &mut Step, participants: &[u8]) -> Result<u32, Stop> {
+        let (Kind::Step(end), id) = (step.header.kind, step.header.id) else { return Err(UNAVAILABLE) };
+        if end == End::Continue {
+            return Ok(0);
+        }
+        // The operations may have taken long.
+        self.now = self.shared.clock.mono();
+        let mut locked = self.lock(&step.routes).map_err(|_| Stop::Wait(None))?;
+        let mut states = locked.states(&step.routes);
+        self.validate(step, &states)?;
+        let is_committed = end == End::Decide && !self.needs_prepare(id, &mut states);
+        let mut unchanged_for = Duration::MAX;
+        let executed = match end {
+            End::Unlocked => self.check_unchanged(step, &mut states, &mut unchanged_for),
+            End::Prepare | End::Decide if !is_committed => {
+                self.prepare(step, &decode_partitions(participants), &mut states)
+            }
+            _ => self.commit_branches(id, &mut states),
+        };
+        drop(states);
+        let executed = self.finish(locked, executed);
+        Response::complete(&mut step.out, is_committed, unchanged_for);
+        if executed.lease_lost {
+            // What was read may be overwritten elsewhere by now, and what was written may or may not survive.
+            step.out.clear();
+        }
+        Ok(executed.gates)
+    }
+
+    /// Whether a transaction still holds all the locks that it was given here.
+    fn validate(&self, step: &Step, states: &[Held<'_>]) -> Result<(), Stop> {
+        self.admit_step(&step.header, &step.routes, states)?;
+        let has_branches = states.iter().all(|(_, state)| state.branches.has(step.header.id));
+        if step.is_unlocked() || has_branches { Ok(()) } else { Err(UNAVAILABLE) }
+    }
+
+    /// Whether the changes of a transaction could be torn apart by a failure, if each partition logged them now.
+    fn needs_prepare(&self, id: TransactionId, states: &mut [Held<'_>]) -> bool {
+        let (mut written, mut is_kept) = (0, false);
+        for (_, state) in states {
+            if state.branches.get_mut(id).is_some_and(|branch| branch.effects_len() > 0) {
+                written += 1;
+                is_kept |= state.is_kept();
+            }
+        }
+        written > 1 && is_kept && self.shared.has_transactions() && !planted("commit-without-prepare")
+    }
+
+    fn check_unchanged(
+        &mut self,
+        step: &Step,
+        states: &mut [Held<'_>],
+        unchanged_for: &mut Duration,
+    ) -> Executed {
+        // Under the mutexes, so that it is later than every change.
+        let now = self.shared.clock.mono();
+        let mut counters = vec![0; states.len()];
+        for ((partition, key), db) in step.unlocked.iter().copied() {
+            let Ok(at) = states.binary_search_by_key(&partition, |(id, _)| *id) else { continue };
+            let state = &mut *states[at].1;
+            *unchanged_for = state.change_times.unchanged_for(key, now).min(*unchanged_for);
+            let counter =
+                if key == ALL_KEYS { state.dirty_counter_of_all(db) } else { state.dirty_counter(db, key) };
+            counters[at] = counter.max(counters[at]);
+        }
+        let seen = |id, _: &State| {
+            step.routes.binary_search_by_key(&id, |route| route.partition).map_or(0, |at| counters[at])
+        };
+        self.close(states, seen)
+    }
+
+    fn prepare(&mut self, step: &Step, participants: &[PartitionId], states: &mut [Held<'_>]) -> Executed {
+        let (id, mut executed) = (step.header.id, Executed::default());
+        for (partition, state) in states {
+            state.prepare(id, participants, self.now);
+            state.branches.locks.prepared(id, step.header.has_all_locks);
+            self.queue_pump(*partition, state);
+            if !planted("acknowledge-an-unconfirmed-prepare") {
+                executed.gates += self.gate_last(state);
+            }
+            if planted("release-before-commit") {
+                self.unlock(id, *partition, state);
+            }
+        }
+        executed
+    }
+
+    /// Commits the branches that a transaction has among these partitions, and unlocks its keys.
+    fn commit_branches(&mut self, id: TransactionId, states: &mut [Held<'_>]) -> Executed {
+        for (partition, state) in states.iter_mut() {
+            self.events.append(&mut state.commit(id, self.now));
+            self.unlock(id, *partition, state);
+            if state.touched.is_empty() {
+                self.log_records(*partition, state);
+            }
+        }
+        // It may have read anything.
+        self.close(states, |_, state| state.last().counter)
+    }
+
+    /// Commits what is prepared in these partitions. Gives the commits after which that holds in all of them, if it will.
+    pub(crate) fn commit(&mut self, id: TransactionId, routes: &[Route]) -> Option<u32> {
+        let (mut gates, mut is_whole) = (0, true);
+        // With `acks primary`, WAIT counts the replicas that do not lag.
+        self.defers_replication = self.shared.config.wait_for_in_sync;
+        for route in routes {
+            let is_done = self.at_primary(*route, |executor, partition, state| {
+                let mut states = [(partition, state)];
+                let is_prepared = states[0].1.branches.get_mut(id).is_some_and(|branch| branch.is_prepared);
+                let mut executed = Executed::default();
+                if is_prepared {
+                    executed = executor.commit_branches(id, &mut states);
+                    states[0].1.trust_last_record();
+                    states[0].1.change_times.stamp(|| executor.shared.clock.mono());
+                }
+                if executed.gates == 0 {
+                    executed.gates = executor.gate_last(states[0].1);
+                }
+                gates += executed.gates;
+                executed
+            });
+            is_whole &= is_done;
+        }
+        is_whole.then_some(gates)
+    }
+
+    /// Undoes a transaction in these partitions. With `fences` its coordinator may not know, and only what is not prepared goes.
+    pub(crate) fn abort(&mut self, id: TransactionId, routes: &[Route], fences: bool) {
+        for route in routes {
+            self.at_primary(*route, |executor, partition, state| {
+                let is_prepared = state.branches.get_mut(id).is_some_and(|branch| branch.is_prepared);
+                match (fences, is_prepared) {
+                    (true, true) if !planted("abort-a-prepare-alone") => return Executed::default(),
+                    (true, _) => state.abort_and_fence(id, executor.now),
+                    (false, _) => state.abort(id, executor.now),
+                }
+                executor.after_abort(id, partition, state)
+            });
+        }
+    }
+
+    /// The coordinator is still at work, or has given up.
+    pub(crate) fn hear(&mut self, id: TransactionId, routes: &[Route], is_at_work: bool) {
+        for route in routes {
+            self.at_primary(*route, |executor, _, state| {
+                if let Some(branch) = state.branches.get_mut(id) {
+                    branch.heard_at = is_at_work.then_some(executor.now);
+                }
+                Executed::default()
+            });
+        }
+    }
+
+    /// What these partitions know of a transaction, with the commits after which that holds.
+    pub(crate) fn vote(&mut self, id: TransactionId, routes: &[Route]) -> Option<(Votes, u32)> {
+        let mut locked = self.lock(routes).ok()?;
+        let mut states = locked.states(routes);
+        self.is_primary(routes, &states).ok()?;
+        // A partition that has been drained for its hand-over logs nothing more.
+        let is_drained = |(_, state): &Held<'_>| state.is_handing_over && state.branches.open.is_empty();
+        if !self.shared.may_serve(self.now) || states.iter().any(is_drained) {
+            return None;
+        }
+        let (mut votes, mut total) = (Votes::default(), Executed::default());
+        for (partition, state) in &mut states {
+            let vote = state.vote(id, self.now);
+            if vote == Vote::Absent {
+                total.garbage.extend(self.after_abort(id, *partition, state).garbage);
+            }
+            votes.add(vote);
+            total.gates += self.gate_last(state);
+        }
+        drop(states);
+        let total = self.finish(locked, total);
+        (!total.lease_lost).then_some((votes, total.gates))
+    }
+
+    /// Removes outcome records of a partition.
+    pub(crate) fn forget(&mut self, route: Route, ids: impl Iterator<Item = TransactionId>) {
+        self.defers_replication = self.shared.config.wait_for_in_sync;
+        self.at_primary(route, |executor, partition, state| {
+            if !state.is_handing_over {
+                ids.for_each(|id| state.forget(id));
+                executor.log_records(partition, state);
+            }
+            Executed::default()
+        });
+    }
+
+    fn after_abort(&mut self, id: TransactionId, partition: PartitionId, state: &mut State) -> Executed {
+        self.unlock(id, partition, state);
+        self.queue_pump(partition, state);
+        state.count_data();
+        let mut executed = Executed::default();
+        executed.garbage.extend(Some(state.store.take_garbage()).filter(|garbage| !garbage.is_empty()));
+        executed
+    }
+
+    /// Runs `body` if this node is the primary that the route means.
+    fn at_primary(
+        &mut self,
+        route: Route,
+        body: impl FnOnce(&mut Self, PartitionId, &mut State) -> Executed,
+    ) -> bool {
+        let Some(cell) = self.cells.get(route.partition) else { return false };
+        let mut state = cell.state.lock();
+        if state.reign != route.reign || state.primary().is_none() {
+            return false;
+        }
+        let executed = body(self, route.partition, &mut state);
+        drop(state);
+        executed.garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
+        true
+    }
+
+    /// Logs records of transactions that come without a change of keys.
+    fn log_records(&mut self, partition: PartitionId, state: &mut State) {
+        if !state.record.is_empty() {
+            state.log(self.now);
+            self.queue_pump(partition, state);
+        }
+    }
+
+    /// Has the reply wait for all that a partition has logged; 1 if that is not confirmed yet.
+    fn gate_last(&mut self, state: &mut State) -> u32 {
+        u32::from(state.wait_for(state.last().counter, self.target, true))
+    }
+
+    fn unlock(&mut self, id: TransactionId, partition: PartitionId, state: &mut State) {
+        state.branches.locks.release(id, |worker| self.unlocked.push((worker, partition)));
+    }
+}

@@ -1,0 +1,276 @@
+//! Scripts and functions on this node.
+//!
+//! A script is first tried as one step, whose effects are one record. It begins with the partitions of the keys that it declares and takes
+//! others of this node as it comes to need them, which is safe because one such script runs on a node at a time. If it needs a key of
+//! another node, meets a lock, writes to several partitions that have replicas or a log, or runs for more than [`INLINE_MAX`], it is undone
+//! and starts again as a transaction ([`Suspended`]). Either way every command that it calls has the events of any other.
+
+mod fiber;
+mod host;
+mod reached;
+mod rules;
+mod suspended;
+
+pub(crate) use self::fiber::Step;
+pub(crate) use self::reached::Reached;
+pub(crate) use self::rules::Rules;
+pub(crate) use self::suspended::{Called, Interpreters, Question, Suspended, Verdict};
+
+use self::host::ScriptHost;
+use super::{Executed, Executor, Refusal};
+use crate::base::script_caller::Caller;
+use crate::partition::State;
+use crate::shared::Shared;
+use crate::shared::script_cache::DIGEST_CHARS;
+use crate::wire::frame::Route;
+use ::scripting::{Engine, Flags, Host, Libraries, Library, Refusal as Refused, Script, Settings};
+use commands::table::Scripted;
+use commands::{Args, Command, Run, scripting};
+use parking_lot::MutexGuard;
+use protocol::Reply;
+use std::sync::Arc;
+
+/// Longest that a script runs as one step, with its thread and its partitions for itself.
+pub(crate) const INLINE_MAX: std::time::Duration = std::time::Duration::from_millis(10);
+/// For so many microseconds TIME stands still in a script.
+const TIME_FROZEN_US: u64 = 100_000;
+
+/// What runs scripts and functions on one thread.
+pub(crate) struct Runner {
+    engine: Engine,
+    /// Those that the engine's functions were last compared with.
+    libraries: Arc<Libraries>,
+}
+
+impl Runner {
+    pub(crate) fn new() -> Runner {
+        Runner { engine: Engine::new(Settings::default()), libraries: Arc::default() }
+    }
+
+    /// Runs a script, or a function of these libraries, and answers.
+    pub(crate) fn run(
+        &mut self,
+        Prepared { code, keys, arguments, .. }: &Prepared<'_>,
+        libraries: Arc<Libraries>,
+        host: &mut dyn Host,
+        reply: &mut Reply<'_>,
+    ) {
+        let outcome = match code {
+            Code::Script(script) => self.engine.eval(script, keys, arguments, host),
+            Code::Function(library, at) => {
+                // Those that are there no longer are forgotten.
+                if !Arc::ptr_eq(&libraries, &self.libraries) {
+                    self.engine.keep_functions(&libraries);
+                    self.libraries = libraries;
+                }
+                self.engine.call(library, &library.functions()[*at].name, keys, arguments, host)
+            }
+        };
+        match outcome {
+            Ok(value) => value.encode(reply),
+            Err(error) => reply.error(&String::from_utf8_lossy(error.text())),
+        }
+    }
+}
+
+/// What TIME answers in a script that began at `began_us`. As in Redis it stands still at first, and goes on in a script that takes long.
+pub(crate) fn time_us(began_us: u64, clock: &stdx::Clock) -> u64 {
+    let now_us = clock.wall_us();
+    if now_us.abs_diff(began_us) < TIME_FROZEN_US { began_us } else { now_us }
+}
+
+/// A command that runs a script.
+pub(crate) struct ScriptCall<'w> {
+    pub(crate) command: &'static Command,
+    /// Its own words.
+    pub(crate) words: &'w [&'w [u8]],
+    /// For whom it runs, unless that user may do everything.
+    pub(crate) caller: Option<&'w Caller>,
+    /// There is no room for more data.
+    pub(crate) is_full: bool,
+}
+
+/// What a run has led to, apart from its reply.
+#[derive(Default)]
+pub(crate) struct Ran {
+    /// It needs a transaction, and has to be undone.
+    pub(crate) is_given_up: bool,
+    /// The databases that it has used, as bits.
+    databases: u32,
+}
+
+impl Ran {
+    /// The databases that it has used.
+    pub(crate) fn databases(&self) -> impl Iterator<Item = u8> + use<> {
+        let bits = self.databases;
+        (0..stdx::limits::DATABASES).filter(move |db| bits & 1 << db != 0)
+    }
+}
+
+/// What runs.
+pub(crate) enum Code {
+    Script(Script),
+    /// The place of the function among those of its library.
+    Function(Arc<Library>, usize),
+}
+
+impl Code {
+    /// What it declares about itself; `None` for a script that says nothing, which is judged by its commands alone.
+    fn flags(&self) -> Option<Flags> {
+        match self {
+            Code::Script(script) => script.flags(),
+            Code::Function(library, at) => Some(library.functions()[*at].flags),
+        }
+    }
+
+    pub(crate) fn is_function(&self) -> bool {
+        matches!(self, Code::Function(..))
+    }
+
+    /// It says of itself that it writes, and so is refused as a whole while there is no room.
+    pub(crate) fn declares_writes(&self) -> bool {
+        self.flags().is_some_and(|flags| !flags.contains(Flags::NO_WRITES))
+    }
+
+    /// It runs although there is no room for more data, and may add some.
+    pub(crate) fn allows_full(&self) -> bool {
+        self.flags().is_some_and(|flags| flags.contains(Flags::ALLOW_OOM))
+    }
+
+    /// The digest, or the name of the function.
+    pub(crate) fn name(&self) -> &[u8] {
+        match self {
+            Code::Script(script) => script.sha(),
+            Code::Function(library, at) => &library.functions()[*at].name,
+        }
+    }
+}
+
+/// A script or a function that may run now.
+pub(crate) struct Prepared<'a> {
+    pub(crate) code: Code,
+    pub(crate) keys: &'a [&'a [u8]],
+    pub(crate) arguments: &'a [&'a [u8]],
+    /// It must not write.
+    pub(crate) is_read_only: bool,
+}
+
+impl<'a> Executor<'a> {
+    /// Runs a script that begins with these partitions.
+    pub(crate) fn script(
+        &mut self,
+        call: &ScriptCall<'_>,
+        routes: &[Route],
+        reply: &mut Reply<'_>,
+    ) -> Result<Executed, Refusal> {
+        let _turn = self.wait_for_turn();
+        let mut reached = self.hold(routes, true)?;
+        let before = reply.len();
+        let ran = self.run_script(call, &mut reached, reply);
+        self.keep_or_undo(&mut reached, !ran.is_given_up).inspect_err(|_| reply.truncate(before))?;
+        // It may have read anything.
+        let seen =
+            |_, state: &State| ran.databases().map(|db| state.dirty_counter_of_all(db)).max().unwrap_or(0);
+        let executed = self.close(&mut reached.all(), seen);
+        Ok(self.finish(reached.locked, executed))
+    }
+
+    /// Waits until no other script runs on this node. No partition must be held.
+    pub(crate) fn wait_for_turn(&mut self) -> MutexGuard<'a, ()> {
+        let shared: &'a Shared = self.shared;
+        shared.script_turn.try_begin().unwrap_or_else(|| {
+            let turn = shared.script_turn.wait();
+            // That may have been long.
+            (self.now, self.wall) = (shared.clock.mono(), shared.clock.wall());
+            turn
+        })
+    }
+
+    /// Runs a script as one step, and answers. The node's turn must have been waited for.
+    pub(crate) fn run_script(
+        &mut self,
+        call: &ScriptCall<'_>,
+        reached: &mut Reached<'a>,
+        reply: &mut Reply<'_>,
+    ) -> Ran {
+        let Run::Script(scripted) = call.command.run else { return Ran::default() };
+        let (db, shared) = (self.db, self.shared);
+        let libraries = shared.libraries.current();
+        let prepared = match prepare(shared, &libraries, scripted, Args::new(call.words), call.is_full) {
+            Ok(prepared) => prepared,
+            Err(text) => {
+                reply.error(&text);
+                return Ran::default();
+            }
+        };
+        let mut runner = self.engine.take().unwrap_or_else(|| Box::new(Runner::new()));
+        let mut host =
+            ScriptHost::new(self, reached, Rules::new(&prepared, call.caller.cloned(), call.is_full));
+        runner.run(&prepared, libraries, &mut host, reply);
+        let ran = host.ran;
+        *self.engine = Some(runner);
+        self.db = db;
+        ran
+    }
+}
+
+/// What is to run, with its keys and arguments, unless it may not run now.
+pub(crate) fn prepare<'w>(
+    shared: &Shared,
+    libraries: &Libraries,
+    scripted: Scripted,
+    args: Args<'w>,
+    is_full: bool,
+) -> Result<Prepared<'w>, String> {
+    // What cannot be a digest is known before the keys are counted.
+    if scripted.is_by_digest() && args.at(1).len() != DIGEST_CHARS {
+        return Err(Refused::NoScript.text().to_owned());
+    }
+    let function = if scripted.is_function() { Some(function_of(libraries, args.at(1))?) } else { None };
+    let (keys, arguments) =
+        scripting::keys_and_arguments(scripted, args).map_err(|error| error.to_string())?;
+    let code = match function {
+        Some(function) => function,
+        None => Code::Script(script_of(shared, scripted, args.at(1))?),
+    };
+    let flags = code.flags();
+    if let Some(refused) = flags.and_then(|flags| refusal(shared, scripted, flags, is_full)) {
+        return Err(refused.text().to_owned());
+    }
+    let is_read_only = scripted.is_read_only() || flags.is_some_and(|flags| flags.contains(Flags::NO_WRITES));
+    Ok(Prepared { code, keys, arguments, is_read_only })
+}
+
+fn function_of(libraries: &Libraries, name: &[u8]) -> Result<Code, String> {
+    let found = libraries.function(name).and_then(|(library, function)| {
+        let at = library.functions().iter().position(|known| std::ptr::eq(known, function))?;
+        Some(Code::Function(Arc::clone(library), at))
+    });
+    found.ok_or_else(|| Refused::NoFunction.text().to_owned())
+}
+
+fn script_of(shared: &Shared, scripted: Scripted, word: &[u8]) -> Result<Script, String> {
+    if scripted.is_by_digest() {
+        let found = shared.scripts.lock().get(word).cloned();
+        return found.ok_or_else(|| Refused::NoScript.text().to_owned());
+    }
+    if let Some(script) = shared.scripts.lock().find(word) {
+        return Ok(script.clone());
+    }
+    Script::new(word).map_err(|error| String::from_utf8_lossy(error.text()).into_owned())
+}
+
+/// Why code that declares these flags may not run now (`scriptPrepareForRun` of Redis). Whoever runs commands is never stale,
+/// and keys of several slots are no matter where one node has them.
+fn refusal(shared: &Shared, scripted: Scripted, flags: Flags, is_full: bool) -> Option<Refused> {
+    let writes = !flags.contains(Flags::NO_WRITES);
+    if flags.contains(Flags::NO_CLUSTER) && shared.map().members.len() > 1 {
+        Some(Refused::NoCluster)
+    } else if writes && scripted.is_read_only() {
+        Some(Refused::WritesByReadOnlyCommand)
+    } else if writes && !flags.contains(Flags::ALLOW_OOM) && is_full {
+        Some(Refused::OutOfMemory)
+    } else {
+        None
+    }
+}

@@ -1,0 +1,170 @@
+//! What a script that runs as one step asks of its node: commands above all.
+//!
+//! It is given up as soon as it needs more than one step can give: a key of another node, one that a transaction has locked, or
+//! more time. Whoever runs it then undoes it, and makes it a transaction.
+
+use super::{INLINE_MAX, Ran, Reached, Rules};
+use crate::base::transaction_id::Mode;
+use crate::execute::Executor;
+use crate::execute::host::NodeHost;
+use crate::shared::routing::Routing;
+use commands::acl::check_command;
+use commands::generic::sort;
+use commands::server::monitor;
+use commands::{Args, Command, Flags};
+use protocol::Reply;
+use scripting::{Host, Level, Tick};
+use smallvec::SmallVec;
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::time::Duration;
+use stdx::{Mono, PartitionId};
+
+/// So much time may go by between two looks at the clock.
+const TICK_TIME: Duration = Duration::from_millis(1);
+/// The error of every call once the script is given up; no client sees what comes of it.
+const GIVEN_UP: &str = "ERR the script starts again as a transaction";
+
+/// One run.
+pub(super) struct ScriptHost<'h, 'a> {
+    executor: &'h mut Executor<'a>,
+    reached: &'h mut Reached<'a>,
+    rules: Rules,
+    started: Mono,
+    ticked_at: Mono,
+    /// What TIME answers, once it was asked.
+    time_us: Option<u64>,
+    pub(super) ran: Ran,
+    /// Made when it first needs a partition that it has not.
+    routing: Option<Arc<Routing>>,
+}
+
+impl Host for ScriptHost<'_, '_> {
+    fn call(&mut self, words: &[&[u8]], reply: &mut Reply<'_>) {
+        let before = reply.len();
+        if let Err(refused) = self.run(Args::new(words), reply) {
+            reply.truncate(before);
+            reply.error(&refused);
+        }
+    }
+
+    fn acl_check(&mut self, words: &[&[u8]]) -> Option<bool> {
+        let args = Args::new(words);
+        let command = commands::find(args).ok()?;
+        Some(
+            self.rules
+                .caller
+                .as_ref()
+                .is_none_or(|caller| check_command(&caller.user, command, args).is_ok()),
+        )
+    }
+
+    fn log(&mut self, level: Level, text: &[u8]) {
+        crate::shared::script_cache::log(level, text);
+    }
+
+    fn tick(&mut self) -> Tick {
+        self.ticked_at = self.executor.shared.clock.mono();
+        self.ran.is_given_up |= self.ticked_at.since(self.started) > INLINE_MAX;
+        if self.ran.is_given_up { Tick::Kill } else { Tick::Continue }
+    }
+
+    fn is_slow(&mut self) -> bool {
+        self.executor.shared.clock.mono().since(self.ticked_at) > TICK_TIME
+    }
+}
+
+impl<'h, 'a> ScriptHost<'h, 'a> {
+    pub(super) fn new(
+        executor: &'h mut Executor<'a>,
+        reached: &'h mut Reached<'a>,
+        rules: Rules,
+    ) -> ScriptHost<'h, 'a> {
+        let (ran, now) = (Ran { is_given_up: false, databases: 1 << executor.db }, executor.now);
+        ScriptHost {
+            executor,
+            reached,
+            rules,
+            started: now,
+            ticked_at: now,
+            time_us: None,
+            ran,
+            routing: None,
+        }
+    }
+
+    /// Runs a command of the script; the error is the whole reply.
+    fn run(&mut self, args: Args<'_>, reply: &mut Reply<'_>) -> Result<(), String> {
+        if self.ran.is_given_up {
+            return Err(GIVEN_UP.to_owned());
+        }
+        let command = self.rules.find(args, self.executor.refused)?;
+        let (started, before) = (self.executor.shared.clock.mono(), reply.len());
+        if !command.run.is_keyed() {
+            self.ask_node(command, args, reply);
+        } else if self.run_on_keys(command, args, reply).is_none() {
+            self.ran.is_given_up = true;
+            return Err(GIVEN_UP.to_owned());
+        }
+        self.executor.count(command, started, &reply.buffer()[before..]);
+        let Executor { shared, wall, db, .. } = *self.executor;
+        shared.show_command(wall, db, monitor::SCRIPT, (command, args));
+        Ok(())
+    }
+
+    /// `None` if it needs a transaction.
+    fn run_on_keys(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Option<()> {
+        let count = self.executor.cells.len();
+        let keys = command.key_positions(args).filter_map(|at| args.get(at));
+        let mut ids: SmallVec<[PartitionId; 2]> = keys.map(|key| PartitionId::of_key(key, count)).collect();
+        // The keys of SORT follow from what is there, and may be anywhere.
+        if command.run.is_everywhere() || (command.derives_keys() && sort::derives_keys(args)) {
+            ids = (0..count).map(PartitionId).collect();
+        } else if ids.is_empty() {
+            // Any will do for a command without keys.
+            let routing = self.routing();
+            ids.push((0..count).map(PartitionId).find(|id| routing.own_reign(*id).is_some())?);
+        }
+        ids.iter().try_for_each(|id| self.reach(*id))?;
+        let mut states = self.reached.some(&ids);
+        if self.executor.refuses_write(&states, command) {
+            reply.error(crate::partition::min_replicas::NO_REPLICAS);
+            return Some(());
+        }
+        self.executor.check_locks(&mut states, (command, args), Mode::of(command)).ok()?;
+        self.rules.has_written |= command.flags.has(Flags::WRITE);
+        self.executor.run_on((command, &command.run), &mut states, &[], args, reply);
+        Some(())
+    }
+
+    fn routing(&mut self) -> &Routing {
+        let shared = self.executor.shared;
+        self.routing.get_or_insert_with(|| shared.routing())
+    }
+
+    /// Takes a partition unless it has that already.
+    fn reach(&mut self, id: PartitionId) -> Option<()> {
+        if self.reached.has(id) {
+            return Some(());
+        }
+        let routing = self.routing();
+        let route = routing.own_reign(id).map(|_| routing.route(id))?;
+        self.executor.reach(self.reached, route).ok()
+    }
+
+    fn ask_node(&mut self, command: &Command, args: Args<'_>, reply: &mut Reply<'_>) {
+        let Executor { shared, target, outgoing, published, db, .. } = &mut *self.executor;
+        let mut host = NodeHost {
+            script_time_us: Some(*self.time_us.get_or_insert_with(|| shared.clock.wall_us())),
+            held: Some(RefCell::new(&mut self.reached.locked)),
+            ..NodeHost::new(shared, target.worker, outgoing, shared.clock.mono())
+        };
+        self.rules.ask_node(&mut host, db, published, (command, args), reply);
+        self.ran.databases |= 1 << *db;
+    }
+}

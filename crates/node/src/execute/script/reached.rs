@@ -1,0 +1,121 @@
+//! The partitions that a transaction or a script holds, to which a script adds what it turns out to need.
+
+use crate::base::subscriptions::Published;
+use crate::execute::{Executor, Refusal};
+use crate::partition::State;
+use crate::partition::locks::{Held, Locked};
+use crate::wire::frame::Route;
+use smallvec::SmallVec;
+use stdx::PartitionId;
+use store::Undo;
+
+/// Locked partitions on which commands may run.
+pub(crate) struct Reached<'a> {
+    pub(crate) locked: Locked<'a>,
+    /// Ascending.
+    routes: SmallVec<[Route; 2]>,
+    /// While changes are recorded so that they can be undone: what was to be told before.
+    before: Option<Untold>,
+}
+
+/// What a worker has yet to publish.
+struct Untold {
+    events: usize,
+    outgoing: usize,
+    refused: usize,
+    published: Published,
+}
+
+impl Reached<'_> {
+    /// All of them.
+    pub(crate) fn all(&mut self) -> SmallVec<[Held<'_>; 1]> {
+        self.locked.states(&self.routes)
+    }
+
+    /// Whether there is more than one.
+    pub(crate) fn holds_several(&self) -> bool {
+        self.routes.len() > 1
+    }
+
+    /// One of them.
+    pub(crate) fn one(&mut self, id: PartitionId) -> Option<&mut State> {
+        if self.has(id) { self.locked.state(id) } else { None }
+    }
+
+    /// Those among `ids`.
+    pub(crate) fn some(&mut self, ids: &[PartitionId]) -> SmallVec<[Held<'_>; 1]> {
+        let mut ids: SmallVec<[PartitionId; 2]> = SmallVec::from_slice(ids);
+        ids.sort_unstable();
+        ids.dedup();
+        let at = |id: &PartitionId| self.routes.binary_search_by_key(id, |route| route.partition).ok();
+        let routes: SmallVec<[Route; 2]> = ids.iter().filter_map(at).map(|at| self.routes[at]).collect();
+        self.locked.states(&routes)
+    }
+
+    pub(crate) fn has(&self, id: PartitionId) -> bool {
+        self.routes.binary_search_by_key(&id, |route| route.partition).is_ok()
+    }
+}
+
+impl<'a> Executor<'a> {
+    /// Locks partitions on which commands are to run together. What `is_undoable` has to end with [`Executor::keep_or_undo`].
+    pub(crate) fn hold(&mut self, routes: &[Route], is_undoable: bool) -> Result<Reached<'a>, Refusal> {
+        let mut reached =
+            Reached { locked: self.lock(routes)?, routes: SmallVec::from_slice(routes), before: None };
+        self.admit(routes, &reached.all())?;
+        if is_undoable {
+            reached.all().into_iter().for_each(|(_, state)| state.store.begin_undo(Undo::default()));
+            let (events, outgoing, refused) = (self.events.len(), self.outgoing.len(), self.refused.len());
+            reached.before =
+                Some(Untold { events, outgoing, refused, published: std::mem::take(self.published) });
+        }
+        Ok(reached)
+    }
+
+    /// Keeps what the commands have done if they `have_ended` and one step may do so much; else nothing is left of it.
+    pub(crate) fn keep_or_undo(
+        &mut self,
+        reached: &mut Reached<'a>,
+        have_ended: bool,
+    ) -> Result<(), Refusal> {
+        let Some(before) = reached.before.take() else {
+            return if have_ended { Ok(()) } else { Err(Refusal::NeedsTransaction) };
+        };
+        let mut states = reached.all();
+        let writes_several = states.iter().filter(|(_, state)| !state.touched.is_empty()).count() > 1;
+        let is_kept = have_ended && !(writes_several && self.shared.needs_prepare());
+        let published = std::mem::replace(self.published, before.published);
+        for (_, state) in &mut states {
+            let undo = state.store.end_undo();
+            if is_kept {
+                state.store.discard_undo(undo);
+            } else {
+                state.store.roll_back(undo, self.wall);
+                state.record.clear();
+                state.touched.clear();
+            }
+        }
+        if is_kept {
+            self.published.append(&published);
+            return Ok(());
+        }
+        self.events.truncate(before.events);
+        self.outgoing.truncate(before.outgoing);
+        self.refused.truncate(before.refused);
+        Err(Refusal::NeedsTransaction)
+    }
+
+    /// Adds a partition: only for the script that has the node's turn.
+    pub(crate) fn reach(&self, reached: &mut Reached<'a>, route: Route) -> Result<(), Refusal> {
+        self.cells.lock_more(&mut reached.locked, route);
+        self.admit(&[route], &reached.locked.states(&[route]))?;
+        if let Err(at) = reached.routes.binary_search_by_key(&route.partition, |held| held.partition) {
+            reached.routes.insert(at, route);
+            reached
+                .one(route.partition)
+                .into_iter()
+                .for_each(|state| state.store.begin_undo(Undo::default()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,98 @@
+//! What a script may call, and the commands that it runs without keys: the same as one step and in a transaction.
+
+use super::Prepared;
+use crate::base::script_caller::Caller;
+use crate::base::subscriptions::Published;
+use crate::execute::host::NodeHost;
+use commands::acl::{LogContext, Refused, User, check_command};
+use commands::session::{Session, SessionCtx};
+use commands::{Args, Command, FindError, Flags, Run};
+use protocol::Reply;
+use scripting::Refusal;
+use std::sync::Arc;
+
+/// The limits of one run.
+pub(crate) struct Rules {
+    /// For whom it runs, unless that user may do everything.
+    pub(crate) caller: Option<Caller>,
+    is_read_only: bool,
+    /// It may add data although there is no room.
+    allows_full: bool,
+    /// There was no room for more data when it began.
+    is_full: bool,
+    /// It has called a command that writes.
+    pub(crate) has_written: bool,
+}
+
+impl Rules {
+    pub(crate) fn new(prepared: &Prepared<'_>, caller: Option<Caller>, is_full: bool) -> Rules {
+        let (is_read_only, allows_full) = (prepared.is_read_only, prepared.code.allows_full());
+        Rules { caller, is_read_only, allows_full, is_full, has_written: false }
+    }
+
+    /// The command, unless it must not run (`scriptCall` of Redis). What the user may not do is added to `refused`.
+    pub(crate) fn find(
+        &self,
+        args: Args<'_>,
+        refused: &mut Vec<Refused>,
+    ) -> Result<&'static Command, String> {
+        let command = commands::find(args).map_err(|error| match error {
+            FindError::Arity(_) | FindError::Uneven(_) => Refusal::WrongArity.text(),
+            _ => Refusal::UnknownCommand.text(),
+        })?;
+        if command.flags.has(Flags::NOSCRIPT) {
+            Err(Refusal::NotFromScript.text().to_owned())
+        } else if let Some(Caller { user, client }) = &self.caller
+            && let Err(denial) = check_command(user, command, args)
+        {
+            refused.push(Refused::command(&denial, user.name(), LogContext::Lua, client.clone()));
+            Err(denial.error_in_script(user))
+        } else if self.is_read_only && command.flags.has_any(Flags::WRITE.with(Flags::MAY_REPLICATE)) {
+            Err(Refusal::ReadOnlyScript.text().to_owned())
+        } else if self.is_full && self.needs_room(command) {
+            Err(crate::base::errors::OUT_OF_MEMORY.to_owned())
+        } else {
+            Ok(command)
+        }
+    }
+
+    /// Whether a full node refuses this command: once a script has written, it is not stopped in the middle.
+    pub(crate) fn needs_room(&self, command: &Command) -> bool {
+        command.flags.has(Flags::DENYOOM) && !self.allows_full && !self.has_written
+    }
+
+    /// Runs a command without keys. It asks the node, or the session, of which the script has one of its own.
+    pub(crate) fn ask_node(
+        &self,
+        host: &mut NodeHost<'_>,
+        db: &mut u8,
+        published: &mut Published,
+        (command, args): (&Command, Args<'_>),
+        reply: &mut Reply<'_>,
+    ) {
+        match command.run {
+            Run::Session(run) => {
+                let user = self.caller.as_ref().map(|caller| Arc::clone(&caller.user));
+                let user = user.unwrap_or_else(|| Arc::new(User::unrestricted()));
+                let mut session = Session::new(0, String::new(), String::new(), host.now, user);
+                (session.db, session.version) = (*db, reply.version());
+                run(&mut SessionCtx { session: &mut session, host }, args, reply);
+                *db = session.db;
+            }
+            Run::Nodes { local, .. } => {
+                local(host, args, reply);
+                if let ("publish" | "spublish", [_, channel, message]) = (command.name, args.as_slice()) {
+                    published.add(command.name == "spublish", channel, message);
+                }
+            }
+            // Nothing waits in a script.
+            Run::Connection if command.name == "wait" => {
+                match args.tail(1).iter().all(|word| protocol::parse_i64(word).is_some()) {
+                    true => reply.integer(host.shared.replicas_in_sync(|| host.figures().lags)),
+                    false => reply.error(commands::transaction::NOT_AN_INTEGER),
+                }
+            }
+            _ => reply.error(Refusal::NotFromScript.text()),
+        }
+    }
+}

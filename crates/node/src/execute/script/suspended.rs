@@ -1,0 +1,216 @@
+//! A script on a stack of its own, which asks its worker for everything and is suspended until it is answered.
+
+use super::fiber::{Fiber, Stack, Step};
+use super::{Prepared, Rules, Runner};
+use crate::base::argv::Words;
+use crate::shared::running_scripts::ScriptTurn;
+use crate::transaction::plan::Next;
+use commands::acl::{User, check_command};
+use commands::{Args, Command};
+use protocol::{Reply, Version};
+use scripting::{Host, Level, Libraries, Tick};
+use smallvec::SmallVec;
+use std::io;
+use std::sync::Arc;
+use stdx::Mono;
+
+/// Most suspended scripts of one worker; each has a stack and an interpreter.
+const SUSPENDED_MAX: usize = 256;
+/// What a script is told in place of a reply that never comes; no client sees what comes of it.
+const GIVEN_UP: &str = "ERR the script was given up";
+/// Interpreters that were not needed during so many calls of [`Interpreters::shrink`] are dropped.
+const IDLE_CALLS: u32 = 100;
+
+/// A command that a script has called.
+pub(crate) struct Called {
+    pub(crate) words: Words,
+    pub(crate) version: Version,
+}
+
+/// What a script is suspended for.
+pub(crate) enum Question {
+    Call(Called),
+    /// Whether it may go on.
+    Tick,
+}
+
+pub(crate) use scripting::Tick as Verdict;
+
+enum Answer {
+    Reply(Vec<u8>),
+    Tick(Tick),
+}
+
+/// The stacks and interpreters of a worker that no script uses.
+#[derive(Default)]
+pub(crate) struct Interpreters {
+    idle: Vec<(Stack, Box<Runner>)>,
+    in_use: usize,
+    /// The fewest that were idle since the last ones were dropped.
+    idle_min: usize,
+    calls: u32,
+}
+
+impl Interpreters {
+    /// Whether another script may begin.
+    pub(crate) fn has_room(&self) -> bool {
+        self.in_use < SUSPENDED_MAX
+    }
+
+    /// To be called at intervals: drops what has not been needed for long.
+    pub(crate) fn shrink(&mut self) {
+        self.calls += 1;
+        if self.calls >= IDLE_CALLS {
+            self.idle.drain(..self.idle_min);
+            (self.calls, self.idle_min) = (0, self.idle.len());
+        }
+    }
+
+    fn take(&mut self) -> io::Result<(Stack, Box<Runner>)> {
+        let taken = match self.idle.pop() {
+            Some(idle) => idle,
+            None => (Stack::new()?, Box::new(Runner::new())),
+        };
+        (self.in_use, self.idle_min) = (self.in_use + 1, self.idle_min.min(self.idle.len()));
+        Ok(taken)
+    }
+}
+
+/// What a script leaves: its interpreter, and its reply.
+type Ended = (Box<Runner>, Vec<u8>);
+
+/// A script under way.
+pub(crate) struct Suspended {
+    /// `None` once it has ended.
+    fiber: Option<Fiber<Question, Answer, Ended>>,
+    answer: Option<Answer>,
+    /// The call that waits for a round: its command and arguments, the slot of its first result, and how far it has come.
+    pub(crate) call: Option<((&'static Command, Called, usize), Next)>,
+    pub(crate) rules: Rules,
+    /// The database that it has selected.
+    pub(crate) db: u8,
+    pub(crate) began_at: Mono,
+    pub(crate) verdict: Verdict,
+    /// The digest, or the name of the function, and whether it is one.
+    name: (SmallVec<[u8; 40]>, bool),
+    /// By which number SCRIPT KILL knows it.
+    shown: Option<u64>,
+}
+
+impl Suspended {
+    /// One that begins with the first [`Suspended::resume`].
+    ///
+    /// # Errors
+    /// When there is no memory for a stack.
+    pub(crate) fn new(
+        prepared: Prepared<'_>,
+        libraries: Arc<Libraries>,
+        rules: Rules,
+        (db, version, began_at): (u8, Version, Mono),
+        interpreters: &mut Interpreters,
+    ) -> io::Result<Suspended> {
+        let Prepared { code, keys, arguments, is_read_only } = prepared;
+        let name = (code.name().into(), code.is_function());
+        let (mut words, keys) = (Words::copy_of(keys), keys.len());
+        arguments.iter().for_each(|argument| words.push(argument));
+        let user = rules.caller.as_ref().map(|caller| Arc::clone(&caller.user));
+        let (stack, mut runner) = interpreters.take()?;
+        let fiber = Fiber::new(stack, move |ask| {
+            let words: SmallVec<[&[u8]; 16]> = words.iter().collect();
+            let (keys, arguments) = words.split_at(keys);
+            let (prepared, mut reply) = (Prepared { code, keys, arguments, is_read_only }, Vec::new());
+            let mut host = Asking { ask, user, is_given_up: false };
+            runner.run(&prepared, libraries, &mut host, &mut Reply::new(&mut reply, version));
+            (runner, reply)
+        });
+        let (answer, call, shown) = (None, None, None);
+        Ok(Suspended {
+            fiber: Some(fiber),
+            answer,
+            call,
+            rules,
+            db,
+            began_at,
+            verdict: Tick::Continue,
+            name,
+            shown,
+        })
+    }
+
+    /// Lets it go on until it asks something, or ends with its reply. Without an answer it is given up.
+    pub(crate) fn resume(&mut self, interpreters: &mut Interpreters) -> Step<Question, Vec<u8>> {
+        let Some(fiber) = &mut self.fiber else { return Step::Ended(Vec::new()) };
+        match fiber.resume(self.answer.take()) {
+            Step::Asks(question) => Step::Asks(question),
+            Step::Ended((runner, reply)) => {
+                interpreters.in_use -= 1;
+                interpreters.idle.extend(self.fiber.take().map(|fiber| (fiber.into_stack(), runner)));
+                Step::Ended(reply)
+            }
+        }
+    }
+
+    pub(crate) fn answer(&mut self, reply: Vec<u8>) {
+        self.answer = Some(Answer::Reply(reply));
+    }
+
+    pub(crate) fn answer_tick(&mut self) {
+        self.answer = Some(Answer::Tick(self.verdict));
+    }
+
+    /// Shows it to SCRIPT KILL, which may end it whatever it has written: that is undone. Whether it is to end.
+    pub(crate) fn show(&mut self, turn: &ScriptTurn, words: &[&[u8]]) -> bool {
+        turn.show(&mut self.shown, (&self.name.0, self.name.1), words, self.began_at)
+    }
+
+    /// Has it come to its end, and gives back what it has used.
+    pub(crate) fn end(mut self, turn: &ScriptTurn, interpreters: &mut Interpreters) {
+        self.answer = None;
+        while let Step::Asks(_) = self.resume(interpreters) {}
+        turn.end(self.shown);
+    }
+}
+
+struct Asking<'a> {
+    /// `None` if the script has been given up.
+    ask: &'a dyn Fn(Question) -> Option<Answer>,
+    /// For whom it runs, unless that user may do everything.
+    user: Option<Arc<User>>,
+    is_given_up: bool,
+}
+
+impl Asking<'_> {
+    fn ask(&mut self, question: Question) -> Option<Answer> {
+        let answer = if self.is_given_up { None } else { (self.ask)(question) };
+        self.is_given_up = answer.is_none();
+        answer
+    }
+}
+
+impl Host for Asking<'_> {
+    fn call(&mut self, words: &[&[u8]], reply: &mut Reply<'_>) {
+        match self.ask(Question::Call(Called { words: Words::copy_of(words), version: reply.version() })) {
+            Some(Answer::Reply(answer)) => reply.raw(&answer),
+            _ => reply.error(GIVEN_UP),
+        }
+    }
+
+    fn acl_check(&mut self, words: &[&[u8]]) -> Option<bool> {
+        let args = Args::new(words);
+        let command = commands::find(args).ok()?;
+        Some(self.user.as_ref().is_none_or(|user| check_command(user, command, args).is_ok()))
+    }
+
+    fn log(&mut self, level: Level, text: &[u8]) {
+        crate::shared::script_cache::log(level, text);
+    }
+
+    fn tick(&mut self) -> Tick {
+        if let Some(Answer::Tick(tick)) = self.ask(Question::Tick) { tick } else { Tick::Kill }
+    }
+
+    fn is_slow(&mut self) -> bool {
+        // From one look to the next is as long as the shortest time slice.
+        true
+    }
+}

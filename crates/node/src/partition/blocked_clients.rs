@@ -1,0 +1,374 @@
+//! Clients of one partition whose commands wait for data, by the keys they wait for.
+//!
+//! A client stands in the queue of each of its keys, in the order in which clients began to wait. When a key changes and
+//! has something to take, the first who takes is woken: it tries again, which changes the key and wakes the next, or stands
+//! in line anew, at its old place, if somebody else was faster. The consumers of a stream take turns in the same way, in each group by
+//! themselves. What only reads is woken by every change but those of consumers. The queues live under the partition's lock and do not
+//! move with it: when this node is the primary no longer, all are woken and look for the next one.
+
+use crate::base::reply_to::{Owner, Target};
+use crate::base::slab::Key;
+use commands::Args;
+use commands::context::{TOUCHED_ALL, Touched};
+use commands::table::Blocking;
+use effect::{Kind, StreamId};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use stdx::Wall;
+use store::{Group, Partition, Stream, ValueRef};
+
+/// Database and hash of a key.
+type Place = (u8, u64);
+/// Those who take turns: the consumers of one group of a key, or else all who take from it.
+type Line = (Place, Option<Arc<[u8]>>);
+
+/// Who waits in one partition.
+#[derive(Default)]
+pub(crate) struct BlockedClients {
+    queues: HashMap<Place, Queue>,
+    /// Awaited keys that have changed since anybody was woken.
+    changed: Vec<Place>,
+    /// What those who were woken are to find; no line is here without any.
+    promises: HashMap<Line, Vec<Promise>>,
+}
+
+/// An element of a key that is there for somebody who is on his way: others who would wait for it do so behind him.
+struct Promise {
+    who: Target,
+    /// It was there at the last sweep already; at the next one he has not come.
+    is_old: bool,
+}
+
+impl Promise {
+    /// A client that was woken asks anew, so only who asks is the same.
+    fn is_to(&self, who: Target) -> bool {
+        (self.who.worker, self.who.owner) == (who.worker, who.owner)
+    }
+}
+
+struct Queue {
+    key: Vec<u8>,
+    /// In the order in which they began to wait.
+    clients: Vec<Client>,
+}
+
+/// One client in one queue.
+#[derive(Clone)]
+pub(crate) struct Client {
+    /// When it began to wait, in nanoseconds of the wall clock of the node that it is connected to.
+    since: u64,
+    /// Who is told.
+    target: Target,
+    /// Whether it takes what it finds.
+    takes: bool,
+    /// The consumer group that it reads for.
+    group: Option<Arc<[u8]>>,
+    /// What it waits for, if it does not want to know of anything else.
+    kind: Option<Kind>,
+}
+
+impl Client {
+    /// One that waits with this command.
+    pub(crate) fn new(blocking: &Blocking, args: Args<'_>, since: u64, target: Target) -> Client {
+        let group = blocking.group.map(|group| group(args).into());
+        Client { since, target, takes: blocking.takes, group, kind: blocking.kind }
+    }
+}
+
+impl BlockedClients {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.queues.is_empty() && self.promises.is_empty()
+    }
+
+    /// Whether `who` may take what this key has: because it was woken for that, or nobody was who has not come yet.
+    pub(crate) fn may_take(&mut self, place: Place, who: Target) -> bool {
+        let line = (place, None);
+        let Some(promises) = self.promises.get_mut(&line) else { return true };
+        let before = promises.len();
+        promises.retain(|promise| !promise.is_to(who));
+        let was_woken = promises.len() < before;
+        if promises.is_empty() {
+            self.promises.remove(&line);
+        }
+        was_woken
+    }
+
+    /// A consumer that was woken has come. Others of its group may ask over the same link, and are still on their way.
+    pub(crate) fn has_come(&mut self, place: Place, group: &[u8], who: Target) {
+        let line = (place, Some(group.into()));
+        let Some(promises) = self.promises.get_mut(&line) else { return };
+        if let Some(at) = promises.iter().position(|promise| promise.is_to(who)) {
+            promises.remove(at);
+        }
+        if promises.is_empty() {
+            self.promises.remove(&line);
+        }
+    }
+
+    /// How many keys are waited for, and how many of them by somebody who wants to know that they are gone.
+    pub(crate) fn keys(&self) -> (u64, u64) {
+        let is_missed = |queue: &&Queue| queue.clients.iter().any(|client| client.kind.is_none());
+        (self.queues.len() as u64, self.queues.values().filter(is_missed).count() as u64)
+    }
+
+    /// One more client waits for a key.
+    pub(crate) fn add(&mut self, place: Place, key: &[u8], client: Client) {
+        let queue =
+            self.queues.entry(place).or_insert_with(|| Queue { key: key.to_vec(), clients: Vec::new() });
+        let at = queue.clients.partition_point(|other| other.since <= client.since);
+        queue.clients.insert(at, client);
+    }
+
+    /// A client waits for a key no longer.
+    pub(crate) fn remove(&mut self, place: Place, target: Target) {
+        if let Some(queue) = self.queues.get_mut(&place) {
+            queue.clients.retain(|client| client.target != target);
+            if queue.clients.is_empty() {
+                self.queues.remove(&place);
+            }
+        }
+    }
+
+    /// Those who were told over a link that is gone wait no longer.
+    pub(crate) fn forget_link(&mut self, worker: u16, link: Key) {
+        self.keep_promises(|Promise { who, .. }| (who.worker, who.owner) != (worker, Owner::Link(link)));
+        self.queues.retain(|_, queue| {
+            queue
+                .clients
+                .retain(|Client { target, .. }| (target.worker, target.owner) != (worker, Owner::Link(link)));
+            !queue.clients.is_empty()
+        });
+    }
+
+    /// These keys have changed.
+    pub(crate) fn note(&mut self, touched: &[Touched]) {
+        for Touched { place, .. } in touched.iter().filter(|touched| touched.wakes_clients) {
+            if place.1 == TOUCHED_ALL {
+                self.changed.extend(self.queues.keys().filter(|(db, _)| *db == place.0));
+            } else if self.queues.contains_key(place) {
+                self.changed.push(*place);
+            }
+        }
+    }
+
+    /// Takes those out of the queues of changed keys who may find something now.
+    pub(crate) fn wake(&mut self, store: &Partition, now: Wall, woken: &mut Vec<Target>) {
+        let mut changed = std::mem::take(&mut self.changed);
+        for place in changed.drain(..) {
+            self.wake_for(place, store, now, true, woken);
+        }
+        self.changed = changed;
+    }
+
+    /// Takes those out of the queues who take something that is there: whoever was woken for it has not come.
+    pub(crate) fn sweep(&mut self, store: &Partition, now: Wall, woken: &mut Vec<Target>) {
+        self.keep_promises(|promise| !std::mem::replace(&mut promise.is_old, true));
+        // Who was woken a moment ago is still on his way.
+        let promised: HashSet<Place> = self.promises.keys().map(|(place, _)| *place).collect();
+        let places: Vec<Place> =
+            self.queues.keys().copied().filter(|place| !promised.contains(place)).collect();
+        for place in places {
+            self.wake_for(place, store, now, false, woken);
+        }
+    }
+
+    /// Takes all of them out.
+    pub(crate) fn wake_all(&mut self, woken: &mut Vec<Target>) {
+        self.changed.clear();
+        self.promises.clear();
+        woken.extend(self.queues.drain().flat_map(|(_, queue)| queue.clients).map(|client| client.target));
+    }
+
+    fn keep_promises(&mut self, mut keeps: impl FnMut(&mut Promise) -> bool) {
+        self.promises.retain(|_, promises| {
+            promises.retain_mut(&mut keeps);
+            !promises.is_empty()
+        });
+    }
+
+    fn wake_for(
+        &mut self,
+        place: Place,
+        store: &Partition,
+        now: Wall,
+        has_changed: bool,
+        woken: &mut Vec<Target>,
+    ) {
+        let Some(queue) = self.queues.get_mut(&place) else { return };
+        let (db, hash) = place;
+        let entry = store.peek(db, &queue.key, hash, now);
+        let value = entry.as_ref().map(|entry| entry.value());
+        let kind = value.as_ref().and_then(kind_of);
+        let stream = if let Some(ValueRef::Stream(stream)) = value { Some(stream) } else { None };
+        let mut available = value.and_then(|value| value.elements_len()).unwrap_or(0).min(1);
+        // Groups with new entries whose first consumer has been looked at.
+        let mut seen: HashSet<Arc<[u8]>> = HashSet::new();
+        queue.clients.retain(|client| {
+            let is_wanted = client.kind.is_none() || client.kind == kind;
+            let line = || (place, client.group.clone());
+            let consumes = client.group.as_ref().and_then(|name| Some((name, stream?, stream?.group(name)?)));
+            let wakes = match consumes {
+                Some((name, stream, group)) => first_new(stream, group).is_some_and(|first| {
+                    let promised = || self.promises.get(&line()).map_or(0, Vec::len);
+                    seen.insert(Arc::clone(name))
+                        && stream.range(first, StreamId::MAX).nth(promised()).is_some()
+                }),
+                None if client.takes => is_wanted && available > 0,
+                None => is_wanted && has_changed,
+            };
+            available -= usize::from(client.takes && wakes);
+            if wakes {
+                woken.push(client.target);
+                if client.takes || consumes.is_some() {
+                    self.promises
+                        .entry(line())
+                        .or_default()
+                        .push(Promise { who: client.target, is_old: false });
+                }
+            }
+            !wakes
+        });
+        if queue.clients.is_empty() {
+            self.queues.remove(&place);
+        }
+    }
+}
+
+/// Where the entries begin that were not delivered to a group, if there are any.
+fn first_new(stream: &Stream, group: &Group) -> Option<StreamId> {
+    group.last_id().next().filter(|first| stream.newest_id() >= Some(*first))
+}
+
+/// Which of the kinds that are waited for a value is.
+fn kind_of(value: &ValueRef<'_>) -> Option<Kind> {
+    match value {
+        ValueRef::List(_) => Some(Kind::List),
+        ValueRef::SortedSet(_) => Some(Kind::SortedSet),
+        ValueRef::Stream(_) => Some(Kind::Stream),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use effect::{Effect, Elements, StreamChange};
+
+    const NOW: Wall = Wall(1);
+
+    fn client(number: u32, takes: bool) -> Client {
+        let owner = Owner::Blocked(Key { index: number, generation: 0 });
+        Client {
+            since: u64::from(number),
+            target: Target { worker: 0, owner, slot: u64::from(number) },
+            takes,
+            group: None,
+            kind: takes.then_some(Kind::SortedSet),
+        }
+    }
+
+    fn put(store: &mut Partition, members: &[&[u8]]) -> Place {
+        let hash = store.hash(b"key");
+        let scored: Vec<&[u8]> = members.iter().flat_map(|member| [&[0; 8][..], member]).collect();
+        let elements = Elements::words(&scored);
+        store.apply(&Effect::PutElements { db: 0, key: b"key", kind: Kind::SortedSet, elements }, hash, NOW);
+        (0, hash)
+    }
+
+    fn slots(woken: &mut Vec<Target>) -> Vec<u64> {
+        woken.drain(..).map(|target| target.slot).collect()
+    }
+
+    #[test]
+    fn those_who_take_are_woken_in_order_and_only_for_what_is_there() {
+        let (mut store, mut blocked, mut woken) = (Partition::new(1), BlockedClients::default(), Vec::new());
+        let place = (0, store.hash(b"key"));
+        for number in [3, 1, 2, 4] {
+            blocked.add(place, b"key", client(number, true));
+        }
+        blocked.add(place, b"key", client(9, false));
+        blocked.wake(&store, NOW, &mut woken);
+        assert!(woken.is_empty(), "nothing has changed");
+        put(&mut store, &[b"a", b"b"]);
+        blocked.note(&[(1, 7), place].map(|place| Touched {
+            place,
+            ends_watches: true,
+            wakes_clients: true,
+        }));
+        blocked.wake(&store, NOW, &mut woken);
+        assert_eq!(slots(&mut woken), [1, 9]);
+        blocked.remove(place, client(3, true).target);
+        for next in [2, 4] {
+            blocked.sweep(&store, NOW, &mut woken);
+            assert!(woken.is_empty(), "the one before may come yet");
+            blocked.sweep(&store, NOW, &mut woken);
+            assert_eq!(slots(&mut woken), [next]);
+        }
+        let may_take = |blocked: &mut BlockedClients, number| {
+            blocked.may_take(place, Target { slot: 99, ..client(number, true).target })
+        };
+        assert_eq!([5, 2, 4].map(|number| may_take(&mut blocked, number)), [false, false, true]);
+        assert!(blocked.is_empty() && may_take(&mut blocked, 5));
+        blocked.add(place, b"key", client(5, true));
+        blocked.add(place, b"key", client(6, false));
+        blocked.wake_all(&mut woken);
+        assert_eq!((slots(&mut woken), blocked.is_empty()), (vec![5, 6], true));
+    }
+
+    #[test]
+    fn an_entry_wakes_one_consumer_of_each_group() {
+        let (mut store, mut blocked) = (Partition::new(1), BlockedClients::default());
+        let place = (0, store.hash(b"key"));
+        let change = |store: &mut Partition, blocked: &mut BlockedClients, change| {
+            let (effect, mut woken) = (Effect::ChangeStream { db: 0, key: b"key", change }, Vec::new());
+            store.apply(&effect, place.1, NOW);
+            blocked.note(&[Touched::by(&effect, place.1)]);
+            blocked.wake(store, NOW, &mut woken);
+            slots(&mut woken)
+        };
+        let id = |ms| StreamId { ms, ..StreamId::MIN };
+        let append = |ms| StreamChange::Append { id: id(ms), fields: Elements::words(&[b"f", b"v"]) };
+        let read = |group, ms| StreamChange::PutGroup { group, last: id(ms), read: None };
+        for (group, numbers) in [(b"a", 1..6), (b"b", 11..16)] {
+            change(&mut store, &mut blocked, read(group, 0));
+            for number in numbers {
+                blocked.add(place, b"key", Client { group: Some(group[..].into()), ..client(number, false) });
+            }
+        }
+        assert_eq!(change(&mut store, &mut blocked, append(1)), [1, 11]);
+        blocked.has_come(place, b"a", client(1, false).target);
+        assert!(change(&mut store, &mut blocked, read(b"a", 1)).is_empty(), "11 is still on its way");
+        assert_eq!(change(&mut store, &mut blocked, append(2)), [2, 12]);
+        // 2 never comes.
+        let mut woken = Vec::new();
+        blocked.sweep(&store, NOW, &mut woken);
+        assert!(woken.is_empty());
+        blocked.sweep(&store, NOW, &mut woken);
+        assert_eq!(slots(&mut woken), [3, 13]);
+        assert_eq!(change(&mut store, &mut blocked, StreamChange::RemoveGroup { group: b"a" }), [4, 5, 14]);
+    }
+
+    #[test]
+    fn other_kinds_and_lost_links_are_none_of_its_business() {
+        let (mut store, mut blocked, mut woken) = (Partition::new(1), BlockedClients::default(), Vec::new());
+        let place = put(&mut store, &[b"a"]);
+        let waits_for_list = Client { kind: Some(Kind::List), ..client(1, true) };
+        let wants_all = Client { kind: None, ..client(2, false) };
+        let link = Key { index: 7, generation: 1 };
+        let over_link =
+            Client { target: Target { owner: Owner::Link(link), ..wants_all.target }, ..wants_all.clone() };
+        for client in [waits_for_list, wants_all.clone(), over_link] {
+            blocked.add(place, b"key", client);
+        }
+        blocked.forget_link(0, link);
+        let change = StreamChange::RemoveConsumer { group: b"g", consumer: b"c" };
+        blocked.note(&[Touched::by(&Effect::ChangeStream { db: 0, key: b"key", change }, place.1)]);
+        blocked.wake(&store, NOW, &mut woken);
+        assert!(woken.is_empty(), "consumers are nothing to wait for");
+        blocked.note(&[Touched { place, ends_watches: true, wakes_clients: true }]);
+        blocked.wake(&store, NOW, &mut woken);
+        assert_eq!(woken, [wants_all.target]);
+        blocked.sweep(&store, NOW, &mut woken);
+        assert_eq!((woken.len(), blocked.is_empty()), (1, false));
+    }
+}

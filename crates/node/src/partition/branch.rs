@@ -1,0 +1,306 @@
+//! Branches: what transactions have done in one partition, at its primary.
+//!
+//! A branch's changes are in the store and nowhere else until it commits. Whatever reads the store without looking at locks
+//! (a copy for a replica or a snapshot, a stale read) has them undone first; they are applied again when the branch goes on.
+//!
+//! Prepare and outcome records are part of the partition's replicated state ([`effect::TransactionRecord`]). A new primary
+//! makes a branch of every prepare record that it finds, and locks the whole partition until they are decided.
+
+use super::State;
+use super::key_locks::{ALL_KEYS, LockTable};
+use super::replica_data::apply_all;
+use crate::base::slab::Key;
+use crate::base::transaction_id::{Mode, TransactionId};
+use commands::context::Touched;
+use commands::events::Event;
+use effect::{Effect, TransactionRecord};
+use std::collections::VecDeque;
+use std::time::Duration;
+use stdx::{Mono, PartitionId, Wall, planted};
+use store::Undo;
+
+/// A fence is kept so long: no step is under way for longer to a primary that keeps its lease.
+const FENCE_LIFE: Duration = Duration::from_secs(3_600);
+
+/// One transaction in one partition.
+pub(crate) struct Branch {
+    pub(crate) id: TransactionId,
+    pub(crate) is_prepared: bool,
+    pub(crate) opened_at: Mono,
+    /// When its coordinator was heard last; `None` once that is known to be out of reach.
+    pub(crate) heard_at: Option<Mono>,
+    /// The worker and the link over which its coordinator was heard.
+    pub(crate) link: Option<(u16, Key)>,
+    /// Time stands still for a transaction: a key does not expire between two of its operations.
+    wall: Wall,
+    /// `None` while its effects are not in the store.
+    undo: Option<Undo>,
+    effects: Vec<u8>,
+    touched: Vec<Touched>,
+    pub(crate) events: Vec<Event>,
+}
+
+/// No transaction of this coordinator up to this sequence may open a branch any more.
+struct Fence {
+    up_to: TransactionId,
+    set_at: Mono,
+}
+
+/// The transactions of one partition.
+#[derive(Default)]
+pub(crate) struct Branches {
+    pub(crate) open: Vec<Branch>,
+    pub(crate) locks: LockTable,
+    /// Transactions that have committed here, and when, oldest first. Their records may be gone.
+    pub(crate) outcomes: VecDeque<(TransactionId, Mono)>,
+    fences: Vec<Fence>,
+}
+
+/// What a partition knows of a transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Vote {
+    /// It has no record of it, and never will.
+    Absent,
+    Prepared,
+    Committed,
+}
+
+/// The votes of several partitions, as a set.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Votes(pub(crate) u8);
+
+impl Votes {
+    pub(crate) fn add(&mut self, vote: Vote) {
+        self.0 |= 1 << vote as u8;
+    }
+
+    pub(crate) fn has(self, vote: Vote) -> bool {
+        self.0 & 1 << vote as u8 != 0
+    }
+}
+
+impl Branch {
+    fn new(id: TransactionId, now: Mono, wall: Wall) -> Branch {
+        Branch {
+            id,
+            is_prepared: false,
+            opened_at: now,
+            heard_at: Some(now),
+            link: None,
+            wall,
+            undo: Some(Undo::default()),
+            effects: Vec::new(),
+            touched: Vec::new(),
+            events: Vec::new(),
+        }
+    }
+
+    /// Bytes of what it has changed.
+    pub(crate) fn effects_len(&self) -> usize {
+        self.effects.len()
+    }
+}
+
+impl Branches {
+    pub(crate) fn get_mut(&mut self, id: TransactionId) -> Option<&mut Branch> {
+        self.open.iter_mut().find(|branch| branch.id == id)
+    }
+
+    pub(crate) fn has(&self, id: TransactionId) -> bool {
+        self.open.iter().any(|branch| branch.id == id)
+    }
+
+    /// Whether a transaction without a branch has lost one, or was promised never to get one.
+    pub(crate) fn is_fenced(&self, id: TransactionId) -> bool {
+        let covers = |fence: &Fence| fence.up_to.coordinator == id.coordinator && fence.up_to >= id;
+        self.fences.iter().any(covers) && !planted("prepare-behind-the-fence")
+    }
+
+    fn fence(&mut self, id: TransactionId, now: Mono) {
+        self.fences.retain(|fence| now.since(fence.set_at) < FENCE_LIFE);
+        match self.fences.iter_mut().find(|fence| fence.up_to.coordinator == id.coordinator) {
+            Some(fence) => *fence = Fence { up_to: fence.up_to.max(id), set_at: now },
+            None => self.fences.push(Fence { up_to: id, set_at: now }),
+        }
+    }
+
+    fn take(&mut self, id: TransactionId) -> Option<Branch> {
+        let at = self.open.iter().position(|branch| branch.id == id)?;
+        Some(self.open.swap_remove(at))
+    }
+}
+
+impl State {
+    /// A transaction has been granted a lock here.
+    pub(crate) fn open_branch(&mut self, id: TransactionId, link: Option<(u16, Key)>, now: Mono, wall: Wall) {
+        if !self.branches.has(id) {
+            self.branches.open.push(Branch::new(id, now, wall));
+            self.refresh_door();
+        }
+        if let Some(branch) = self.branches.get_mut(id) {
+            (branch.heard_at, branch.link) = (Some(now), link);
+        }
+    }
+
+    /// What changes until [`State::leave_branch`] belongs to this transaction. Gives the time at which it stands.
+    pub(crate) fn enter_branch(&mut self, id: TransactionId) -> Option<Wall> {
+        let branch = self.branches.get_mut(id)?;
+        let is_applied = branch.undo.is_some();
+        self.store.begin_undo(branch.undo.take().unwrap_or_default());
+        if !is_applied {
+            let is_sound = apply_all(&mut self.store, &branch.effects, branch.wall);
+            debug_assert!(is_sound, "they were applied before");
+        }
+        Some(branch.wall)
+    }
+
+    /// Moves what has been changed since [`State::enter_branch`] to the branch.
+    pub(crate) fn leave_branch(&mut self, id: TransactionId) {
+        let Some(branch) = self.branches.get_mut(id) else { return };
+        branch.undo = Some(self.store.end_undo());
+        branch.effects.extend_from_slice(self.record.bytes());
+        branch.touched.append(&mut self.touched);
+        self.record.clear();
+    }
+
+    /// Takes the changes of all branches out of the store.
+    pub(crate) fn hide_branches(&mut self) {
+        for branch in self.branches.open.iter_mut().filter(|branch| !branch.effects.is_empty()) {
+            if let Some(undo) = branch.undo.take_if(|_| !planted("copy-what-is-not-committed")) {
+                self.store.roll_back(undo, branch.wall);
+            }
+        }
+    }
+
+    /// Logs the prepare record of a branch.
+    pub(crate) fn prepare(&mut self, id: TransactionId, participants: &[PartitionId], now: Mono) {
+        let Some(branch) = self.branches.get_mut(id) else { return };
+        branch.is_prepared = true;
+        let mut record = Vec::with_capacity(branch.effects.len() + 2 * participants.len() + 3);
+        TransactionRecord { participants: participants.to_vec(), prepared: Some(&branch.effects) }
+            .encode(&mut record);
+        self.set_record(id, &record);
+        self.log(now);
+    }
+
+    /// Ends a branch. Its effects are left as those of a command that has just run, behind them its outcome record if it was
+    /// prepared. Gives its keyspace events. Its locks are still held.
+    pub(crate) fn commit(&mut self, id: TransactionId, now: Mono) -> Vec<Event> {
+        let Some(mut branch) = self.branches.take(id) else { return Vec::new() };
+        match branch.undo.take() {
+            Some(undo) => self.store.discard_undo(undo),
+            None if apply_all(&mut self.store, &branch.effects, branch.wall) => {}
+            None => tracing::error!("the effects of a prepared transaction are corrupt"),
+        }
+        self.record.extend(&branch.effects);
+        self.touched.append(&mut branch.touched);
+        if let Some(participants) = self.participants_of(id).filter(|_| branch.is_prepared) {
+            let mut record = Vec::new();
+            if !planted("forget-the-outcome-at-once") {
+                TransactionRecord { participants, prepared: None }.encode(&mut record);
+            }
+            self.set_record(id, &record);
+            self.branches.outcomes.push_back((id, now));
+        }
+        self.refresh_door();
+        branch.events
+    }
+
+    /// Ends a branch without a trace. Its locks are still held.
+    pub(crate) fn abort(&mut self, id: TransactionId, now: Mono) {
+        let Some(branch) = self.branches.take(id) else { return };
+        if let Some(undo) = branch.undo.filter(|_| !planted("abort-without-undo")) {
+            self.store.roll_back(undo, branch.wall);
+        }
+        if branch.is_prepared {
+            self.set_record(id, &[]);
+            self.log(now);
+        }
+        self.refresh_door();
+    }
+
+    /// The same for one that is not prepared and whose coordinator does not know of it: it must not go on as if nothing were lost.
+    pub(crate) fn abort_and_fence(&mut self, id: TransactionId, now: Mono) {
+        self.abort(id, now);
+        self.branches.fence(id, now);
+    }
+
+    /// What this partition says to a participant that recovers. It holds once the last record of the log is confirmed.
+    pub(crate) fn vote(&mut self, id: TransactionId, now: Mono) -> Vote {
+        match self.store.transaction(id.to_bytes()).map(TransactionRecord::decode) {
+            Some(Ok(TransactionRecord { prepared: Some(_), .. })) => Vote::Prepared,
+            Some(Ok(_)) => Vote::Committed,
+            None | Some(Err(_)) => {
+                self.abort_and_fence(id, now);
+                // A replica may have a prepare record of the former primary. It cannot confirm this one, and so cannot succeed.
+                self.set_record(id, &[]);
+                self.log(now);
+                Vote::Absent
+            }
+        }
+    }
+
+    /// Removes an outcome record, with the next record that is logged.
+    pub(crate) fn forget(&mut self, id: TransactionId) {
+        if !self.branches.has(id) && self.store.transaction(id.to_bytes()).is_some() {
+            self.set_record(id, &[]);
+        }
+    }
+
+    /// The participants of a transaction that has a record here.
+    pub(crate) fn participants_of(&self, id: TransactionId) -> Option<Vec<PartitionId>> {
+        Some(TransactionRecord::decode(self.store.transaction(id.to_bytes())?).ok()?.participants)
+    }
+
+    /// This node is the primary no longer: only the records stay.
+    pub(crate) fn drop_branches(&mut self) {
+        self.hide_branches();
+        *self.branches = Branches::default();
+        self.refresh_door();
+    }
+
+    /// This node has become the primary: takes over the transactions that have records.
+    pub(crate) fn recover_branches(&mut self, now: Mono, wall: Wall) {
+        for (id, record) in self.store.transactions() {
+            let id = TransactionId::from_bytes(id);
+            let effects = match TransactionRecord::decode(record) {
+                Ok(TransactionRecord { prepared: Some(_), .. })
+                    if planted("forget-a-prepare-at-failover") =>
+                {
+                    continue;
+                }
+                Ok(TransactionRecord { prepared: Some(effects), .. }) => effects,
+                Ok(_) => {
+                    self.branches.outcomes.push_back((id, now));
+                    continue;
+                }
+                Err(error) => {
+                    tracing::error!(%error, "the record of a transaction is corrupt, and is left alone");
+                    continue;
+                }
+            };
+            let touched = |effect: Effect<'_>| {
+                Touched::by(&effect, effect.key().map_or(ALL_KEYS, |key| self.store.hash(key)))
+            };
+            self.branches.open.push(Branch {
+                is_prepared: true,
+                heard_at: None,
+                undo: None,
+                effects: effects.to_vec(),
+                touched: effect::decode(effects).flatten().map(touched).collect(),
+                ..Branch::new(id, now, wall)
+            });
+            if !planted("recover-without-locks") {
+                self.branches.locks.grant((ALL_KEYS, Mode::Exclusive), (0, id));
+                self.branches.locks.prepared(id, true);
+            }
+        }
+        self.refresh_door();
+    }
+
+    fn set_record(&mut self, id: TransactionId, record: &[u8]) {
+        let effect = Effect::Transaction { id: id.to_bytes(), record };
+        self.store.apply(&effect, 0, Wall(0));
+        self.record.push(&effect);
+    }
+}

@@ -1,0 +1,122 @@
+//! The commit gate: a reply waits until all that its command wrote, or saw, is with the in-sync replicas and, where that is promised, on the disk.
+
+use super::{Role, State, WRITES_LOOKED_AT_MAX, Waiter};
+use crate::base::reply_to::Target;
+use replication::Message;
+use stdx::limits::QUEUE_KEPT_MAX;
+use stdx::{Mono, NodeId, planted};
+
+impl State {
+    /// Whether everything written is committed.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.uncommitted.is_empty()
+    }
+
+    /// The counter that a reply which saw the key of this hash has to wait for; 0 if nothing uncommitted touches it.
+    #[inline]
+    pub(crate) fn dirty_counter(&self, db: u8, hash: u64) -> u64 {
+        if self.uncommitted.is_empty() || planted("read-uncommitted") {
+            return 0;
+        }
+        self.newest_write(db, hash)
+    }
+
+    fn newest_write(&self, db: u8, hash: u64) -> u64 {
+        let touches =
+            |&(_, d, h): &(u64, u8, u64)| d == db && (h == hash || h == commands::context::TOUCHED_ALL);
+        // Beyond the latest writes a reply waits for all: thousands of reads would else look through thousands of writes each.
+        let mut latest = self.uncommitted.iter().rev().enumerate();
+        let found = latest.find(|(steps, write)| *steps == WRITES_LOOKED_AT_MAX || touches(write));
+        found.map_or(0, |(_, &(counter, ..))| counter)
+    }
+
+    /// The counter that a reply which saw all keys of a database has to wait for; 0 if all of them are committed.
+    pub(crate) fn dirty_counter_of_all(&self, db: u8) -> u64 {
+        self.uncommitted.iter().rev().find(|&&(_, d, _)| d == db).map_or(0, |&(counter, ..)| counter)
+    }
+
+    /// No reader has to wait for the last record: it only repeats what a confirmed prepare record holds.
+    pub(crate) fn trust_last_record(&mut self) {
+        let last = self.last().counter;
+        while self.uncommitted.back().is_some_and(|(counter, ..)| *counter == last) {
+            self.uncommitted.pop_back();
+        }
+    }
+
+    /// Registers `target` for `counter`; false if that is committed already.
+    pub(crate) fn wait_for(&mut self, counter: u64, target: Target, wrote: bool) -> bool {
+        let Role::Primary(primary) = &self.role else { return false };
+        if counter <= primary.committed() {
+            return false;
+        }
+        let waiter = Waiter { counter, target, wrote };
+        if self.waiters.back().is_none_or(|newest| newest.counter <= counter) {
+            self.waiters.push_back(waiter);
+        } else {
+            // A read of an older write.
+            let at = self.waiters.partition_point(|other| other.counter <= counter);
+            self.waiters.insert(at, waiter);
+        }
+        true
+    }
+
+    /// Takes an answer of a peer; the replies it releases go to `released`.
+    pub(crate) fn peer_says(
+        &mut self,
+        from: NodeId,
+        message: Message<'_>,
+        now: Mono,
+        released: &mut Vec<Target>,
+    ) {
+        if let Role::Primary(primary) = &mut self.role {
+            primary.step(from, message, now);
+            self.settle(released);
+        }
+    }
+
+    /// Stops requiring a learner whose promotion was given up; the replies that releases go to `released`.
+    pub(crate) fn unrequire(&mut self, node: NodeId, released: &mut Vec<Target>) {
+        if let Role::Primary(primary) = &mut self.role {
+            primary.unrequire(node);
+            self.settle(released);
+        }
+    }
+
+    /// The journal is durable up to `position`; the replies that releases go to `released`.
+    pub(crate) fn durable(&mut self, position: u64, released: &mut Vec<Target>) {
+        let mut reached = None;
+        while let Some((_, counter)) = self.awaited.front().filter(|(awaited, _)| *awaited <= position) {
+            reached = Some(*counter);
+            self.awaited.pop_front();
+        }
+        if let (Some(kept), false) = (&self.kept, self.awaited.is_empty()) {
+            kept.awaits();
+        }
+        if let (Some(counter), Role::Primary(primary)) = (reached, &mut self.role) {
+            primary.durable(counter);
+            self.settle(released);
+        }
+    }
+
+    /// Gives up every reply that waits for a commit: whose it is, and whether its command wrote.
+    pub(crate) fn give_up_replies(&mut self) -> impl Iterator<Item = (Target, bool)> {
+        self.waiters.drain(..).map(|waiter| (waiter.target, waiter.wrote))
+    }
+
+    /// Releases what has been committed.
+    pub(crate) fn settle(&mut self, released: &mut Vec<Target>) {
+        let Role::Primary(primary) = &self.role else { return };
+        let committed = primary.committed();
+        while self.waiters.front().is_some_and(|waiter| waiter.counter <= committed) {
+            released.extend(self.waiters.pop_front().map(|waiter| waiter.target));
+        }
+        while self.uncommitted.front().is_some_and(|(counter, ..)| *counter <= committed) {
+            self.uncommitted.pop_front();
+        }
+        if self.uncommitted.is_empty() {
+            self.uncommitted.shrink_to(QUEUE_KEPT_MAX);
+            self.waiters.shrink_to(QUEUE_KEPT_MAX);
+            self.awaited.shrink_to(QUEUE_KEPT_MAX);
+        }
+    }
+}

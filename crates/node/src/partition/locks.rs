@@ -1,0 +1,357 @@
+//! The partitions of a node and their locks.
+//!
+//! A lock guards a *group* of neighbouring partitions. With several workers a group is one partition, so that they
+//! rarely meet. With one worker all partitions are one group: nobody else wants the lock except for moments, and the
+//! worker keeps it for a whole batch of commands instead of paying for an atomic exchange per command and stage.
+//!
+//! Nobody waits for a lock while holding another, but for one: the script that has the node's turn may take partitions as it
+//! comes to need them ([`Cells::lock_more`]). So no two threads ever wait for each other.
+
+use super::State;
+use crate::wire::frame::Route;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use smallvec::SmallVec;
+use std::time::Duration;
+use stdx::PartitionId;
+
+/// All partitions, in order.
+pub(crate) struct Cells {
+    groups: Box<[Mutex<Box<[State]>>]>,
+    /// Partitions of a group, as a power of two.
+    group_bits: u32,
+    len: u16,
+}
+
+/// One partition.
+#[derive(Clone, Copy)]
+pub(crate) struct Cell<'a> {
+    pub(crate) id: PartitionId,
+    pub(crate) state: StateLock<'a>,
+}
+
+/// The lock of a partition's state.
+#[derive(Clone, Copy)]
+pub(crate) struct StateLock<'a> {
+    group: &'a Mutex<Box<[State]>>,
+    index: usize,
+}
+
+impl<'a> StateLock<'a> {
+    /// Waits for the state. Whoever holds one partition's must not ask for another's: see [`Cells::lock`].
+    pub(crate) fn lock(self) -> MappedMutexGuard<'a, State> {
+        MutexGuard::map(self.group.lock(), |states| &mut states[self.index])
+    }
+
+    /// The state, unless somebody else has it: for work that can be done later as well. A script or a command on a large value may have it for
+    /// long.
+    pub(crate) fn try_lock(self) -> Option<MappedMutexGuard<'a, State>> {
+        Some(MutexGuard::map(self.group.try_lock()?, |states| &mut states[self.index]))
+    }
+
+    /// The same, but waits for so long.
+    pub(crate) fn try_lock_for(self, patience: Duration) -> Option<MappedMutexGuard<'a, State>> {
+        if patience.is_zero() {
+            return self.try_lock();
+        }
+        Some(MutexGuard::map(self.group.try_lock_for(patience)?, |states| &mut states[self.index]))
+    }
+}
+
+impl Cells {
+    /// `len` empty partitions (a power of two, or none) for so many workers.
+    pub(crate) fn new(len: u16, hash_seed: u64, workers: usize) -> Cells {
+        let group_len = if workers == 1 { usize::from(len).max(1) } else { 1 };
+        let mut states = (0..len).map(|number| {
+            let mut state = State::new(hash_seed);
+            state.store.set_number(number);
+            state
+        });
+        let groups = (0..usize::from(len) / group_len)
+            .map(|_| Mutex::new(states.by_ref().take(group_len).collect()))
+            .collect();
+        Cells { groups, group_bits: group_len.trailing_zeros(), len }
+    }
+
+    pub(crate) fn len(&self) -> u16 {
+        self.len
+    }
+
+    pub(crate) fn get(&self, id: PartitionId) -> Option<Cell<'_>> {
+        let (group, index) = self.place(id);
+        Some(Cell { id, state: StateLock { group: self.groups.get(group)?, index } })
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Cell<'_>> {
+        (0..self.len).filter_map(|id| self.get(PartitionId(id)))
+    }
+
+    /// Group of a partition, and its place there.
+    #[inline]
+    fn place(&self, id: PartitionId) -> (usize, usize) {
+        let id = usize::from(id.0);
+        (id >> self.group_bits, id & ((1 << self.group_bits) - 1))
+    }
+
+    /// All states at once, if they are one group and nobody else has its lock.
+    pub(crate) fn try_lock_all(&self) -> Option<Group<'_>> {
+        match &*self.groups {
+            [all] => all.try_lock(),
+            _ => None,
+        }
+    }
+
+    /// Locks partitions that are named in any order, and any number of times, unless somebody else has one of them.
+    pub(crate) fn try_lock_each(&self, ids: impl Iterator<Item = PartitionId>) -> Option<LockedEach<'_>> {
+        let mut locked = LockedEach { groups: SmallVec::new(), places: SmallVec::new() };
+        for (group, index) in ids.map(|id| self.place(id)) {
+            let at = match self.groups.get(group)?.try_lock() {
+                Some(guard) => {
+                    locked.groups.push((group, guard));
+                    locked.groups.len() - 1
+                }
+                None => locked.groups.iter().position(|(held, _)| *held == group)?,
+            };
+            locked.places.push((at, index));
+        }
+        Some(locked)
+    }
+
+    /// Locks the partitions of `routes`, which are sorted by partition.
+    pub(crate) fn lock<'a>(&'a self, routes: &[Route]) -> Option<Locked<'a>> {
+        if let [route] = routes {
+            let group = self.place(route.partition).0;
+            let guard = self.groups.get(group)?.lock();
+            return Some(Locked { groups: SmallVec::from_iter([(group, guard)]), cells: self });
+        }
+        let mut wanted: SmallVec<[usize; 2]> =
+            routes.iter().map(|route| self.place(route.partition).0).collect();
+        wanted.dedup();
+        if wanted.last().is_some_and(|last| *last >= self.groups.len()) {
+            return None;
+        }
+        // The one to wait for: whichever was taken when it was tried.
+        let mut awaited = 0;
+        loop {
+            let mut first = wanted.get(awaited).map(|group| self.groups[*group].lock());
+            let mut locked = Locked { groups: SmallVec::new(), cells: self };
+            for (at, group) in wanted.iter().enumerate() {
+                let guard = if at == awaited { first.take() } else { self.groups[*group].try_lock() };
+                match guard {
+                    Some(guard) => locked.groups.push((*group, guard)),
+                    None => {
+                        awaited = at;
+                        break;
+                    }
+                }
+            }
+            if locked.groups.len() == wanted.len() {
+                return Some(locked);
+            }
+        }
+    }
+
+    /// Locks one more partition, whatever is held already: only for the script that has the node's turn.
+    pub(crate) fn lock_more<'a>(&'a self, locked: &mut Locked<'a>, route: Route) {
+        let group = self.place(route.partition).0;
+        if let Err(at) = locked.groups.binary_search_by_key(&group, |(held, _)| *held)
+            && let Some(lock) = self.groups.get(group)
+        {
+            locked.groups.insert(at, (group, lock.lock()));
+        }
+    }
+}
+
+/// A locked group.
+pub(crate) type Group<'a> = MutexGuard<'a, Box<[State]>>;
+
+/// The locks of several partitions.
+pub(crate) struct Locked<'a> {
+    groups: SmallVec<[(usize, Group<'a>); 1]>,
+    cells: &'a Cells,
+}
+
+/// The locks of partitions that were named one by one.
+pub(crate) struct LockedEach<'a> {
+    groups: SmallVec<[(usize, Group<'a>); 32]>,
+    /// For each that was named, which of the groups has it, and where.
+    places: SmallVec<[(usize, usize); 32]>,
+}
+
+impl LockedEach<'_> {
+    /// Their states, as they were named.
+    pub(crate) fn states(&self) -> impl Iterator<Item = &State> {
+        let groups = self.groups.as_slice();
+        self.places.iter().map(|&(at, index)| &groups[at].1[index])
+    }
+}
+
+/// A locked partition.
+pub(crate) type Held<'s> = (PartitionId, &'s mut State);
+
+impl Locked<'_> {
+    /// The state of one partition among those that were locked.
+    pub(crate) fn state(&mut self, id: PartitionId) -> Option<&mut State> {
+        let (group, index) = self.cells.place(id);
+        let at = self.groups.binary_search_by_key(&group, |(held, _)| *held).ok()?;
+        self.groups[at].1.get_mut(index)
+    }
+
+    /// The states of the partitions that were locked, given by the same `routes`.
+    pub(crate) fn states<'s>(&'s mut self, routes: &[Route]) -> SmallVec<[Held<'s>; 1]> {
+        let mut states = SmallVec::with_capacity(routes.len());
+        let mut routes = routes.iter().peekable();
+        for (group, guard) in &mut self.groups {
+            let (mut rest, mut passed) = (&mut guard[..], 0);
+            while let Some(route) = routes.next_if(|route| self.cells.place(route.partition).0 == *group) {
+                let index = self.cells.place(route.partition).1;
+                // Each route once and in order, so every state lies behind the ones before it.
+                let Some((state, behind)) =
+                    std::mem::take(&mut rest).get_mut(index - passed..).and_then(<[State]>::split_first_mut)
+                else {
+                    break;
+                };
+                states.push((route.partition, state));
+                (rest, passed) = (behind, index + 1);
+            }
+        }
+        states
+    }
+}
+
+/// Partitions that somebody has locked, for whoever looks at all of them meanwhile.
+pub(crate) trait HeldStates {
+    /// The state of a partition, if it is among them.
+    fn held(&mut self, id: PartitionId) -> Option<&mut State>;
+}
+
+impl HeldStates for Locked<'_> {
+    fn held(&mut self, id: PartitionId) -> Option<&mut State> {
+        self.state(id)
+    }
+}
+
+/// A lock that stays with whoever goes from partition to partition, as long as the group is the same.
+#[derive(Default)]
+pub(crate) struct Wandering<'a> {
+    held: Option<(usize, Group<'a>)>,
+}
+
+impl<'a> Wandering<'a> {
+    /// The state of a partition; waits for its lock if that is another than before, which is given up first.
+    #[inline]
+    pub(crate) fn go(&mut self, cells: &'a Cells, id: PartitionId) -> Option<&mut State> {
+        let (group, index) = cells.place(id);
+        if self.held.as_ref().is_none_or(|(held, _)| *held != group) {
+            self.held = None;
+            self.held = Some((group, cells.groups.get(group)?.lock()));
+        }
+        self.held.as_mut()?.1.get_mut(index)
+    }
+
+    /// All states, if they are one group; waits for its lock.
+    #[inline]
+    pub(crate) fn all(&mut self, cells: &'a Cells) -> Option<&mut [State]> {
+        let [all] = &*cells.groups else { return None };
+        let held = self.held.get_or_insert_with(|| (0, all.lock()));
+        Some(&mut held.1)
+    }
+
+    /// As [`Wandering::go`], but does not wait: `None` if somebody else has the lock.
+    #[inline]
+    pub(crate) fn try_go(&mut self, cells: &'a Cells, id: PartitionId) -> Option<&mut State> {
+        let (group, index) = cells.place(id);
+        if self.held.as_ref().is_none_or(|(held, _)| *held != group) {
+            self.held = None;
+            self.held = Some((group, cells.groups.get(group)?.try_lock()?));
+        }
+        self.held.as_mut()?.1.get_mut(index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stdx::Epoch;
+
+    fn routes(ids: &[u16]) -> Vec<Route> {
+        ids.iter().map(|&id| Route { partition: PartitionId(id), reign: Epoch(1) }).collect()
+    }
+
+    #[test]
+    fn the_states_that_were_asked_for_in_their_order() {
+        for workers in [1, 2] {
+            let cells = Cells::new(16, 7, workers);
+            for id in 0..16 {
+                cells.get(PartitionId(id)).expect("there").state.lock().epoch = Epoch(u64::from(id));
+            }
+            for ids in [&[3][..], &[0, 15], &[1, 2, 3, 9], &[]] {
+                let routes = routes(ids);
+                let mut locked = cells.lock(&routes).expect("all exist");
+                let states = locked.states(&routes);
+                let found: Vec<_> = states.iter().map(|(id, state)| (id.0, state.epoch.0 as u16)).collect();
+                assert_eq!(found, ids.iter().map(|&id| (id, id)).collect::<Vec<_>>());
+            }
+            assert!(cells.lock(&routes(&[3, 16])).is_none());
+            let mut locked = cells.lock(&routes(&[5])).expect("there");
+            for id in [9, 2, 5, 16] {
+                cells.lock_more(&mut locked, routes(&[id])[0]);
+            }
+            let found: Vec<u16> =
+                locked.states(&routes(&[2, 5, 9])).iter().map(|(_, state)| state.epoch.0 as u16).collect();
+            assert_eq!(found, [2, 5, 9]);
+            drop(locked);
+            let mut lock = Wandering::default();
+            for id in [4, 4, 12, 0] {
+                let state = lock.go(&cells, PartitionId(id)).expect("there");
+                assert_eq!(state.epoch, Epoch(u64::from(id)));
+            }
+            assert!(lock.go(&cells, PartitionId(16)).is_none());
+        }
+    }
+
+    #[test]
+    fn partitions_in_any_order_are_locked_unless_one_is_taken() {
+        let (cells, ids) = (Cells::new(8, 7, 2), [5, 1, 5, 7, 1].map(PartitionId));
+        cells.iter().for_each(|cell| cell.state.lock().epoch = Epoch(u64::from(cell.id.0)));
+        let taken = cells.lock(&routes(&[7]));
+        assert!(cells.try_lock_each(ids.into_iter()).is_none());
+        drop(taken);
+        let locked = cells.try_lock_each(ids.into_iter()).expect("nothing has stayed locked");
+        assert_eq!(locked.states().map(|state| state.epoch.0).collect::<Vec<_>>(), [5, 1, 5, 7, 1]);
+    }
+
+    #[test]
+    fn nobody_waits_for_whoever_waits() {
+        let cells = Cells::new(8, 7, 2);
+        let turn = Mutex::new(());
+        std::thread::scope(|scope| {
+            for thread in 0..4 {
+                let (cells, turn) = (&cells, &turn);
+                scope.spawn(move || {
+                    for round in 0..2_000 {
+                        let (a, b) = (round % 8, (round * 3 + thread) % 8);
+                        if thread % 2 == 0 {
+                            // As a script: one, and then others in any order.
+                            let _turn = turn.lock();
+                            let mut locked = cells.lock(&routes(&[a])).expect("there");
+                            cells.lock_more(&mut locked, routes(&[b])[0]);
+                            cells.lock_more(&mut locked, routes(&[7 - b])[0]);
+                        } else {
+                            let mut ids = [a, b];
+                            ids.sort_unstable();
+                            let several = if a == b { routes(&ids[..1]) } else { routes(&ids) };
+                            assert!(cells.lock(&several).is_some());
+                        }
+                    }
+                });
+            }
+        });
+    }
+
+    #[test]
+    fn no_partitions_before_the_first_map() {
+        let cells = Cells::new(0, 7, 1);
+        assert_eq!((cells.len(), cells.iter().count()), (0, 0));
+        assert!(cells.get(PartitionId(0)).is_none());
+    }
+}

@@ -1,0 +1,26 @@
+//! `min-replicas-to-write`: writes to a partition with too few good replicas are refused.
+//!
+//! The node that is asked refuses by its map. The primary knows better, and looks under the partition's lock: a request that it has to
+//! refuse goes the way of a transaction, so that nothing of it is executed anywhere.
+
+use super::{Role, State};
+use crate::base::platform::Limits;
+use stdx::{Mono, planted};
+
+/// Redis's words.
+pub(crate) const NO_REPLICAS: &str = "NOREPLICAS Not enough good replicas to write.";
+
+impl State {
+    /// Whether this node, as primary, refuses writes.
+    #[inline]
+    pub(crate) fn lacks_replicas(&self, limits: &Limits, now: Mono) -> bool {
+        let (Role::Primary(primary), 1..) = (&self.role, limits.replicas_min) else { return false };
+        let is_good = |peer: &&replication::Peer| {
+            peer.in_sync
+                && (peer.acked >= primary.last().counter
+                    || now.since(peer.progress_at) <= limits.replica_lag_max
+                    || planted("count-a-lagging-replica"))
+        };
+        primary.peers().iter().filter(is_good).count() < limits.replicas_min
+    }
+}

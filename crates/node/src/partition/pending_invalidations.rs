@@ -1,0 +1,104 @@
+//! The keys that a partition has changed, until they are sent to the clients that cache them.
+
+use crate::base::invalidation::Change;
+use crate::base::reply_to::Target;
+
+/// Changes of one partition that nobody has been told of.
+#[derive(Debug, Default)]
+pub(crate) struct Unheard {
+    changes: Vec<Change>,
+    /// Where those of the last record begin.
+    last: usize,
+}
+
+impl Unheard {
+    /// Notes the keys of a record's effects.
+    pub(crate) fn note(&mut self, effects: &[u8]) {
+        self.last = self.changes.len();
+        for effect in effect::decode(effects).flatten().filter(effect::Effect::changes_keys) {
+            let key = effect.key();
+            let is_same = |change: &Change| change.key() == key;
+            if !self.changes.get(self.last..).and_then(<[Change]>::last).is_some_and(is_same) {
+                self.changes.push(Change { key: key.map(Box::from), by: None });
+            }
+        }
+    }
+
+    /// Says whose command the last record was of.
+    pub(crate) fn made_by(&mut self, target: Target) {
+        self.changes[self.last..].iter_mut().for_each(|change| change.by = Some(target));
+    }
+
+    /// Moves all of them behind others.
+    pub(crate) fn take(&mut self, into: &mut Vec<Change>) {
+        self.last = 0;
+        into.append(&mut self.changes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::reply_to::Owner;
+    use crate::base::slab::Key;
+    use crate::wire::changes::{Message, UNSENT_BYTES_MAX, decode, encode};
+    use crate::wire::frame::{self, Frame};
+    use effect::{Cause, Effect, RecordBuilder};
+
+    fn unheard() -> Unheard {
+        let mut unheard = Unheard::default();
+        let mut record = RecordBuilder::new();
+        for key in [b"a", b"a", b"b"] {
+            record.push(&Effect::Remove { db: 0, key, cause: Cause::Deleted });
+        }
+        unheard.note(record.bytes());
+        record.clear();
+        record.push(&Effect::Transaction { id: [1; 16], record: b"no change of keys" });
+        unheard.note(record.bytes());
+        record.clear();
+        record.push(&Effect::Flush { db: 1 });
+        record.push(&Effect::Flush { db: 2 });
+        unheard.note(record.bytes());
+        unheard
+    }
+
+    #[test]
+    fn a_key_once_for_each_record_and_whose_it_was() {
+        let (link, other) = (Key { index: 3, generation: 9 }, Key { index: 4, generation: 9 });
+        let mut unheard = unheard();
+        unheard.made_by(Target { worker: 0, owner: Owner::Link(link), slot: 77 });
+        let mut changes = Vec::new();
+        unheard.take(&mut changes);
+        unheard.made_by(Target { worker: 0, owner: Owner::Link(link), slot: 78 });
+        for (to, id) in [((0, link), 77), ((0, other), 0), ((1, link), 0)] {
+            let mut out = Vec::new();
+            encode(&mut out, to, &changes);
+            let Ok(Some((Frame::Changes(Message::Happened(body)), len))) = frame::decode(&out) else {
+                panic!("no changes")
+            };
+            assert_eq!(len, out.len());
+            let expected = [(0, Some(&b"a"[..])), (0, Some(b"b")), (id, None)];
+            assert_eq!(decode(body).as_deref(), Ok(&expected[..]));
+            for cut in 1..body.len() {
+                assert!(
+                    decode(&body[..cut]).is_ok_and(|some| some[..] == expected[..some.len()])
+                        || decode(&body[..cut]).is_err()
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn who_does_not_read_hears_only_that_something_changed() {
+        let mut changes = Vec::new();
+        unheard().take(&mut changes);
+        let mut out = vec![0; UNSENT_BYTES_MAX + 1];
+        encode(&mut out, (0, Key { index: 0, generation: 1 }), &changes);
+        let Ok(Some((Frame::Changes(Message::Happened(body)), _))) =
+            frame::decode(&out[UNSENT_BYTES_MAX + 1..])
+        else {
+            panic!("no changes")
+        };
+        assert_eq!(decode(body).as_deref(), Ok(&[(0, None)][..]));
+    }
+}

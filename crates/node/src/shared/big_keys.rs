@@ -1,0 +1,131 @@
+//! Which keys take most memory, and how much those of one prefix take together.
+//!
+//! A walk over all partitions that this node is primary of, a few keys at a time, begins anew whenever it has come to its end. What is told
+//! is what the last whole walk has found, or before there was one, what the first has found so far.
+
+use super::Shared;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, HashMap};
+use std::time::Duration;
+use stdx::PartitionId;
+use stdx::limits::DATABASES;
+
+/// Between two steps, and between two walks.
+const BETWEEN_STEPS: Duration = Duration::from_millis(10);
+const BETWEEN_WALKS: Duration = Duration::from_secs(10);
+/// After a walk that has met no key.
+const WITHOUT_KEYS: Duration = Duration::from_secs(1);
+/// Keys of one step, some 10 us under the lock of their partition.
+const STEP_KEYS: usize = 64;
+/// Places without keys that a step passes over.
+const STEP_PLACES_MAX: usize = 1_024;
+/// Largest keys that are remembered, and prefixes; of further prefixes the keys count to none.
+const KEYS_MAX: usize = 128;
+const PREFIXES_MAX: usize = 4_096;
+/// Longer keys are not remembered, and longer prefixes are none.
+const KEY_BYTES_MAX: usize = 1_024;
+/// A prefix ends with the first of these.
+const SEPARATOR: u8 = b':';
+
+/// What a walk has found.
+#[derive(Default)]
+struct Found {
+    largest: BinaryHeap<Reverse<(u64, Vec<u8>)>>,
+    prefixes: HashMap<Vec<u8>, u64>,
+}
+
+impl Found {
+    fn add(&mut self, key: &[u8], bytes: u64) {
+        let end = key.iter().take(KEY_BYTES_MAX).position(|byte| *byte == SEPARATOR).map_or(0, |at| at + 1);
+        match self.prefixes.get_mut(&key[..end]) {
+            Some(sum) => *sum += bytes,
+            None => {
+                let prefix = if self.prefixes.len() < PREFIXES_MAX { &key[..end] } else { &[] };
+                *self.prefixes.entry(prefix.to_vec()).or_default() += bytes;
+            }
+        }
+        let is_full = self.largest.len() >= KEYS_MAX;
+        let is_large = !is_full || self.largest.peek().is_some_and(|Reverse((least, _))| *least < bytes);
+        // While its table grows, a key may be met twice.
+        let is_known = || self.largest.iter().any(|Reverse((_, known))| known == key);
+        if !is_large || key.len() > KEY_BYTES_MAX || is_known() {
+            return;
+        }
+        if is_full {
+            self.largest.pop();
+        }
+        self.largest.push(Reverse((bytes, key.to_vec())));
+    }
+}
+
+/// The walk and what it has found.
+#[derive(Default)]
+pub(crate) struct BigKeys {
+    /// Partition, database and place in it where it goes on.
+    next: (u16, u8, u64),
+    finding: Found,
+    found: Option<Found>,
+}
+
+impl BigKeys {
+    fn latest(&self) -> &Found {
+        self.found.as_ref().unwrap_or(&self.finding)
+    }
+}
+
+impl Shared {
+    /// Looks at the next few keys of this node; how long to rest before the next: to be called as long as the node runs.
+    pub fn look_for_big_keys(&self) -> Duration {
+        let (cells, now) = (self.cells(), self.clock.wall());
+        let mut walk = self.big_keys.lock();
+        let BigKeys { next: (partition, db, cursor), finding, .. } = &mut *walk;
+        let mut seen = 0;
+        for _ in 0..STEP_PLACES_MAX {
+            let Some(cell) = cells.get(PartitionId(*partition)) else {
+                let whole = std::mem::take(finding);
+                let rest = if whole.prefixes.is_empty() { WITHOUT_KEYS } else { BETWEEN_WALKS };
+                (walk.next, walk.found) = ((0, 0, 0), Some(whole));
+                return rest;
+            };
+            let mut state = cell.state.lock();
+            if state.primary().is_some() {
+                let mut visit = |key: &[u8], entry: store::EntryRef<'_>| {
+                    seen += 1;
+                    finding.add(key, entry.memory_bytes());
+                };
+                *cursor = state.store.scan(*db, *cursor, STEP_KEYS, now, &mut visit);
+            } else {
+                (*db, *cursor) = (DATABASES, 0);
+            }
+            if *cursor == 0 {
+                *db += 1;
+            }
+            if *db >= DATABASES {
+                (*partition, *db) = (*partition + 1, 0);
+            }
+            if seen >= STEP_KEYS / 2 {
+                break;
+            }
+        }
+        BETWEEN_STEPS
+    }
+
+    /// The keys of this node that take most memory, with their bytes.
+    pub(crate) fn big_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
+        let walk = self.big_keys.lock();
+        greatest(walk.latest().largest.iter().map(|Reverse((bytes, key))| (key.clone(), *bytes)), count)
+    }
+
+    /// The prefixes whose keys take most memory on this node.
+    pub(crate) fn big_prefixes(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
+        let walk = self.big_keys.lock();
+        greatest(walk.latest().prefixes.iter().map(|(prefix, bytes)| (prefix.clone(), *bytes)), count)
+    }
+}
+
+fn greatest(all: impl Iterator<Item = (Vec<u8>, u64)>, count: usize) -> Vec<(Vec<u8>, u64)> {
+    let mut all: Vec<(Vec<u8>, u64)> = all.collect();
+    all.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
+    all.truncate(count);
+    all
+}

@@ -1,0 +1,314 @@
+//! What a primary asks of the map: promotions of learners that caught up, hand-overs to the ring's choice, and relief from
+//! in-sync replicas that stopped confirming.
+//!
+//! Slow is not failed. Such a replica is dropped only while another remains. The last one is reported as slow, and writes wait until it
+//! recovers, a learner has taken its place, or the leader has declared it failed.
+//!
+//! Sans-I/O: the control plane calls [`Coordinator::next`], proposes the changes through Raft and reports with
+//! [`Coordinator::resolved`]. Every change is a compare-and-set on its partition's epoch, so the only question after a
+//! lost answer is whether it can still be applied: no longer, once the map shows a higher epoch. Until then the
+//! precautions taken for it stay in force (a promoted learner is required, a partition handed over is held), and an
+//! `Assert` is proposed to force the epoch on.
+
+use super::Shared;
+use cluster::map::{Applied, Assignment, ClusterMap, PartitionChange, PartitionOp, SlowReplica};
+use cluster::planner;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId, planted};
+
+/// Partitions handed over in one batch: held for one Raft commit.
+const HAND_OVERS_PER_BATCH: usize = 16;
+/// Pause between batches of hand-overs, so that clients are never held twice in a row for long.
+const HAND_OVER_PERIOD: Duration = Duration::from_millis(20);
+/// Longest a partition is held before its hand-over is given up, if it has not been proposed yet.
+const DRAIN_MAX: Duration = Duration::from_millis(50);
+/// Pause after a hand-over that was given up: its clients were held for nothing, and soon would be again.
+const GIVEN_UP_PERIOD: Duration = Duration::from_millis(500);
+/// An in-sync replica that confirms nothing for so long while something is unconfirmed is slow.
+const LAG_MAX: Duration = Duration::from_millis(1_500);
+/// One that stays slow for so long without being replaced is given up. A node with a stuck worker gives its lease up before that.
+const SLOW_MAX: Duration = Duration::from_secs(10);
+/// A worker that has been in one turn for longer reads no acknowledgements.
+const LONG_TURN: Duration = Duration::from_millis(500);
+/// How often the map is looked through for promotions and lagging replicas.
+const LOOK_PERIOD: Duration = Duration::from_millis(20);
+
+/// A change that has been prepared and whose fate is not known.
+#[derive(Clone, Copy, Debug)]
+struct Pending {
+    expected: Epoch,
+    op: PartitionOp,
+    /// What a learner has to have confirmed before its promotion is proposed.
+    barrier: u64,
+    /// It takes the place of a slow replica, whose confirmation is not waited for.
+    replaces: bool,
+    proposed: bool,
+    since: Mono,
+}
+
+/// The proposals of one node for the partitions it is primary of.
+pub struct Coordinator {
+    shared: Arc<Shared>,
+    pending: BTreeMap<PartitionId, Pending>,
+    outstanding: bool,
+    /// The answer to the last batch was given under this version of the map: nothing is decided before it is seen.
+    answered_at: MapVersion,
+    asked_at: Mono,
+    looked_at: Mono,
+    /// No hand-overs are begun before.
+    hand_over_from: Mono,
+    /// No replica is blamed before for being silent: without a lease, or with a busy worker, this node is the one that was not there,
+    /// and may have to leave its partitions to the very replica that it misses.
+    drop_from: Mono,
+    /// Replicas that the map calls slow: since when, and what they had confirmed then.
+    slow: BTreeMap<PartitionId, (Mono, u64)>,
+}
+
+impl Coordinator {
+    /// A coordinator with nothing to do.
+    pub fn new(shared: Arc<Shared>) -> Coordinator {
+        let now = shared.clock.mono();
+        Coordinator {
+            shared,
+            pending: BTreeMap::new(),
+            outstanding: false,
+            answered_at: MapVersion(0),
+            asked_at: now,
+            looked_at: now,
+            hand_over_from: now + HAND_OVER_PERIOD,
+            drop_from: now,
+            slow: BTreeMap::new(),
+        }
+    }
+
+    /// Changes to propose now; empty if there is nothing, or a batch is still outstanding.
+    pub fn next(&mut self, now: Mono) -> Vec<PartitionChange> {
+        let map = self.shared.map();
+        let is_absent = !self.shared.may_serve(now) || self.shared.longest_turn(now) > LONG_TURN;
+        // Looks are frequent, unless the process has stood still or this thread has waited for a long command.
+        if (is_absent || now.since(self.asked_at) > LAG_MAX) && !planted("drop-without-lease") {
+            self.drop_from = now + LAG_MAX;
+            self.slow.values_mut().for_each(|(since, _)| *since = now);
+        }
+        self.asked_at = now;
+        self.forget_decided(&map);
+        if self.outstanding || !map.is_bootstrapped() || map.version < self.answered_at {
+            return Vec::new();
+        }
+        if now.since(self.looked_at) >= LOOK_PERIOD {
+            self.looked_at = now;
+            if !self.shared.is_stopping() {
+                self.look(&map, now);
+            }
+            self.prepare_hand_overs(&map, now);
+        }
+        let mut changes = Vec::new();
+        let ids: Vec<PartitionId> = self.pending.keys().copied().collect();
+        for partition in ids {
+            let Some(mut pending) = self.pending.get(&partition).copied() else { continue };
+            if pending.proposed && planted("assume-it-failed") {
+                self.pending.remove(&partition);
+                self.undo(partition, &pending, now);
+            } else if pending.proposed {
+                // Its answer was lost. Raising the epoch settles whether it was applied.
+                changes.push(PartitionChange {
+                    partition,
+                    expected: pending.expected,
+                    op: PartitionOp::Assert,
+                });
+            } else if self.is_prepared(partition, &pending) {
+                pending.proposed = true;
+                if matches!(pending.op, PartitionOp::HandOver { .. }) && planted("delete-the-source-early") {
+                    self.shared.restore_nothing(partition);
+                }
+                changes.push(PartitionChange { partition, expected: pending.expected, op: pending.op });
+                self.pending.insert(partition, pending);
+            } else if now.since(pending.since) > DRAIN_MAX {
+                self.pending.remove(&partition);
+                self.undo(partition, &pending, now);
+            }
+        }
+        self.outstanding = !changes.is_empty();
+        changes
+    }
+
+    /// The batch was answered, or its answer was lost (`Err`).
+    pub fn resolved(&mut self, result: Result<Applied, ()>) {
+        self.outstanding = false;
+        // Each change is settled by the map itself, see `forget_decided`; a refusal means the map has moved on.
+        if let Ok(applied) = result {
+            self.answered_at = self.answered_at.max(applied.version);
+        }
+    }
+
+    /// Drops what the map has decided: its epoch has moved beyond the expected one.
+    fn forget_decided(&mut self, map: &ClusterMap) {
+        let decided: Vec<PartitionId> = self
+            .pending
+            .iter()
+            .filter(|(id, pending)| {
+                map.assignment(**id).is_none_or(|assignment| assignment.epoch > pending.expected)
+            })
+            .map(|(id, _)| *id)
+            .collect();
+        // `apply_map` has ended the hold and set the required peers by what the map says now.
+        for partition in decided {
+            self.pending.remove(&partition);
+        }
+    }
+
+    /// Looks for learners to promote and replicas that hold writes up.
+    fn look(&mut self, map: &ClusterMap, now: Mono) {
+        let me = self.shared.me();
+        self.slow.retain(|id, _| {
+            map.assignment(*id).is_some_and(|it| it.slow.is_some() && it.primary == Some(me))
+        });
+        for cell in self.shared.cells().iter() {
+            let Some(assignment) = map.assignment(cell.id) else { continue };
+            if assignment.primary != Some(me) || self.pending.contains_key(&cell.id) {
+                continue;
+            }
+            let mut state = cell.state.lock();
+            if state.epoch != assignment.epoch {
+                continue;
+            }
+            let Some(primary) = state.primary() else { continue };
+            // First whoever holds up the writes: a promotion waits for them too, and would be given up and tried again for ever.
+            let relief = diverged(primary)
+                .map(PartitionOp::DropInSync)
+                .or_else(|| self.relief(cell.id, assignment, primary, now));
+            let change = relief.map(|op| (op, 0)).or_else(|| {
+                let learner = primary.promotable().find(|node| map.may_hold(*node))?;
+                Some((PartitionOp::Promote(learner), primary.require(learner)?))
+            });
+            if let Some((op, barrier)) = change {
+                let (expected, replaces) = (assignment.epoch, assignment.slow.is_some());
+                self.pending.insert(
+                    cell.id,
+                    Pending { expected, op, barrier, replaces, proposed: false, since: now },
+                );
+            }
+        }
+    }
+
+    /// What is to be done about a replica that confirms nothing, or does again.
+    fn relief(
+        &mut self,
+        id: PartitionId,
+        assignment: &Assignment,
+        primary: &replication::Primary,
+        now: Mono,
+    ) -> Option<PartitionOp> {
+        let Some(slow) = assignment.slow else {
+            let node = lagging(primary, now).filter(|_| now >= self.drop_from)?;
+            // Members of an older release could not replace it.
+            let is_waited_for = assignment.replicas().count() == 1
+                && self.shared.has_flow_control()
+                && !planted("drop-the-slow-replica");
+            return Some(match is_waited_for {
+                true => PartitionOp::ReportReplica(Some(SlowReplica { node, is_given_up: false })),
+                false => PartitionOp::DropInSync(node),
+            });
+        };
+        let peer = primary.peers().iter().find(|peer| peer.node == slow.node)?;
+        let (since, acked) = *self.slow.entry(id).or_insert((now, peer.acked));
+        if peer.acked > acked || primary.has_received(slow.node, primary.last().counter) {
+            self.slow.remove(&id);
+            return Some(PartitionOp::ReportReplica(None));
+        }
+        let is_due = !slow.is_given_up && now.since(since) > SLOW_MAX;
+        is_due.then_some(PartitionOp::ReportReplica(Some(SlowReplica { is_given_up: true, ..slow })))
+    }
+
+    fn prepare_hand_overs(&mut self, map: &ClusterMap, now: Mono) {
+        let busy = self.pending.values().any(|pending| matches!(pending.op, PartitionOp::HandOver { .. }));
+        let is_stopping = self.shared.is_stopping();
+        if !is_stopping && (busy || now < self.hand_over_from) {
+            return;
+        }
+        let (cells, me) = (self.shared.cells(), self.shared.me());
+        let (wanted, taken_max) = match is_stopping {
+            true => (planner::hand_overs_at_stop(map, me), usize::MAX),
+            false => (planner::wanted_hand_overs(map, me), HAND_OVERS_PER_BATCH),
+        };
+        let mut taken = 0;
+        for (partition, expected, to) in wanted {
+            if taken == taken_max {
+                break;
+            }
+            let Some(cell) = cells.get(partition) else { continue };
+            if self.pending.contains_key(&partition) {
+                continue;
+            }
+            let mut state = cell.state.lock();
+            // The ring still wants partitions at a node that has given them up in order to stop.
+            let takes_it = |peer: &replication::Peer| {
+                peer.node == to
+                    && peer.stage == replication::Stage::Streaming
+                    && (is_stopping || !peer.stopping)
+            };
+            let is_ready = state.epoch == expected
+                && state.branches.open.iter().all(|branch| now.since(branch.opened_at) < DRAIN_MAX)
+                && state.primary().is_some_and(|primary| primary.peers().iter().any(takes_it));
+            if is_ready {
+                state.set_handing_over(!planted("serve-during-a-hand-over"));
+                let op = PartitionOp::HandOver { to };
+                let pending =
+                    Pending { expected, op, barrier: 0, replaces: false, proposed: false, since: now };
+                self.pending.insert(partition, pending);
+                taken += 1;
+            }
+        }
+        if taken > 0 {
+            self.hand_over_from = now + HAND_OVER_PERIOD;
+        }
+    }
+
+    /// A hand-over is proposed once transactions have ended and everything written is confirmed by all required replicas; a promotion, once
+    /// everything is that was written before the learner was one of them, by the learner too.
+    fn is_prepared(&self, partition: PartitionId, pending: &Pending) -> bool {
+        let cells = self.shared.cells();
+        let Some(cell) = cells.get(partition) else { return false };
+        let mut state = cell.state.lock();
+        let is_drained = state.branches.open.is_empty();
+        state.primary().is_some_and(|primary| match pending.op {
+            PartitionOp::HandOver { .. } => is_drained && primary.committed() == primary.last().counter,
+            PartitionOp::Promote(node) if pending.replaces => primary.has_received(node, pending.barrier),
+            PartitionOp::Promote(node) => primary.has_confirmed(node, pending.barrier),
+            _ => true,
+        })
+    }
+
+    fn undo(&mut self, partition: PartitionId, pending: &Pending, now: Mono) {
+        let cells = self.shared.cells();
+        let Some(cell) = cells.get(partition) else { return };
+        let mut released = Vec::new();
+        let mut state = cell.state.lock();
+        match pending.op {
+            PartitionOp::HandOver { .. } => {
+                state.set_handing_over(false);
+                self.hand_over_from = now + GIVEN_UP_PERIOD;
+            }
+            PartitionOp::Promote(node) => state.unrequire(node, &mut released),
+            _ => {}
+        }
+        drop(state);
+        self.shared.release(released);
+        self.shared.changed();
+    }
+}
+
+/// An in-sync replica that cannot be continued: it has records of the last reign that this primary never had.
+fn diverged(primary: &replication::Primary) -> Option<NodeId> {
+    let mut in_sync = primary.peers().iter().filter(|peer| peer.in_sync);
+    in_sync.find(|peer| peer.stage == replication::Stage::Diverged).map(|peer| peer.node)
+}
+
+/// An in-sync replica that is to blame for writes that wait too long.
+fn lagging(primary: &replication::Primary, now: Mono) -> Option<NodeId> {
+    let last = primary.last().counter;
+    let mut in_sync = primary.peers().iter().filter(|peer| peer.in_sync);
+    in_sync.find(|peer| peer.acked < last && now.since(peer.progress_at) > LAG_MAX).map(|peer| peer.node)
+}

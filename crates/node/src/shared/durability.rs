@@ -1,0 +1,106 @@
+//! Releases the replies and acknowledgements that wait for the disk.
+
+use super::Shared;
+use super::mail::Mail;
+use crate::partition::journal::{HeldAnswer, Journal, Kept};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use stdx::{Epoch, PartitionId, Seq, Wall, planted};
+
+impl Shared {
+    /// Gives everything that changes from now on to `journal`. To be called before the first map is applied.
+    pub fn set_journal(&self, journal: Arc<dyn Journal>) {
+        let cells = self.cells();
+        if cells.len() > 0 {
+            journal.cluster(self.cluster_of_cells(), cells.len());
+        }
+        for cell in cells.iter() {
+            cell.state.lock().kept = Some(Kept::new(&journal, &self.awaiting, cell.id, cells.len()));
+        }
+        *self.journal.write() = Some(journal);
+    }
+
+    /// The journal is durable up to `position`, or up to where it was said to be before: whoever waits for that goes on.
+    pub fn journal_is_durable(&self, position: u64) {
+        // One at a time: whoever takes the partitions that await something has to know how far the journal is by then, or
+        // it puts them back and nobody comes by again until the next write.
+        let _telling = self.telling.lock();
+        let position = self.durable_up_to.fetch_max(position, Ordering::AcqRel).max(position);
+        let mut released = Vec::new();
+        let awaiting = std::mem::take(&mut *self.awaiting.0.lock());
+        let cells = self.cells();
+        for cell in awaiting.into_iter().filter_map(|partition| cells.get(partition)) {
+            cell.state.lock().durable(position, &mut released);
+        }
+        self.release(released);
+        let mut held = self.held_answers.lock();
+        let ready = held.partition_point(|held| held.position <= position);
+        let ready: Vec<HeldAnswer> = held.drain(..ready).collect();
+        drop(held);
+        for HeldAnswer { worker, link, partition, answer, .. } in ready {
+            self.post(worker, Mail::Answer { link, partition, answer });
+        }
+    }
+
+    /// Keeps an answer until the journal is durable up to its position.
+    pub(crate) fn hold_answer(&self, answer: HeldAnswer) {
+        let mut held = self.held_answers.lock();
+        let is_durable = held.is_empty() && self.durable_up_to.load(Ordering::Acquire) >= answer.position;
+        if is_durable || planted("confirm-before-the-disk") {
+            drop(held);
+            let HeldAnswer { worker, link, partition, answer, .. } = answer;
+            return self.post(worker, Mail::Answer { link, partition, answer });
+        }
+        // Workers may come here in another order than that of their positions.
+        let at = held.partition_point(|other| other.position <= answer.position);
+        held.insert(at, answer);
+    }
+
+    /// Before the first map: makes the partitions of a cluster, so that what was kept of them can be restored.
+    pub fn restore_cluster(&self, cluster_id: u64, partitions: u16) {
+        self.make_cells(cluster_id, partitions);
+    }
+
+    /// Before the first map: applies effects that were kept of a partition; false if they are corrupt. `now` is when their
+    /// keys count as used.
+    pub fn restore(&self, partition: PartitionId, effects: &[u8], now: Wall) -> bool {
+        let cells = self.partitions.read();
+        let Some(cell) = cells.get(partition) else { return false };
+        let mut state = cell.state.lock();
+        let applied = state.apply_all(effects, now);
+        let garbage = state.store.take_garbage();
+        drop(state);
+        self.free(garbage);
+        applied
+    }
+
+    /// Before the first map: effects of a partition will be restored soon. Brings the place of the first key closer.
+    pub fn restore_soon(&self, partition: PartitionId, effects: &[u8]) {
+        let cells = self.partitions.read();
+        if let Some(cell) = cells.get(partition)
+            && let Some(Ok(effect)) = effect::decode(effects).next()
+            && let Some(key) = effect.key()
+        {
+            let state = cell.state.lock();
+            state.store.prefetch_place(effect.db(), state.store.hash(key));
+        }
+    }
+
+    /// Before the first map: forgets what was restored of a partition.
+    pub fn restore_nothing(&self, partition: PartitionId) {
+        if let Some(cell) = self.cells().get(partition) {
+            let mut state = cell.state.lock();
+            state.store.clear();
+            let garbage = state.store.take_garbage();
+            drop(state);
+            self.free(garbage);
+        }
+    }
+
+    /// Before the first map: the partition is restored as it was after `at`, in the life that began in `born`.
+    pub fn restored(&self, partition: PartitionId, born: Epoch, at: Seq) {
+        if let Some(cell) = self.cells().get(partition) {
+            cell.state.lock().restored(born, at);
+        }
+    }
+}

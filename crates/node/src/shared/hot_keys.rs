@@ -1,0 +1,143 @@
+//! Which keys are asked for most: every worker counts a sample of what its clients ask for.
+//!
+//! The counters are those of Space-Saving (Metwally, Agrawal, El Abbadi, 2005): a key without one takes over the least, and what that had
+//! counted becomes its error. Only what is beyond the error is reported, so that a key that comes by once is not taken for a hot one.
+//! Counts fade, to a third in ten seconds, and so tell of a rate.
+
+use super::Shared;
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use stdx::Mono;
+use stdx::hash::{hash64, mix64};
+
+/// Keys that a worker counts at one time.
+const COUNTERS: usize = 128;
+/// Longer keys are not counted.
+const KEY_BYTES_MAX: usize = 1_024;
+/// In this time a count fades to 1/e of itself.
+const FADING: Duration = Duration::from_secs(10);
+/// Counts are faded in steps of at least this.
+const FADING_STEP: Duration = Duration::from_millis(100);
+
+struct Counter {
+    hash: u64,
+    key: Box<[u8]>,
+    count: f64,
+    error: f64,
+}
+
+/// One worker's counters.
+#[derive(Default)]
+pub(crate) struct HotKeys {
+    counters: Vec<Counter>,
+    faded_at: Mono,
+}
+
+impl HotKeys {
+    /// A sampled command that asked for `key` and stands for so many.
+    pub(crate) fn add(&mut self, key: &[u8], commands: f64, now: Mono) {
+        if key.len() > KEY_BYTES_MAX {
+            return;
+        }
+        self.fade(now);
+        let hash = hash64(0, key);
+        let mut counters = self.counters.iter_mut();
+        if let Some(counter) = counters.find(|counter| counter.hash == hash && *counter.key == *key) {
+            counter.count += commands;
+            return;
+        }
+        let mut counter = Counter { hash, key: key.into(), count: commands, error: 0.0 };
+        if self.counters.len() < COUNTERS {
+            return self.counters.push(counter);
+        }
+        let least = self.counters.iter_mut().min_by(|a, b| a.count.total_cmp(&b.count));
+        let least = least.expect("all counters are in use");
+        (counter.count, counter.error) = (least.count + commands, least.count);
+        *least = counter;
+    }
+
+    /// The keys with how often each is asked for in a second, at least.
+    pub(crate) fn rates(&mut self, now: Mono) -> impl Iterator<Item = (&[u8], f64)> {
+        self.fade(now);
+        self.counters
+            .iter()
+            .map(|counter| (&*counter.key, (counter.count - counter.error) / FADING.as_secs_f64()))
+    }
+
+    fn fade(&mut self, now: Mono) {
+        let elapsed = now.since(self.faded_at);
+        if elapsed < FADING_STEP {
+            return;
+        }
+        self.faded_at = now;
+        let left = (-elapsed.as_secs_f64() / FADING.as_secs_f64()).exp();
+        for counter in &mut self.counters {
+            counter.count *= left;
+            counter.error *= left;
+        }
+    }
+}
+
+/// Of reads that no worker runs, one in so many is counted.
+const READS_PER_SAMPLE: u64 = 64;
+
+impl Shared {
+    /// A key was read by somebody outside the workers.
+    pub(crate) fn sample_outside(&self, key: &[u8], now: Mono) {
+        let read = self.reads_outside.fetch_add(1, Ordering::Relaxed);
+        // Not every 64th, or clients that repeat a pattern would always be met at the same place of it.
+        if mix64(read).is_multiple_of(READS_PER_SAMPLE)
+            && let Some(outside) = self.hot_keys.last()
+        {
+            outside.lock().add(key, READS_PER_SAMPLE as f64, now);
+        }
+    }
+
+    /// The keys that clients of all workers ask for most.
+    pub(crate) fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
+        let now = self.clock.mono();
+        let mut rates: HashMap<Vec<u8>, f64> = HashMap::new();
+        for worker in &self.hot_keys {
+            for (key, rate) in worker.lock().rates(now) {
+                *rates.entry(key.to_vec()).or_default() += rate;
+            }
+        }
+        let mut keys: Vec<(Vec<u8>, u64)> = rates
+            .into_iter()
+            .map(|(key, rate)| (key, rate.round() as u64))
+            .filter(|(_, rate)| *rate > 0)
+            .collect();
+        keys.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
+        keys.truncate(count);
+        keys
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stdx::Random;
+
+    #[test]
+    fn hot_keys_stand_out_of_any_number_of_others() {
+        let (mut hot, mut random, mut now) = (HotKeys::default(), Random::seeded(1), Mono(1));
+        for _ in 0..60_000 {
+            now = now + Duration::from_millis(1);
+            // One command of a thousand in a second is for each of two keys in turn, the others are for a million.
+            let key = match random.below(10) {
+                0 => "first".to_owned(),
+                1 if random.below(2) == 0 => "second".to_owned(),
+                _ => format!("other:{}", random.below(1_000_000)),
+            };
+            hot.add(key.as_bytes(), 1.0, now);
+        }
+        let mut rates: Vec<(Vec<u8>, f64)> = hot.rates(now).map(|(key, rate)| (key.to_vec(), rate)).collect();
+        rates.sort_by(|a, b| b.1.total_cmp(&a.1));
+        assert_eq!((&rates[0].0[..], &rates[1].0[..]), (&b"first"[..], &b"second"[..]));
+        assert!((70.0..120.0).contains(&rates[0].1) && (30.0..65.0).contains(&rates[1].1), "{rates:?}");
+        assert!(rates[2].1 < 10.0, "{:?}", rates[2]);
+        let later = hot.rates(now + Duration::from_secs(60)).map(|(_, rate)| rate).fold(0.0, f64::max);
+        assert!(later < 1.0, "{later}");
+    }
+}

@@ -1,0 +1,196 @@
+//! The figures of a node and its view of the cluster, as INFO and CLUSTER show them.
+
+use super::Shared;
+use super::routing::Routing;
+use super::totals::Figures;
+use crate::base::stats::Counter;
+use cluster::map::MemberState;
+use commands::host::{ClientInfo, ClusterNode, ClusterView, NodeHealth, SlotRange};
+use commands::info::{InfoData, KeyspaceInfo, SyncInfo, TrackingInfo};
+use commands::session::ChannelKind;
+use std::sync::atomic::Ordering;
+use stdx::{Mono, NodeId};
+
+impl Shared {
+    /// The facts of INFO that the node knows, completed by the platform.
+    pub fn info(&self) -> InfoData {
+        let mut figures = Figures::default();
+        self.cells().iter().for_each(|cell| figures.add(&mut cell.state.lock()));
+        self.info_with(figures)
+    }
+
+    pub(crate) fn info_with(&self, figures: Figures) -> InfoData {
+        let mut info = InfoData::default();
+        let routing = self.routing();
+        let now = self.clock.mono();
+        info.server.uptime = now.since(self.started);
+        info.server.now = self.clock.wall();
+        info.server.tcp_port = self.config.resp_port;
+        info.server.io_threads_active = self.config.workers > 1;
+        info.memory.dataset = figures.data_bytes;
+        info.memory.in_transit = self.transit_bytes_beside(figures.data_bytes);
+        info.memory.is_defragmenting = self.defrag.lock().is_under_way();
+        info.memory.scripts = self.scripts.lock().len() as u64;
+        let (libraries, functions) = self.libraries.current().counts();
+        (info.memory.libraries, info.memory.functions) = (libraries as u64, functions as u64);
+        self.fill_clients(&mut info);
+        (info.clients.blocking_keys, info.clients.blocking_keys_on_nokey) = figures.blocking_keys;
+        self.fill_stats(&mut info);
+        info.transactions = commands::info::TransactionsInfo {
+            total: self.stats.total(Counter::Transactions),
+            rounds: self.stats.total(Counter::TransactionRounds),
+            waits: self.stats.total(Counter::TransactionWaits),
+            retries: self.stats.total(Counter::TransactionRetries),
+            recoveries: self.stats.total(Counter::TransactionRecoveries),
+            ..figures.transactions
+        };
+        self.fill_hypercache(&mut info, &routing, now);
+        info.replication = self.replication(&figures);
+        for (db, (keys, expires)) in (0..).zip(figures.keys) {
+            if keys > 0 {
+                info.keyspace.push(KeyspaceInfo { db, keys, expires, avg_ttl_ms: 0 });
+            }
+        }
+        self.platform.complete_info(&mut info);
+        info
+    }
+
+    fn fill_clients(&self, info: &mut InfoData) {
+        let clients = self.clients.lock();
+        info.clients.connected = clients.len() as u64;
+        info.clients.blocked = self.waiting_clients().len() as u64;
+        info.clients.maxclients = self.platform.limits().clients_max as u64;
+        for ClientInfo { buffers, flags, watching, .. } in clients.values().map(|record| &record.info) {
+            info.clients.input_buffer_max = info.clients.input_buffer_max.max(buffers.query as u64);
+            info.clients.output_buffer_max = info.clients.output_buffer_max.max(buffers.reply as u64);
+            info.clients.pubsub += u64::from(flags.pubsub);
+            info.clients.watching += u64::from(*watching > 0);
+            info.clients.watched_keys += *watching as u64;
+            info.memory.clients += (buffers.query + buffers.query_free + buffers.reply_capacity) as u64;
+        }
+    }
+
+    fn fill_stats(&self, info: &mut InfoData) {
+        let (stats, total) = (&mut info.stats, |counter| self.stats.total(counter));
+        stats.connections_received = total(Counter::Connections);
+        stats.rejected_connections = total(Counter::RejectedConnections);
+        stats.commands_processed = total(Counter::Commands);
+        stats.net_input_bytes = total(Counter::InputBytes);
+        stats.net_output_bytes = total(Counter::OutputBytes);
+        stats.net_repl_input_bytes = total(Counter::LinkInputBytes);
+        stats.net_repl_output_bytes = total(Counter::LinkOutputBytes);
+        stats.keyspace_hits = total(Counter::Hits);
+        stats.keyspace_misses = total(Counter::Misses);
+        stats.expired_keys = total(Counter::Expired);
+        stats.defragmented_keys = total(Counter::Defragmented);
+        stats.evicted_keys = total(Counter::Evicted);
+        stats.evicted_clients = total(Counter::EvictedClients);
+        stats.error_replies = total(Counter::Errors);
+        stats.acl_access_denied_auth = total(Counter::DeniedAuthentications);
+        stats.acl_access_denied_cmd = total(Counter::DeniedCommands);
+        stats.acl_access_denied_key = total(Counter::DeniedKeys);
+        stats.acl_access_denied_channel = total(Counter::DeniedChannels);
+        stats.sync_full = total(Counter::FullSyncs);
+        stats.sync_partial_ok = total(Counter::BacklogSyncs);
+        stats.reads_processed = total(Counter::Reads);
+        stats.writes_processed = total(Counter::Writes);
+        stats.output_buffer_limit_disconnections = total(Counter::OutputLimitCloses);
+        stats.tracking = self.tracking_info();
+        stats.pubsub_channels = self.registry.len(ChannelKind::Channel);
+        stats.pubsub_patterns = self.registry.len(ChannelKind::Pattern);
+        stats.pubsub_shard_channels = self.registry.len(ChannelKind::Shard);
+    }
+
+    /// What is remembered of clients that keep copies of values.
+    pub(crate) fn tracking_info(&self) -> TrackingInfo {
+        self.listeners.figures.iter().fold(TrackingInfo::default(), |mut total, worker| {
+            total.clients += worker.clients.load(Ordering::Relaxed);
+            total.keys += worker.keys.load(Ordering::Relaxed);
+            total.items += worker.items.load(Ordering::Relaxed);
+            total.prefixes += worker.prefixes.load(Ordering::Relaxed);
+            total
+        })
+    }
+
+    /// How peers of this node came to be up to date.
+    pub fn syncs(&self) -> SyncInfo {
+        let total = |counter| self.stats.total(counter);
+        SyncInfo {
+            by_backlog: total(Counter::BacklogSyncs),
+            by_difference: total(Counter::DifferenceSyncs),
+            whole: total(Counter::FullSyncs),
+            bytes_sent: total(Counter::SyncBytes),
+            bytes_spared: total(Counter::SyncBytesSpared),
+        }
+    }
+
+    fn fill_hypercache(&self, info: &mut InfoData, routing: &Routing, now: Mono) {
+        let (own, map) = (&mut info.hypercache, &routing.map);
+        let counts = map.counts_of(self.me());
+        own.node_id = self.me().0;
+        own.node_name.clone_from(&self.config.name);
+        own.epoch = map.version.0;
+        own.nodes = map.members.len() as u64;
+        own.nodes_up = map.members.values().filter(|member| member.is_alive()).count() as u64;
+        own.partitions = u64::from(map.partitions);
+        own.partitions_primary = counts.primary as u64;
+        own.partitions_replica = (counts.in_sync - counts.primary) as u64;
+        own.partitions_learner = counts.learner as u64;
+        own.partitions_lost = map.assignments.iter().filter(|assignment| assignment.is_lost).count() as u64;
+        own.last_copies_lost = self.stats.total(Counter::LastCopiesLost);
+        own.older_copies_discarded = self.stats.total(Counter::OlderCopiesDiscarded);
+        own.replication_factor = u64::from(map.replication_factor);
+        own.acks = if self.config.wait_for_in_sync { "insync" } else { "primary" }.to_owned();
+        own.lease_held = self.may_serve(now);
+        own.lease_remaining_ms = self.lease.until().since(now).as_millis().try_into().unwrap_or(u64::MAX);
+        own.quorum_lost = self.is_cut_off() && !own.lease_held;
+        own.stale_reads = self.stats.total(Counter::StaleReads);
+        own.forwarded_commands = self.stats.total(Counter::Forwarded);
+    }
+
+    pub(crate) fn cluster_view(&self, offset: u64) -> ClusterView {
+        let routing = self.routing();
+        let map = &routing.map;
+        // Clients have no business with a witness.
+        let members: Vec<_> = map.members.values().filter(|member| !member.is_witness()).collect();
+        let index_of = |node: NodeId| members.iter().position(|other| other.node == node);
+        let nodes = members.iter().map(|member| {
+            let mut health = self.platform.health(member.node);
+            if member.state == MemberState::Down {
+                health = NodeHealth::Down;
+            }
+            ClusterNode {
+                id: format!("{:040x}", member.node.0),
+                name: member.name.clone(),
+                host: member.resp.ip().to_string(),
+                port: member.resp.port(),
+                bus_port: member.gossip.port(),
+                http_port: member.http.port(),
+                health,
+                epoch: map.version.0,
+                replication_offset: if member.node == self.me() { offset } else { 0 },
+                ..ClusterNode::default()
+            }
+        });
+        let ranges = map.iter().filter_map(|(partition, assignment)| {
+            let (first, last) = partition.slots(map.partitions);
+            let primary = index_of(routing.primary(partition)?)?;
+            // A cluster client gives every node one role: it would take a node that is primary of some slots for a
+            // mere replica if it saw it listed as one of others. So only nodes that own nothing are listed as such.
+            let is_primary = |node: &NodeId| map.assignments.iter().any(|a| a.primary == Some(*node));
+            let replicas =
+                assignment.replicas().filter(|node| !is_primary(node)).filter_map(index_of).collect();
+            Some(SlotRange { first, last, primary, replicas })
+        });
+        ClusterView {
+            nodes: nodes.collect(),
+            myself: index_of(self.me()).unwrap_or(0),
+            ranges: ranges.collect(),
+            epoch: map.version.0,
+            ok: map.is_bootstrapped()
+                && map.unavailable().next().is_none()
+                && self.may_serve(self.clock.mono()),
+            ..ClusterView::default()
+        }
+    }
+}

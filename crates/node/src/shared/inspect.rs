@@ -1,0 +1,19 @@
+//! What checks of a whole cluster want to know of a node at one moment.
+
+use super::Shared;
+use stdx::{Epoch, PartitionId};
+
+impl Shared {
+    /// Partitions whose commands this node would run now, each with the reign in which it would.
+    pub fn serves_now(&self) -> Vec<(PartitionId, Epoch)> {
+        if !self.may_serve(self.clock.mono()) {
+            return Vec::new();
+        }
+        let cells = self.cells();
+        let serving = cells.iter().filter_map(|cell| {
+            let state = cell.state.lock();
+            state.serves(state.reign).then_some((cell.id, state.reign))
+        });
+        serving.collect()
+    }
+}

@@ -1,0 +1,31 @@
+//! Whether this node may serve: its lease, fencing, and loss of the quorum.
+
+use super::Shared;
+use super::mail::Mail;
+use crate::base::reply_to::{Delivery, Target};
+use std::sync::atomic::Ordering;
+
+impl Shared {
+    /// This node serves nothing any more, whatever map and lease say, until it is started again: what it acknowledged would not
+    /// be kept.
+    pub fn fence(&self) {
+        self.is_fenced.store(true, Ordering::SeqCst);
+        self.lease.revoke();
+        self.is_sole_member.store(false, Ordering::SeqCst);
+        self.give_up_replies();
+        self.changed();
+    }
+
+    /// Tells clients whose replies wait for replicas or the disk that they wait in vain.
+    pub(crate) fn give_up_replies(&self) {
+        let mut mail: Vec<Vec<(Target, Delivery)>> = (0..self.config.workers).map(|_| Vec::new()).collect();
+        for cell in self.cells().iter() {
+            for (target, wrote) in cell.state.lock().give_up_replies() {
+                mail[usize::from(target.worker)].push((target, Delivery::Unconfirmed { wrote }));
+            }
+        }
+        for (worker, deliveries) in mail.into_iter().enumerate() {
+            self.post(worker, Mail::Deliver(deliveries));
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The libraries of functions that the cluster has agreed on, as this node runs them.
+//!
+//! What nodes agree on is a library's text: what its code has registered, and the code. So nobody runs code to follow the map; an
+//! engine loads a library when it first calls a function of it.
+
+use crate::base::proposal::difference;
+use cluster::map::AgreedTable;
+use commands::host::{FunctionInfo, LibraryInfo, Restore};
+use parking_lot::{Mutex, RwLock};
+use protocol::Reply;
+use scripting::{Engine, Host, Level, Libraries, Library, ScriptError, Settings, Tick};
+use std::sync::Arc;
+use std::time::Duration;
+use stdx::{Clock, Mono};
+
+/// Longest that the code of a library runs while it is loaded, as in Redis.
+const LOAD_MAX: Duration = Duration::from_millis(500);
+
+/// The libraries, replaced as a whole when anything changes.
+#[derive(Default)]
+pub(crate) struct LibraryState {
+    libraries: RwLock<Arc<Libraries>>,
+    /// What of the map is in `libraries`.
+    agreed: Mutex<AgreedTable>,
+}
+
+impl LibraryState {
+    pub(crate) fn current(&self) -> Arc<Libraries> {
+        Arc::clone(&self.libraries.read())
+    }
+
+    /// Version of the cluster's table that is in force here.
+    pub(crate) fn version(&self) -> u64 {
+        self.agreed.lock().version
+    }
+
+    /// Takes over what the cluster has agreed on.
+    pub(crate) fn follow(&self, table: &AgreedTable) {
+        let mut agreed = self.agreed.lock();
+        if table.version <= agreed.version {
+            return;
+        }
+        let (is_whole, changes) = difference(&agreed, table);
+        let libraries = changed(&self.current(), is_whole, changes);
+        *agreed = table.clone();
+        *self.libraries.write() = Arc::new(libraries);
+    }
+}
+
+/// The libraries after these changes. With `is_whole` all that is there goes first.
+pub(crate) fn changed(before: &Libraries, is_whole: bool, changes: commands::agree::Entries) -> Libraries {
+    let mut libraries = if is_whole { Libraries::new() } else { before.clone() };
+    changes.iter().for_each(|(name, _)| {
+        libraries.delete(name);
+    });
+    for (name, text) in changes {
+        match text.map(|text| Library::from_text(&text)) {
+            Some(Some(library)) => libraries.insert(Arc::new(library)),
+            Some(None) => {
+                let name = String::from_utf8_lossy(&name);
+                tracing::warn!(%name, "a library of functions that this version cannot read");
+            }
+            None => {}
+        }
+    }
+    libraries
+}
+
+/// What FUNCTION LIST shows.
+pub(crate) fn describe(libraries: &Libraries) -> Vec<LibraryInfo> {
+    let function = |info: &scripting::FunctionInfo| FunctionInfo {
+        name: info.name.clone(),
+        description: info.description.clone(),
+        flags: info.flags.names().collect(),
+    };
+    let library = |library: &Arc<Library>| LibraryInfo {
+        name: library.name().to_vec(),
+        code: library.shared_source(),
+        functions: library.functions().iter().map(function).collect(),
+    };
+    libraries.iter().map(library).collect()
+}
+
+/// Runs the code of a library that is to be added to `libraries`.
+pub(crate) fn load(
+    libraries: &Libraries,
+    code: &[u8],
+    replaces: bool,
+    clock: &Clock,
+) -> Result<Arc<Library>, ScriptError> {
+    let mut engine = Engine::new(Settings::default());
+    libraries.clone().load(&mut engine, code, replaces, &mut Loading { clock, began: clock.mono() })
+}
+
+/// Runs the code of libraries that are to be added to `libraries` together.
+pub(crate) fn restore(
+    libraries: &Libraries,
+    codes: &[Vec<u8>],
+    policy: Restore,
+    clock: &Clock,
+) -> Result<Vec<Arc<Library>>, ScriptError> {
+    let (mut engine, mut restored) = (Engine::new(Settings::default()), Libraries::new());
+    for code in codes {
+        restored.load(&mut engine, code, false, &mut Loading { clock, began: clock.mono() })?;
+    }
+    if policy != Restore::Flush {
+        libraries.check_joined(&restored, policy == Restore::Replace)?;
+    }
+    Ok(restored.iter().cloned().collect())
+}
+
+/// What the code of a library may ask while it is loaded: it can call no commands.
+struct Loading<'c> {
+    clock: &'c Clock,
+    began: Mono,
+}
+
+impl Host for Loading<'_> {
+    fn call(&mut self, _: &[&[u8]], reply: &mut Reply<'_>) {
+        reply.error(scripting::Refusal::NotFromScript.text());
+    }
+
+    fn acl_check(&mut self, _: &[&[u8]]) -> Option<bool> {
+        None
+    }
+
+    fn log(&mut self, level: Level, text: &[u8]) {
+        super::script_cache::log(level, text);
+    }
+
+    fn tick(&mut self) -> Tick {
+        if self.clock.mono().since(self.began) > LOAD_MAX { Tick::Kill } else { Tick::Continue }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster::map::{ClusterMap, MapCommand};
+    use commands::agree::{Change, Subject};
+    use stdx::Wall;
+
+    fn library(name: &str, function: &str) -> String {
+        format!("#!lua name={name}\nredis.register_function('{function}', function() return 1 end)")
+    }
+
+    fn names(state: &LibraryState) -> Vec<String> {
+        state.current().iter().map(|it| String::from_utf8_lossy(it.name()).into_owned()).collect()
+    }
+
+    #[test]
+    fn libraries_follow_the_map() {
+        let (clock, state, mut map) =
+            (Clock::manual(Wall(7)), LibraryState::default(), ClusterMap::default());
+        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 1 });
+        let mut agree = |entries: Vec<(&str, Option<String>)>| {
+            let own = |(name, code): (&str, Option<String>)| {
+                let text = code.map(|code| {
+                    load(&Libraries::new(), code.as_bytes(), false, &clock).expect("sound").to_text()
+                });
+                (name.as_bytes().to_vec(), text)
+            };
+            let change = Change {
+                subject: Subject::Libraries,
+                replaces: false,
+                entries: entries.into_iter().map(own).collect(),
+            };
+            assert_eq!(map.apply(&crate::base::proposal::command_of(&change, state.version())).refused, None);
+            state.follow(&map.libraries);
+        };
+        agree(vec![("a", Some(library("a", "f"))), ("b", Some(library("b", "g")))]);
+        assert_eq!((names(&state), state.version()), (vec!["a".into(), "b".into()], 1));
+        // A function may go from one library to another in one step.
+        agree(vec![("b", Some(library("b", "f"))), ("a", None)]);
+        assert_eq!(names(&state), ["b"]);
+        assert!(state.current().function(b"f").is_some() && state.current().function(b"g").is_none());
+        assert!(map.libraries.entries.len() == 1, "nothing is left of what was deleted");
+    }
+}

@@ -1,0 +1,258 @@
+//! What a node's memory is used for: data, overhead, or transit. Only the first two make keys go.
+//!
+//! Partitions and the evictor count the data. The allocator counts everything, so all the rest is overhead (connections, scripts,
+//! statistics) or in transit (requests, replies, records, transactions). What tells those two apart is that overhead lasts: it is
+//! the least that the rest has been for a second, without the buffers that workers know of. No buffer has to be counted as it changes,
+//! and none can be forgotten. Why so: `docs/design/0020-memory-in-a-cluster.md`.
+
+mod reservations;
+
+pub use self::reservations::Reservation;
+use self::reservations::Reservations;
+use crate::partition::data_meter::DataMeter;
+
+use super::{Shared, Waker};
+use crate::base::platform::Limits;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use stdx::{Mono, planted};
+
+/// A request or reply above this size is large: it may have to wait for room.
+pub const LARGE_BYTES: usize = 256 * 1024;
+/// A client that holds memory which others wait for, and neither sends nor reads for so long, is disconnected.
+pub const STALL_MAX: Duration = Duration::from_secs(5);
+/// The budget for memory in transit is this share of `maxmemory`, but at least the minimum.
+const BUDGET_SHARE: u64 = 50;
+const BUDGET_BYTES_MIN: u64 = 1024 * 1024;
+/// Up to this share is added while data leaves it free. As much again is for what cannot wait, such as messages for subscribers.
+const BORROWED_SHARE: u64 = 8;
+/// Requests that pass slow holders of reservations have this share of the ceiling.
+const PASSING_SHARE: u64 = 4;
+/// For so long memory has to be in use to count as overhead.
+const OVERHEAD_WINDOW: Duration = Duration::from_secs(1);
+/// A known buffer may stand for so many: a request is also kept by its link, a reply by its slot.
+const COPIES: u64 = 2;
+/// A transaction that has been open for so long may have any amount of state.
+pub(crate) const LONG_TRANSACTION: Duration = Duration::from_millis(250);
+/// While memory is short, no records are kept for a learner that has made no progress for so long.
+const LEARNER_STALL_MAX: Duration = Duration::from_millis(500);
+
+/// The accounts of a node.
+pub(crate) struct Memory {
+    pub(crate) data: Arc<DataMeter>,
+    pub(crate) evictor_bytes: AtomicU64,
+    overhead_bytes: AtomicU64,
+    /// Lower bounds of the overhead within the window.
+    samples: Mutex<VecDeque<(Mono, u64)>>,
+    /// What each worker has found in its buffers; `u64::MAX` if that cannot be said.
+    buffered_bytes: Box<[AtomicU64]>,
+    /// `maxmemory` and `maxmemory-clients`.
+    limit: AtomicU64,
+    transit_limit: AtomicU64,
+    /// Those of this node's clients, and those of requests that other nodes forward. A client keeps its room while its request waits
+    /// for room at another node: with one queue for both, two nodes could wait for each other.
+    client_reservations: Arc<Reservations>,
+    peer_reservations: Arc<Reservations>,
+}
+
+impl Memory {
+    pub(crate) fn new(workers: usize) -> Memory {
+        Memory {
+            data: Arc::default(),
+            evictor_bytes: AtomicU64::new(0),
+            overhead_bytes: AtomicU64::new(0),
+            samples: Mutex::default(),
+            buffered_bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
+            limit: AtomicU64::new(0),
+            transit_limit: AtomicU64::new(0),
+            client_reservations: Arc::default(),
+            peer_reservations: Arc::default(),
+        }
+    }
+
+    fn reserved_bytes(&self) -> u64 {
+        self.client_reservations.granted_bytes() + self.peer_reservations.granted_bytes()
+    }
+
+    pub(crate) fn note_buffered(&self, worker: usize, bytes: u64) {
+        self.buffered_bytes[worker].store(bytes, Relaxed);
+    }
+
+    /// Takes one measurement: `rest` is in use beside data, and at most `transit` of it is in transit.
+    fn estimate_overhead(&self, now: Mono, rest: u64, transit: u64) {
+        let mut samples = self.samples.lock();
+        samples.push_back((now, rest.saturating_sub(transit)));
+        while samples.get(1).is_some_and(|(at, _)| now.since(*at) >= OVERHEAD_WINDOW) {
+            samples.pop_front();
+        }
+        let least = samples.iter().map(|(_, bytes)| *bytes).min().unwrap_or(0);
+        self.overhead_bytes.store(self.overhead_bytes.load(Relaxed).max(least).min(rest), Relaxed);
+    }
+}
+
+impl Shared {
+    /// Takes over the limits of memory.
+    pub(crate) fn set_memory_limits(&self, limits: &Limits) {
+        self.memory.limit.store(limits.memory_bytes_max, Relaxed);
+        self.memory.transit_limit.store(limits.transit_bytes_max, Relaxed);
+        let is_on = limits.has_budget();
+        if !self.memory.data.is_on.swap(is_on, Relaxed) && is_on {
+            self.cells().iter().for_each(|cell| cell.state.lock().recount_data());
+        }
+    }
+
+    fn data_and_evictor_bytes(&self) -> u64 {
+        self.memory.data.bytes.load(Relaxed) + self.memory.evictor_bytes.load(Relaxed)
+    }
+
+    /// What counts against `maxmemory`: data and overhead.
+    pub(crate) fn memory_kept(&self) -> u64 {
+        if planted("evict-for-what-is-in-transit") {
+            return self.memory_allocated();
+        }
+        self.data_and_evictor_bytes() + self.memory.overhead_bytes.load(Relaxed)
+    }
+
+    /// What is allocated and not about to be freed.
+    fn memory_allocated(&self) -> u64 {
+        // In this order: what is freed in between must not be missed by both.
+        let discarded = self.platform.discarded_bytes();
+        self.platform.memory_used().unwrap_or(0).saturating_sub(discarded)
+    }
+
+    /// Memory in transit now, if there is a budget for it.
+    pub(crate) fn transit_bytes(&self) -> u64 {
+        self.transit_bytes_beside(self.memory.data.bytes.load(Relaxed))
+    }
+
+    /// Memory in transit if partitions hold so much.
+    pub(crate) fn transit_bytes_beside(&self, data_bytes: u64) -> u64 {
+        let others = self.memory.evictor_bytes.load(Relaxed) + self.memory.overhead_bytes.load(Relaxed);
+        self.memory_allocated().saturating_sub(data_bytes + others)
+    }
+
+    /// How much may be in transit before those who cause more wait; `u64::MAX` without a limit.
+    pub fn transit_budget(&self) -> u64 {
+        match (self.memory.transit_limit.load(Relaxed), self.memory.limit.load(Relaxed)) {
+            (0, 0) => u64::MAX,
+            (0, limit) => {
+                let free = limit.saturating_sub(self.memory_kept());
+                (limit / BUDGET_SHARE).max(BUDGET_BYTES_MIN) + free.min(limit / BORROWED_SHARE)
+            }
+            (transit_limit, _) => transit_limit,
+        }
+    }
+
+    /// How much may be in transit before clients that cannot be made to wait are disconnected. Room that is reserved beyond the
+    /// budget comes on top.
+    pub(crate) fn transit_ceiling(&self) -> u64 {
+        let more = match self.memory.transit_limit.load(Relaxed) {
+            0 => self.memory.limit.load(Relaxed) / BORROWED_SHARE,
+            _ => 0,
+        };
+        self.transit_budget().saturating_add(more)
+    }
+
+    /// By how much more than that is in transit.
+    pub(crate) fn bytes_above_ceiling(&self) -> u64 {
+        let beyond_budget = self.memory.reserved_bytes().saturating_sub(self.transit_budget());
+        self.transit_bytes().saturating_sub(self.transit_ceiling().saturating_add(beyond_budget))
+    }
+
+    /// Whether more may be read from a client that can only go on once it has sent everything: up to the ceiling, and without
+    /// `maxmemory-clients` as long as data leaves memory free.
+    pub(crate) fn has_room_for_input(&self) -> bool {
+        let free = match self.memory.transit_limit.load(Relaxed) {
+            0 => self.memory.limit.load(Relaxed).saturating_sub(self.memory_kept()),
+            _ => 0,
+        };
+        self.transit_bytes().saturating_sub(self.memory.reserved_bytes()) <= self.transit_ceiling().max(free)
+    }
+
+    /// Asks for room for a large request or reply that takes so many bytes with all its copies; `None` if there is plenty. `waker`
+    /// is called if it is granted later.
+    pub fn reserve(&self, bytes: u64, waker: impl FnOnce() -> Waker) -> Option<Reservation> {
+        self.reserve_in(&self.memory.client_reservations, bytes, waker)
+    }
+
+    /// The same for a request that another node forwards.
+    pub(crate) fn reserve_for_peer(&self, bytes: u64, waker: impl FnOnce() -> Waker) -> Option<Reservation> {
+        self.reserve_in(&self.memory.peer_reservations, bytes, waker)
+    }
+
+    fn reserve_in(
+        &self,
+        queue: &Arc<Reservations>,
+        bytes: u64,
+        waker: impl FnOnce() -> Waker,
+    ) -> Option<Reservation> {
+        // So many may come at once without a reservation.
+        const UNRESERVED_SHARE: u64 = 16;
+        let budget = self.transit_budget();
+        if budget == u64::MAX {
+            return None;
+        }
+        let transit = self.transit_bytes();
+        if bytes <= budget / UNRESERVED_SHARE && transit <= budget / 2 {
+            return None;
+        }
+        Some(queue.request(bytes, waker(), budget.saturating_sub(transit)))
+    }
+
+    /// Counts all partitions, which catches what no write has told of, and estimates the overhead anew. Some twenty times a second.
+    pub(crate) fn survey_memory(&self, now: Mono) {
+        let is_short = self.transit_bytes() > self.transit_budget();
+        let workers = self.memory.buffered_bytes.iter().map(|bytes| bytes.load(Relaxed));
+        let mut buffered = workers.fold(self.memory.reserved_bytes(), u64::saturating_add);
+        for cell in self.cells().iter() {
+            // A long command has it, and may have any amount of memory for that.
+            let Some(mut state) = cell.state.try_lock_for(Duration::from_millis(1)) else {
+                buffered = u64::MAX;
+                break;
+            };
+            state.recount_data();
+            if let Some(primary) = state.primary().filter(|_| is_short) {
+                primary.drop_stalled_learners(now - LEARNER_STALL_MAX);
+            }
+            let is_long =
+                state.branches.open.iter().any(|branch| now.since(branch.opened_at) > LONG_TRANSACTION);
+            buffered = buffered.saturating_add(if is_long { u64::MAX } else { state.record_bytes() as u64 });
+        }
+        if self.longest_turn(now) > LONG_TRANSACTION {
+            buffered = u64::MAX;
+        }
+        let rest = self.memory_allocated().saturating_sub(self.data_and_evictor_bytes());
+        self.memory.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
+        for queue in [&self.memory.client_reservations, &self.memory.peer_reservations] {
+            queue.grant(self.transit_budget().saturating_sub(self.transit_bytes()));
+            queue.pass_slow_holders(self.transit_ceiling() / PASSING_SHARE);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_lasts_and_is_in_no_buffer_is_overhead() {
+        let (memory, mut now) = (Memory::new(1), Mono(0));
+        let mut after = |seconds: u32, rest, transit| {
+            for _ in 0..20 * seconds + 1 {
+                now = now + Duration::from_millis(50);
+                memory.estimate_overhead(now, rest, transit);
+            }
+            memory.overhead_bytes.load(Relaxed)
+        };
+        assert_eq!(after(2, 1_000, 0), 1_000);
+        assert_eq!(after(0, 90_000, 0), 1_000, "a burst that no worker knows of");
+        assert_eq!(after(60, 90_000, 100_000), 1_000, "replies that a client does not read");
+        assert_eq!(after(60, 90_000, u64::MAX), 1_000, "a long transaction");
+        assert_eq!(after(2, 5_000, 0), 5_000, "more connections");
+        assert_eq!(after(0, 700, 0), 700, "fewer");
+    }
+}

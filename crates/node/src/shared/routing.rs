@@ -1,0 +1,107 @@
+//! The routing table: for every partition who its primary is, flattened from the cluster map for the hot path.
+
+use crate::wire::frame::Route;
+use cluster::map::{Assignment, ClusterMap, MemberState, Role};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use stdx::{Epoch, MapVersion, NodeId, PartitionId};
+
+/// Where a set of keys has to go.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Destination {
+    /// This node is the primary of all of them.
+    Here,
+    /// That node is.
+    There(NodeId),
+    /// At least one has no primary that is alive.
+    Nowhere,
+    /// They have different primaries.
+    Split,
+}
+
+/// One version of the map, made quick to look up.
+#[derive(Debug)]
+pub(crate) struct Routing {
+    pub(crate) map: Arc<ClusterMap>,
+    pub(crate) me: NodeId,
+    /// Partitions in which this node has a role.
+    pub(crate) held: Vec<PartitionId>,
+    /// Those in which it has none yet, although the ring wants it there.
+    pub(crate) awaited: Vec<PartitionId>,
+    /// Nodes that have, or are getting, copies of partitions that this node is primary of.
+    pub(crate) followers: BTreeSet<NodeId>,
+    /// Some member is down.
+    pub(crate) has_absent: bool,
+    primaries: Vec<Option<NodeId>>,
+    reigns: Vec<Epoch>,
+    /// The reign, where this node is primary.
+    own: Vec<Option<Epoch>>,
+}
+
+impl Routing {
+    pub(crate) fn new(map: Arc<ClusterMap>, me: NodeId) -> Routing {
+        let alive =
+            |node: &NodeId| map.members.get(node).is_some_and(|member| member.state != MemberState::Down);
+        let own = |a: &Assignment| (a.primary.filter(alive) == Some(me)).then_some(a.reign);
+        let led = map.assignments.iter().filter(|a| a.primary == Some(me));
+        let desired = map.desired();
+        let wanted = map.iter().zip(desired.iter()).filter(|(_, owners)| owners.contains(&me));
+        Routing {
+            awaited: wanted.filter_map(|((id, a), _)| (a.role_of(me) == Role::None).then_some(id)).collect(),
+            held: map.partitions_of(me).map(|(id, _)| id).collect(),
+            followers: led.flat_map(|a| a.replicas().chain(a.learners.iter().copied())).collect(),
+            has_absent: map.members.values().any(|member| !member.is_alive()),
+            own: map.assignments.iter().map(own).collect(),
+            primaries: map.assignments.iter().map(|a| a.primary.filter(alive)).collect(),
+            reigns: map.assignments.iter().map(|a| a.reign).collect(),
+            map,
+            me,
+        }
+    }
+
+    pub(crate) fn version(&self) -> MapVersion {
+        self.map.version
+    }
+
+    /// Number of partitions; 0 before the cluster exists.
+    pub(crate) fn partitions(&self) -> u16 {
+        self.map.partitions
+    }
+
+    /// All partitions.
+    pub(crate) fn all(&self) -> Vec<PartitionId> {
+        (0..self.partitions()).map(PartitionId).collect()
+    }
+
+    pub(crate) fn primary(&self, partition: PartitionId) -> Option<NodeId> {
+        self.primaries.get(usize::from(partition.0)).copied().flatten()
+    }
+
+    pub(crate) fn route(&self, partition: PartitionId) -> Route {
+        Route { partition, reign: self.reigns.get(usize::from(partition.0)).copied().unwrap_or_default() }
+    }
+
+    /// The reign of a partition that this node is primary of.
+    #[inline]
+    pub(crate) fn own_reign(&self, partition: PartitionId) -> Option<Epoch> {
+        self.own.get(usize::from(partition.0)).copied().flatten()
+    }
+
+    /// Where a command on these partitions has to go.
+    pub(crate) fn destination(&self, partitions: &[PartitionId]) -> Destination {
+        let mut found: Option<NodeId> = None;
+        for &partition in partitions {
+            let Some(primary) = self.primary(partition) else { return Destination::Nowhere };
+            match found {
+                None => found = Some(primary),
+                Some(other) if other != primary => return Destination::Split,
+                Some(_) => {}
+            }
+        }
+        match found {
+            None => Destination::Nowhere,
+            Some(node) if node == self.me => Destination::Here,
+            Some(node) => Destination::There(node),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! What a new version of the map means for the partitions of a node.
+
+use super::Shared;
+use super::mail::Mail;
+use super::routing::Routing;
+use crate::base::reply_to::{Delivery, Target};
+use crate::base::stats::Counter;
+use crate::partition::Aftermath;
+use cluster::FeatureLevel;
+use cluster::map::{Assignment, ClusterMap, MemberState};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use stdx::{Epoch, NodeId, PartitionId, Seq};
+
+/// What is to be told to the clients of each worker.
+type Letters = [Vec<(Target, Delivery)>];
+
+impl Shared {
+    /// Applies a newer map: every partition whose epoch changed takes its new role, then routing follows.
+    pub fn apply_map(&self, map: Arc<ClusterMap>) {
+        if map.version.0 <= self.routing_version.load(Ordering::Acquire) {
+            return;
+        }
+        match self.routing_version.load(Ordering::Acquire) {
+            0 => self.users.follow_first(&map.users),
+            _ => drop(self.users.follow(&map.users)),
+        }
+        self.libraries.follow(&map.libraries);
+        self.make_cells(map.cluster_id, map.partitions);
+        let before = self.map();
+        let mut mail: Vec<Vec<(Target, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
+        // From the first moment on in which there is somebody who could take over, a lease is needed.
+        let is_sole = map.is_sole_member(self.me());
+        if !is_sole {
+            self.is_sole_member.store(false, Ordering::Release);
+        }
+        self.has_transactions.store(map.feature_level() >= FeatureLevel::TRANSACTIONS, Ordering::Relaxed);
+        self.has_flow_control.store(map.feature_level() >= FeatureLevel::FLOW_CONTROL, Ordering::Relaxed);
+        self.count(self.config.workers, Counter::LastCopiesLost, map.lost_since(&before) as u64);
+        self.take_roles(&before, &map, is_sole, &mut mail);
+        *self.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
+        self.is_sole_member.store(is_sole, Ordering::SeqCst);
+        if self.is_fenced() {
+            // Perhaps since a moment ago.
+            self.is_sole_member.store(false, Ordering::SeqCst);
+        }
+        self.routing_version.store(map.version.0, Ordering::Release);
+        // What a new role waits for may be durable already.
+        if self.journal.read().is_some() {
+            self.journal_is_durable(0);
+        }
+        for (worker, deliveries) in mail.into_iter().enumerate() {
+            if !deliveries.is_empty() {
+                self.post(worker, Mail::Deliver(deliveries));
+            }
+            for (node, member) in &before.members {
+                if map
+                    .members
+                    .get(node)
+                    .is_none_or(|now| now.incarnation != member.incarnation || !now.is_alive())
+                {
+                    self.post(worker, Mail::Forget(*node));
+                }
+            }
+            self.post(worker, Mail::Changed);
+        }
+    }
+
+    /// Gives every partition its role by `map`, which follows on `before`.
+    fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Letters) {
+        let (cells, now, replicas_min) =
+            (self.cells(), self.clock.mono(), self.platform.limits().replicas_min);
+        for (cell, assignment) in cells.iter().zip(&map.assignments) {
+            let keep = may_be_wanted(map, self.me(), cell.id);
+            let is_same = |was: &Assignment| was.epoch == assignment.epoch;
+            if before.assignment(cell.id).is_some_and(is_same)
+                && keep == may_be_wanted(before, self.me(), cell.id)
+            {
+                // It may be held for long, by a script, and nothing may depend on that: without the newest map there is no lease.
+                continue;
+            }
+            let mut state = cell.state.lock();
+            if state.epoch == assignment.epoch {
+                let garbage = if keep { None } else { state.drop_unowned() };
+                state.count_data();
+                drop(state);
+                garbage.into_iter().for_each(|garbage| self.free(garbage));
+                continue;
+            }
+            // They would be acknowledged with fewer replicas than they were accepted for.
+            let is_short = assignment.replicas().count() < replicas_min;
+            let given_up: Vec<_> = if is_short { state.give_up_replies().collect() } else { Vec::new() };
+            let is_discarded =
+                state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
+            let mut aftermath =
+                state.assign(self.me(), assignment, (keep, is_alone), (now, self.clock.wall()));
+            aftermath.unconfirmed.extend(given_up);
+            self.count(self.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));
+            if let Some(primary) = state.primary().filter(|_| self.config.wait_for_in_sync) {
+                primary.keep_unconfirmed();
+            }
+            state.count_data();
+            if state.store.transactions().next().is_some() {
+                self.note_transactions(cell.id);
+            }
+            let pump = aftermath.pump && !std::mem::replace(&mut state.pump_queued, true);
+            drop(state);
+            self.watch_by_role(cell.id);
+            self.settle(aftermath, mail);
+            if pump {
+                self.post(self.owner_of(cell.id), Mail::Pump(cell.id));
+            }
+        }
+    }
+
+    /// The whole copies that this node keeps without a role: partition, the epoch in which it began, and the last record.
+    pub fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
+        let cells = self.cells();
+        let copy = |cell: crate::partition::locks::Cell<'_>| {
+            let state = cell.state.lock();
+            let is_kept =
+                matches!(state.role, crate::partition::Role::None) && state.last() != Seq::default();
+            is_kept.then(|| (cell.id, state.born(), state.last()))
+        };
+        cells.iter().filter_map(copy).collect()
+    }
+
+    fn settle(&self, aftermath: Aftermath, mail: &mut Letters) {
+        for (target, wrote) in aftermath.unconfirmed {
+            mail[usize::from(target.worker)].push((target, Delivery::Unconfirmed { wrote }));
+        }
+        for target in aftermath.released {
+            mail[usize::from(target.worker)].push((target, Delivery::Released));
+        }
+        for target in aftermath.woken {
+            mail[usize::from(target.worker)].push((target, Delivery::Bytes(Vec::new())));
+        }
+        aftermath.garbage.into_iter().for_each(|garbage| self.free(garbage));
+    }
+}
+
+/// Whether this node, where it has no role in a partition, is likely to get one, so that what it holds is worth keeping: the ring
+/// wants it there, it is taken for down and will register again, or the partition is lost.
+fn may_be_wanted(map: &ClusterMap, me: NodeId, partition: PartitionId) -> bool {
+    match map.member(me).map(|member| member.state) {
+        None | Some(MemberState::Down) => true,
+        Some(MemberState::Up | MemberState::Leaving) => {
+            map.assignment(partition).is_some_and(|assignment| assignment.is_lost)
+                || map.desired().get(usize::from(partition.0)).is_some_and(|owners| owners.contains(&me))
+        }
+    }
+}

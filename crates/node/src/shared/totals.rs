@@ -1,0 +1,131 @@
+//! Figures of what a node holds: sums over its partitions, taken when somebody asks.
+
+use super::Shared;
+use crate::partition::{Role, State};
+use commands::info::{ReplicaInfo, ReplicationInfo};
+use std::collections::BTreeMap;
+use stdx::NodeId;
+use store::FilterTotals;
+
+impl Shared {
+    /// Keys in one database over the partitions this node is primary of.
+    pub fn keys_as_primary(&self, db: u8) -> (u64, u64) {
+        self.fold_primaries((0, 0), |(keys, expires), state| {
+            (keys + state.store.len(db), expires + state.store.expires_len(db))
+        })
+    }
+
+    /// Keys on this node in all databases, whatever its role.
+    pub fn keys_held(&self) -> u64 {
+        let of = |state: &State| -> u64 { (0..stdx::limits::DATABASES).map(|db| state.store.len(db)).sum() };
+        self.cells().iter().map(|cell| of(&cell.state.lock())).sum()
+    }
+
+    /// Bytes of keys, values and tables on this node, whatever its role.
+    pub fn data_bytes(&self) -> u64 {
+        self.cells().iter().map(|cell| cell.state.lock().store.memory_bytes()).sum()
+    }
+
+    /// What the filters of the partitions are that this node is primary of. Counted as they change: takes no walk.
+    pub fn filters_as_primary(&self) -> FilterTotals {
+        self.fold_primaries(FilterTotals::default(), |mut totals, state| {
+            totals += state.store.filter_totals();
+            totals
+        })
+    }
+
+    /// For every peer: the most records it lags behind in any one partition, and partitions not streaming to it.
+    pub fn replication_lag(&self) -> BTreeMap<NodeId, (u64, usize)> {
+        let mut lags = Lags::new();
+        self.cells().iter().for_each(|cell| add_lag(&mut lags, &mut cell.state.lock()));
+        lags
+    }
+
+    /// Whom this node copies its partitions to.
+    pub(crate) fn replication(&self, figures: &Figures) -> ReplicationInfo {
+        let (routing, offset) = (self.routing(), figures.offset);
+        let replica = |(node, (lag, detached)): (&NodeId, &(u64, usize))| {
+            let member = routing.map.member(*node)?;
+            Some(ReplicaInfo {
+                host: member.resp.ip().to_string(),
+                port: member.resp.port(),
+                online: *detached == 0,
+                offset: offset.saturating_sub(*lag),
+                lag_seconds: 0,
+            })
+        };
+        let replicas = figures.lags.iter().filter_map(replica).collect();
+        let good =
+            |it: &cluster::Assignment| it.replicas().count().saturating_sub(usize::from(it.slow.is_some()));
+        let fewest = || routing.map.assignments.iter().map(good).min().unwrap_or(0);
+        let good_replicas = (self.limits().replicas_min > 0).then(fewest);
+        ReplicationInfo { offset, replicas, good_replicas, syncs: self.syncs(), ..ReplicationInfo::default() }
+    }
+}
+
+/// By peer: the most records it lags behind in any one partition, and partitions not streaming to it.
+pub(crate) type Lags = BTreeMap<NodeId, (u64, usize)>;
+
+fn add_lag(lags: &mut Lags, state: &mut State) {
+    let Some(primary) = state.primary() else { return };
+    let last = primary.last().counter;
+    for peer in primary.peers() {
+        let entry = lags.entry(peer.node).or_default();
+        entry.0 = entry.0.max(last.saturating_sub(peer.acked));
+        entry.1 += usize::from(peer.stage != replication::Stage::Streaming);
+    }
+}
+
+/// What INFO says of the partitions, added up.
+#[derive(Debug, Default)]
+pub(crate) struct Figures {
+    /// Keys in each database of which this node is primary, and those among them that have a deadline.
+    pub(crate) keys: [(u64, u64); stdx::limits::DATABASES as usize],
+    /// Bytes of keys, values and tables, whatever the role.
+    pub(crate) data_bytes: u64,
+    /// Records written (as primary) or applied (as follower).
+    pub(crate) offset: u64,
+    pub(crate) lags: Lags,
+    /// Keys that clients wait for, and those among them whose end they wait for as well.
+    pub(crate) blocking_keys: (u64, u64),
+    /// Its locks and records; the counters are not of partitions.
+    pub(crate) transactions: commands::info::TransactionsInfo,
+}
+
+impl Figures {
+    pub(crate) fn add(&mut self, state: &mut State) {
+        self.data_bytes += state.store.memory_bytes();
+        add_lag(&mut self.lags, state);
+        self.transactions.locks += state.branches.locks.len() as u64;
+        self.transactions.prepared +=
+            state.branches.open.iter().filter(|branch| branch.is_prepared).count() as u64;
+        self.transactions.records += state.store.transactions().count() as u64;
+        let (keys, missed) = state.blocked.keys();
+        self.blocking_keys = (self.blocking_keys.0 + keys, self.blocking_keys.1 + missed);
+        self.offset += match &state.role {
+            Role::None => 0,
+            Role::Primary(primary) => primary.last().counter,
+            Role::Follower { follower, .. } => follower.last().counter,
+        };
+        if let Role::Primary(_) = state.role {
+            for (db, keys, expires) in state.store.lens() {
+                let total = &mut self.keys[usize::from(db)];
+                *total = (total.0 + keys, total.1 + expires);
+            }
+        }
+    }
+}
+
+impl Shared {
+    /// Replicas that hold every confirmed write: of the partition that has the fewest.
+    pub(crate) fn replicas_in_sync(&self, lags: impl FnOnce() -> Lags) -> i64 {
+        if !self.config.wait_for_in_sync {
+            // Replies do not wait for replicas: count those that have caught up with this node right now.
+            let lags = lags();
+            return lags.values().filter(|(lag, detached)| *lag == 0 && *detached == 0).count() as i64;
+        }
+        let map = self.map();
+        let counts = map.assignments.iter().map(|assignment| assignment.in_sync.len() as i64 - 1);
+        counts.min().unwrap_or(0).max(0)
+    }
+}

@@ -1,0 +1,158 @@
+//! The users of this node: those of its configuration, and over them what the cluster has agreed on.
+//!
+//! Readers keep an immutable table. A change replaces it and raises the *generation*, which every connection compares
+//! before it runs something: so nobody runs anything under permissions that have been taken away, and looking costs one load.
+
+use super::Shared;
+use crate::base::proposal::difference;
+use cluster::map::AgreedTable;
+use commands::acl::{AclLog, Refused, User, Users};
+use parking_lot::{Mutex, RwLock};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Users and the log of what was refused.
+pub(crate) struct UserState {
+    generation: AtomicU64,
+    /// Before this one only the users of the configuration were known: who came in by what the cluster has changed has to
+    /// authenticate.
+    informed_at: AtomicU64,
+    users: RwLock<Arc<Users>>,
+    /// What of the map is in `users`.
+    agreed: Mutex<AgreedTable>,
+    pub(crate) log: Mutex<AclLog>,
+}
+
+impl UserState {
+    pub(crate) fn new(first: Users) -> UserState {
+        UserState {
+            generation: AtomicU64::new(0),
+            informed_at: AtomicU64::new(0),
+            users: RwLock::new(Arc::new(first)),
+            agreed: Mutex::default(),
+            log: Mutex::default(),
+        }
+    }
+
+    /// Changes with the users. To be read before them.
+    #[inline]
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn users(&self) -> Arc<Users> {
+        Arc::clone(&self.users.read())
+    }
+
+    /// Version of the cluster's table that is in force here.
+    pub(crate) fn version(&self) -> u64 {
+        self.agreed.lock().version
+    }
+
+    /// Whether the cluster has agreed on the default user, so that this node's configuration does not count for it.
+    pub(crate) fn default_is_agreed(&self) -> bool {
+        let agreed = self.agreed.lock();
+        agreed.whole_since > 0 || agreed.entries.contains_key("default")
+    }
+
+    /// Whether the node had not heard of the cluster's users in that generation.
+    pub(crate) fn was_uninformed(&self, generation: u64) -> bool {
+        generation < self.informed_at.load(Ordering::Acquire)
+    }
+
+    /// Takes over what the cluster has agreed on, as the first thing that this process hears of it; see [`UserState::follow`].
+    pub(crate) fn follow_first(&self, table: &AgreedTable) {
+        self.informed_at.store(self.generation() + u64::from(!table.is_untouched()), Ordering::Release);
+        self.follow(table);
+    }
+
+    /// Takes over what the cluster has agreed on; whether anything is new.
+    pub(crate) fn follow(&self, table: &AgreedTable) -> bool {
+        let mut agreed = self.agreed.lock();
+        if table.version <= agreed.version {
+            return false;
+        }
+        let (is_whole, changes) = difference(&agreed, table);
+        let mut users = if is_whole { Users::default() } else { (*self.users()).clone() };
+        for (name, description) in changes {
+            match description {
+                None => {
+                    users.remove(&name);
+                }
+                // From a version that knows more: better nothing than too much.
+                Some(text) if users.put_described(&name, &text).is_err() => {
+                    users.put(User::new(&name, false));
+                }
+                Some(_) => {}
+            }
+        }
+        *agreed = table.clone();
+        self.replace(users);
+        true
+    }
+
+    /// Gives the default user of this node a password, or none (`requirepass`).
+    pub(crate) fn set_default_password(&self, password: &[u8]) {
+        let _order = self.agreed.lock();
+        let mut users = (*self.users()).clone();
+        users.set_default_password(password);
+        self.replace(users);
+    }
+
+    fn replace(&self, users: Users) {
+        *self.users.write() = Arc::new(users);
+        self.generation.fetch_add(1, Ordering::Release);
+    }
+}
+
+impl Shared {
+    /// Adds an entry to ACL LOG.
+    pub fn note_refused(&self, refused: Refused) {
+        let entries_max = self.platform.limits().acl_log_len_max;
+        self.users.log.lock().add(refused, self.clock.wall(), entries_max);
+    }
+
+    /// Whether protected mode keeps out a client from there: see [`Limits::protected`](crate::Limits::protected).
+    pub fn refuses(&self, peer: IpAddr) -> bool {
+        !peer.to_canonical().is_loopback()
+            && self.users().default_user().is_open()
+            && self.platform.limits().protected
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    fn table(version: u64, whole_since: u64, users: &[(&str, Option<&str>)]) -> AgreedTable {
+        let own = |(name, text): &(&str, Option<&str>)| ((*name).to_owned(), text.map(str::to_owned));
+        AgreedTable { version, whole_since, entries: users.iter().map(own).collect::<BTreeMap<_, _>>() }
+    }
+
+    fn names(state: &UserState) -> Vec<String> {
+        state.users().iter().map(|user| String::from_utf8_lossy(user.name()).into_owned()).collect()
+    }
+
+    #[test]
+    fn what_was_agreed_lies_over_the_own_users() {
+        let mut first = Users::default();
+        first.put(User::new(b"own", false));
+        let state = UserState::new(first);
+        assert!(state.follow(&table(2, 0, &[("a", Some("on +get")), ("gone", None)])));
+        assert!(!state.follow(&table(2, 0, &[])), "an old one");
+        assert_eq!(
+            (names(&state), state.generation()),
+            (vec!["a".into(), "default".into(), "own".into()], 1)
+        );
+        state.set_default_password(b"x");
+        assert!(state.follow(&table(3, 0, &[("a", Some("on +get")), ("b", Some("on +of-a-later-version"))])));
+        assert!(!state.users().default_user().is_open(), "set by this node's configuration");
+        assert!(!state.users().get(b"b").expect("there").is_enabled());
+        assert!(state.follow(&table(4, 4, &[("c", Some("on")), ("default", Some("on nopass +@all"))])));
+        assert_eq!(names(&state), ["c", "default"]);
+        assert!(state.follow(&table(5, 4, &[("default", Some("on nopass +@all"))])));
+        assert_eq!(names(&state), ["default"]);
+    }
+}

@@ -1,0 +1,148 @@
+//! How a transaction and the tokens of WATCH travel between nodes.
+
+use crate::base::script_caller;
+use crate::base::transaction_id::Mode;
+use crate::partition::WatchToken;
+use crate::wire::frame::Words;
+use commands::{Args, Command, FindError, Flags, Run};
+use stdx::Epoch;
+
+/// A watched key.
+#[derive(Debug)]
+pub(crate) struct Watched {
+    pub(crate) db: u8,
+    pub(crate) key: Vec<u8>,
+    pub(crate) token: WatchToken,
+}
+
+/// A token on the wire: reign, counter, whether the content is known, and its digest.
+const TOKEN_BYTES: usize = 25;
+
+/// Transaction on the wire, as words: number of watches; per watch its token and key; per command a header with its
+/// database, whether it is a script with a caller, and its number of words; and the words.
+pub(crate) struct WirePlan<'a> {
+    pub(crate) watches: Vec<(u8, &'a [u8], WatchToken)>,
+    pub(crate) commands: Vec<WireCommand<'a>>,
+}
+
+pub(crate) struct WireCommand<'a> {
+    pub(crate) db: u8,
+    pub(crate) has_caller: bool,
+    pub(crate) words: &'a [&'a [u8]],
+    /// What its own words are.
+    pub(crate) command: Result<&'static Command, FindError>,
+}
+
+impl<'a> WireCommand<'a> {
+    /// The command of these words, of which there is at least one.
+    pub(crate) fn new(db: u8, has_caller: bool, words: &'a [&'a [u8]]) -> WireCommand<'a> {
+        let command = commands::find(Args::new(script_caller::split(words, has_caller).0));
+        WireCommand { db, has_caller, words, command }
+    }
+}
+
+pub(crate) fn encode_watches(watches: &[Watched]) -> Words {
+    let mut words = Words::copy_of(&[&(watches.len() as u64).to_le_bytes()]);
+    for watched in watches {
+        let mut token = vec![watched.db];
+        token.extend_from_slice(&encode_token(&watched.token));
+        words.push(&token);
+        words.push(&watched.key);
+    }
+    words
+}
+
+pub(crate) fn command_header(db: u8, has_caller: bool, words: usize) -> [u8; 10] {
+    let mut header = [db, u8::from(has_caller), 0, 0, 0, 0, 0, 0, 0, 0];
+    header[2..].copy_from_slice(&(words as u64).to_le_bytes());
+    header
+}
+
+impl WirePlan<'_> {
+    /// Whether one of its commands is refused while memory is full.
+    pub(crate) fn needs_room(&self) -> bool {
+        self.commands
+            .iter()
+            .any(|queued| queued.command.as_ref().is_ok_and(|it| it.flags.has(Flags::DENYOOM)))
+    }
+
+    pub(crate) fn writes(&self) -> bool {
+        self.commands
+            .iter()
+            .any(|queued| queued.command.as_ref().is_ok_and(|it| Mode::of(it) == Mode::Exclusive))
+    }
+
+    pub(crate) fn has_scripts(&self) -> bool {
+        let mut found = self.commands.iter().filter_map(|queued| queued.command.as_ref().ok());
+        found.any(|command| matches!(command.run, Run::Script(_)))
+    }
+}
+
+pub(crate) fn decode_transaction(args: Args<'_>) -> Option<WirePlan<'_>> {
+    let mut rest = args.as_slice();
+    let (head, tail) = rest.split_first()?;
+    let count = u64::from_le_bytes((*head).try_into().ok()?);
+    rest = tail;
+    let mut watches = Vec::new();
+    for _ in 0..count {
+        let ([token, key], tail) = rest.split_first_chunk::<2>()?;
+        let (db, token) = token.split_first()?;
+        watches.push((*db, *key, token_from(token)?));
+        rest = tail;
+    }
+    let mut commands = Vec::new();
+    while let Some((header, tail)) = rest.split_first() {
+        let ([db, has_caller], words) = header.split_first_chunk()?;
+        let has_caller = *has_caller != 0;
+        let words = usize::try_from(u64::from_le_bytes(words.try_into().ok()?)).ok()?;
+        let (words, tail) = tail.split_at_checked(words)?;
+        if script_caller::split(words, has_caller).0.is_empty() || *db >= stdx::limits::DATABASES {
+            return None;
+        }
+        commands.push(WireCommand::new(*db, has_caller, words));
+        rest = tail;
+    }
+    Some(WirePlan { watches, commands })
+}
+
+pub(crate) fn encode_token(token: &WatchToken) -> [u8; TOKEN_BYTES] {
+    let mut bytes = [0; TOKEN_BYTES];
+    bytes[..8].copy_from_slice(&token.reign.0.to_le_bytes());
+    bytes[8..16].copy_from_slice(&token.counter.to_le_bytes());
+    bytes[16] = u8::from(token.content.is_some());
+    bytes[17..].copy_from_slice(&token.content.unwrap_or_default().to_le_bytes());
+    bytes
+}
+
+pub(crate) fn token_from(bytes: &[u8]) -> Option<WatchToken> {
+    let (reign, rest) = bytes.split_first_chunk::<8>()?;
+    let (counter, rest) = rest.split_first_chunk::<8>()?;
+    let (&has_content, content) = rest.split_first()?;
+    let content = u64::from_le_bytes(content.try_into().ok()?);
+    Some(WatchToken {
+        reign: Epoch(u64::from_le_bytes(*reign)),
+        counter: u64::from_le_bytes(*counter),
+        content: (has_content != 0).then_some(content),
+    })
+}
+
+/// The token in a reply of a primary.
+pub(crate) fn decode_token(reply: &[u8]) -> Option<WatchToken> {
+    let (value, _) = protocol::decode(reply).ok().flatten()?;
+    token_from(value.as_bytes()?)
+}
+
+/// The encoded elements of an encoded array; `None` for anything else, a null array included.
+pub(crate) fn split_array(reply: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let end = reply.iter().position(|&b| b == b'\n')? + 1;
+    let (b'*', count) = (*reply.first()?, reply.get(1..end.checked_sub(2)?)?) else { return None };
+    let count = usize::try_from(protocol::parse_i64(count)?).ok()?;
+    let (mut at, mut parts) = (end, Vec::new());
+    for _ in 0..count {
+        let rest = reply.get(at..)?;
+        let len = protocol::frame_len(rest).ok().flatten()?;
+        parts.push(rest.get(..len)?.to_vec());
+        at += len;
+    }
+    Some(parts)
+}

@@ -1,0 +1,430 @@
+//! Frames on a link between two nodes: `length u32 | kind u8 | body`, little-endian.
+//!
+//! A link is one TCP connection, opened by HTTP Upgrade and authenticated before the first frame. The node that
+//! opened it sends requests and, for partitions it is primary of, replication messages; the other side answers both
+//! on the same link. Requests are multiplexed by id and answered in any order.
+//!
+//! A request carries, for every partition it touches, the reign under which the sender routed it. The receiver
+//! executes only under exactly that reign: a lower one is answered `Stale` (not executed, safe to route anew), a
+//! higher one waits until the receiver's map has caught up.
+//!
+//! Requests of one connection on one key must never overtake each other. While its reign is up to date they are executed
+//! in the order of the link; once it is not, all of them are refused. What is left are requests on several partitions,
+//! refused because of one, and requests given back because they waited too long: a later request on their other
+//! partitions could still be executed. So every request carries the *era* of its link: how many refusals the sender has
+//! received on it. The receiver remembers the partitions and the number of such a refusal, and refuses whatever touches them
+//! too, until the sender has shown, by its era, that it knows.
+//!
+//! Once all nodes have transactions, the upper bits of the era number the client that a request is of. A request that has to wait
+//! then holds up only the later ones of its client, and one that is refused has those refused as well.
+//!
+//! Once all have flow control, a long request or response travels in pieces, between which other frames pass (`worker::outbox`).
+
+mod decode;
+mod scope;
+
+pub(crate) use self::decode::{decode, decode_brief};
+pub(crate) use self::scope::Scope;
+use super::changes;
+use crate::base::argv::WordIter;
+pub(crate) use crate::base::argv::Words;
+use crate::wire::memory_budget;
+use protocol::Version;
+use smallvec::SmallVec;
+use stdx::{Epoch, PartitionId};
+
+/// Largest frame a node accepts: the reply to a command goes in one. Its length has four bytes; the greatest that they
+/// can say are no frame's, and show that the peer speaks something else.
+pub(crate) const FRAME_BYTES_MAX: usize = 15 << 28;
+
+const REQUEST: u8 = 1;
+const RESPONSE: u8 = 2;
+const REPLICATION: u8 = 3;
+const PIECE: u8 = 9;
+
+/// The scope of commands on keys, in a request frame.
+const KEYS: u8 = 0;
+/// Bytes of a request frame of one route before its words.
+const BRIEF_HEADER_BYTES: usize = 4 + 1 + 8 + 8 + 3 + 4 + 10 + 4;
+/// What is answered in place of a reply that is longer than a frame.
+const TOO_LONG: &[u8] = b"-ERR the reply is too long to be sent from node to node\r\n";
+/// Bytes of a response frame before its reply.
+pub(crate) const RESPONSE_HEADER_BYTES: usize = 4 + 1 + 8 + 1;
+
+/// No frame is so long: in a piece it says that the rest will not come.
+pub(crate) const WITHDRAWN: u32 = u32::MAX;
+
+/// Bits of the era's field that are the era; those above number the client.
+const ERA_BITS: u32 = 40;
+
+/// What is added to an era to name a client, whose number has 24 bits and is not 0.
+#[inline]
+pub(crate) fn tag_of(client: u32) -> u64 {
+    u64::from(client) << ERA_BITS
+}
+
+/// The era and the client in such a field; 0 stands for all clients of the link.
+#[inline]
+pub(crate) fn split_era(field: u64) -> (u64, u32) {
+    (field & ((1 << ERA_BITS) - 1), (field >> ERA_BITS) as u32)
+}
+
+/// One partition a request touches, and the reign under which it was routed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Route {
+    /// The partition.
+    pub partition: PartitionId,
+    /// Reign of its primary as the sender knew it.
+    pub reign: Epoch,
+}
+
+/// What became of a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Status {
+    /// Executed; the body is the reply.
+    Done,
+    /// Not executed: the routes are out of date.
+    Stale,
+    /// Not executed: a script that needs keys of other nodes as well. Only a release without transactions says so.
+    Elsewhere,
+    /// Not executed: a script that takes long, which is to come again as a patient one. Likewise.
+    TakesLong,
+    /// No answer yet: the request waits for a lock or for room, or is part of a transaction, and its time begins anew.
+    Working,
+    /// Not executed: the client has too many replies on their way. The body is the size of a reply that needs room first, or empty.
+    Throttled,
+    /// No answer yet: there is room for a long request whose head has arrived, and the rest may be sent.
+    Proceed,
+}
+
+impl Status {
+    /// Whether the request was refused for now, and with it those behind it on the same partitions.
+    pub(crate) fn is_refusal(self) -> bool {
+        matches!(self, Status::Stale | Status::TakesLong | Status::Throttled)
+    }
+}
+
+/// A command with everything needed to run it later or elsewhere.
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    /// How to run it.
+    pub scope: Scope,
+    /// Database.
+    pub db: u8,
+    /// Protocol version of the reply.
+    pub version: Version,
+    /// Whether reads touch access clocks.
+    pub touch: bool,
+    /// Partitions, when scope is `Partitions` (keys are routed from the arguments).
+    pub partitions: Vec<PartitionId>,
+    /// The words.
+    pub words: Words,
+}
+
+/// A request as it stands in its frame.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestRef<'a> {
+    /// As in [`Request`].
+    pub scope: Scope,
+    /// As in [`Request`].
+    pub db: u8,
+    /// As in [`Request`].
+    pub version: Version,
+    /// As in [`Request`].
+    pub touch: bool,
+    count: u32,
+    words: &'a [u8],
+}
+
+impl<'a> RequestRef<'a> {
+    /// The words.
+    pub(crate) fn words(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        WordIter { bytes: self.words }
+    }
+
+    /// The words as they are encoded.
+    pub(crate) fn encoded_words(&self) -> &'a [u8] {
+        self.words
+    }
+
+    /// A copy that outlives the frame, which named these routes.
+    pub(crate) fn to_request(self, routes: &[Route]) -> Request {
+        let partitions = match self.scope {
+            Scope::Partitions => routes.iter().map(|route| route.partition).collect(),
+            _ => Vec::new(),
+        };
+        Request {
+            scope: self.scope,
+            db: self.db,
+            version: self.version,
+            touch: self.touch,
+            partitions,
+            words: Words { count: self.count, bytes: SmallVec::from_slice(self.words) },
+        }
+    }
+}
+
+impl Request {
+    /// The same, borrowed.
+    pub(crate) fn as_ref(&self) -> RequestRef<'_> {
+        RequestRef {
+            scope: self.scope,
+            db: self.db,
+            version: self.version,
+            touch: self.touch,
+            count: self.words.count,
+            words: &self.words.bytes,
+        }
+    }
+}
+
+/// The request of a command with one route and a key as its second word, as it stands in its frame: what nearly all of them are.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Brief<'a> {
+    /// Chosen by the sender, echoed in the response.
+    pub id: u64,
+    /// Refusals that the sender had received on this link.
+    pub era: u64,
+    /// Partition and reign.
+    pub route: Route,
+    /// Database.
+    pub db: u8,
+    /// Protocol version of the reply.
+    pub version: Version,
+    /// Whether reads touch access clocks.
+    pub touch: bool,
+    /// Words, at least two.
+    pub count: u32,
+    /// The first.
+    pub name: &'a [u8],
+    /// The second.
+    pub key: &'a [u8],
+    /// The words from the third on, encoded.
+    rest: &'a [u8],
+    /// All of them.
+    words: &'a [u8],
+}
+
+impl<'a> Brief<'a> {
+    /// The third word, if there is one.
+    #[inline]
+    pub(crate) fn third(&self) -> Option<&'a [u8]> {
+        WordIter { bytes: self.rest }.next()
+    }
+
+    /// Bytes of its words.
+    pub(crate) fn len_bytes(&self) -> usize {
+        self.words.len()
+    }
+
+    /// The same as any other request.
+    pub(crate) fn request(&self) -> RequestRef<'a> {
+        let Brief { db, version, touch, count, words, .. } = *self;
+        RequestRef { scope: Scope::Keys, db, version, touch, count, words }
+    }
+}
+
+/// A frame, decoded.
+#[derive(Debug)]
+pub(crate) enum Frame<'a> {
+    /// Run this.
+    Request {
+        /// Chosen by the sender, echoed in the response.
+        id: u64,
+        /// Refusals that the sender had received on this link.
+        era: u64,
+        /// Partitions and reigns.
+        routes: SmallVec<[Route; 1]>,
+        /// The command.
+        request: RequestRef<'a>,
+    },
+    /// The answer to a request.
+    Response {
+        /// Of the request.
+        id: u64,
+        /// What became of it.
+        status: Status,
+        /// Encoded reply.
+        reply: &'a [u8],
+    },
+    /// A message of [`replication`].
+    Replication {
+        /// Which partition.
+        partition: PartitionId,
+        /// The message.
+        message: replication::Message<'a>,
+    },
+    /// The next bytes of a long frame.
+    Piece {
+        /// Bytes of the frame that come after these; [`WITHDRAWN`] if the frame is to be dropped.
+        left: u32,
+        /// The bytes.
+        bytes: &'a [u8],
+    },
+    /// About keys that have changed.
+    Changes(changes::Message<'a>),
+    /// About the room that a replica has.
+    Allowance(memory_budget::Message),
+}
+
+/// The bytes are not a frame of this version: the link is closed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Malformed;
+
+/// Appends a request frame.
+pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Route], request: &Request) {
+    encode_request_head(out, id, era, routes, request);
+    out.extend_from_slice(&request.words.bytes);
+}
+
+/// The same without the bytes of its words.
+pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Route], request: &Request) {
+    let start = begin(out, REQUEST);
+    out.extend_from_slice(&id.to_le_bytes());
+    out.extend_from_slice(&era.to_le_bytes());
+    let scope = match request.scope {
+        Scope::Keys => KEYS,
+        Scope::Partitions => 1,
+        Scope::Node => 2,
+        Scope::Transaction => 3,
+        Scope::Watch => 4,
+        Scope::Attempt => 5,
+        Scope::Await => 6,
+        Scope::Cancel => 7,
+        Scope::Event => 10,
+        Scope::Wanted => 11,
+        Scope::Beforehand => 12,
+        Scope::Follow => 13,
+        Scope::Limited => 14,
+        Scope::ShardMessage => 15,
+        Scope::Refused => 16,
+        Scope::Copy => 19,
+        Scope::PassOn => 21,
+        Scope::Patient => 22,
+        Scope::PatientLimited => 23,
+        Scope::Reattempt => 24,
+        Scope::LastAttempt => 26,
+        Scope::Transact => 25,
+        Scope::Missed => 27,
+        Scope::Retired => unreachable!("such a request is refused where it arrives"),
+    };
+    out.push(scope);
+    out.push(request.db);
+    out.push(bits_of(request.version, request.touch));
+    put_u32(out, routes.len());
+    for route in routes {
+        out.extend_from_slice(&route.partition.0.to_le_bytes());
+        out.extend_from_slice(&route.reign.0.to_le_bytes());
+    }
+
+    out.extend_from_slice(&request.words.count.to_le_bytes());
+    end_before(out, start, request.words.len_bytes());
+}
+
+/// The id in the start of a frame, if that is a request.
+pub(crate) fn request_id(head: &[u8]) -> Option<u64> {
+    let [_, _, _, _, REQUEST, rest @ ..] = head else { return None };
+    rest.first_chunk().copied().map(u64::from_le_bytes)
+}
+
+/// Appends a piece of a long frame, of which `left` bytes come later.
+pub(crate) fn encode_piece(out: &mut Vec<u8>, left: u32, bytes: &[u8]) {
+    let start = begin(out, PIECE);
+    out.extend_from_slice(&left.to_le_bytes());
+    out.extend_from_slice(bytes);
+    end(out, start);
+}
+
+/// Appends the request frame of a command on one key, and returns it as a request that outlives the frame.
+#[inline]
+pub(crate) fn encode_brief(
+    out: &mut Vec<u8>,
+    (id, era): (u64, u64),
+    route: Route,
+    (db, version, touch): (u8, Version, bool),
+    words: &[&[u8]],
+) -> Request {
+    let words_len: usize = words.iter().map(|word| word.len() + 4).sum();
+    let count = u32::try_from(words.len()).expect("words are few");
+    let len = u32::try_from(BRIEF_HEADER_BYTES - 4 + words_len).expect("a frame is shorter than 4 GiB");
+    let mut header = [0; BRIEF_HEADER_BYTES];
+    header[0..4].copy_from_slice(&len.to_le_bytes());
+    header[4] = REQUEST;
+    header[5..13].copy_from_slice(&id.to_le_bytes());
+    header[13..21].copy_from_slice(&era.to_le_bytes());
+    (header[21], header[22], header[23]) = (KEYS, db, bits_of(version, touch));
+    header[24..28].copy_from_slice(&1u32.to_le_bytes());
+    header[28..30].copy_from_slice(&route.partition.0.to_le_bytes());
+    header[30..38].copy_from_slice(&route.reign.0.to_le_bytes());
+    header[38..42].copy_from_slice(&count.to_le_bytes());
+    out.reserve(header.len() + words_len);
+    out.extend_from_slice(&header);
+    let start = out.len();
+    for word in words {
+        let len = u32::try_from(word.len()).expect("a word is shorter than 4 GiB");
+        out.extend_from_slice(&len.to_le_bytes());
+        out.extend_from_slice(word);
+    }
+    let words = Words { count, bytes: SmallVec::from_slice(&out[start..]) };
+    Request { scope: Scope::Keys, db, version, touch, partitions: Vec::new(), words }
+}
+
+fn bits_of(version: Version, touch: bool) -> u8 {
+    u8::from(version == Version::Resp3) | (u8::from(touch) << 1)
+}
+
+/// Appends a response frame. A reply that is too long for one becomes an error, which the client gets.
+#[inline]
+pub(crate) fn encode_response(out: &mut Vec<u8>, id: u64, status: Status, reply: &[u8]) {
+    let reply = if reply.len() > FRAME_BYTES_MAX - RESPONSE_HEADER_BYTES { TOO_LONG } else { reply };
+    out.reserve(RESPONSE_HEADER_BYTES + reply.len());
+    out.extend_from_slice(&response_head(id, status, reply.len()));
+    out.extend_from_slice(reply);
+}
+
+/// What stands before a reply that fits a frame.
+#[inline]
+pub(crate) fn response_head(id: u64, status: Status, reply_len: usize) -> [u8; RESPONSE_HEADER_BYTES] {
+    let len = u32::try_from(RESPONSE_HEADER_BYTES - 4 + reply_len).expect("it fits a frame");
+    let mut header = [0; RESPONSE_HEADER_BYTES];
+    header[0..4].copy_from_slice(&len.to_le_bytes());
+    header[4] = RESPONSE;
+    header[5..13].copy_from_slice(&id.to_le_bytes());
+    header[13] = status as u8;
+    header
+}
+
+/// Appends a replication frame.
+pub(crate) fn encode_replication(
+    out: &mut Vec<u8>,
+    partition: PartitionId,
+    message: &replication::Message<'_>,
+) {
+    let start = begin(out, REPLICATION);
+    out.extend_from_slice(&partition.0.to_le_bytes());
+    replication::encode(out, message);
+    end(out, start);
+}
+
+pub(crate) fn begin(out: &mut Vec<u8>, kind: u8) -> usize {
+    let start = out.len();
+    out.extend_from_slice(&[0, 0, 0, 0, kind]);
+    start
+}
+
+pub(crate) fn end(out: &mut [u8], start: usize) {
+    end_before(out, start, 0);
+}
+
+/// Ends a frame of which `more` bytes follow.
+fn end_before(out: &mut [u8], start: usize, more: usize) {
+    let len = u32::try_from(out.len() + more - start - 4).expect("a frame is shorter than 4 GiB");
+    out[start..start + 4].copy_from_slice(&len.to_le_bytes());
+}
+
+fn put_u32(out: &mut Vec<u8>, value: usize) {
+    out.extend_from_slice(&u32::try_from(value).expect("counts fit 32 bits").to_le_bytes());
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,183 @@
+//! Frames are read in place, and nothing in them is trusted.
+
+use super::{
+    BRIEF_HEADER_BYTES, Brief, FRAME_BYTES_MAX, Frame, KEYS, Malformed, PIECE, REPLICATION, REQUEST,
+    RESPONSE, RequestRef, Route, Scope, Status,
+};
+use crate::base::argv::WordIter;
+use crate::wire::changes;
+use crate::wire::memory_budget;
+use protocol::Version;
+use smallvec::SmallVec;
+use stdx::{Epoch, PartitionId};
+
+/// Added to a scope by a release without transactions: eight more bytes stand before the words.
+const WITH_PASS: u8 = 0x80;
+
+fn versions_of(bits: u8) -> (Version, bool) {
+    (if bits & 1 == 1 { Version::Resp3 } else { Version::Resp2 }, bits & 2 != 0)
+}
+
+/// Decodes the first frame of `bytes` if it is the whole request of a command with one route and two words or more. Also
+/// returns its length. Of everything else, [`decode`] says what it is.
+#[inline]
+pub(crate) fn decode_brief(bytes: &[u8]) -> Option<(Brief<'_>, usize)> {
+    let header: &[u8; BRIEF_HEADER_BYTES] = bytes.first_chunk()?;
+    let len = u32::from_le_bytes(*header.first_chunk()?) as usize;
+    if header[4] != REQUEST || header[21] != KEYS || header[24..28] != [1, 0, 0, 0] || len > FRAME_BYTES_MAX {
+        return None;
+    }
+    let words = bytes.get(BRIEF_HEADER_BYTES..len + 4)?;
+    let mut reader = Reader { bytes: header.get(5..)? };
+    let (id, era, _scope) = (reader.u64().ok()?, reader.u64().ok()?, reader.u8().ok()?);
+    let (db, bits, _routes) = (reader.u8().ok()?, reader.u8().ok()?, reader.u32().ok()?);
+    let route = Route { partition: PartitionId(reader.u16().ok()?), reign: Epoch(reader.u64().ok()?) };
+    let count = reader.u32().ok()?;
+    let mut iter = WordIter { bytes: words };
+    let (name, key) = (iter.next()?, iter.next()?);
+    let rest = iter.bytes;
+    let (mut left, mut seen) = (2u32, 0usize);
+    for word in iter {
+        left += 1;
+        seen += word.len() + 4;
+    }
+    if left != count || seen != rest.len() || db >= stdx::limits::DATABASES {
+        return None;
+    }
+    let (version, touch) = versions_of(bits);
+    Some((Brief { id, era, route, db, version, touch, count, name, key, rest, words }, len + 4))
+}
+
+/// Decodes the first frame of `bytes`; `None` while it is incomplete. Also returns its length.
+#[inline(always)]
+pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malformed> {
+    let Some((len, rest)) = bytes.split_first_chunk::<4>() else { return Ok(None) };
+    let len = u32::from_le_bytes(*len) as usize;
+    if len == 0 || len > FRAME_BYTES_MAX {
+        return Err(Malformed);
+    }
+    let Some(body) = rest.get(..len) else { return Ok(None) };
+    let mut reader = Reader { bytes: body };
+    let frame = match reader.u8()? {
+        REQUEST => decode_request(&mut reader)?,
+        RESPONSE => {
+            let id = reader.u64()?;
+            let status = match reader.u8()? {
+                0 => Status::Done,
+                1 => Status::Stale,
+                2 => Status::Elsewhere,
+                3 => Status::TakesLong,
+                4 => Status::Working,
+                5 => Status::Throttled,
+                6 => Status::Proceed,
+                _ => return Err(Malformed),
+            };
+            Frame::Response { id, status, reply: reader.bytes }
+        }
+        REPLICATION => {
+            let partition = PartitionId(reader.u16()?);
+            let message = replication::decode(reader.bytes).map_err(|_| Malformed)?;
+            Frame::Replication { partition, message }
+        }
+        PIECE => Frame::Piece { left: reader.u32()?, bytes: reader.bytes },
+        kind @ memory_budget::USES..=memory_budget::WANTS_TO_STOP => {
+            Frame::Allowance(memory_budget::Message::decode(kind, reader.bytes)?)
+        }
+        kind => Frame::Changes(changes::message(kind, reader.bytes)?),
+    };
+    Ok(Some((frame, len + 4)))
+}
+
+#[inline(always)]
+fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
+    let id = reader.u64()?;
+    let era = reader.u64()?;
+    let scope = reader.u8()?;
+    let has_pass = scope & WITH_PASS != 0;
+    let scope = match scope {
+        KEYS => Scope::Keys,
+        1 => Scope::Partitions,
+        2 => Scope::Node,
+        3 => Scope::Transaction,
+        4 => Scope::Watch,
+        5 => Scope::Attempt,
+        6 => Scope::Await,
+        7 => Scope::Cancel,
+        10 => Scope::Event,
+        11 => Scope::Wanted,
+        12 => Scope::Beforehand,
+        13 => Scope::Follow,
+        14 => Scope::Limited,
+        15 => Scope::ShardMessage,
+        16 => Scope::Refused,
+        19 => Scope::Copy,
+        21 => Scope::PassOn,
+        22 => Scope::Patient,
+        23 => Scope::PatientLimited,
+        24 => Scope::Reattempt,
+        26 => Scope::LastAttempt,
+        25 => Scope::Transact,
+        27 => Scope::Missed,
+        8 | 9 | 17 | 18 | 20 | WITH_PASS.. => Scope::Retired,
+        _ => return Err(Malformed),
+    };
+    let db = reader.u8()?;
+    let bits = reader.u8()?;
+    if db >= stdx::limits::DATABASES {
+        return Err(Malformed);
+    }
+    let (version, touch) = versions_of(bits);
+    let count = reader.u32()? as usize;
+    let mut routes: SmallVec<[Route; 1]> = SmallVec::with_capacity(count.min(reader.bytes.len() / 10));
+    for _ in 0..count {
+        let route = Route { partition: PartitionId(reader.u16()?), reign: Epoch(reader.u64()?) };
+        // Partitions are locked in this order, each once.
+        if routes.last().is_some_and(|last| last.partition >= route.partition) {
+            return Err(Malformed);
+        }
+        routes.push(route);
+    }
+    if has_pass {
+        reader.u64()?;
+    }
+    let count = reader.u32()?;
+    let words = reader.bytes;
+    let (mut left, mut seen) = (0u32, 0usize);
+    for word in (WordIter { bytes: words }) {
+        left += 1;
+        seen += word.len() + 4;
+    }
+    if left != count || seen != words.len() || count == 0 {
+        return Err(Malformed);
+    }
+    let request = RequestRef { scope, db, version, touch, count, words };
+    Ok(Frame::Request { id, era, routes, request })
+}
+
+struct Reader<'a> {
+    bytes: &'a [u8],
+}
+
+impl<'a> Reader<'a> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
+        let (head, rest) = self.bytes.split_first_chunk::<N>().ok_or(Malformed)?;
+        self.bytes = rest;
+        Ok(*head)
+    }
+
+    fn u8(&mut self) -> Result<u8, Malformed> {
+        Ok(self.array::<1>()?[0])
+    }
+
+    fn u16(&mut self) -> Result<u16, Malformed> {
+        Ok(u16::from_le_bytes(self.array()?))
+    }
+
+    fn u32(&mut self) -> Result<u32, Malformed> {
+        Ok(u32::from_le_bytes(self.array()?))
+    }
+
+    fn u64(&mut self) -> Result<u64, Malformed> {
+        Ok(u64::from_le_bytes(self.array()?))
+    }
+}

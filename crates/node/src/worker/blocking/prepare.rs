@@ -1,0 +1,78 @@
+//! What a blocking command has to find out before its first attempt: where a stream ends, for `XREAD` with `$`.
+
+use super::{Blocked, State};
+use crate::base::slab::Key;
+use crate::wire::frame::{Request, Scope, Words};
+use crate::worker::Worker;
+use commands::table::Blocking;
+use commands::{Args, Command};
+use protocol::Value;
+
+impl Blocked {
+    /// Puts what was found out in the place of the words that asked for it.
+    fn take_answers(&mut self) {
+        if self.answers.is_empty() {
+            return;
+        }
+        let mut words: Vec<&[u8]> = self.request.words.iter().collect();
+        let keys = self.command.key_positions(Args::new(&words)).count();
+        self.answers.iter().for_each(|(position, id)| words[position + keys] = id);
+        let words = Words::copy_of(&words);
+        self.request.words = words;
+        self.answers.clear();
+    }
+}
+
+impl Worker {
+    /// Asks the next question, the last one first; begins to attempt once there are no more.
+    pub(super) fn find_out(&mut self, key: Key) {
+        let deadline = self.deadline();
+        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        let Some((_, words)) = blocked.questions.last() else {
+            blocked.take_answers();
+            return self.begin_round(key);
+        };
+        blocked.state = State::FindingOut;
+        let Request { db, version, touch, .. } = blocked.request;
+        let (scope, words) = (Scope::Beforehand, words.clone());
+        let partitions = blocked.request.partitions.clone();
+        let request = Request { scope, db, version, touch, partitions, words };
+        let round = blocked.round;
+        self.send_part(key, round, &request, deadline);
+    }
+
+    /// The answer to the last question of [`Worker::find_out`].
+    pub(super) fn found_out(&mut self, key: Key, reply: Vec<u8>) {
+        let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&reply) else {
+            return self.answer_blocked(key, reply);
+        };
+        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        let Some((position, _)) = blocked.questions.pop() else { return };
+        blocked.answers.push((position, id));
+        self.find_out(key);
+    }
+}
+
+/// The questions: positions of keys, and the command that asks for one of them. Takes time in proportion to the words.
+pub(super) fn questions_of(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<(usize, Words)> {
+    let positions = must_find_out(command, blocking, args);
+    let (Some(on_some), Some(first)) = (blocking.on_some, positions.first()) else { return Vec::new() };
+    let keys = command.key_positions(args).count();
+    // The one for the first key ends with it and what stands in the place of the answer; so do the others.
+    let one = on_some(args, &[*first]);
+    let common = one.iter().take(one.len().saturating_sub(2)).map(Vec::as_slice);
+    let question = |position: usize| {
+        let words = common.clone().chain([args.at(position), args.at(position + keys)]);
+        (position, Words::copy_of(&words.collect::<Vec<_>>()))
+    };
+    positions.into_iter().map(question).collect()
+}
+
+/// The positions of the keys about which something has to be found out before the first attempt, the last one first.
+pub(super) fn must_find_out(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<usize> {
+    let Some(beforehand) = blocking.beforehand else { return Vec::new() };
+    let positions: Vec<usize> = command.key_positions(args).collect();
+    let is_needed =
+        |at: &usize| args.get(at + positions.len()).is_some_and(|id| (beforehand.is_needed)(id, false));
+    positions.iter().copied().rev().filter(is_needed).collect()
+}

@@ -1,0 +1,81 @@
+//! Clients that wait for data of this node's partitions, whichever node they have asked: the primary's side of [`crate::worker::blocking`].
+
+use crate::base::reply_to::{Target, wakes};
+use crate::execute::Refusal;
+use crate::partition::blocked_clients::Client;
+use crate::wire::frame::Route;
+use crate::worker::Worker;
+use crate::worker::route::dispatch::{Meta, Outcome};
+use commands::table::Blocking;
+use commands::{Args, Command};
+use std::sync::atomic::Ordering;
+
+impl Worker {
+    /// A client of another node, or of this one by a link, waits for data: answered as soon as there may be some.
+    pub(crate) fn run_await(
+        &mut self,
+        command: &'static Command,
+        blocking: &'static Blocking,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        target: Target,
+    ) -> Result<Outcome, Refusal> {
+        let Some((since, own)) = split_last(args) else { return Ok(Outcome::Ready) };
+        let client = Client::new(blocking, Args::new(own), since, target);
+        let is_ready = self.executor(meta, target, |executor| {
+            executor.await_data(command, blocking, Args::new(own), routes, &client)
+        })?;
+        Ok(if is_ready { Outcome::Ready } else { Outcome::Elsewhere })
+    }
+
+    /// The end of such a request, named by its id.
+    pub(crate) fn run_cancel(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        target: Target,
+    ) -> Result<Outcome, Refusal> {
+        let Some((id, words)) = split_last(args) else { return Ok(Outcome::Ready) };
+        // Behind the command's own words is when the client began to wait.
+        let own = &words[..words.len().saturating_sub(1).max(1)];
+        let awaits = Target { slot: id, ..target };
+        self.executor(meta, target, |executor| {
+            executor.cancel_await(command, Args::new(own), routes, awaits)
+        })?;
+        Ok(Outcome::Ready)
+    }
+
+    /// Wakes clients for data that is there although whoever was woken for it has not come; another node may be gone.
+    pub(crate) fn sweep_blocked(&mut self) {
+        if !self.shared.has_blocked.load(Ordering::Relaxed) {
+            return;
+        }
+        let (me, workers) = (self.index, self.shared.config.workers);
+        let (mut woken, mut any) = (Vec::new(), false);
+        for cell in self.cells.iter().skip(me).step_by(workers) {
+            let Some(mut state) = cell.state.try_lock() else {
+                any = true;
+                continue;
+            };
+            let state = &mut *state;
+            if !state.blocked.is_empty() {
+                state.blocked.sweep(&state.store, self.wall, &mut woken);
+                any |= !state.blocked.is_empty();
+            }
+        }
+        if !any && workers == 1 {
+            self.shared.has_blocked.store(false, Ordering::Relaxed);
+        }
+        self.deliveries.extend(woken.into_iter().map(wakes));
+    }
+}
+
+/// The number in the last word, and the words before it.
+pub(crate) fn split_last<'a>(args: Args<'a>) -> Option<(u64, &'a [&'a [u8]])> {
+    let (last, own) = args.as_slice().split_last()?;
+    let number = u64::from_le_bytes(<[u8; 8]>::try_from(*last).ok()?);
+    (!own.is_empty()).then_some((number, own))
+}

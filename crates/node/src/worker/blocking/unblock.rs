@@ -1,0 +1,169 @@
+//! How waiting ends: by a reply, a time-out, CLIENT UNBLOCK or the end of the connection. The client leaves all lines that it stands in.
+
+use super::{Blocked, By, End, State, UNBLOCKED};
+use crate::base::reply_to::{Delivery, Owner, Target, wakes};
+use crate::base::slab::Key;
+use crate::execute::Refusal;
+use crate::wire::frame::{Request, Scope};
+use crate::worker::multi_node::scatter_gather::meta_of;
+use crate::worker::route::dispatch::{Meta, Routes};
+use crate::worker::{Forward, Worker};
+use commands::Args;
+use commands::host::Unblock;
+use protocol::Reply;
+use smallvec::SmallVec;
+use std::cmp::Reverse;
+
+impl Worker {
+    /// What an attempt has seen waits for commits.
+    pub(crate) fn gate_blocked(&mut self, key: Key, reply: Vec<u8>, gates: u32) {
+        let is_last =
+            self.blocked.get(key).is_some_and(|blocked| blocked.request.scope == Scope::LastAttempt);
+        if reply.is_empty() && !is_last {
+            // It has found nothing, and the client is not told so yet.
+            let round = self.blocked.get(key).map_or(0, |blocked| blocked.round);
+            let target = self.target(Owner::Blocked(key), round);
+            return self.deliveries.push_back(wakes(target));
+        }
+        if let Some(blocked) = self.blocked.get_mut(key) {
+            let by = match &mut blocked.state {
+                State::FindingOut => By::Question,
+                State::Attempting => By::Attempt,
+                _ => return,
+            };
+            blocked.state = State::Gated { reply, gates, by };
+        }
+    }
+
+    pub(super) fn answer_blocked(&mut self, key: Key, reply: Vec<u8>) {
+        let Some(blocked) = self.blocked.remove(key) else { return };
+        if let Owner::Connection(connection) = blocked.target.owner {
+            self.blocked_connections.remove(&connection);
+            self.account_blocked(&blocked, connection, &reply);
+        }
+        self.note_blocked(blocked.target, false);
+        self.deliveries.push_back((blocked.target, Delivery::Bytes(reply)));
+    }
+
+    /// Statistics and slow log of a command that has waited for data and is answered.
+    fn account_blocked(&self, blocked: &Blocked, connection: Key, reply: &[u8]) {
+        let nanos = match blocked.state {
+            State::Awaiting { .. } => 0,
+            _ => self.shared.clock.mono().0 - blocked.began.0,
+        };
+        self.account_late(connection, (blocked.command, &blocked.request.words), nanos, reply);
+    }
+
+    /// The waiting is to end: at once, or after the attempt that is under way, which may find something yet.
+    fn end_blocked(&mut self, key: Key, end: End) {
+        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        match blocked.state {
+            State::Awaiting { .. } => self.stop_waiting(key, end),
+            State::Attempting | State::FindingOut | State::Gated { by: By::Question, .. } => {
+                blocked.end = blocked.end.filter(|_| end == End::TimedOut).or(Some(end));
+            }
+            State::Gated { by: By::Attempt, .. } => {}
+        }
+    }
+
+    /// Answers that there is nothing. After a time-out that is a read like any other, by a last attempt: the client may have stood back
+    /// for another, or the write that has emptied its keys may not be confirmed yet.
+    pub(super) fn stop_waiting(&mut self, key: Key, end: End) {
+        self.cancel_awaits(key);
+        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        if end == End::TimedOut && self.shared.has_transactions() {
+            (blocked.request.scope, blocked.end) = (Scope::LastAttempt, Some(End::Nothing));
+            return self.begin_round(key);
+        }
+        let mut out = Vec::new();
+        let mut reply = Reply::new(&mut out, blocked.request.version);
+        match end {
+            End::TimedOut | End::Nothing => (blocked.blocking.nothing)(&mut reply, true),
+            End::Error => reply.error(UNBLOCKED),
+        }
+        self.answer_blocked(key, out);
+    }
+
+    /// Leaves every line that the client stands in.
+    pub(super) fn cancel_awaits(&mut self, key: Key) {
+        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        let State::Awaiting { forwards, here } = &mut blocked.state else { return };
+        let (forwards, here) = (std::mem::take(forwards), std::mem::take(here));
+        let (command, round, parts) = (blocked.command, blocked.round, blocked.parts.clone());
+        let request = blocked.request.clone();
+        let target = self.target(Owner::Blocked(key), round);
+        for words in here.into_iter().filter_map(|part| parts.get(part)) {
+            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
+            let args = Args::new(&list);
+            let meta = meta_of(&request, self.now);
+            let Some(partitions) =
+                self.partitions_of(&command.awaited(), args, &Meta { scope: Scope::Keys, ..meta })
+            else {
+                continue;
+            };
+            let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
+            // What is refused has been woken already, by the end of the reign.
+            let _: Result<(), Refusal> = self
+                .executor(&meta, target, |executor| executor.cancel_await(command, args, &routes, target));
+        }
+        for id in forwards {
+            if let Some(forward) = self.take_forward(id) {
+                self.cancel_forward(id, &forward);
+            }
+        }
+    }
+
+    /// Tells the node that has a request that nobody waits for it any more.
+    pub(crate) fn cancel_forward(&mut self, id: Key, forward: &Forward) {
+        let mut request = Request { scope: Scope::Cancel, ..forward.request.clone() };
+        request.words.push(&(u64::from(id.index) << 32 | u64::from(id.generation)).to_le_bytes());
+        // It goes in the order of its client, who does not wait for the answer.
+        let nobody = match forward.target.owner {
+            Owner::Blocked(_) => Target { slot: 0, ..forward.target },
+            _ => self.nobody(),
+        };
+        self.forward(forward.link, forward.routes.clone(), request, nobody, self.deadline());
+    }
+
+    /// Ends the waiting of those whose time is over.
+    pub(crate) fn time_out_blocked(&mut self) {
+        while let Some(&Reverse((until, index, generation))) = self.blocked_until.peek() {
+            if until > self.now {
+                return;
+            }
+            self.blocked_until.pop();
+            self.end_blocked(Key { index, generation }, End::TimedOut);
+        }
+    }
+
+    /// The waiting of a connection's command is to end (CLIENT UNBLOCK).
+    pub(crate) fn unblock(&mut self, connection: Key, how: Unblock) {
+        if let Some(key) = self.blocked_connections.get(&connection).copied() {
+            self.end_blocked(
+                key,
+                match how {
+                    Unblock::Timeout => End::Nothing,
+                    Unblock::Error => End::Error,
+                },
+            );
+        } else {
+            self.unblock_wait(connection, (how == Unblock::Error).then_some(UNBLOCKED));
+        }
+    }
+
+    /// Who gets the reply in the end, if `target` is an attempt of a command that may wait.
+    pub(crate) fn client_of(&self, target: Target) -> Target {
+        let Owner::Blocked(key) = target.owner else { return target };
+        self.blocked.get(key).map_or(target, |blocked| blocked.target)
+    }
+
+    /// The connection is gone.
+    pub(crate) fn forget_blocked(&mut self, connection: Key) {
+        if let Some(key) = self.blocked_connections.remove(&connection) {
+            self.cancel_awaits(key);
+            if let Some(blocked) = self.blocked.remove(key) {
+                self.note_blocked(blocked.target, false);
+            }
+        }
+    }
+}

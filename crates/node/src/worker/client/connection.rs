@@ -1,0 +1,460 @@
+//! A client connection without its socket: bytes in, bytes out, replies in order.
+//!
+//! Replies are written in the order of their commands. A command whose reply cannot be written yet (forwarded,
+//! waiting for its commit, held back) takes a slot; later replies queue behind it. While no slot is open, replies go
+//! straight to the output, which is the usual case.
+
+mod flow;
+
+pub(crate) use self::flow::{CHOKE_BYTES, Flow, PRESSED_BYTES, transit_bytes};
+use super::order::Pending;
+use crate::base::invalidation::Outdated;
+use crate::transaction::multi::Watched;
+use crate::wire::frame::Words;
+use commands::session::{ReplyMode, Session};
+use commands::{Command, Flags};
+use protocol::{Args as ParsedArgs, Parser};
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+use stdx::Mono;
+use stdx::limits::QUEUE_KEPT_MAX;
+
+/// Most replies of one connection that may be open at once; parsing stops above it.
+const OPEN_REPLIES_MAX: usize = 16 * 1024;
+/// The same in bytes, of requests or of the replies that are expected, unless memory is short.
+const OPEN_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// What a reply of another node is expected to take at least, and before any has come.
+const REPLY_BYTES_MIN: usize = 1024;
+const FIRST_REPLY_BYTES: usize = 16 * 1024;
+/// Replies over which their size is averaged. One that is larger than the first is expected to be counts at once.
+const REPLIES_AVERAGED: usize = 8;
+/// A buffer that is empty and larger than this is given back.
+pub(crate) const BUFFER_KEEP_BYTES: usize = 64 * 1024;
+
+/// A reply that is not written yet: most are short.
+pub(crate) type HeldReply = SmallVec<[u8; 24]>;
+
+/// One reply that could not be written at once, or stands behind such a one.
+#[derive(Debug)]
+pub(crate) enum Slot {
+    /// Known; waits for the slots before it.
+    Ready(HeldReply),
+    /// Known; waits for so many commits.
+    Gated { reply: HeldReply, gates: u32 },
+    /// Not known yet: forwarded or gathered.
+    Waiting,
+    /// Not known yet: held back in the worker; nothing behind it may run.
+    Held,
+    /// As `Waiting` or `Held`, but the reply is to be thrown away (`CLIENT REPLY OFF`).
+    Discarded { held: bool },
+}
+
+/// A queued command of a transaction.
+#[derive(Debug)]
+pub(crate) struct Queued {
+    pub(crate) command: &'static Command,
+    pub(crate) db: u8,
+    pub(crate) words: Words,
+}
+
+/// MULTI's queue.
+#[derive(Debug, Default)]
+pub(crate) struct Transaction {
+    pub(crate) queue: Vec<Queued>,
+    /// Of the words of all of them.
+    pub(crate) bytes: usize,
+    /// A command was refused while queueing: EXEC aborts.
+    pub(crate) spoiled: bool,
+    /// Database after the SELECTs queued so far.
+    pub(crate) db: u8,
+}
+
+/// Foretells the slots that [`Connection::reply`] and [`Connection::gate`] will give to replies not handed over yet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RepliesToCome {
+    next: u64,
+    /// A slot is open, so that a reply that is ready takes one as well.
+    open: bool,
+    /// The last slot is ready: another ready reply joins it.
+    joins: bool,
+}
+
+impl RepliesToCome {
+    /// For a request of another node, whose reply is known by the request's id.
+    pub(crate) fn by_id(id: u64) -> RepliesToCome {
+        RepliesToCome { next: id, open: true, joins: false }
+    }
+
+    /// The slot that the next reply gets if it has to wait.
+    #[inline(always)]
+    pub(crate) fn gated(&self) -> u64 {
+        self.next
+    }
+
+    /// The next reply is known to wait, or not.
+    #[inline(always)]
+    pub(crate) fn answered(&mut self, waits: bool) {
+        if !waits && !self.open {
+            return;
+        }
+        self.next += u64::from(waits || (self.open && !self.joins));
+        self.joins = !waits && self.open;
+        self.open |= waits;
+    }
+}
+
+/// The state of one client connection.
+pub(crate) struct Connection {
+    pub session: Session,
+    /// Bytes received and not yet consumed.
+    pub(crate) input: Vec<u8>,
+    /// Bytes to send.
+    pub(crate) output: Vec<u8>,
+    /// Bytes that the driver has taken from there and not sent yet.
+    pub(crate) leaving: usize,
+    pub(crate) flow: Flow,
+    pub(crate) parser: Parser,
+    pub(crate) parsed: ParsedArgs,
+    slots: VecDeque<Slot>,
+    first_slot: u64,
+    /// Of the replies in the slots.
+    slot_bytes: usize,
+    /// Of the requests that were taken since there was no slot.
+    request_bytes: usize,
+    /// Moving average of the replies that were not known at once.
+    reply_bytes: usize,
+    /// Replies that are not known yet and not held back: forwarded or gathered.
+    pub(crate) in_flight: u32,
+    /// Where they have gone; see [`Connection::pending`].
+    pub(crate) sent: Pending,
+    /// Map version under which those were routed.
+    pub(crate) in_flight_version: u64,
+    /// Commands held back.
+    pub(crate) held: u32,
+    /// The slot of one that has come back and takes several steps now: those that have come back behind it wait for its reply.
+    pub(crate) barrier: Option<u64>,
+    /// WATCH commands whose tokens are still to come.
+    pub(crate) watches_to_come: u32,
+    pub(crate) transaction: Option<Transaction>,
+    pub(crate) watches: Vec<Watched>,
+    /// The slot behind the last reply of which the client keeps a copy.
+    pub(crate) reads_until: u64,
+    /// What it may no longer trust, to be told when all replies before the slot are out.
+    pub(crate) outdated: Vec<(u64, Outdated)>,
+    /// Since when more is unsent than it may have for long.
+    pub(crate) slow_since: Option<Mono>,
+    /// Read no more; close once the output is sent.
+    pub(crate) closing: bool,
+    /// Close at once: neither what is unsent nor open replies are of any use.
+    pub(crate) killed: bool,
+    /// Its socket is closed; what had arrived is still executed.
+    pub(crate) is_gone: bool,
+    /// Has input to look at again once it is no longer stalled.
+    pub(crate) stalled: bool,
+    /// In the worker's list of connections to flush.
+    pub(crate) flush_queued: bool,
+    /// Until when its output waits for the replies behind it; see `worker::connections`.
+    pub(crate) corked: Option<Mono>,
+    /// Its client sends, or is sent messages, while replies are open: it may never wait for all of them.
+    pub(crate) is_streaming: bool,
+    /// Its record for CLIENT LIST is out of date.
+    pub(crate) active: bool,
+}
+
+impl Connection {
+    pub(crate) fn new(session: Session) -> Connection {
+        Connection {
+            session,
+            input: Vec::new(),
+            output: Vec::new(),
+            leaving: 0,
+            flow: Flow::default(),
+            parser: Parser::new(),
+            parsed: ParsedArgs::new(),
+            slots: VecDeque::new(),
+            first_slot: 0,
+            slot_bytes: 0,
+            request_bytes: 0,
+            reply_bytes: FIRST_REPLY_BYTES,
+            in_flight: 0,
+            sent: Pending::default(),
+            in_flight_version: 0,
+            held: 0,
+            barrier: None,
+            watches_to_come: 0,
+            transaction: None,
+            watches: Vec::new(),
+            reads_until: 0,
+            outdated: Vec::new(),
+            closing: false,
+            killed: false,
+            is_gone: false,
+            slow_since: None,
+            stalled: false,
+            flush_queued: false,
+            corked: None,
+            is_streaming: false,
+            active: false,
+        }
+    }
+
+    /// Gives back what is large and empty.
+    pub(crate) fn trim(&mut self) {
+        for buffer in [&mut self.input, &mut self.output] {
+            if buffer.is_empty() && buffer.capacity() > BUFFER_KEEP_BYTES {
+                *buffer = Vec::new();
+            }
+        }
+        if self.slots.is_empty() {
+            self.slots.shrink_to(QUEUE_KEPT_MAX);
+        }
+    }
+
+    /// Whether replies may go straight to the output.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// The number the next slot will have.
+    pub(crate) fn next_slot(&self) -> u64 {
+        self.first_slot + self.slots.len() as u64
+    }
+
+    pub(crate) fn open_replies(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Requests of so many bytes have been run or sent on.
+    #[inline]
+    pub(crate) fn took(&mut self, bytes: usize) {
+        if !self.is_direct() {
+            self.request_bytes += bytes;
+        }
+    }
+
+    /// Whether so much is under way that the next command has to wait for replies. `is_pressed`: memory is short.
+    #[inline]
+    pub(crate) fn is_saturated(&self, is_pressed: bool) -> bool {
+        !self.is_direct()
+            && (self.slots.len() >= OPEN_REPLIES_MAX
+                || self.request_bytes > open_bytes_max(is_pressed)
+                || self.expects_much(is_pressed))
+    }
+
+    /// Whether the replies that are expected from other nodes are all that it may have.
+    #[inline]
+    pub(crate) fn expects_much(&self, is_pressed: bool) -> bool {
+        self.in_flight as usize * self.reply_bytes.max(REPLY_BYTES_MIN) > open_bytes_max(is_pressed)
+    }
+
+    fn note_reply(&mut self, bytes: usize) {
+        let average = (self.reply_bytes * (REPLIES_AVERAGED - 1) + bytes) / REPLIES_AVERAGED;
+        self.reply_bytes = if bytes > FIRST_REPLY_BYTES { average.max(bytes) } else { average };
+    }
+
+    /// Whether replies are still to come of which the client keeps copies.
+    pub(crate) fn has_open_reads(&self) -> bool {
+        self.first_slot < self.reads_until
+    }
+
+    /// What the client can be told now of the copies that it keeps.
+    pub(crate) fn take_due(&mut self) -> Vec<Outdated> {
+        let first = self.first_slot;
+        self.outdated.extract_if(.., |(slot, _)| *slot <= first).map(|(_, outdated)| outdated).collect()
+    }
+
+    /// The slots of the replies that come next.
+    pub(crate) fn replies_to_come(&self) -> RepliesToCome {
+        RepliesToCome {
+            next: self.next_slot(),
+            open: !self.is_direct(),
+            joins: matches!(self.slots.back(), Some(Slot::Ready(_))),
+        }
+    }
+
+    /// Moves on `CLIENT REPLY SKIP`; true if the reply of the command that has just run is to be thrown away.
+    /// `before` is the mode in which the command began.
+    pub(crate) fn discards(&mut self, before: ReplyMode) -> bool {
+        match (before, self.session.reply_mode) {
+            // CLIENT REPLY itself answers only when it switches on.
+            (ReplyMode::SkipNow, ReplyMode::SkipNow) => {
+                self.session.reply_mode = ReplyMode::On;
+                true
+            }
+            (_, ReplyMode::SkipNext) => {
+                self.session.reply_mode = ReplyMode::SkipNow;
+                true
+            }
+            (_, ReplyMode::Off) => true,
+            _ => false,
+        }
+    }
+
+    /// Puts a reply in its place: `reply` was written for the command that has just run.
+    pub(crate) fn reply(&mut self, reply: &[u8]) {
+        match self.slots.back_mut() {
+            None => return self.output.extend_from_slice(reply),
+            Some(Slot::Ready(bytes)) => bytes.extend_from_slice(reply),
+            Some(_) => self.slots.push_back(Slot::Ready(HeldReply::from_slice(reply))),
+        }
+        self.slot_bytes += reply.len();
+    }
+
+    /// Whether a command, or one that EXEC would run, is refused while memory is full.
+    pub(crate) fn needs_room(&self, command: &Command) -> bool {
+        let needs = |command: &Command| command.flags.has(Flags::DENYOOM);
+        let queue = self.transaction.as_ref().filter(|_| command.name == "exec");
+        needs(command)
+            || queue.is_some_and(|transaction| transaction.queue.iter().any(|it| needs(it.command)))
+    }
+
+    /// Bytes that wait to be sent, those behind open replies included.
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        self.output.len() + self.leaving + self.slot_bytes
+    }
+
+    /// Opens a slot for a reply that is known but has to wait.
+    pub(crate) fn gate(&mut self, reply: &[u8], gates: u32) {
+        self.slots.push_back(Slot::Gated { reply: HeldReply::from_slice(reply), gates });
+        self.slot_bytes += reply.len();
+    }
+
+    /// Opens a slot for a reply that is not known yet.
+    pub(crate) fn await_reply(&mut self, held: bool, discard: bool) {
+        self.slots.push_back(match (discard, held) {
+            (true, held) => Slot::Discarded { held },
+            (false, true) => Slot::Held,
+            (false, false) => Slot::Waiting,
+        });
+        if held {
+            self.held += 1;
+        } else {
+            self.in_flight += 1;
+        }
+    }
+
+    fn slot(&mut self, number: u64) -> Option<&mut Slot> {
+        let index = usize::try_from(number.checked_sub(self.first_slot)?).ok()?;
+        self.slots.get_mut(index)
+    }
+
+    /// Whether the command with this reply is behind a [`Connection::barrier`] that still stands.
+    pub(crate) fn is_barred(&self, number: u64) -> bool {
+        self.barrier.is_some_and(|barrier| (self.first_slot..number).contains(&barrier))
+    }
+
+    /// A forwarded command comes back unexecuted and is held now, or a held one is under way again.
+    pub(crate) fn set_held(&mut self, number: u64, now_held: bool) {
+        let changed = match self.slot(number) {
+            Some(slot @ Slot::Waiting) if now_held => {
+                *slot = Slot::Held;
+                true
+            }
+            Some(slot @ Slot::Held) if !now_held => {
+                *slot = Slot::Waiting;
+                true
+            }
+            Some(Slot::Discarded { held }) if *held != now_held => {
+                *held = now_held;
+                true
+            }
+            _ => false,
+        };
+        if changed && now_held {
+            self.held += 1;
+            self.in_flight -= 1;
+        } else if changed {
+            self.held -= 1;
+            self.in_flight += 1;
+        }
+    }
+
+    /// The reply of a slot has become known; with `gates`, it still waits for so many commits.
+    pub(crate) fn fill(&mut self, number: u64, reply: HeldReply, gates: u32) {
+        self.note_reply(reply.len());
+        let Some(slot) = self.slot(number) else { return };
+        let (was_held, discard) = match slot {
+            Slot::Waiting => (false, false),
+            Slot::Held => (true, false),
+            Slot::Discarded { held } => (*held, true),
+            Slot::Ready(_) | Slot::Gated { .. } => return,
+        };
+        let kept = if discard { 0 } else { reply.len() };
+        *slot = if discard {
+            Slot::Ready(HeldReply::new())
+        } else if gates > 0 {
+            Slot::Gated { reply, gates }
+        } else {
+            Slot::Ready(reply)
+        };
+        self.slot_bytes += kept;
+        if was_held {
+            self.held -= 1;
+        } else {
+            self.in_flight -= 1;
+        }
+        self.advance();
+    }
+
+    /// As [`Connection::fill`] with a reply that stands somewhere else: the first in line goes straight to the output.
+    pub(crate) fn fill_from(&mut self, number: u64, reply: &[u8]) {
+        if number == self.first_slot && matches!(self.slots.front(), Some(Slot::Waiting)) {
+            self.slots.pop_front();
+            self.first_slot += 1;
+            self.in_flight -= 1;
+            self.note_reply(reply.len());
+            self.output.extend_from_slice(reply);
+            self.advance();
+        } else {
+            self.fill(number, HeldReply::from_slice(reply), 0);
+        }
+    }
+
+    /// One of the commits a slot waits for has happened.
+    pub(crate) fn release(&mut self, number: u64) {
+        if let Some(slot @ Slot::Gated { .. }) = self.slot(number) {
+            let Slot::Gated { reply, gates } = slot else { return };
+            *gates -= 1;
+            if *gates == 0 {
+                *slot = Slot::Ready(std::mem::take(reply));
+            }
+        }
+        self.advance();
+    }
+
+    /// The reply of a gated slot can no longer be given.
+    pub(crate) fn fail(&mut self, number: u64, error: &[u8]) {
+        if let Some(slot) = self.slot(number)
+            && let Slot::Gated { reply, .. } = slot
+        {
+            // Only a discarded reply is empty, and stays so (`CLIENT REPLY OFF`).
+            let (dropped, error) = (reply.len(), if reply.is_empty() { &[] } else { error });
+            *slot = Slot::Ready(HeldReply::from_slice(error));
+            self.slot_bytes = self.slot_bytes - dropped + error.len();
+        }
+        self.advance();
+    }
+
+    /// Moves finished slots from the front to the output.
+    fn advance(&mut self) {
+        while let Some(Slot::Ready(bytes)) = self.slots.front_mut() {
+            self.slot_bytes -= bytes.len();
+            if bytes.len() > BUFFER_KEEP_BYTES && self.output.is_empty() {
+                self.output = std::mem::take(bytes).into_vec();
+            } else {
+                self.output.extend_from_slice(bytes);
+            }
+            self.slots.pop_front();
+            self.first_slot += 1;
+        }
+        if self.slots.is_empty() {
+            debug_assert_eq!(self.slot_bytes, 0);
+            self.request_bytes = 0;
+        }
+    }
+}
+
+#[inline]
+fn open_bytes_max(is_pressed: bool) -> usize {
+    if is_pressed { PRESSED_BYTES } else { OPEN_BYTES_MAX }
+}

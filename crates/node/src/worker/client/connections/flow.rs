@@ -1,0 +1,362 @@
+//! Clients draw on the budget for memory in transit ([`crate::shared::memory`]). When that is used up, those who cause it wait.
+//!
+//! - A client that has replies to read runs no further command. One that reads nothing may first want to send a whole pipeline: its
+//!   commands run while half of the budget is free, and then only its input is read.
+//!   So is that of a client that waits for data, which shows when it has gone.
+//! - A large request is read, and a large reply made, when room for it has been reserved.
+//! - Who cannot wait is disconnected: a subscriber whose messages do not fit, and a client that holds memory which is short
+//!   and does nothing for [`STALL_MAX`].
+
+use crate::base::reply_to::{Owner, Target};
+use crate::base::slab::Key;
+use crate::base::stats::Counter;
+use crate::shared::Waker;
+use crate::shared::mail::Mail;
+use crate::shared::memory::{LARGE_BYTES, LONG_TRANSACTION, Reservation, STALL_MAX};
+use crate::worker::client::connection::{CHOKE_BYTES, Connection, PRESSED_BYTES};
+use crate::worker::{Flush, Worker};
+use std::sync::Arc;
+
+/// A request is in the input and in one more place: the record for replicas, or the request for another node.
+const REQUEST_COPIES: u64 = 2;
+/// Room is made for all that a client has announced once it has sent so many bytes of it, and for so many before.
+const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// What may follow a large request in the same read.
+const SLACK_BYTES: usize = 1024 * 1024;
+/// One connection's unparsed input is this share of the budget.
+const INPUT_SHARE: u64 = 64;
+/// A subscriber with less than this share of the ceiling is not to blame for it.
+const BLAMED_SHARE: u64 = 16;
+/// One message is in so many buffers before a subscriber can read it, and may pass the ceiling by that.
+const MESSAGE_COPIES: u64 = 5;
+
+impl Worker {
+    /// Looks whether memory in transit is short.
+    pub(crate) fn refresh_pressure(&mut self) -> bool {
+        let budget = self.shared.transit_budget();
+        self.is_pressed = budget != u64::MAX && self.shared.transit_bytes() > budget;
+        let share = usize::try_from(budget / INPUT_SHARE).unwrap_or(usize::MAX);
+        self.input_bytes_max =
+            if self.is_pressed { PRESSED_BYTES } else { share.clamp(PRESSED_BYTES, CHOKE_BYTES) };
+        self.is_pressed
+    }
+
+    /// Whether a connection runs nothing until its client has read, or until it has room.
+    #[inline]
+    pub(crate) fn is_backed_up(&mut self, connection: &Connection) -> bool {
+        connection.flow.awaits_room()
+            || (connection.unsent_bytes() > PRESSED_BYTES && self.has_much_unsent(connection))
+    }
+
+    fn has_much_unsent(&mut self, connection: &Connection) -> bool {
+        // Messages may never let it get through to UNSUBSCRIBE.
+        let gets_messages = connection.session.subscriptions.total() > 0 || connection.session.monitoring;
+        self.refresh_pressure() || (connection.unsent_bytes() > connection.flow.unsent_max && !gets_messages)
+    }
+
+    /// Whether the driver should stop reading from this client for now: it has sent far more than can be run.
+    pub fn is_choked(&self, key: Key) -> bool {
+        let Some(Some(connection)) = self.connections.get(key) else { return false };
+        let (flow, unparsed) = (&connection.flow, connection.input.len());
+        if flow.reads_on || (connection.session.blocked && unparsed > PRESSED_BYTES) {
+            return connection.unparsed_bytes() > self.limits.query_bytes_max
+                || (self.limits.has_budget() && !self.shared.has_room_for_input());
+        }
+        let has_enough =
+            flow.has_overflow() || (unparsed > self.input_bytes_max && unparsed >= flow.expected_bytes);
+        let is_in_line = flow.awaits_room() || (flow.is_spent && flow.expected_bytes > LARGE_BYTES);
+        is_in_line || (has_enough && (connection.stalled || self.limits.has_budget()))
+    }
+
+    /// Whether something waits for the driver to have sent this output, so that the next turn has to follow at once.
+    #[inline]
+    pub fn awaits_send(&self, place: Flush) -> bool {
+        match place {
+            Flush::Connection(key) => {
+                let Some(Some(Connection { flow, .. })) = self.connections.get(key).map(Option::as_deref)
+                else {
+                    return false;
+                };
+                flow.is_backed_up || flow.is_throttled || flow.is_spent
+            }
+            Flush::Link(key) => self.links.get(key).is_some_and(|link| link.outbox.waits()),
+        }
+    }
+
+    /// After a connection has run what it could: makes room for the rest of a command of which `missing` bytes are still to come.
+    #[inline]
+    pub(crate) fn expect_input(&mut self, key: Key, connection: &mut Connection, missing: usize) {
+        let expected = if missing == 0 { 0 } else { connection.input.len() + missing };
+        let is_large = expected > LARGE_BYTES || connection.input.capacity() > CHOKE_BYTES;
+        if is_large
+            || self.is_pressed
+            || connection.flow.reservation.is_some()
+            || connection.flow.has_overflow()
+        {
+            self.expect_large(key, connection, (expected, missing));
+        } else {
+            connection.input.reserve(missing);
+        }
+        connection.flow.expected_bytes = expected;
+    }
+
+    #[inline(never)]
+    fn expect_large(&mut self, key: Key, connection: &mut Connection, (expected, missing): (usize, usize)) {
+        if connection.session.blocked {
+            // Others must not wait for as long as it does.
+            (connection.flow.reservation, connection.flow.is_spent) = (None, false);
+            return;
+        }
+        connection.flow.has_progressed |= connection.unread_bytes() <= PRESSED_BYTES;
+        let queued = connection.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
+        let wanted = expected.max(if self.is_pressed { queued } else { 0 });
+        connection.release_room();
+        if wanted > LARGE_BYTES && connection.flow.is_spent {
+            // It gets in line again once its last request has been answered.
+            (connection.stalled, connection.flow.is_backed_up) = (true, true);
+            return;
+        }
+        if wanted > LARGE_BYTES && connection.flow.reservation.is_none() {
+            connection.flow.reservation =
+                self.reserve(move || Mail::Resume(key), wanted as u64 * REQUEST_COPIES);
+        }
+        let input = &mut connection.input;
+        if connection.flow.awaits_room() {
+            connection.stalled = true;
+        } else if missing > LARGE_BYTES && input.capacity() < expected {
+            let trusted =
+                if input.len() >= RESERVED_BYTES_MAX { missing } else { missing.min(RESERVED_BYTES_MAX) };
+            input.reserve_exact(trusted + SLACK_BYTES.min(trusted / 4));
+        } else if input.capacity() > CHOKE_BYTES && input.capacity() / 4 > expected.max(input.len()) {
+            input.shrink_to(expected);
+        }
+        if connection.flow.has_overflow() && !connection.stalled {
+            connection.stalled = true;
+            self.go_on_next_turn(Flush::Connection(key));
+        }
+    }
+
+    fn reserve(&self, mail: impl Fn() -> Mail + Send + Sync + 'static, bytes: u64) -> Option<Reservation> {
+        self.shared.reserve(bytes, || self.waker(mail))
+    }
+
+    /// What posts to this worker when room has been granted.
+    pub(crate) fn waker(&self, mail: impl Fn() -> Mail + Send + Sync + 'static) -> Waker {
+        let (shared, worker) = (Arc::downgrade(&self.shared), self.index);
+        Box::new(move || shared.upgrade().into_iter().for_each(|shared| shared.post(worker, mail())))
+    }
+
+    /// Whether a read may keep a reply of so many bytes. If not, it runs again when there is room.
+    pub(crate) fn keeps_reply(&mut self, key: Key, connection: &mut Connection, bytes: usize) -> bool {
+        if connection.flow.reservation.is_none() && self.refresh_pressure() {
+            connection.flow.reservation = self.reserve(move || Mail::Resume(key), bytes as u64);
+        }
+        !connection.flow.awaits_room()
+    }
+
+    /// Another node has refused a request because of the replies to its client, perhaps one of so many bytes.
+    pub(crate) fn note_throttled(&mut self, root: Target, reply_bytes: Option<u64>) {
+        let needs_room = match root.owner {
+            Owner::Connection(key) => {
+                matches!(self.connections.get(key), Some(Some(it)) if it.flow.reservation.is_none())
+            }
+            Owner::Call(key) => {
+                self.callers.get(key).is_some_and(|caller| !caller.has_room && caller.reservation.is_none())
+            }
+            _ => false,
+        };
+        let reservation =
+            reply_bytes.filter(|_| needs_room).and_then(|bytes| self.reserve(|| Mail::RetryHeld, bytes));
+        match root.owner {
+            Owner::Connection(key) => {
+                let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+                connection.flow.is_throttled = true;
+                connection.flow.reservation = connection.flow.reservation.take().or(reservation);
+            }
+            Owner::Call(key) if needs_room => self
+                .callers
+                .get_mut(key)
+                .into_iter()
+                .zip(reservation)
+                .for_each(|(caller, it)| caller.reservation = Some(it)),
+            _ => {}
+        }
+        self.transactions.retry_soon();
+    }
+
+    /// Whether requests of this client are held because of its replies.
+    pub(crate) fn is_throttled(&self, root: Target) -> bool {
+        match root.owner {
+            Owner::Connection(key) => {
+                matches!(self.connections.get(key), Some(Some(it)) if it.flow.is_throttled)
+            }
+            Owner::Call(key) => self.callers.get(key).is_some_and(|caller| caller.reservation.is_some()),
+            _ => false,
+        }
+    }
+
+    /// Whether they have to wait on.
+    pub(crate) fn awaits_room(&self, root: Target) -> bool {
+        match root.owner {
+            Owner::Connection(key) => {
+                let Some(Some(it)) = self.connections.get(key) else { return false };
+                let unread_max = if self.is_pressed { PRESSED_BYTES } else { it.flow.unsent_max };
+                it.flow.is_throttled
+                    && (it.flow.awaits_room()
+                        || it.unread_bytes() > unread_max
+                        || it.expects_much(self.is_pressed))
+            }
+            Owner::Call(key) => self
+                .callers
+                .get(key)
+                .and_then(|caller| caller.reservation.as_ref())
+                .is_some_and(|it| !it.is_granted()),
+            _ => false,
+        }
+    }
+
+    /// Something else holds them now.
+    pub(crate) fn end_throttle(&mut self, root: Target) {
+        if let Owner::Connection(key) = root.owner
+            && let Some(Some(connection)) = self.connections.get_mut(key)
+        {
+            connection.flow.is_throttled = false;
+        }
+    }
+
+    /// A client has read all or some of its output: its connection may be able to go on.
+    #[inline]
+    pub(crate) fn has_read(&mut self, key: Key) {
+        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        connection.flow.has_progressed = true;
+        if connection.unread_bytes() > PRESSED_BYTES {
+            return;
+        }
+        connection.flow.drained();
+        connection.release_room();
+        if std::mem::take(&mut connection.flow.is_backed_up) || connection.flow.is_throttled {
+            self.transactions.retry_soon();
+            self.go_on_next_turn(Flush::Connection(key));
+        }
+    }
+
+    /// Whether a client that is sent messages has to go, with so many bytes of them unsent, the `latest` one included.
+    pub(super) fn has_too_many_messages(&self, unsent: usize, latest: usize) -> bool {
+        unsent > LARGE_BYTES
+            && self.limits.has_budget()
+            && unsent as u64 > self.shared.transit_ceiling() / BLAMED_SHARE
+            && self.shared.bytes_above_ceiling() > latest as u64 * MESSAGE_COPIES
+    }
+
+    /// Disconnects a client that holds so many bytes, and cannot be made to wait.
+    pub(super) fn evict_client(&mut self, key: Key, bytes: usize) {
+        let Some(Some(connection)) = self.connections.get(key) else { return };
+        tracing::warn!(
+            client = connection.session.addr,
+            bytes,
+            "a client holds memory that is short and does not give it back: disconnected"
+        );
+        self.stat(Counter::EvictedClients, 1);
+        self.kill(key);
+    }
+
+    /// Counts what this worker has in transit, and deals with clients that make no progress. Some twenty times a second.
+    pub(crate) fn survey_buffers(&mut self) {
+        self.refresh_pressure();
+        let has_plenty = self.shared.transit_bytes() < self.shared.transit_budget() / 2;
+        let mut bytes = 0;
+        for key in self.connections.keys() {
+            bytes += self.survey_connection(key, has_plenty);
+        }
+        for key in self.links.keys() {
+            bytes += self.links.get(key).map_or(0, |link| link.buffered_bytes());
+            self.link_has_sent(key);
+            self.release_stalled_request(key);
+        }
+        let forwards = self.forwards.keys();
+        let requests =
+            forwards.iter().filter_map(|key| self.forwards.get(*key)).map(|forward| &forward.request);
+        bytes += requests
+            .chain(self.held.iter().map(|held| &held.request))
+            .map(|request| request.words.len_bytes())
+            .sum::<usize>();
+        bytes += self.paused_calls.iter().map(|call| call.words.len_bytes()).sum::<usize>();
+        let is_unknown = self.transactions.has_any_since(self.now - LONG_TRANSACTION);
+        self.shared.memory.note_buffered(self.index, if is_unknown { u64::MAX } else { bytes as u64 });
+    }
+
+    /// Gives what it has in transit.
+    fn survey_connection(&mut self, key: Key, has_plenty: bool) -> usize {
+        let Some(Some(connection)) = self.connections.get_mut(key) else { return 0 };
+        let (bytes, is_unread) = (connection.buffered_bytes(), connection.unread_bytes() > PRESSED_BYTES);
+        if connection.session.blocked && !is_unread {
+            self.survey_blocked(key, bytes);
+            return bytes;
+        }
+        let owes_input =
+            (connection.flow.expected_bytes > 0 || connection.transaction.is_some()) && !connection.stalled;
+        let (may_stay, flow) = (connection.session.no_evict, &mut connection.flow);
+        if std::mem::take(&mut flow.has_progressed) || !(is_unread || owes_input) {
+            flow.stalled_since = None;
+            if flow.is_backed_up && !is_unread {
+                self.has_read(key);
+            }
+            return bytes;
+        }
+        let stalled_for = self.now.since(*flow.stalled_since.get_or_insert(self.now));
+        let is_in_the_way =
+            self.is_pressed || flow.reservation.as_ref().is_some_and(Reservation::is_contended);
+        if stalled_for > STALL_MAX && is_in_the_way && bytes > 2 * PRESSED_BYTES && !may_stay {
+            self.evict_client(key, bytes);
+        } else if is_unread && (flow.is_backed_up || flow.is_throttled) {
+            // It reads nothing.
+            flow.reads_on = !has_plenty;
+            if has_plenty {
+                flow.unsent_max = flow.unsent_max.saturating_mul(2);
+            }
+            if connection.unparsed_bytes() > self.limits.query_bytes_max {
+                self.kill(key);
+            }
+            self.ready.push(key);
+            self.flush_now(key);
+        }
+        bytes
+    }
+
+    /// A client that waits for data may have any amount of input behind that command.
+    fn survey_blocked(&mut self, key: Key, bytes: usize) {
+        let is_choked = self.is_choked(key);
+        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        (connection.flow.reservation, connection.flow.is_spent) = (None, false);
+        let was_choked = connection.flow.stalled_since.take();
+        if connection.unparsed_bytes() > self.limits.query_bytes_max {
+            self.kill(key);
+        } else if is_choked {
+            let since = *connection.flow.stalled_since.insert(was_choked.unwrap_or(self.now));
+            if self.now.since(since) > STALL_MAX && bytes > LARGE_BYTES && !connection.session.no_evict {
+                self.evict_client(key, bytes);
+            }
+        } else if connection.input.len() > PRESSED_BYTES {
+            // The driver reads again.
+            self.flush_now(key);
+        }
+    }
+}
+
+impl Connection {
+    /// Gives back its reservation if what that was for has been answered and read.
+    #[inline]
+    pub(crate) fn release_room(&mut self) {
+        let is_answered = self.is_direct() || (self.held > 0 && self.in_flight == 0);
+        if self.flow.is_spent && is_answered && self.unread_bytes() <= PRESSED_BYTES {
+            (self.flow.reservation, self.flow.is_spent) = (None, false);
+        }
+    }
+
+    /// A command has run, or a reply has come: if room was reserved, it was for that.
+    #[inline]
+    pub(crate) fn spend_room(&mut self) {
+        self.flow.is_spent |=
+            self.flow.reservation.as_ref().is_some_and(Reservation::is_granted) && self.transaction.is_none();
+    }
+}

@@ -1,0 +1,89 @@
+//! What one connection may take: its share of a turn, output that it does not read, and time without a command.
+
+use super::{STRANGER_OUTPUT_BYTES_MAX, TURN_TIME};
+use crate::base::platform::Limits;
+use crate::base::slab::Key;
+use crate::base::stats::{Counter, Stats};
+use crate::worker::client::connection::Connection;
+use crate::worker::{Flush, Worker};
+
+impl Worker {
+    /// Whether commands that have arrived together have taken so long that everybody else comes first.
+    pub(crate) fn is_turn_over(&self) -> bool {
+        self.shared.clock.mono().since(self.turn_began) > TURN_TIME
+    }
+
+    /// Whether others come before the next command of this connection, which then goes on by itself.
+    pub(crate) fn yields(&mut self, key: Key, connection: &mut Connection) -> bool {
+        let has_woken = std::mem::take(&mut self.has_woken);
+        if self.is_turn_over() {
+            self.go_on_next_turn(Flush::Connection(key));
+        } else if has_woken {
+            // Deliveries come before it.
+            self.ready.push(key);
+        } else {
+            return false;
+        }
+        connection.stalled = true;
+        true
+    }
+
+    /// Runs the rest of what has arrived there in the next turn, which comes at once.
+    pub(crate) fn go_on_next_turn(&mut self, place: Flush) {
+        if !self.unfinished.contains(&place) {
+            self.unfinished.push(place);
+        }
+    }
+
+    /// Closes clients that have read too slowly for too long.
+    pub(crate) fn close_slow(&mut self) {
+        for key in self.connections.keys() {
+            let Some(Some(connection)) = self.connections.get_mut(key) else { continue };
+            let limit = match connection.session.subscriptions.total() {
+                0 => self.limits.output_soft_normal,
+                _ => self.limits.output_soft_pubsub,
+            };
+            if limit.bytes == 0 || connection.unsent_bytes() <= limit.bytes {
+                connection.slow_since = None;
+                continue;
+            }
+            let since = *connection.slow_since.get_or_insert(self.now);
+            if self.now.since(since).as_secs() >= limit.seconds {
+                self.kill(key);
+                self.stat(Counter::OutputLimitCloses, 1);
+            }
+        }
+    }
+
+    /// Closes clients that were idle too long.
+    pub(crate) fn close_idle(&mut self) {
+        let (now, idle_max) = (self.now, self.limits.idle_seconds_max);
+        if idle_max == 0 {
+            return;
+        }
+        for key in self.connections.keys() {
+            let Some(Some(connection)) = self.connections.get(key) else { continue };
+            let session = &connection.session;
+            let quiet = now.since(session.last_interaction).as_secs();
+            let waits = session.blocked || session.monitoring || connection.held > 0 || connection.stalled;
+            if quiet > idle_max && session.subscriptions.total() == 0 && !waits {
+                self.kill(key);
+            }
+        }
+    }
+}
+
+/// Cuts off a client that has too much to read.
+#[inline]
+pub(crate) fn limit_output(connection: &mut Connection, limits: &Limits, stats: &Stats) {
+    let limit = match limits.output_bytes_max_normal {
+        _ if !connection.session.authenticated => STRANGER_OUTPUT_BYTES_MAX,
+        0 => usize::MAX,
+        limit => limit,
+    };
+    if connection.unsent_bytes() > limit && !connection.killed {
+        // Replies that are still open must not take the place of those that are gone.
+        (connection.closing, connection.killed) = (true, true);
+        stats.add(Counter::OutputLimitCloses, 1);
+    }
+}

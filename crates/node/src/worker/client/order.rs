@@ -1,0 +1,189 @@
+//! The order of one connection's pipeline.
+//!
+//! Commands that go to the same node take effect there in their order. Those for different nodes run at the same time, which
+//! another client can only notice by reading their keys. But a command waits for all that is under way to other nodes if it
+//! can wake or notify another client, if it has several keys, or under `pipeline-order strict`. And since a script may touch any key,
+//! all that follows one waits for it in the same way.
+
+use super::connection::{Connection, Queued};
+use crate::base::slab::Key;
+use crate::shared::routing::Destination;
+use crate::worker::Worker;
+use commands::{Args, Command, Flags, Run};
+use smallvec::SmallVec;
+use stdx::{NodeId, PartitionId};
+
+/// Where a command goes, as far as its order is concerned.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Path {
+    /// Over the link to this node, which keeps the order.
+    Link(NodeId),
+    /// Over the links to all nodes.
+    Broadcast,
+    /// Any other way, or several.
+    Other,
+}
+
+/// What a connection has under way to other nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Pending {
+    /// `None` if there is nothing.
+    path: Option<Path>,
+    /// A script is among it.
+    has_script: bool,
+}
+
+impl Pending {
+    #[inline(always)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.path.is_none()
+    }
+
+    #[inline(always)]
+    pub(crate) fn add(&mut self, path: Path, is_script: bool) {
+        self.path = Some(if self.path.is_none_or(|others| others == path) { path } else { Path::Other });
+        self.has_script |= is_script;
+    }
+
+    /// Whether a command may go now. `is_ordered`: it must not overtake any other.
+    #[inline(always)]
+    pub(crate) fn admits(&self, is_ordered: bool, path: impl FnOnce() -> Path) -> bool {
+        self.path.is_none_or(|pending| {
+            !(is_ordered || self.has_script) || (pending != Path::Other && pending == path())
+        })
+    }
+}
+
+impl Connection {
+    /// What it has under way.
+    #[inline]
+    pub(crate) fn pending(&self) -> Pending {
+        if self.in_flight == 0 { Pending::default() } else { self.sent }
+    }
+
+    /// One more command is about to be under way.
+    pub(crate) fn note_sent(&mut self, path: Path, is_script: bool) {
+        self.sent = self.pending();
+        self.sent.add(path, is_script);
+    }
+}
+
+impl Worker {
+    /// Whether a command has to wait for what its connection has sent before.
+    pub(crate) fn would_overtake(
+        &self,
+        key: Key,
+        connection: &Connection,
+        command: &Command,
+        args: Args<'_>,
+    ) -> bool {
+        let is_exec = command.name == "exec" && connection.transaction.is_some();
+        if connection.held > 0 {
+            // Those are part of a transaction that has not started yet.
+            return !(self.may_extend_group(key, connection) && may_join(connection, command, args));
+        }
+        let is_routed =
+            !matches!(command.run, Run::Session(_) | Run::Connection) && connection.transaction.is_none();
+        if connection.in_flight == 0 || !(is_exec || is_routed || command.name == "watch") {
+            return false;
+        }
+        let path = || match is_exec {
+            true => self.path_of_multi(connection),
+            false => self.path_of(command, args),
+        };
+        !connection.pending().admits(is_exec || self.is_ordered(command, args), path)
+    }
+
+    /// Whether a command that ends subscriptions has to wait for what its connection may have published before.
+    pub(crate) fn awaits_own_messages(
+        &mut self,
+        key: Key,
+        connection: &Connection,
+        command: &Command,
+    ) -> bool {
+        let is_on_the_way = connection.in_flight > 0 || !self.outgoing.is_empty();
+        if !is_on_the_way
+            || !matches!(command.name, "unsubscribe" | "punsubscribe" | "sunsubscribe" | "reset")
+            || connection.session.subscriptions.total() == 0
+        {
+            return false;
+        }
+        if connection.in_flight == 0 {
+            // Messages are shown before connections go on.
+            self.ready.push(key);
+        }
+        true
+    }
+
+    /// Whether a command takes effect only after the earlier ones of its connection.
+    pub(crate) fn is_ordered(&self, command: &Command, args: Args<'_>) -> bool {
+        self.limits.has_strict_pipelines
+            || command.notifies()
+            || (command.flags.has(Flags::WRITE) && self.wanted_events().tells_commands())
+            || matches!(command.run, Run::Script(_))
+            || command.run.is_everywhere()
+            || command.derives_keys()
+            || command.key_positions(args).nth(1).is_some()
+    }
+
+    pub(crate) fn path_of(&self, command: &Command, args: Args<'_>) -> Path {
+        match command.run {
+            Run::Nodes { .. } if self.detours.is_empty() => Path::Broadcast,
+            // It may be sent again and again.
+            Run::Blocking(_) => Path::Other,
+            _ => self.path_to(&self.partitions_named(command, args)),
+        }
+    }
+
+    /// The path of a request on these partitions.
+    pub(crate) fn path_to(&self, partitions: &[PartitionId]) -> Path {
+        match self.routing.destination(partitions) {
+            Destination::There(node) if self.link_to(node).is_some() => Path::Link(node),
+            _ => Path::Other,
+        }
+    }
+
+    fn path_of_multi(&self, connection: &Connection) -> Path {
+        let count = self.routing.partitions().max(1);
+        let mut partitions: Vec<_> =
+            connection.watches.iter().map(|it| PartitionId::of_key(&it.key, count)).collect();
+        for queued in connection.transaction.iter().flat_map(|transaction| &transaction.queue) {
+            let words: SmallVec<[&[u8]; 16]> = queued.words.iter().collect();
+            let named = self.partitions_named(queued.command, Args::new(&words));
+            if named.is_empty() {
+                return Path::Other;
+            }
+            partitions.extend(named);
+        }
+        self.path_to(&partitions)
+    }
+
+    /// Those of a command's keys; none if it may need others.
+    pub(crate) fn partitions_named(&self, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
+        let keys =
+            command.key_positions(args).filter_map(|at| args.get(at)).filter(|_| !command.derives_keys());
+        keys.map(|key| PartitionId::of_key(key, self.routing.partitions().max(1))).collect()
+    }
+}
+
+/// Whether a command may run while earlier ones of its connection wait for their transaction: it joins that, or only builds a
+/// MULTI that may.
+fn may_join(connection: &Connection, command: &Command, args: Args<'_>) -> bool {
+    let is_plain =
+        |command: &Command| matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. });
+    match (&connection.transaction, command.name) {
+        (Some(multi), "exec") => {
+            // None of them is refused, so all run together.
+            let is_sound =
+                |it: &Queued| is_plain(it.command) && it.command.check_words(it.words.count as usize).is_ok();
+            connection.watches.is_empty()
+                && connection.session.user.is_unrestricted()
+                && multi.queue.iter().all(is_sound)
+        }
+        (Some(_), _) => is_plain(command),
+        (None, "multi") => true,
+        (None, _) => {
+            is_plain(command) && !connection.session.readonly && command.key_positions(args).nth(1).is_some()
+        }
+    }
+}

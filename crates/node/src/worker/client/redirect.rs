@@ -1,0 +1,70 @@
+//! Clients that know the cluster: with `redirect moved` they are told where a key is, and after READONLY they read this node's
+//! replicas. All others get the primary's answer through any node.
+
+use super::connection::Connection;
+use crate::base::reply_to::Target;
+use crate::shared::routing::Destination;
+use crate::wire::frame::Scope;
+use crate::worker::Worker;
+use crate::worker::route::dispatch::Meta;
+use crate::worker::route::stale_reads::only_reads;
+use commands::{Args, Command, Flags};
+use protocol::Reply;
+use stdx::PartitionId;
+use stdx::crc16::slot_of;
+
+impl Worker {
+    /// Whether keys of other nodes may need another answer than that of their primary.
+    pub(crate) fn knows_cluster(&self, connection: &Connection) -> bool {
+        self.limits.redirects || connection.session.readonly
+    }
+
+    /// The partitions of a command on all of them: a client that knows the cluster asks every node for its own.
+    pub(crate) fn partitions_for(&self, command: &Command) -> Vec<PartitionId> {
+        let mut partitions = self.routing.all();
+        if self.limits.redirects && command.flags.has(Flags::READONLY) {
+            partitions.retain(|id| self.routing.own_reign(*id).is_some());
+        }
+        partitions
+    }
+
+    /// Answers a command whose keys have another primary without asking it, if the client wants that.
+    ///
+    /// A transaction or a script is never redirected once it runs, and neither are keys of several nodes: they are brought together.
+    pub(crate) fn answer_in_place(
+        &mut self,
+        connection: &Connection,
+        (command, args): (&'static Command, Args<'_>),
+        meta: &Meta<'_>,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        if !self.knows_cluster(connection) || meta.scope != Scope::Keys {
+            return false;
+        }
+        let first = command.key_positions(args).next().and_then(|index| args.get(index));
+        let (Some(key), Some(partitions)) = (first, self.partitions_of(command, args, meta)) else {
+            return false;
+        };
+        let destination = self.routing.destination(&partitions);
+        // A replica may not have yet what the same client is still writing; and a client that keeps copies of values is told of changes
+        // after the primary has them, so it must not get an older one.
+        let session = &connection.session;
+        let reads_copies = session.readonly
+            && session.tracking.is_none()
+            && connection.in_flight == 0
+            && only_reads(command);
+        if reads_copies
+            && destination != Destination::Here
+            && self.read_copies(command, args, meta, &partitions, target, out)
+        {
+            return true;
+        }
+        let Destination::There(node) = destination else { return false };
+        let Some(member) = self.routing.map.member(node).filter(|_| self.limits.redirects) else {
+            return false;
+        };
+        Reply::new(out, meta.version).error(&format!("MOVED {} {}", slot_of(key).0, member.resp));
+        true
+    }
+}

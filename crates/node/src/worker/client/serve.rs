@@ -1,0 +1,418 @@
+//! Serving a connection: from bytes to commands to replies in order.
+
+mod admission;
+mod calls;
+
+use super::connection::Connection;
+use super::connections::{changes_record, limit_output};
+use crate::base::key_location::Spot;
+use crate::base::reply_to::Owner;
+use crate::base::slab::Key;
+use crate::base::stats::Counter;
+use crate::shared::memory::LARGE_BYTES;
+use crate::wire::frame::Scope;
+use crate::worker::fast_path::parsed_batch::{self, Ahead, Tail};
+use crate::worker::route::dispatch::{Meta, Outcome};
+use crate::worker::{Worker, multi};
+use commands::session::{ReplyMode, SessionCtx};
+use commands::table::SessionFn;
+use commands::{Args, Command, Flags, Run, transaction as texts};
+use protocol::{Limits as ParseLimits, Reply};
+use std::ops::Range;
+use std::time::Duration;
+
+/// What to do after a command.
+enum Next {
+    /// Go on with the next one.
+    Continue,
+    /// This one was not begun: come back to it later.
+    Wait,
+}
+
+impl Worker {
+    /// Runs the commands that have arrived on a connection, as far as they can be run now.
+    pub fn process(&mut self, key: Key) {
+        let Some(mut connection) = self.connections.get_mut(key).and_then(Option::take) else { return };
+        if connection.flow.has_overflow() {
+            connection.refill_input();
+        }
+        let mut input = std::mem::take(&mut connection.input);
+        let mut ahead = self.ahead.take().unwrap_or_default();
+        (connection.stalled, self.has_woken) = (false, false);
+        if !std::mem::replace(&mut connection.active, true) {
+            self.active.push(key);
+        }
+        let (mut at, mut missing) = (0, 0);
+        while !connection.closing {
+            if self.must_wait(key, &mut connection) {
+                connection.stalled = true;
+                break;
+            }
+            let prepared = if at == 0 { ahead.take_seat(key) } else { None };
+            let is_own = prepared.is_none();
+            let seat = match prepared {
+                Some(seat) => seat,
+                None => self.look_at(&mut ahead, key, &mut connection, &input, at),
+            };
+            at = seat.at;
+            let complete = self.run_steps(key, &mut connection, &ahead, &input, seat.steps, &mut at);
+            connection.took(at - seat.at);
+            if !complete {
+                // What was parsed and not run is parsed again when its turn comes.
+                connection.parser.reset();
+                connection.parsed.clear();
+                break;
+            }
+            match seat.tail {
+                Tail::Open if at == input.len() => break,
+                Tail::Open if self.yields(key, &mut connection) => break,
+                Tail::Open => {}
+                Tail::Incomplete { .. } if at == input.len() => break,
+                // Whoever only looked has kept nothing of a partial command.
+                Tail::Incomplete { .. } if !is_own => {}
+                Tail::Incomplete { needed } => {
+                    // A large value arrives in many pieces.
+                    missing = needed;
+                    connection.closing |= input.len() - at > self.limits.query_bytes_max;
+                    break;
+                }
+                Tail::Broken(error) => {
+                    let mode = connection.session.reply_mode;
+                    self.answer_error(&mut connection, &format!("ERR {}", error.message()), mode);
+                    connection.closing = true;
+                }
+            }
+        }
+        self.ahead = Some(ahead);
+        input.drain(..at);
+        connection.input = input;
+        self.settle_input(key, &mut connection, at, missing);
+        limit_output(&mut connection, &self.limits, self.shared.stats.of(self.index));
+        if let Some(place) = self.connections.get_mut(key) {
+            *place = Some(connection);
+        }
+        self.queue_flush(key);
+    }
+
+    /// After `taken` bytes of input have been run, with `missing` bytes of the next command still to come.
+    #[inline]
+    fn settle_input(&mut self, key: Key, connection: &mut Connection, taken: usize, mut missing: usize) {
+        if taken > 0 {
+            connection.spend_room();
+        } else if connection.stalled {
+            // Nothing was parsed.
+            missing = connection.flow.expected_bytes.saturating_sub(connection.input.len());
+        }
+        self.expect_input(key, connection, missing);
+        if taken > LARGE_BYTES {
+            // Not only before the next write, which may never come.
+            self.make_room(Duration::ZERO);
+        }
+    }
+
+    /// Runs commands that were parsed ahead; false if it had to stop before the last. `at` moves behind what was run.
+    fn run_steps(
+        &mut self,
+        key: Key,
+        connection: &mut Connection,
+        ahead: &Ahead,
+        input: &[u8],
+        steps: Range<usize>,
+        at: &mut usize,
+    ) -> bool {
+        let mut next = steps.start;
+        while let Some(step) = ahead.step(next).filter(|_| next < steps.end && !connection.closing) {
+            if next > steps.start && self.must_wait(key, connection) {
+                connection.stalled = true;
+                return false;
+            }
+            let ran = self.run_lane(key, connection, ahead, input, next..steps.end);
+            if ran > 0 {
+                next += ran;
+                *at = ahead.step(next - 1).map_or(*at, |step| step.span.end);
+                if next < steps.end && self.is_woken_before(ahead, next) && self.yields(key, connection) {
+                    return false;
+                }
+                continue;
+            }
+            let mut words = parsed_batch::Words::new();
+            ahead.words(next, input, &mut words);
+            let spots = self.warm_spots(ahead, step);
+            match self.handle(key, connection, Args::new(&words), step.command, &spots) {
+                Next::Continue => {
+                    (*at, next) = (step.span.end, next + 1);
+                    let is_over = || self.is_woken_before(ahead, next) || self.is_turn_over();
+                    if next < steps.end && is_over() && self.yields(key, connection) {
+                        return false;
+                    }
+                }
+                Next::Wait => {
+                    connection.stalled = true;
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    /// Whether somebody was woken who has to come before the next step. Who reads a stream takes nothing from it, and may as well read
+    /// several entries at once.
+    fn is_woken_before(&self, ahead: &Ahead, next: usize) -> bool {
+        let name = |step: usize| ahead.step(step).and_then(|step| step.command).map(|command| command.name);
+        self.has_woken && (name(next), name(next - 1)) != (Some("xadd"), Some("xadd"))
+    }
+
+    /// Whether the next command has to wait for replies of earlier ones, or for its client to read them.
+    #[inline]
+    fn must_wait(&mut self, key: Key, connection: &mut Connection) -> bool {
+        connection.flow.is_backed_up = self.is_backed_up(connection);
+        connection.flow.is_backed_up
+            || (connection.held > 0 && !self.may_extend_group(key, connection))
+            || connection.is_saturated(self.is_pressed)
+            || (connection.in_flight > 0 && connection.in_flight_version != self.way_version())
+    }
+
+    pub(crate) fn parse_limits(&self, connection: &Connection) -> ParseLimits {
+        if connection.session.authenticated {
+            ParseLimits { bulk_bytes_max: self.limits.bulk_bytes_max, ..ParseLimits::default() }
+        } else {
+            ParseLimits::unauthenticated()
+        }
+    }
+
+    /// Runs one command of a connection, or queues it in its transaction.
+    fn handle(
+        &mut self,
+        key: Key,
+        connection: &mut Connection,
+        args: Args<'_>,
+        command: Option<&'static Command>,
+        spots: &[Spot],
+    ) -> Next {
+        let mode = connection.session.reply_mode;
+        self.refresh_user(key, connection);
+        if connection.closing {
+            return Next::Continue;
+        }
+        // The first line or a header of an HTTP request that a web page has had somebody's browser send here
+        // (`securityWarningCommand`).
+        if args.is(0, "post") || args.is(0, "host:") {
+            tracing::warn!(
+                client = connection.session.addr,
+                "an HTTP request on the port for Redis clients: closed"
+            );
+            connection.killed = true;
+            connection.closing = true;
+            return Next::Continue;
+        }
+        let command = match self.admit(connection, args, command) {
+            Ok(command) => command,
+            Err(mut error) => {
+                let ends = args.is(0, "exec") && connection.transaction.is_some();
+                if ends && !error.starts_with(texts::EXEC_REFUSED) {
+                    error.insert_str(0, texts::EXEC_REFUSED);
+                }
+                if error.starts_with(texts::EXEC_REFUSED) {
+                    // Tokens of a pipelined WATCH that come later would outlive it.
+                    if connection.watches_to_come > 0 {
+                        return Next::Wait;
+                    }
+                    multi::end_transaction(connection);
+                } else if let Some(transaction) = &mut connection.transaction {
+                    transaction.spoiled = true;
+                }
+                self.answer_error(connection, &error, mode);
+                return Next::Continue;
+            }
+        };
+        if self.paused(command, args, Some((key, connection)))
+            || is_hasty(command, connection)
+            || self.would_overtake(key, connection, command, args)
+            || self.awaits_own_messages(key, connection, command)
+        {
+            return Next::Wait;
+        }
+        if connection.transaction.is_some() && !is_immediate(command) {
+            return self.queue(connection, command, args, mode);
+        }
+        self.show_script(&connection.session, connection.session.db, command, args);
+        let (started, reads) = (self.now, self.remember_reads(key, connection, command, args));
+        let ran = match command.run {
+            Run::Session(run) => Some(self.run_session(key, connection, command, run, args, mode)),
+            Run::Connection => self.run_connection(key, connection, command, args, mode),
+            _ => self.run_routed(key, connection, command, (args, spots), mode),
+        };
+        let Some(failed) = ran else { return Next::Wait };
+        self.await_reads(key, connection, (command, args), reads);
+        self.show_command(&connection.session, connection.session.db, command, args);
+        self.stat(Counter::Commands, 1);
+        self.account(connection, command, args, started, failed);
+        Next::Continue
+    }
+
+    /// Runs a command of the session; true if it answered with an error.
+    pub(crate) fn run_session(
+        &mut self,
+        key: Key,
+        connection: &mut Connection,
+        command: &'static Command,
+        run: SessionFn,
+        args: Args<'_>,
+        mode: ReplyMode,
+    ) -> bool {
+        if command.name.starts_with("client|") {
+            self.refresh_record(connection);
+        }
+        let mut bytes = Vec::new();
+        let target = self.target(Owner::Connection(key), connection.next_slot());
+        let mut host = self.host_answering(Some(key), Some((target, connection.session.version)));
+        let mut reply = Reply::new(&mut bytes, connection.session.version);
+        run(&mut SessionCtx { session: &mut connection.session, host: &mut host }, args, &mut reply);
+        let is_late = host.is_late;
+        self.after_session(key, connection);
+        if command.name == "config|set" {
+            // Here at once, elsewhere with the next tick.
+            self.refresh_limits();
+            self.make_room(Duration::ZERO);
+        }
+        let failed = bytes.first() == Some(&b'-');
+        if failed {
+            self.shared.stats.of(self.index).error(&bytes[1..]);
+        }
+        // Confirmations of subscriptions are messages, not replies.
+        let is_message = command.flags.has(Flags::PUBSUB) && command.name.ends_with("subscribe");
+        let discard = connection.discards(mode) && !is_message;
+        if is_late {
+            connection.await_reply(true, discard);
+        } else if !discard {
+            connection.reply(&bytes);
+        }
+        failed
+    }
+
+    /// Looks at what a session command has changed.
+    fn after_session(&mut self, key: Key, connection: &mut Connection) {
+        if !connection.session.monitoring {
+            self.end_monitoring(key);
+        }
+        self.follow_tracking(key, connection);
+        if !connection.session.in_multi {
+            connection.transaction = None;
+        }
+        if connection.session.watching == 0 {
+            connection.watches.clear();
+        }
+        connection.closing |= connection.session.close_after_reply;
+    }
+
+    /// Runs a command that is routed by its keys, partitions or nodes; true if it answered with an error at once. `None`: it is a read
+    /// that has to wait for room for its reply.
+    fn run_routed(
+        &mut self,
+        key: Key,
+        connection: &mut Connection,
+        command: &'static Command,
+        (args, spots): (Args<'_>, &[Spot]),
+        mode: ReplyMode,
+    ) -> Option<bool> {
+        let (mut out, mark, direct) = Self::room_for_reply(connection);
+        let target = self.target(Owner::Connection(key), connection.next_slot());
+        // What a script calls is checked where it runs.
+        let caller = if matches!(command.run, Run::Script(_)) { self.caller_of(connection) } else { None };
+        let words: Vec<&[u8]>;
+        let (scope, args) = match &caller {
+            None => (Scope::Keys, args),
+            Some(caller) => {
+                words = args.as_slice().iter().copied().chain(caller.iter()).collect();
+                (Scope::Limited, Args::new(&words))
+            }
+        };
+        let session = &connection.session;
+        let meta = Meta {
+            scope,
+            db: session.db,
+            version: session.version,
+            touch: !session.no_touch,
+            partitions: &[],
+            spots,
+            deadline: self.deadline(),
+        };
+        let outcome = match self.answer_in_place(connection, (command, args), &meta, target, &mut out) {
+            true => Outcome::Ready,
+            false => self.submit(command, args, &meta, target, &mut out),
+        };
+        if outcome == Outcome::Elsewhere {
+            connection.note_sent(self.path_of(command, args), matches!(command.run, Run::Script(_)));
+        }
+        let may_wait = matches!(outcome, Outcome::Ready | Outcome::Gated(_))
+            && out.len() - mark > LARGE_BYTES
+            && crate::worker::route::stale_reads::only_reads(command);
+        if may_wait
+            && connection.session.tracking.is_none()
+            && !self.keeps_reply(key, connection, out.len() - mark)
+        {
+            if direct {
+                connection.output = out[..mark].to_vec();
+            }
+            if let Outcome::Gated(gates) = outcome {
+                // The commits will be told to this slot.
+                connection.gate(&[], gates);
+            }
+            return None;
+        }
+        Some(self.take_outcome(key, connection, outcome, (out, mark, direct), mode))
+    }
+
+    /// Statistics and slow log of a command that has just run.
+    fn account(
+        &mut self,
+        connection: &mut Connection,
+        command: &'static Command,
+        args: Args<'_>,
+        started: stdx::Mono,
+        failed: bool,
+    ) {
+        // Running a command on partitions has read the clock at its end, for the lease.
+        if self.now == started {
+            self.now = self.shared.clock.mono();
+        }
+        let ended = self.now;
+        let nanos = ended.0 - started.0;
+        // Whoever waits for data, or for a script that has become a transaction, has not run yet; see `account_late`.
+        let waits = match command.run {
+            Run::Blocking(_) => connection.session.blocked,
+            Run::Script(_) => connection.held > 0 && self.transactions.is_busy(),
+            _ => false,
+        };
+        if !waits {
+            self.shared.stats.of(self.index).ran(command.index(), 1, nanos, u64::from(failed));
+        }
+        connection.session.last_command = command.name;
+        connection.session.last_interaction = ended;
+        if command.name != "asking" {
+            connection.session.asking = false;
+        }
+        if self.is_slow(nanos) && !waits {
+            self.log_if_slow(connection, command, args, nanos);
+        }
+        self.sample_command(command, args);
+        if matches!(command.run, Run::Session(_) | Run::Connection) && changes_record(command) {
+            self.refresh_record(connection);
+        }
+    }
+}
+
+/// Whether a command has to wait for what its client sent before it.
+fn is_hasty(command: &Command, connection: &Connection) -> bool {
+    match command.run {
+        // Users and functions are changed everywhere at once: what was sent elsewhere before has to have found the old ones.
+        Run::Agree(_) => connection.in_flight > 0 && connection.transaction.is_none(),
+        // Tokens of a pipelined WATCH that come later would outlive it.
+        _ => command.name == "reset" && connection.watches_to_come > 0,
+    }
+}
+
+/// Commands that run at once even between MULTI and EXEC.
+fn is_immediate(command: &Command) -> bool {
+    matches!(command.name, "multi" | "exec" | "discard" | "watch" | "quit" | "reset")
+}

@@ -1,0 +1,172 @@
+//! Whether a command may run now: it may be refused, paused, or queued in a transaction instead.
+
+use super::Next;
+use crate::base::errors::OUT_OF_MEMORY;
+use crate::base::slab::Key;
+use crate::partition::min_replicas::NO_REPLICAS;
+use crate::wire::frame::Words;
+use crate::worker::Worker;
+use crate::worker::client::connection::{Connection, Queued};
+use crate::worker::route::scripts::may_write;
+use commands::acl::{LogContext, check_command};
+use commands::host::Pause;
+use commands::server::{debug, monitor};
+use commands::session::ReplyMode;
+use commands::table::lookup;
+use commands::{Args, Command, FindError, Flags, Run, pubsub, transaction as texts};
+use protocol::Reply;
+
+impl Worker {
+    /// Finds the command and checks whether this session may run it now.
+    pub(super) fn admit(
+        &mut self,
+        connection: &mut Connection,
+        args: Args<'_>,
+        command: Option<&'static Command>,
+    ) -> Result<&'static Command, String> {
+        let command = match command {
+            Some(command) => command,
+            None => match commands::find(args) {
+                Ok(command) => command,
+                Err(FindError::Uneven(name)) if connection.transaction.is_some() => {
+                    lookup(name.as_bytes()).expect("it has just been found")
+                }
+                Err(error) => {
+                    if let FindError::Arity(name) | FindError::Uneven(name) = error {
+                        let command = lookup(name.as_bytes()).expect("it has just been found");
+                        self.shared.stats.of(self.index).rejected(command.index());
+                    }
+                    return Err(error.to_string());
+                }
+            },
+        };
+        connection.session.last_command = command.name;
+        let session = &connection.session;
+        let refusal = if !session.authenticated && !command.flags.has(Flags::NO_AUTH) {
+            Some("NOAUTH Authentication required.".to_owned())
+        } else if connection.transaction.is_some() && command.flags.has(Flags::NO_MULTI) {
+            Some(texts::NOT_IN_TRANSACTION.to_owned())
+        } else if let Err(denial) = check_command(&session.user, command, args) {
+            let in_multi = connection.transaction.is_some();
+            let context = if in_multi { LogContext::Multi } else { LogContext::Toplevel };
+            self.note_denial(connection, &denial, context);
+            Some(denial.error(&session.user))
+        } else if session.restricted_by_subscription() && !pubsub::allowed_while_subscribed(command) {
+            Some(pubsub::refused_while_subscribed(command.name))
+        } else if session.monitoring && !monitor::allows(command) {
+            Some(monitor::NO_KEYS.to_owned())
+        } else if self.shared.is_loading.load(std::sync::atomic::Ordering::Acquire)
+            && !command.flags.has(Flags::LOADING)
+        {
+            Some("LOADING Redis is loading the dataset in memory".to_owned())
+        } else if connection.needs_room(command) && self.is_out_of_memory() {
+            Some(OUT_OF_MEMORY.to_owned())
+        } else if self.is_short_of_replicas(command, args) {
+            Some(NO_REPLICAS.to_owned())
+        } else if command.flags.has(Flags::ADMIN) && !debug::is_allowed(command, self.limits.debug, session) {
+            Some(debug::NOT_ALLOWED.to_owned())
+        } else {
+            None
+        };
+        match refusal {
+            Some(text) => {
+                self.shared.stats.of(self.index).rejected(command.index());
+                Err(text)
+            }
+            None => Ok(command),
+        }
+    }
+
+    /// Notes whether some partition may be short of `min-replicas-to-write`.
+    pub(crate) fn note_missing_replicas(&mut self) {
+        let is_short =
+            |it: &cluster::Assignment| it.slow.is_some() || it.replicas().count() < self.limits.replicas_min;
+        self.may_lack_replicas =
+            self.limits.replicas_min > 0 && self.routing.map.assignments.iter().any(is_short);
+    }
+
+    /// Whether the map says that a write cannot have as many replicas as it must.
+    pub(super) fn is_short_of_replicas(&self, command: &Command, args: Args<'_>) -> bool {
+        if !self.may_lack_replicas
+            || !(command.flags.has(Flags::WRITE) || self.declares_writes(command, args))
+        {
+            return false;
+        }
+        let named = self.partitions_named(command, args);
+        let partitions = if named.is_empty() { self.routing.all() } else { named.to_vec() };
+        let mut assignments = partitions.into_iter().filter_map(|id| self.routing.map.assignment(id));
+        assignments.any(|assignment| assignment.replicas().count() < self.limits.replicas_min)
+    }
+
+    pub(super) fn answer_error(&mut self, connection: &mut Connection, text: &str, mode: ReplyMode) {
+        self.shared.stats.of(self.index).error(text.as_bytes());
+        connection.session.end_caching();
+        if connection.discards(mode) {
+            return;
+        }
+        let mut bytes = Vec::new();
+        Reply::new(&mut bytes, connection.session.version).error(text);
+        connection.reply(&bytes);
+    }
+
+    /// Whether CLIENT PAUSE holds this command back, or one that EXEC would run on this connection.
+    pub(crate) fn paused(
+        &self,
+        command: &Command,
+        args: Args<'_>,
+        connection: Option<(Key, &Connection)>,
+    ) -> bool {
+        if !self.shared.is_paused.load(std::sync::atomic::Ordering::Acquire) {
+            return false;
+        }
+        let is_write = |command: &Command, args: Args<'_>| {
+            command.flags.has_any(Flags::WRITE.with(Flags::MAY_REPLICATE))
+                || (may_write(command) && !self.declares_no_writes(command, args))
+        };
+        let is_queued_write =
+            |queued: &Queued| is_write(queued.command, Args::new(&queued.words.iter().collect::<Vec<_>>()));
+        let transaction = connection.and_then(|(_, connection)| connection.transaction.as_ref());
+        let queue = transaction.filter(|_| command.name == "exec");
+        let writes = is_write(command, args)
+            || queue.is_some_and(|transaction| transaction.queue.iter().any(is_queued_write));
+        let mut paused = self.shared.paused.lock();
+        let Some(paused) = paused.as_mut().filter(|paused| paused.until > self.now) else { return false };
+        let holds = (paused.what == Pause::All || writes) && command.name != "client|unpause";
+        if holds && let Some((key, _)) = connection {
+            paused.clients.insert((u16::try_from(self.index).expect("workers are few"), key));
+        }
+        holds
+    }
+
+    pub(super) fn queue(
+        &mut self,
+        connection: &mut Connection,
+        command: &'static Command,
+        args: Args<'_>,
+        mode: ReplyMode,
+    ) -> Next {
+        let Some(transaction) = &mut connection.transaction else { return Next::Continue };
+        let db = transaction.db;
+        if command.name == "select" {
+            let chosen = args.get(1).and_then(protocol::parse_i64).and_then(|db| u8::try_from(db).ok());
+            transaction.db = chosen.filter(|db| *db < stdx::limits::DATABASES).unwrap_or(db);
+        }
+        let words = Words::copy_of(args.as_slice());
+        transaction.bytes += words.len_bytes();
+        if let Run::Script(scripted) = command.run
+            && scripted.is_by_digest()
+        {
+            // Whoever runs it is sent the script itself.
+            transaction.bytes +=
+                self.shared.scripts.lock().get(args.at(1)).map_or(0, |script| script.body().len());
+        }
+        // As Redis does, which counts them as unread requests.
+        connection.closing |= transaction.bytes > self.limits.query_bytes_max;
+        transaction.queue.push(Queued { command, db, words });
+        connection.session.multi_len = transaction.queue.len();
+        if !connection.discards(mode) {
+            connection.reply(protocol::reply::QUEUED);
+        }
+        Next::Continue
+    }
+}

@@ -1,0 +1,103 @@
+//! Commands of callers inside the process, which have no connection.
+
+use crate::base::errors::OUT_OF_MEMORY;
+use crate::base::reply_to::Owner;
+use crate::base::slab::Key;
+use crate::base::stats::Counter;
+use crate::shared::memory::LARGE_BYTES;
+use crate::wire::frame::Request;
+use crate::worker::route::dispatch::Outcome;
+use crate::worker::route::stale_reads::only_reads;
+use crate::worker::{Caller, Worker};
+use commands::{Args, Command, Flags, Run};
+use protocol::Reply;
+
+impl Worker {
+    /// Runs a call from outside the workers.
+    pub(crate) fn run_call(&mut self, call: crate::base::local_call::Call) {
+        let words: Vec<&[u8]> = call.words.iter().collect();
+        let args = Args::new(&words);
+        let command = match self.admit_call(&call, args) {
+            Ok(command) => command,
+            Err(text) => {
+                let mut bytes = Vec::new();
+                Reply::new(&mut bytes, call.version).error(&text);
+                return (call.respond)(bytes);
+            }
+        };
+
+        if self.paused(command, args, None) {
+            self.paused_calls.push(call);
+            return;
+        }
+        self.sample_command(command, args);
+        let caller = Caller {
+            reply: Vec::new(),
+            gates: 0,
+            respond: call.respond,
+            has_room: call.has_room,
+            reservation: None,
+        };
+        let key = self.callers.insert(caller);
+        let target = self.target(Owner::Call(key), 0);
+        let meta = self.new_meta(call.db, call.version);
+        let mut out = Vec::new();
+        let started = self.now;
+        let outcome = if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() {
+            Reply::new(&mut out, call.version).error(OUT_OF_MEMORY);
+            Outcome::Ready
+        } else if self.is_short_of_replicas(command, args) {
+            Reply::new(&mut out, call.version).error(crate::partition::min_replicas::NO_REPLICAS);
+            Outcome::Ready
+        } else {
+            self.submit(command, args, &meta, target, &mut out)
+        };
+        self.stat(Counter::Commands, 1);
+        self.now = self.shared.clock.mono();
+        let failed = matches!(outcome, Outcome::Ready) && out.first() == Some(&b'-');
+        let nanos = self.now.0 - started.0;
+        self.shared.stats.of(self.index).ran(command.index(), 1, nanos, u64::from(failed));
+        match outcome {
+            Outcome::Ready => self.deliver_to_caller(key, crate::base::reply_to::Delivery::Bytes(out)),
+            Outcome::Gated(_)
+                if out.len() > LARGE_BYTES
+                    && only_reads(command)
+                    && !call.has_room
+                    && self.refresh_pressure() =>
+            {
+                self.read_again_with_room(key, meta.request(args), out.len());
+            }
+            Outcome::Gated(gates) => self.deliver_gated(target, out, gates),
+            Outcome::Elsewhere | Outcome::Held => {}
+        }
+    }
+
+    /// Finds the command, and checks whether this caller may run it.
+    fn admit_call(
+        &mut self,
+        call: &crate::base::local_call::Call,
+        args: Args<'_>,
+    ) -> Result<&'static Command, String> {
+        let command = commands::find(args).map_err(|error| error.to_string())?;
+        if let Some(user) = &call.user {
+            self.check_call(user, command, args)?;
+        }
+        let is_limited = call.user.as_ref().is_some_and(|user| !user.is_unrestricted());
+        if matches!(command.run, Run::Session(_) | Run::Connection | Run::Container)
+            || is_limited && matches!(command.run, Run::Script(_))
+        {
+            return Err("ERR this command needs a connection of its own".to_owned());
+        }
+        Ok(command)
+    }
+
+    /// Holds a read until there is room for its reply, which would otherwise be kept while it waits for a commit.
+    fn read_again_with_room(&mut self, key: Key, request: Request, reply_bytes: usize) {
+        // Under a new key, since the commit will be told to the former.
+        let Some(caller) = self.callers.remove(key) else { return };
+        let key = self.callers.insert(caller);
+        let target = self.target(Owner::Call(key), 0);
+        self.note_throttled(target, Some(reply_bytes as u64));
+        self.hold(request, target, self.deadline());
+    }
+}

@@ -1,0 +1,168 @@
+//! Connections whose users have changed, and commands that were refused to users.
+
+use super::connection::Connection;
+use crate::base::reply_to::{Owner, Target};
+use crate::base::script_caller;
+use crate::base::slab::Key;
+use crate::base::stats::denied;
+use crate::transaction::multi::decode_transaction;
+use crate::wire::frame::{Scope, Words};
+use crate::worker::Worker;
+use commands::acl::{Denial, LogContext, Reason, Refused, User, outlives_subscriptions};
+use commands::{Args, Command};
+use std::sync::Arc;
+
+impl Worker {
+    /// Looks at every connection after the users have changed.
+    pub(crate) fn refresh_users(&mut self) {
+        let generation = self.shared.users.generation();
+        if std::mem::replace(&mut self.users_seen, generation) == generation {
+            return;
+        }
+        for key in self.connections.keys() {
+            let Some(mut connection) = self.connections.get_mut(key).and_then(Option::take) else { continue };
+            self.refresh_user(key, &mut connection);
+            let closes = connection.closing;
+            if let Some(place) = self.connections.get_mut(key) {
+                *place = Some(connection);
+            }
+            if closes {
+                self.queue_flush(key);
+            }
+        }
+    }
+
+    /// Takes over what its user is now. A connection whose user is gone, or that listens to what its user may no longer
+    /// hear, ends once it has what it was promised.
+    pub(crate) fn refresh_user(&self, key: Key, connection: &mut Connection) {
+        let generation = self.shared.users.generation();
+        let session = &mut connection.session;
+        if session.users_seen == generation {
+            return;
+        }
+        let was_uninformed = self.shared.users.was_uninformed(session.users_seen);
+        let former = Arc::clone(&session.user);
+        session.users_seen = generation;
+        let users = self.shared.users.users();
+        let is_over = match users.get(session.user.name()) {
+            Some(user) if Arc::ptr_eq(user, &session.user) => false,
+            Some(user) => {
+                session.user = Arc::clone(user);
+                !outlives_subscriptions(user, &session.subscriptions)
+            }
+            None => {
+                (session.user, session.authenticated) = (Arc::clone(users.default_user()), false);
+                true
+            }
+        };
+        if was_uninformed && !Arc::ptr_eq(&session.user, &former) {
+            session.authenticated = session.user.is_open();
+        }
+        if is_over {
+            connection.closing = true;
+            connection.killed |= self.blocked_connections.contains_key(&key);
+        } else if Arc::ptr_eq(&session.user, users.default_user()) {
+            // Connected while it had a password, which is wanted no longer.
+            session.authenticated |= session.user.is_open();
+        }
+    }
+
+    /// Notes a command that was refused to a connection's user.
+    #[cold]
+    pub(crate) fn note_denial(&self, connection: &Connection, denial: &Denial, context: LogContext) {
+        let client = commands::client::list::line(&connection.session.describe(self.now));
+        let user = connection.session.user.name();
+        self.refused(Refused::command(denial, user, context, client.trim_end().to_owned()));
+    }
+
+    /// The error of a command that has waited, for data or until it could run, if the user who waits may run it no longer.
+    pub(crate) fn refusal_of_waiting(
+        &self,
+        target: Target,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Option<String> {
+        let Owner::Connection(key) = target.owner else { return None };
+        // While it is being served, it was checked a moment ago.
+        let connection = self.connections.get(key)?.as_deref()?;
+        let users = self.shared.users.users();
+        let user = users.get(connection.session.user.name())?;
+        let denial = commands::acl::check_command(user, command, args).err()?;
+        self.note_denial(connection, &denial, LogContext::Toplevel);
+        Some(denial.error(user))
+    }
+
+    /// The same of one that was held back, and of the commands of a transaction.
+    pub(crate) fn refusal_of_held(
+        &self,
+        target: Target,
+        scope: Scope,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Option<String> {
+        if scope != Scope::Transaction {
+            return self.refusal_of_waiting(target, command, args);
+        }
+        let queued = decode_transaction(args)?.commands;
+        queued.iter().find_map(|queued| {
+            let (words, _) = script_caller::split(queued.words, queued.has_caller);
+            self.refusal_of_waiting(target, queued.command.as_ref().ok()?, Args::new(words))
+        })
+    }
+
+    /// The error of a command of a client that was held before the cluster's users were known, if that client has to give a
+    /// password.
+    pub(crate) fn refusal_of_stranger(&mut self, target: Target) -> Option<&'static str> {
+        self.refresh_users();
+        let Owner::Connection(key) = self.root(target).owner else { return None };
+        let connection = self.connections.get(key)?.as_deref()?;
+        (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
+    }
+
+    /// Whether `user` may run a command that comes from outside the connections; the error is the whole error reply.
+    pub(crate) fn check_call(&self, user: &User, command: &Command, args: Args<'_>) -> Result<(), String> {
+        commands::acl::check_command(user, command, args).map_err(|denial| {
+            let context = LogContext::Toplevel;
+            self.refused(Refused::command(
+                &denial,
+                user.name(),
+                context,
+                crate::base::local_call::CALLER.to_owned(),
+            ));
+            denial.error(user)
+        })
+    }
+
+    /// Notes what a script was refused, in the log of the node that was asked to run it.
+    #[cold]
+    pub(crate) fn note_refused_script(&mut self, target: Target, refused: Refused) {
+        let asked = match target.owner {
+            Owner::Link(link) => self.links.get(link).map(|link| link.peer.node),
+            _ => None,
+        };
+        match asked.and_then(|node| self.link_to(node)) {
+            Some(link) => {
+                let Refused { reason, object, user, client, .. } = &refused;
+                let words = [reason.name().as_bytes(), object, user, client.as_bytes()];
+                self.tell(link, Scope::Refused, Words::copy_of(&words));
+            }
+            None => self.refused(refused),
+        }
+    }
+
+    /// Another node has refused something to a script that it runs for a client of this one.
+    pub(crate) fn take_refused(&self, args: Args<'_>) {
+        if let [reason, object, user, client] = args.as_slice()
+            && let Some(reason) = Reason::by_name(reason)
+        {
+            let (object, user) = (object.to_vec(), user.to_vec());
+            let client = String::from_utf8_lossy(client).into_owned();
+            self.refused(Refused { reason, object, user, context: LogContext::Lua, client });
+        }
+    }
+
+    pub(crate) fn refused(&self, refused: Refused) {
+        self.stat(denied(refused.reason), 1);
+        self.shared.users.log.lock().add(refused, self.wall, self.limits.acl_log_len_max);
+    }
+}

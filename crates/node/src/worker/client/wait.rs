@@ -1,0 +1,154 @@
+//! WAIT and WAITAOF: how far what a connection has written is confirmed, by replicas and by logs on disk.
+
+use super::connection::Connection;
+use crate::base::reply_to::{Delivery, Owner};
+use crate::base::slab::Key;
+use crate::worker::Worker;
+use commands::blocking::milliseconds;
+use commands::session::ReplyMode;
+use commands::{Args, Command, transaction as texts};
+use protocol::{Reply, Version};
+use std::cell::OnceCell;
+use std::time::Duration;
+use stdx::Mono;
+
+/// A WAIT that has not been answered.
+pub(crate) struct Wait {
+    pub(crate) connection: Key,
+    slot: u64,
+    version: Version,
+    wanted: Wanted,
+    deadline: Option<Mono>,
+}
+
+/// What a WAIT waits for.
+#[derive(Clone, Copy)]
+pub(crate) enum Wanted {
+    /// WAIT: so many replicas.
+    Replicas(i64),
+    /// WAITAOF: this node's log durable up to a position, perhaps, and that of so many replicas.
+    Logs { own: bool, position: u64, replicas: i64 },
+}
+
+impl Worker {
+    pub(crate) fn wait(
+        &mut self,
+        key: Key,
+        connection: &mut Connection,
+        command: &Command,
+        args: Args<'_>,
+        mode: ReplyMode,
+    ) -> Option<bool> {
+        let timeout = match self.wanted(command, args) {
+            Ok((_, timeout)) => timeout,
+            Err(error) => return self.answer(connection, Err(&error), mode),
+        };
+        // Replies of earlier writes come first; once they are out, those writes are committed.
+        if connection.open_replies() > 0 {
+            return None;
+        }
+        // Only now the position of the log is behind all of them.
+        let Ok((wanted, _)) = self.wanted(command, args) else { return None };
+        let slot = connection.next_slot();
+        connection.in_flight_version = self.in_flight_version(connection);
+        let discard = connection.discards(mode);
+        connection.await_reply(true, discard);
+        let deadline = (timeout > 0).then(|| self.now + Duration::from_millis(timeout));
+        let version = connection.session.version;
+        self.waits.push(Wait { connection: key, slot, version, wanted, deadline });
+        self.note_blocked(self.target(Owner::Connection(key), slot), true);
+        self.check_waits();
+        // The connection is not in its place while its command runs.
+        connection.session.blocked = self.waits.iter().any(|wait| wait.connection == key);
+        Some(false)
+    }
+
+    /// The waiting of a connection is to end (CLIENT UNBLOCK): with what is confirmed by now, or with an error.
+    pub(crate) fn unblock_wait(&mut self, connection: Key, error: Option<&str>) {
+        if let Some(at) = self.waits.iter().position(|wait| wait.connection == connection) {
+            let wait = self.waits.swap_remove(at);
+            self.end_wait(
+                &wait,
+                error.map_or_else(|| Ok(self.confirmed(wait.wanted, &OnceCell::new())), Err),
+            );
+        }
+    }
+
+    fn end_wait(&mut self, wait: &Wait, confirmed: Result<(bool, i64), &str>) {
+        let mut bytes = Vec::new();
+        let mut reply = Reply::new(&mut bytes, wait.version);
+        match confirmed {
+            Err(error) => reply.error(error),
+            Ok(confirmed) => reply_confirmed(wait.wanted, confirmed, &mut reply),
+        }
+        let target = self.target(Owner::Connection(wait.connection), wait.slot);
+        self.note_blocked(target, false);
+        self.deliveries.push_back((target, Delivery::Bytes(bytes)));
+    }
+
+    /// What the words of WAIT or WAITAOF ask for, and for how many milliseconds at most.
+    pub(crate) fn wanted(&self, command: &Command, args: Args<'_>) -> Result<(Wanted, u64), String> {
+        let number = |at: usize| args.get(at).and_then(protocol::parse_i64).ok_or(texts::NOT_AN_INTEGER);
+        let timeout = |at: usize| milliseconds(args.at(at)).map_err(|error| error.to_string());
+        if command.name == "wait" {
+            return Ok((Wanted::Replicas(number(1)?), timeout(2)?));
+        }
+        let own = match number(1)? {
+            own @ (0 | 1) => own == 1,
+            _ => return Err(texts::NOT_ZERO_OR_ONE.to_owned()),
+        };
+        let replicas = number(2).ok().filter(|replicas| *replicas >= 0).ok_or(texts::NOT_POSITIVE)?;
+        let timeout = timeout(3)?;
+        let position = self.shared.journal.read().as_ref().map(|journal| journal.position());
+        if own && position.is_none() {
+            return Err(texts::NO_LOG.to_owned());
+        }
+        Ok((Wanted::Logs { own, position: position.unwrap_or(u64::MAX), replicas }, timeout))
+    }
+
+    pub(crate) fn check_waits(&mut self) {
+        if self.waits.is_empty() {
+            return;
+        }
+        let (now, in_sync) = (self.now, OnceCell::new());
+        for wait in std::mem::take(&mut self.waits) {
+            let (own, replicas) = self.confirmed(wait.wanted, &in_sync);
+            let is_enough = match wait.wanted {
+                Wanted::Replicas(wanted) => replicas >= wanted,
+                Wanted::Logs { own: wanted, replicas: others, .. } => own >= wanted && replicas >= others,
+            };
+            if is_enough || wait.deadline.is_some_and(|deadline| deadline <= now) {
+                self.end_wait(&wait, Ok((own, replicas)));
+            } else {
+                self.waits.push(wait);
+            }
+        }
+    }
+
+    pub(crate) fn reply_wait(&self, wanted: Wanted, reply: &mut Reply<'_>) {
+        reply_confirmed(wanted, self.confirmed(wanted, &OnceCell::new()), reply);
+    }
+
+    /// Whether this node's log is where it is wanted, and how many replicas are: that takes a look at all partitions, unless it is `known`.
+    fn confirmed(&self, wanted: Wanted, known: &OnceCell<i64>) -> (bool, i64) {
+        let in_sync =
+            || *known.get_or_init(|| self.shared.replicas_in_sync(|| self.shared.replication_lag()));
+        match wanted {
+            Wanted::Replicas(_) => (false, in_sync()),
+            Wanted::Logs { position, .. } => {
+                let durable = self.shared.durable_up_to.load(std::sync::atomic::Ordering::Acquire);
+                // Only with `appendfsync always` does a replica's confirmation say that its log is on disk.
+                let confirms = self.shared.journal.read().as_ref().is_some_and(|journal| journal.confirms());
+                (position <= durable, if confirms { in_sync() } else { 0 })
+            }
+        }
+    }
+}
+
+fn reply_confirmed(wanted: Wanted, (own, replicas): (bool, i64), reply: &mut Reply<'_>) {
+    if matches!(wanted, Wanted::Logs { .. }) {
+        reply.array(2);
+        reply.integer(i64::from(own));
+    }
+    reply.integer(replicas);
+}

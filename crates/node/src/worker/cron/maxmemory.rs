@@ -1,0 +1,178 @@
+//! Keeping to `maxmemory`: before commands that need room, and between turns.
+
+use crate::base::slab::Key;
+use crate::base::stats::Counter;
+use crate::shared::eviction::Room;
+use crate::shared::mail::Mail;
+use crate::shared::memory::LARGE_BYTES;
+use crate::wire::memory_budget::Message;
+use crate::worker::Worker;
+use commands::{Args, Command, Flags};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use stdx::{NodeId, PartitionId};
+use store::eviction::Policy;
+
+/// How long a command waits for room while there is much more data than the limit allows.
+const EVICTING_MAX: Duration = Duration::from_millis(5);
+/// One with a large value waits as long for every so many bytes of it.
+const EVICTING_BYTES: u64 = 1024 * 1024;
+
+impl Worker {
+    /// Reads the directives that may change while the server runs.
+    pub(crate) fn refresh_limits(&mut self) {
+        self.limits_version = self.shared.limits_version.load(Ordering::Acquire);
+        self.limits = self.shared.platform.limits();
+        self.shared.set_eviction_policy(self.limits.eviction);
+        self.shared.refresh_events();
+        self.shared.set_memory_limits(&self.limits);
+        self.note_missing_replicas();
+    }
+
+    /// Whether it has to tell the evictor of keys between its turns. One worker is enough for that.
+    pub(crate) fn enrols(&self) -> bool {
+        self.index == 0 && self.shared.is_enrolling()
+    }
+
+    /// Whether there is no room for more data, and none could be made by eviction.
+    pub(crate) fn is_out_of_memory(&mut self) -> bool {
+        match self.make_room(EVICTING_MAX) {
+            Room::Enough => false,
+            Room::Soon => {
+                // Or writes could outrun the thread that frees.
+                self.shared.platform.yield_to_freeing();
+                false
+            }
+            Room::None => {
+                // Before a client is told so, look whether CONFIG SET has changed limit or policy since the last tick.
+                self.refresh_limits();
+                self.make_room(EVICTING_MAX) == Room::None
+            }
+        }
+    }
+
+    /// Whether the next few commands may run without a look at which of them need room, for data or in transit.
+    #[inline]
+    pub(crate) fn has_room(&mut self) -> bool {
+        !self.limits.has_budget()
+            || (self.make_room(EVICTING_MAX) == Room::Enough && !self.refresh_pressure())
+    }
+
+    /// Makes room by eviction if there is none, for about as long as `patience`. What is still too much then is evicted in the
+    /// next turns.
+    pub(crate) fn make_room(&mut self, patience: Duration) -> Room {
+        self.make_room_for(0, patience)
+    }
+
+    /// Evicts for a large value before it is stored: afterwards the request and the value would both come on top of the limit.
+    #[inline]
+    pub(crate) fn make_room_for_value(&mut self, command: &Command, args: Args<'_>, db: u8) {
+        if self.limits.memory_bytes_max == 0 || !command.flags.has(Flags::DENYOOM) {
+            return;
+        }
+        let longest = args.as_slice().iter().map(|word| word.len()).max().unwrap_or(0);
+        if longest > LARGE_BYTES {
+            // It may take the place of what its keys hold.
+            let keys = command.key_positions(args).filter_map(|index| args.get(index));
+            let replaced: u64 = keys.map(|key| self.bytes_of_key(db, key)).sum();
+            let bytes = (longest as u64).saturating_sub(replaced);
+            self.make_room_for(
+                bytes,
+                EVICTING_MAX * u32::try_from(bytes.div_ceil(EVICTING_BYTES)).unwrap_or(u32::MAX),
+            );
+        }
+    }
+
+    fn bytes_of_key(&self, db: u8, key: &[u8]) -> u64 {
+        let Some(cell) = self.cells.get(PartitionId::of_key(key, self.cells.len().max(1))) else { return 0 };
+        let store = &cell.state.lock().store;
+        store.peek(db, key, store.hash(key), self.wall).map_or(0, |entry| entry.memory_bytes())
+    }
+
+    /// As [`Worker::make_room`], with so many bytes that are about to be stored.
+    #[inline]
+    fn make_room_for(&mut self, bytes: u64, patience: Duration) -> Room {
+        self.is_evicting = false;
+        let limit = self.limits.memory_bytes_max;
+        if limit == 0 {
+            return Room::Enough;
+        }
+        let aim = limit.saturating_sub(bytes).min(self.shared.eviction.allowed_bytes.load(Ordering::Relaxed));
+        let used = self.shared.memory_kept();
+        if used <= aim {
+            return self.shared.room_at_hand(limit);
+        }
+        // For the sake of a replica keys are evicted, but no command waits long or is refused.
+        let patience = if used + bytes > limit { patience } else { Duration::ZERO };
+        let (mut count, pump) = (0, &mut self.pump);
+        let room = self.shared.make_room(aim, (self.now, patience), &mut |evicted| {
+            count += 1;
+            pump.extend(evicted);
+        });
+        self.stat(Counter::Evicted, count);
+        self.is_evicting = count > 0 && self.shared.memory_kept() > aim;
+        if room == Room::Enough { room } else { self.shared.room_at_hand(limit) }
+    }
+
+    /// Asks the replicas how much memory this node may use. One worker is enough for that.
+    pub(crate) fn ask_for_allowance(&mut self) {
+        if self.index != 0 {
+            return;
+        }
+        let evicts = self.limits.memory_bytes_max > 0 && self.limits.eviction != Policy::NoEviction;
+        let peers: Vec<(NodeId, Key)> = self.peers.iter().map(|(node, key)| (*node, *key)).collect();
+        for (node, key) in peers {
+            let Some(link) = self.links.get_mut(key) else { continue };
+            if !evicts || !self.routing.followers.contains(&node) {
+                link.allowed_bytes = u64::MAX;
+            } else if link.outbox.starved.is_empty() {
+                // On a full link it would overtake records.
+                Message::Uses(self.shared.memory_kept()).encode(&mut link.output);
+                self.queue_link_flush(key);
+            }
+        }
+        self.keep_to_allowance();
+    }
+
+    /// Tells those who are to get copies from this node that it wants to stop.
+    pub(crate) fn ask_for_copies(&mut self) {
+        let keys: Vec<Key> = self.routing.followers.iter().filter_map(|node| self.link_to(*node)).collect();
+        for key in keys {
+            if let Some(link) = self.links.get_mut(key) {
+                Message::WantsToStop.encode(&mut link.output);
+            }
+            self.queue_link_flush(key);
+        }
+    }
+
+    /// What another node says about memory.
+    pub(crate) fn take_allowance(&mut self, key: Key, message: Message) {
+        let Some(link) = self.links.get_mut(key) else { return };
+        match message {
+            Message::Uses(bytes) => {
+                if let Some(allowed) = self.shared.allowance(bytes, &self.limits) {
+                    Message::MayUse(allowed).encode(&mut link.output);
+                }
+            }
+            Message::WantsToStop => {
+                (0..self.shared.config.workers).for_each(|worker| self.shared.post(worker, Mail::TakeCopies));
+            }
+            Message::MayUse(bytes) => {
+                link.allowed_bytes = bytes;
+                self.keep_to_allowance();
+            }
+        }
+    }
+
+    fn keep_to_allowance(&self) {
+        let links = self.peers.values().filter_map(|key| self.links.get(*key));
+        let allowed = match links.map(|link| link.allowed_bytes).min() {
+            Some(least) if least < self.limits.memory_bytes_max => {
+                let Some(floor) = self.shared.memory_at_reserve(&self.limits) else { return };
+                least.max(floor)
+            }
+            _ => u64::MAX,
+        };
+        self.shared.eviction.allowed_bytes.store(allowed, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,81 @@
+//! Which commands may take the fast lane. What is left out takes the ordinary way, which refuses it or tells of it.
+
+use crate::worker::Worker;
+use crate::worker::client::connection::Connection;
+use crate::worker::fast_path::parsed_batch::{Ahead, Step, Words};
+use commands::acl::{User, check_command};
+use commands::session::ReplyMode;
+use commands::{Args, Express, Flags};
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
+/// Whoever wants to see commands that are faster than this wants each of them timed.
+const TIMED_RUN_US: i64 = 1_000;
+
+impl Worker {
+    /// The first of `steps`, as far as nothing about client or node keeps them out of the lane.
+    #[inline]
+    pub(super) fn admitted(
+        &mut self,
+        connection: &Connection,
+        ahead: &Ahead,
+        input: &[u8],
+        steps: Range<usize>,
+    ) -> Range<usize> {
+        if !ahead.step(steps.start).is_some_and(|step| fits(ahead, step)) || !self.is_lane_open(connection) {
+            return steps.start..steps.start;
+        }
+        let (user, has_events) = (&connection.session.user, self.wanted_events().tells_commands());
+        if user.is_unrestricted() && !has_events {
+            return steps;
+        }
+        steps.start..first_left_out(user, has_events, ahead, input, steps)
+    }
+
+    /// Whether this connection's next commands may run as in the common case: nothing is special about it, and nothing
+    /// wants to see each command by itself.
+    fn is_lane_open(&mut self, connection: &Connection) -> bool {
+        let session = &connection.session;
+        let slow_us = self.limits.slowlog_slower_than_us;
+        session.authenticated
+            && session.users_seen == self.shared.users.generation()
+            && connection.transaction.is_none()
+            && connection.held == 0
+            && matches!(session.reply_mode, ReplyMode::On)
+            && !session.restricted_by_subscription()
+            && !(0..TIMED_RUN_US).contains(&slow_us)
+            && !self.shared.is_paused.load(Ordering::Acquire)
+            && !self.shared.is_loading.load(Ordering::Acquire)
+            && !self.shared.is_monitored.load(Ordering::Acquire)
+            && !self.wanted_events().tells_misses()
+            && session.tracking.is_none()
+            && !self.may_lack_replicas
+            && self.has_room()
+            && self.shared.may_serve(self.now)
+    }
+}
+
+/// Whether it is a command of the kind that the lane runs.
+#[inline]
+fn fits(ahead: &Ahead, step: &Step) -> bool {
+    step.express == Express::Ping || step.brief && !ahead.spots(step).is_empty()
+}
+
+/// The first of `steps` that `user` may not run, or that writes while commands have keyspace events; their end if there is none.
+#[inline(never)]
+fn first_left_out(user: &User, has_events: bool, ahead: &Ahead, input: &[u8], steps: Range<usize>) -> usize {
+    let mut words = Words::new();
+    for index in steps.clone() {
+        let command = ahead.step(index).filter(|step| fits(ahead, step)).and_then(|step| step.command);
+        let Some(command) = command.filter(|command| !(has_events && command.flags.has(Flags::WRITE))) else {
+            return index;
+        };
+        if !user.is_unrestricted() {
+            ahead.words(index, input, &mut words);
+            if check_command(user, command, Args::new(&words)).is_err() {
+                return index;
+            }
+        }
+    }
+    steps.end
+}

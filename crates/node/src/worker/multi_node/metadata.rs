@@ -1,0 +1,126 @@
+//! Commands that change what the cluster agrees on: users and libraries of functions.
+//!
+//! `ACL SETUSER` or `FUNCTION LOAD` is worked out here against what there is, proposed to the cluster, and planned anew if somebody
+//! was faster. Once it is agreed on, all nodes that can be reached are asked to say when they follow it; then the client has its
+//! reply. So what was taken from a user is taken everywhere, and `AUTH` as a new user, or FCALL of a new function, works on
+//! every node.
+
+use super::scatter_gather::{Gathering, Kind};
+use crate::base::proposal::{ProposalOutcome, command_of};
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::shared::mail::{Answered, Mail};
+use crate::wire::frame::{Request, Scope, Words};
+use crate::worker::Worker;
+use crate::worker::route::dispatch::{Meta, Outcome, Routes};
+use commands::Args;
+use commands::agree::Subject;
+use commands::table::PlanFn;
+use protocol::{Reply, Version};
+use std::sync::Arc;
+use stdx::NodeId;
+
+impl Worker {
+    /// Plans a change and proposes it.
+    pub(crate) fn attempt_agreed(
+        &mut self,
+        plan: PlanFn,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        // Before it is planned: what changes meanwhile makes the plan stale.
+        let versions =
+            [Subject::Users, Subject::Libraries].map(|subject| (subject, self.version_of(subject)));
+        let planned = plan(&self.host(None), args);
+        let plan = match planned {
+            Ok(plan) => plan,
+            Err(text) => {
+                Reply::new(out, meta.version).error(&text);
+                return Outcome::Ready;
+            }
+        };
+        let mut bytes = Vec::new();
+        plan.answer.write(&mut Reply::new(&mut bytes, meta.version));
+        if plan.change.is_none() {
+            out.extend_from_slice(&bytes);
+            return Outcome::Ready;
+        }
+        let subject = plan.change.subject;
+        let expected = versions.iter().find(|(of, _)| *of == subject).map_or(0, |(_, version)| *version);
+        let (shared, worker) = (Arc::clone(&self.shared), self.index);
+        let (request, deadline) = (meta.request(args), meta.deadline);
+        let answer = Box::new(move |outcome| {
+            let agreed = (subject, expected + 1);
+            let answered = Answered { outcome, agreed, request, target, deadline, reply: bytes };
+            shared.post(worker, Mail::Agreed(Box::new(answered)));
+        });
+        self.shared.platform.propose(command_of(&plan.change, expected), answer);
+        Outcome::Held
+    }
+
+    /// A proposal was answered.
+    pub(crate) fn answered(&mut self, answered: Answered) {
+        let Answered { outcome, agreed, request, target, deadline, reply } = answered;
+        match outcome {
+            ProposalOutcome::Agreed => self.await_followers(agreed, target, reply),
+            ProposalOutcome::Stale => self.hold(request, target, deadline),
+            ProposalOutcome::Failed(reason) => {
+                let mut bytes = Vec::new();
+                let text = format!("ERR the {} could not be changed: {reason}", name_of(agreed.0));
+                Reply::new(&mut bytes, request.version).error(&text);
+                self.deliveries.push_back((target, Delivery::Bytes(bytes)));
+            }
+        }
+    }
+
+    /// Asks every node that is alive to say when it follows this version. One that fails meanwhile follows when it is back.
+    fn await_followers(&mut self, (subject, version): (Subject, u64), target: Target, reply: Vec<u8>) {
+        let partners = self.routing.map.partners_of(self.routing.me);
+        let others: Vec<NodeId> = partners.map(|member| member.node).collect();
+        let kind = Kind::Followers { reply };
+        let gathering = Gathering::new(target, Version::Resp2, kind, others.len() + 1);
+        let gathering = self.gatherings.insert(gathering);
+        let command = commands::table::lookup(b"acl|setuser").expect("ACL SETUSER is in the table");
+        let request = Request {
+            scope: Scope::Follow,
+            db: 0,
+            version: Version::Resp2,
+            touch: false,
+            partitions: Vec::new(),
+            words: Words::copy_of(&[version.to_string().as_bytes(), name_of(subject).as_bytes()]),
+        };
+        let deadline = self.deadline();
+        self.start_part(gathering, 0, command, request.clone(), deadline);
+        for (part, node) in (1..).zip(others) {
+            let target = self.target(Owner::Gathering(gathering), part);
+            match self.link_to(node) {
+                Some(link) => self.forward(link, Routes::new(), request.clone(), target, deadline),
+                None => self.deliveries.push_back((target, Delivery::Bytes(Vec::new()))),
+            }
+        }
+    }
+
+    /// Whether this node follows the version of a request of [`Scope::Follow`].
+    pub(crate) fn follows(&self, args: Args<'_>) -> bool {
+        let wanted = protocol::parse_i64(args.name()).and_then(|version| u64::try_from(version).ok());
+        let is_named = |subject: &Subject| args.get(1) == Some(name_of(*subject).as_bytes());
+        let subject = [Subject::Users, Subject::Libraries].into_iter().find(is_named);
+        wanted.zip(subject).is_some_and(|(version, subject)| self.version_of(subject) >= version)
+    }
+
+    /// The version that is in force here.
+    fn version_of(&self, subject: Subject) -> u64 {
+        match subject {
+            Subject::Users => self.shared.users.version(),
+            Subject::Libraries => self.shared.libraries.version(),
+        }
+    }
+}
+
+fn name_of(subject: Subject) -> &'static str {
+    match subject {
+        Subject::Users => "users",
+        Subject::Libraries => "libraries",
+    }
+}

@@ -1,0 +1,145 @@
+//! SCAN over the whole cluster, partition by partition.
+//!
+//! One step looks at about `COUNT` keys. Where partitions are so small that it takes several primaries to find as many, all of them are
+//! asked at once, each for its share of the next partitions; what comes back counts up to the first partition that was not finished.
+
+use super::scatter_gather::Kind;
+use crate::base::merge::ScanPlan;
+use crate::base::reply_to::{Owner, Target};
+use crate::execute::{Executed, Refusal};
+use crate::partition::locks::Wandering;
+use crate::shared::routing::Destination;
+use crate::wire::frame::{Route, Scope};
+use crate::worker::Worker;
+use crate::worker::route::dispatch::{Meta, Outcome, refuse};
+use commands::generic::scan;
+use commands::{Args, Command};
+use protocol::Reply;
+use stdx::PartitionId;
+
+/// How many of its own partitions a node looks at to tell how many keys the others may have.
+const SAMPLED_MAX: usize = 64;
+/// A partition that lasts for so many steps is looked at by itself: that the last of them finds fewer keys costs less than to plan for others.
+const STEPS_ALONE_MIN: u64 = 4;
+
+impl Worker {
+    pub(crate) fn attempt_scan(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        let request = match scan::parse_scan(args) {
+            Ok(request) => request,
+            Err(text) => return Some(refuse(&text, meta, out)),
+        };
+        let count = self.routing.partitions();
+        if count == 0 {
+            return None;
+        }
+        if meta.scope == Scope::Partitions && matches!(target.owner, Owner::Gathering(_)) {
+            // A share that came back, and may have several primaries by now: as much of it as the first of them has.
+            let primary = meta.partitions.first().and_then(|id| self.routing.primary(*id))?;
+            let is_theirs = |id: &PartitionId| self.routing.primary(*id) == Some(primary);
+            let partitions: Vec<_> = meta.partitions.iter().copied().take_while(is_theirs).collect();
+            return self.attempt_routed(
+                command,
+                args,
+                &Meta { partitions: &partitions, ..*meta },
+                target,
+                out,
+            );
+        }
+        let (first, _) = scan::split_cursor(request.cursor);
+        let next = self.next_partitions(first, request.count, meta.db);
+        if next.is_empty() {
+            scan::reply_scan(0, &[], &mut Reply::new(out, meta.version));
+            return Some(Outcome::Ready);
+        }
+        let meta = Meta { scope: Scope::Partitions, partitions: &next, ..*meta };
+        if self.routing.destination(&next) != Destination::Split {
+            return self.attempt_routed(command, args, &meta, target, out);
+        }
+        let shares = self.shares_of(&next)?;
+        let end = |partitions: &Vec<PartitionId>| partitions.last().copied().unwrap_or_default();
+        let plan = ScanPlan {
+            lasts: shares.iter().map(end).collect(),
+            next: scan::cursor_after(end(&next), 0, count),
+            partitions: count,
+        };
+        Some(self.start_shares(command, args, &meta, shares, Kind::Scan(plan), target))
+    }
+
+    /// The partitions from `first` on in which there are about `wanted` keys, as far as can be told from those of this node. A client that
+    /// knows the cluster asks every node for its own.
+    fn next_partitions(&self, first: PartitionId, wanted: usize, db: u8) -> Vec<PartitionId> {
+        let all = (first.0..self.routing.partitions()).map(PartitionId);
+        if self.limits.redirects {
+            return all.filter(|id| self.routing.own_reign(*id).is_some()).collect();
+        }
+        let (mut lock, mut keys, mut looked_at) = (Wandering::default(), 0, 0);
+        let is_own = |id: &PartitionId| self.routing.own_reign(*id).is_some();
+        if is_own(&first)
+            && lock
+                .try_go(&self.cells, first)
+                .is_some_and(|state| state.store.len(db) / STEPS_ALONE_MIN >= wanted as u64)
+        {
+            return vec![first];
+        }
+        for id in (0..self.routing.partitions()).map(PartitionId).filter(is_own).take(SAMPLED_MAX) {
+            if let Some(state) = lock.try_go(&self.cells, id) {
+                (keys, looked_at) = (keys + state.store.len(db), looked_at + 1);
+            }
+        }
+        let enough = (wanted as u64 * looked_at).div_ceil(keys.max(1)).max(1);
+        let primary = self.routing.primary(first);
+        let alike = all.clone().take_while(|id| self.routing.primary(*id) == primary).count();
+        // More of the same primary cost little if they are not needed.
+        all.take(alike.max(enough as usize)).collect()
+    }
+
+    pub(crate) fn run_scan(
+        &mut self,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Result<Executed, Refusal> {
+        let partitions = self.routing.partitions();
+        let request = match scan::parse_scan(args) {
+            Ok(request) => request,
+            Err(text) => {
+                Reply::new(out, meta.version).error(&text);
+                return Ok(Executed::default());
+            }
+        };
+        let (first, begin) = scan::split_cursor(request.cursor);
+        let (mut keys, mut looked_at, mut cursor) = (Vec::new(), 0, 0);
+        let mut total = Executed::default();
+        for route in routes {
+            let budget = request.count.saturating_sub(looked_at).max(1);
+            let mut inner = if route.partition == first { begin } else { 0 };
+            let done = match self.executor(meta, target, |executor| {
+                executor.read_partition(*route, &mut |context| {
+                    inner = scan::scan_partition(context, &request, inner, budget, &mut looked_at, &mut keys);
+                })
+            }) {
+                Ok(done) => done,
+                Err(refusal) if total.gates == 0 => return Err(refusal),
+                // What has been found waits for commits already; the client comes back for the rest.
+                Err(_) => break,
+            };
+            total.lease_lost |= done.lease_lost;
+            total.gates += done.gates;
+            cursor = scan::cursor_after(route.partition, inner, partitions);
+            if inner != 0 || looked_at >= request.count {
+                break;
+            }
+        }
+        scan::reply_scan(cursor, &keys, &mut Reply::new(out, meta.version));
+        Ok(total)
+    }
+}

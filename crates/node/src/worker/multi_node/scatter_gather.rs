@@ -1,0 +1,345 @@
+//! Commands that span nodes: split by primary, run in parts, merged into one reply.
+
+use crate::base::errors::{IN_DOUBT, TRY_AGAIN, unconfirmed};
+use crate::base::merge::{ScanPlan, merge_parts};
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::slab::Key;
+use crate::base::transaction_id::TransactionId;
+use crate::shared::routing::Destination;
+use crate::transaction::message::Response;
+use crate::transaction::multi::Watched;
+use crate::wire::frame::{Request, Scope, Words};
+use crate::worker::Worker;
+use crate::worker::multi::ExecPlan;
+use crate::worker::notify::tracking;
+use crate::worker::route::dispatch::{Meta, Outcome, Routes};
+use crate::worker::transaction::Recovery;
+use commands::top_keys::count_asked;
+use commands::{Args, Command, Flags, Merge};
+use protocol::{Reply, Version};
+use std::collections::BTreeMap;
+use stdx::{Mono, NodeId, PartitionId};
+
+/// How the parts become one reply.
+pub(crate) enum Kind {
+    /// Parts hold shares of the keys; for `Merge::PerKey`, the places of each part's elements.
+    Keys { merge: Merge, places: Vec<Vec<usize>>, writes: bool },
+    /// Parts hold partitions.
+    Partitions { merge: Merge, writes: bool },
+    /// Parts are this node and the others; one that does not answer counts as empty.
+    Nodes { merge: Merge, others: Vec<NodeId> },
+    /// Parts are nodes that follow a change of users or libraries, which is answered so.
+    Followers { reply: Vec<u8> },
+    /// Tokens of watched keys, in the order of the parts.
+    Watch { connection: Key, keys: Vec<(u8, Vec<u8>)> },
+    /// The steps of one round of a transaction. It ends with the first that fails.
+    Round(Key),
+    /// The participants of a transaction, in these partitions, commit it.
+    Commit(TransactionId, Vec<PartitionId>),
+    /// They are asked what has become of it.
+    Recovery(Box<Recovery>),
+    /// Steps of a walk over the keys.
+    Scan(ScanPlan),
+    /// A transaction: part 0 is its keyed commands, the others follow.
+    Exec(ExecPlan),
+}
+
+/// A command whose parts are under way.
+pub(crate) struct Gathering {
+    pub(crate) target: Target,
+    pub(crate) version: Version,
+    pub(crate) kind: Kind,
+    pub(crate) parts: Vec<Part>,
+    pub(crate) open: usize,
+}
+
+/// One part.
+pub(crate) enum Part {
+    Waiting,
+    Gated { reply: Vec<u8>, gates: u32 },
+    Done(Vec<u8>),
+}
+
+impl Gathering {
+    pub(crate) fn new(target: Target, version: Version, kind: Kind, parts: usize) -> Gathering {
+        let parts: Vec<Part> = (0..parts).map(|_| Part::Waiting).collect();
+        Gathering { target, version, kind, open: parts.len(), parts }
+    }
+}
+
+impl Worker {
+    /// Splits a command by the primaries of its keys, without a transaction: only while some node is of a release that has none.
+    pub(crate) fn scatter_keys(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        (group, merge): (usize, Merge),
+        target: Target,
+    ) -> Option<Outcome> {
+        let count = self.routing.partitions();
+        let mut shares: BTreeMap<NodeId, (Words, Vec<usize>)> = BTreeMap::new();
+        for (place, words) in args.tail(1).chunks(group).enumerate() {
+            let key = words.first().copied().unwrap_or_default();
+            let primary = self.routing.primary(PartitionId::of_key(key, count))?;
+            let (share, places) =
+                shares.entry(primary).or_insert_with(|| (Words::copy_of(&[args.name()]), Vec::new()));
+            words.iter().for_each(|word| share.push(word));
+            places.push(place);
+        }
+        let (shares, places): (Vec<Words>, Vec<Vec<usize>>) = shares.into_values().unzip();
+        let kind = Kind::Keys { merge, places, writes: command.flags.has(Flags::WRITE) };
+        let key = self.gatherings.insert(Gathering::new(target, meta.version, kind, shares.len()));
+        let shares = shares.into_iter().map(|words| Request { words, ..meta.request(args) });
+        Some(self.start_parts(key, command, shares, meta.deadline))
+    }
+
+    /// Splits a command over partitions by primary, unless all of them have the same one.
+    pub(crate) fn scatter_partitions(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        merge: Merge,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        match self.routing.destination(meta.partitions) {
+            Destination::Split => {}
+            Destination::Here | Destination::There(_) | Destination::Nowhere => {
+                return self.attempt_routed(command, args, meta, target, out);
+            }
+        }
+        let shares = self.shares_of(meta.partitions)?;
+        let kind = Kind::Partitions { merge, writes: command.flags.has(Flags::WRITE) };
+        Some(self.start_shares(command, args, meta, shares, kind, target))
+    }
+
+    /// Partitions by their primaries, in their order; `None` if one has none.
+    pub(crate) fn shares_of(&self, partitions: &[PartitionId]) -> Option<Vec<Vec<PartitionId>>> {
+        let mut shares: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
+        for &partition in partitions {
+            shares.entry(self.routing.primary(partition)?).or_default().push(partition);
+        }
+        Some(shares.into_values().collect())
+    }
+
+    /// Has each primary run a command on its share of the partitions.
+    pub(crate) fn start_shares(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        shares: Vec<Vec<PartitionId>>,
+        kind: Kind,
+        target: Target,
+    ) -> Outcome {
+        let key = self.gatherings.insert(Gathering::new(target, meta.version, kind, shares.len()));
+        let shares = shares.into_iter().map(|partitions| Request { partitions, ..meta.request(args) });
+        self.start_parts(key, command, shares, meta.deadline)
+    }
+
+    /// Runs a command on every node that is alive; at once if that is only this one.
+    pub(crate) fn scatter_nodes(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        merge: Merge,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        let partners = self.routing.map.partners_of(self.routing.me);
+        let others: Vec<NodeId> = partners.map(|member| member.node).collect();
+        let meta = Meta { scope: Scope::Node, ..*meta };
+        if self.routing.has_absent {
+            self.note_missed_by_absent(Scope::Node, args.as_slice());
+        }
+        if others.is_empty() {
+            return self.run_here(command, args, &meta, &[], target, out).unwrap_or(Outcome::Ready);
+        }
+        let kind = Kind::Nodes {
+            others: others.clone(),
+            merge: match merge {
+                Merge::Greatest(_) => Merge::Greatest(count_asked(args)),
+                other => other,
+            },
+        };
+        let key = self.gatherings.insert(Gathering::new(target, meta.version, kind, others.len() + 1));
+        let mut own = Vec::new();
+        if self.run_here(command, args, &meta, &[], target, &mut own).is_err() {
+            own = TRY_AGAIN.to_vec();
+        }
+        self.deliveries.push_back((self.target(Owner::Gathering(key), 0), Delivery::Bytes(own)));
+        for (part, node) in (1..).zip(others) {
+            self.send_to_one_node(node, args, &meta, self.target(Owner::Gathering(key), part));
+        }
+        Outcome::Elsewhere
+    }
+
+    /// Sends a node its part of a command over all nodes.
+    pub(crate) fn send_to_one_node(&mut self, node: NodeId, args: Args<'_>, meta: &Meta<'_>, target: Target) {
+        match self.way_to(node, target).filter(|_| self.routing.map.is_alive(node)) {
+            Some(way) => self.forward(way, Routes::new(), meta.request(args), target, meta.deadline),
+            None => {
+                self.note_missed_words(node, Scope::Node, args.as_slice());
+                self.deliveries.push_back((target, Delivery::Bytes(TRY_AGAIN.to_vec())));
+            }
+        }
+    }
+
+    /// Starts all parts of a gathering.
+    pub(crate) fn start_parts(
+        &mut self,
+        key: Key,
+        command: &'static Command,
+        requests: impl Iterator<Item = Request>,
+        deadline: Mono,
+    ) -> Outcome {
+        let mut held = false;
+        for (part, request) in requests.enumerate() {
+            held |= self.start_part(key, part, command, request, deadline);
+        }
+        if held { Outcome::Held } else { Outcome::Elsewhere }
+    }
+
+    /// Starts one part of a gathering; true if it is held.
+    pub(crate) fn start_part(
+        &mut self,
+        key: Key,
+        part: usize,
+        command: &'static Command,
+        request: Request,
+        deadline: Mono,
+    ) -> bool {
+        let target = self.target(Owner::Gathering(key), part as u64);
+        self.note_part(tracking::Part::Gathering(key), target);
+        let words: Vec<&[u8]> = request.words.iter().collect();
+        let meta = meta_of(&request, deadline);
+        let mut out = Vec::new();
+        let outcome = self.submit(command, Args::new(&words), &meta, target, &mut out);
+        match outcome {
+            Outcome::Ready => self.deliveries.push_back((target, Delivery::Bytes(out))),
+            Outcome::Gated(gates) => self.gate_part(key, target.slot, out, gates),
+            Outcome::Elsewhere | Outcome::Held => {}
+        }
+        outcome == Outcome::Held
+    }
+
+    pub(crate) fn gate_part(&mut self, key: Key, part: u64, reply: Vec<u8>, gates: u32) {
+        if let Some(gathering) = self.gatherings.get_mut(key)
+            && let Some(place) = gathering.parts.get_mut(part as usize)
+        {
+            *place = Part::Gated { reply, gates };
+        }
+    }
+
+    pub(crate) fn deliver_to_gathering(&mut self, key: Key, part: u64, delivery: Delivery) {
+        let Some(gathering) = self.gatherings.get_mut(key) else { return };
+        let Some(place) = gathering.parts.get_mut(part as usize) else { return };
+        let done = match (delivery, &mut *place) {
+            (_, Part::Done(_)) => return,
+            (Delivery::Bytes(bytes), _) => bytes,
+            (Delivery::Unconfirmed { wrote }, _) => unconfirmed(wrote).to_vec(),
+            (Delivery::Released, Part::Gated { reply, gates }) => {
+                *gates -= 1;
+                if *gates > 0 {
+                    return;
+                }
+                std::mem::take(reply)
+            }
+            (Delivery::Released, Part::Waiting) => return,
+        };
+        let is_round = matches!(gathering.kind, Kind::Round(_));
+        let has_failed = is_round && !matches!(Response::decode(&done), Response::Done { .. });
+        *place = Part::Done(done);
+        gathering.open -= 1;
+        if gathering.open == 0 || has_failed {
+            self.finish_gathering(key);
+        }
+    }
+
+    pub(crate) fn finish_gathering(&mut self, key: Key) {
+        let Some(gathering) = self.gatherings.remove(key) else { return };
+        let Gathering { target, version, kind, parts, .. } = gathering;
+        let mut parts: Vec<Vec<u8>> = parts
+            .into_iter()
+            .map(|part| match part {
+                Part::Done(bytes) => bytes,
+                Part::Waiting | Part::Gated { .. } => Vec::new(),
+            })
+            .collect();
+        let mut bytes = Vec::new();
+        let mut reply = Reply::new(&mut bytes, version);
+        match kind {
+            Kind::Keys { writes: true, .. } | Kind::Partitions { writes: true, .. } if half_done(&parts) => {
+                reply.raw(IN_DOUBT);
+            }
+            Kind::Keys { merge, places, .. } => merge_parts(merge, &parts, &places, false, &mut reply),
+            Kind::Partitions { merge, .. } => merge_parts(merge, &parts, &[], false, &mut reply),
+            Kind::Nodes { merge, .. } => {
+                // Of all that refuse to end a script, those count that run one.
+                parts.sort_by_key(|part| part.starts_with(b"-NOTBUSY"));
+                merge_parts(merge, &parts, &[], true, &mut reply);
+            }
+            Kind::Scan(plan) => plan.merge(&parts, &mut reply),
+            Kind::Followers { reply: prepared } => reply.raw(&prepared),
+            Kind::Watch { connection, keys } => self.finish_watch(connection, keys, &parts, &mut reply),
+            Kind::Round(transaction) => return self.round_ended(transaction, parts),
+            Kind::Commit(id, partitions) => return self.commit_ended(id, &partitions, &parts),
+            Kind::Recovery(recovery) => return self.recovery_ended(&recovery, &parts),
+            Kind::Exec(plan) => {
+                self.finish_exec(plan, target, version, parts);
+                return;
+            }
+        }
+        self.deliveries.push_back((target, Delivery::Bytes(bytes)));
+    }
+
+    fn finish_watch(
+        &mut self,
+        connection: Key,
+        keys: Vec<(u8, Vec<u8>)>,
+        parts: &[Vec<u8>],
+        reply: &mut Reply<'_>,
+    ) {
+        if let Some(Some(connection)) = self.connections.get_mut(connection) {
+            connection.watches_to_come -= 1;
+        }
+        let mut watched = Vec::new();
+        for ((db, key), part) in keys.into_iter().zip(parts) {
+            match crate::transaction::multi::decode_token(part) {
+                Some(token) => watched.push(Watched { db, key, token }),
+                None => {
+                    reply.raw(part);
+                    return;
+                }
+            }
+        }
+        if let Some(Some(connection)) = self.connections.get_mut(connection) {
+            connection.watches.extend(watched);
+            connection.session.watching = connection.watches.len();
+        }
+        reply.ok();
+    }
+}
+
+/// How a request is to be run.
+pub(crate) fn meta_of(request: &Request, deadline: Mono) -> Meta<'_> {
+    Meta {
+        scope: request.scope,
+        db: request.db,
+        version: request.version,
+        touch: request.touch,
+        partitions: &request.partitions,
+        spots: &[],
+        deadline,
+    }
+}
+
+/// Whether some parts of a write were executed, or may have been, and others not: an error that says "not executed"
+/// would be a lie then.
+fn half_done(parts: &[Vec<u8>]) -> bool {
+    let failed = |part: &Vec<u8>| part.first() == Some(&b'-');
+    parts.iter().any(failed) && parts.iter().any(|part| !failed(part) || part == IN_DOUBT)
+}

@@ -1,0 +1,281 @@
+//! What clients that keep copies of values are told, and when; see [`crate::worker::notify::tracking`].
+
+use super::tracking::{Part, Tracker};
+use super::tracking_table::Table;
+use crate::base::invalidation::{Change, Outdated};
+use crate::base::reply_to::{Owner, Target};
+use crate::base::slab::Key;
+use crate::partition::locks::{Cells, Wandering};
+use crate::shared::mail::Mail;
+use crate::shared::routing::Routing;
+use crate::wire::changes;
+use crate::worker::Worker;
+use commands::client::tracking::{self as messages, Mode};
+use protocol::{Reply, Version};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use stdx::{NodeId, PartitionId};
+
+/// Keys named to a client when a partition is given up; with more of them it is told to drop everything.
+const NAMED_KEYS_MAX: usize = 1_000;
+/// FLUSHALL is many changes: whoever has sent nothing since the first is told of one.
+const FLUSH_MAX: Duration = Duration::from_millis(100);
+
+impl Worker {
+    /// Hands on what has changed in the partitions that this worker replicates.
+    pub(crate) fn spread_changes(&mut self) {
+        if !self.changes.is_empty() {
+            let changes: Arc<[Change]> = std::mem::take(&mut self.changes).into();
+            for listener in self.shared.listeners.all() {
+                if usize::from(listener.worker) == self.index {
+                    self.take_changes(listener.link, &changes);
+                } else {
+                    let mail = Mail::Changes(listener.link, Arc::clone(&changes));
+                    self.shared.post(usize::from(listener.worker), mail);
+                }
+            }
+        }
+        for (key, outdated) in std::mem::take(&mut self.trackers.untold) {
+            self.tell_client(key, outdated);
+        }
+    }
+
+    /// Takes the changes of a partition that another worker replicates, where anybody keeps copies: the client that has made them hears
+    /// of them before it goes on, not after it has read the key again. Whether replicas may still have to be told.
+    pub(crate) fn has_more_to_tell<'c>(
+        &mut self,
+        (cells, lock): (&'c Cells, &mut Wandering<'c>),
+        partition: PartitionId,
+    ) -> bool {
+        if !self.shared.listeners.has_any() {
+            return true;
+        }
+        let Some(state) = lock.go(cells, partition) else { return true };
+        if let Some(unheard) = &mut state.unheard {
+            unheard.take(&mut self.changes);
+        }
+        let has_replicas = state.primary().is_some_and(|primary| primary.has_peers());
+        state.pump_queued = has_replicas;
+        has_replicas
+    }
+
+    /// Changes on this node, for the clients of this worker or for those of another node.
+    pub(crate) fn take_changes(&mut self, link: Option<Key>, changes: &[Change]) {
+        if let Some(key) = link {
+            let place = (u16::try_from(self.index).expect("workers are few"), key);
+            if let Some(link) = self.links.get_mut(key) {
+                changes::encode(&mut link.output, place, changes);
+                self.queue_link_flush(key);
+            }
+            return;
+        }
+        let whose = |change: &Change| match change.by()? {
+            Target { worker, .. } if usize::from(worker) != self.index => None,
+            Target { owner: Owner::Connection(key), .. } => Some(key),
+            Target { owner: Owner::Gathering(key), .. } => {
+                self.trackers.own.get(&Part::Gathering(key)).copied()
+            }
+            _ => None,
+        };
+        let changes: Vec<_> = changes.iter().map(|change| (whose(change), change.key())).collect();
+        self.hear_changes(&changes);
+    }
+
+    /// Changes on another node; false if the frame is none.
+    pub(crate) fn hear_frame(&mut self, body: &[u8]) -> bool {
+        let Ok(changes) = changes::decode(body) else { return false };
+        let own = &self.trackers.own;
+        let whose = |id: u64| own.get(&Part::Request(id)).copied();
+        let changes: Vec<_> = changes.into_iter().map(|(id, key)| (whose(id), key)).collect();
+        self.hear_changes(&changes);
+        true
+    }
+
+    /// Tells the clients of changes: of each whose command it was, if that client asked not to be told, and the key.
+    fn hear_changes(&mut self, changes: &[(Option<Key>, Option<&[u8]>)]) {
+        let count = self.routing.partitions().max(1);
+        for (by, key) in changes {
+            let Some(key) = key else {
+                self.empty_all();
+                continue;
+            };
+            let partition = PartitionId::of_key(key, count);
+            let readers = self.trackers.table.forget(partition, key);
+            let outdated: Outdated = (!readers.is_empty()).then(|| Arc::from([key.to_vec()]));
+            for reader in readers {
+                match self.trackers.clients.get(&reader) {
+                    // It knows the value that it has written, and wants to hear of the next.
+                    Some(tracker) if tracker.no_loop && *by == Some(reader) => {
+                        self.trackers.table.remember(partition, key, reader);
+                    }
+                    Some(Tracker { mode: Mode::Broadcast(_), .. }) | None => {}
+                    Some(_) => self.tell_client(reader, outdated.clone()),
+                }
+            }
+        }
+        self.broadcast(changes);
+        self.note_trackers();
+    }
+
+    /// Tells the clients with BCAST: of all keys of a prefix at once, each once and in their order.
+    fn broadcast(&mut self, changes: &[(Option<Key>, Option<&[u8]>)]) {
+        if self.trackers.prefixes.is_empty() {
+            return;
+        }
+        let keys: BTreeMap<&[u8], Option<Key>> =
+            changes.iter().filter_map(|(by, key)| key.map(|key| (key, *by))).collect();
+        let mut letters: Vec<(Key, Outdated)> = Vec::new();
+        for (prefix, clients) in &self.trackers.prefixes {
+            let matching = || keys.range(&prefix[..]..).take_while(|(key, _)| key.starts_with(prefix));
+            let all: Arc<[Vec<u8>]> = matching().map(|(key, _)| key.to_vec()).collect();
+            if all.is_empty() {
+                continue;
+            }
+            for client in clients {
+                let no_loop = self.trackers.clients.get(client).is_some_and(|tracker| tracker.no_loop);
+                let keys = if no_loop && matching().any(|(_, by)| *by == Some(*client)) {
+                    matching().filter(|(_, by)| **by != Some(*client)).map(|(key, _)| key.to_vec()).collect()
+                } else {
+                    Arc::clone(&all)
+                };
+                if !keys.is_empty() {
+                    letters.push((*client, Some(keys)));
+                }
+            }
+        }
+        letters.into_iter().for_each(|(client, keys)| self.tell_client(client, keys));
+    }
+
+    /// Anything may have changed.
+    fn empty_all(&mut self) {
+        self.trackers.table = Table::default();
+        for client in self.trackers.clients.keys().copied().collect::<Vec<_>>() {
+            self.empty(client);
+        }
+        self.note_trackers();
+    }
+
+    fn empty(&mut self, client: Key) {
+        let Some(tracker) = self.trackers.clients.get_mut(&client) else { return };
+        if tracker.emptied_at.is_none_or(|at| self.now.since(at) > FLUSH_MAX) {
+            tracker.emptied_at = Some(self.now);
+            self.tell_client(client, None);
+        }
+    }
+
+    /// Changes in these partitions may have been missed.
+    fn distrust(&mut self, partitions: &[PartitionId]) {
+        let mut by_reader: HashMap<Key, Vec<Vec<u8>>> = HashMap::new();
+        for partition in partitions {
+            for (key, readers) in self.trackers.table.forget_all(*partition) {
+                readers.iter().for_each(|reader| by_reader.entry(*reader).or_default().push(key.to_vec()));
+            }
+        }
+        for (reader, keys) in by_reader {
+            if keys.len() > NAMED_KEYS_MAX {
+                self.empty(reader);
+            } else if self.trackers.clients.contains_key(&reader) {
+                self.tell_client(reader, Some(keys.into()));
+            }
+        }
+        let listeners = self.trackers.prefixes.values().flatten().copied().collect::<Vec<_>>();
+        if !partitions.is_empty() {
+            listeners.into_iter().for_each(|client| self.empty(client));
+        }
+        self.note_trackers();
+    }
+
+    /// The link to a node is gone, and with it what that node had to tell.
+    pub(crate) fn distrust_node(&mut self, node: NodeId) {
+        if self.trackers.clients.is_empty() {
+            return;
+        }
+        // Also if it is taken for down by now.
+        let assignments = self.routing.map.iter();
+        let partitions: Vec<PartitionId> = assignments
+            .filter(|(_, assignment)| assignment.primary == Some(node))
+            .map(|(id, _)| id)
+            .collect();
+        self.distrust(&partitions);
+    }
+
+    /// The map is another than `before`: the last words of a former primary may not have come.
+    pub(crate) fn distrust_moved(&mut self, before: &Routing) {
+        if self.trackers.clients.is_empty() {
+            return;
+        }
+        if before.partitions() != self.routing.partitions() {
+            return self.empty_all();
+        }
+        let is_moved = |id: &PartitionId| before.route(*id) != self.routing.route(*id);
+        let partitions: Vec<_> = (0..before.partitions()).map(PartitionId).filter(is_moved).collect();
+        self.distrust(&partitions);
+    }
+
+    /// A node without a lease may have lost all others, whose links seem to be up for long. What it has shown from copies meanwhile
+    /// nobody will call out of date.
+    pub(crate) fn distrust_without_lease(&mut self) {
+        if self.trackers.clients.is_empty() {
+            return;
+        }
+        let has_lease = self.shared.may_serve(self.now);
+        let had_lease = std::mem::replace(&mut self.trackers.had_lease, has_lease);
+        if had_lease != has_lease && (had_lease || self.limits.stale_reads) {
+            self.empty_all();
+        }
+    }
+
+    /// Tells a client what is out of date, behind the replies that this may concern.
+    pub(crate) fn tell_client(&mut self, client: Key, outdated: Outdated) {
+        match self.connections.get_mut(client) {
+            None => {}
+            Some(None) => self.trackers.untold.push((client, outdated)),
+            Some(Some(connection)) if connection.has_open_reads() => {
+                connection.outdated.push((connection.reads_until, outdated));
+            }
+            Some(Some(_)) => self.tell_now(client, outdated),
+        }
+    }
+
+    /// Replies of a client are out: tells it what has waited for them.
+    pub(crate) fn tell_due(&mut self, client: Key) {
+        let Some(Some(connection)) = self.connections.get_mut(client) else { return };
+        for outdated in connection.take_due() {
+            self.tell_now(client, outdated);
+        }
+    }
+
+    fn tell_now(&mut self, client: Key, outdated: Outdated) {
+        let Some(Some(connection)) = self.connections.get_mut(client) else { return };
+        let Some(tracking) = &mut connection.session.tracking else { return };
+        let Some(id) = tracking.redirect else { return self.show_outdated(client, &outdated, false) };
+        let place = self.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
+        match place {
+            Some((worker, other)) if usize::from(worker) == self.index => {
+                self.show_outdated(other, &outdated, true);
+            }
+            Some((worker, other)) => self.shared.post(usize::from(worker), Mail::Outdated(other, outdated)),
+            None => {
+                tracking.is_redirect_broken = true;
+                let mut bytes = Vec::new();
+                if connection.session.version == Version::Resp3 {
+                    messages::redirect_broken(&mut Reply::new(&mut bytes, connection.session.version), id);
+                }
+                self.note_active(client);
+                self.push(client, &bytes);
+            }
+        }
+    }
+
+    /// Writes to a connection what is out of date: for its own copies, or for those of another that `redirects` to it.
+    pub(crate) fn show_outdated(&mut self, key: Key, outdated: &Outdated, redirects: bool) {
+        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        let is_subscriber = redirects && connection.session.subscriptions.total() > 0;
+        let mut bytes = Vec::new();
+        let mut reply = Reply::new(&mut bytes, connection.session.version);
+        if messages::invalidation(&mut reply, outdated.as_deref(), is_subscriber) {
+            self.push(key, &bytes);
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! MONITOR: clients that listen to the commands which other clients send to this node.
+//!
+//! As in Redis a command is shown when it has run, before its reply needs to be known. While anybody listens, no command
+//! takes the fast lane. Commands that other nodes send here are not shown: they are shown where their client is.
+
+use crate::base::slab::Key;
+use crate::base::stats::Counter;
+use crate::base::subscriptions::Subscriber;
+use crate::worker::Worker;
+use crate::worker::client::connection::Connection;
+use commands::server::monitor;
+use commands::session::Session;
+use commands::{Args, Command, Run};
+use std::sync::atomic::Ordering;
+
+impl Worker {
+    fn subscriber(&self, connection: Key) -> Subscriber {
+        Subscriber { worker: u16::try_from(self.index).expect("workers are few"), connection }
+    }
+
+    /// The connection listens from now on.
+    pub(crate) fn begin_monitoring(&mut self, key: Key, connection: &mut Connection) {
+        if std::mem::replace(&mut connection.session.monitoring, true) {
+            return;
+        }
+        let mut monitors = self.shared.monitors.lock();
+        monitors.push(self.subscriber(key));
+        self.shared.is_monitored.store(true, Ordering::Release);
+    }
+
+    /// The connection is gone, or listens no longer.
+    pub(crate) fn end_monitoring(&self, key: Key) {
+        if !self.shared.is_monitored.load(Ordering::Acquire) {
+            return;
+        }
+        let who = self.subscriber(key);
+        let mut monitors = self.shared.monitors.lock();
+        monitors.retain(|other| *other != who);
+        self.shared.is_monitored.store(!monitors.is_empty(), Ordering::Release);
+    }
+
+    /// Shows a command of this session to everybody who listens.
+    #[inline]
+    pub(crate) fn show_command(&mut self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
+        self.shared.show_command(self.wall, db, &session.addr, (command, args));
+    }
+
+    /// Shows a script before it runs, so that the commands that it calls come behind it.
+    #[inline]
+    pub(crate) fn show_script(&mut self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
+        if matches!(command.run, Run::Script(_)) && self.shared.is_monitored.load(Ordering::Acquire) {
+            self.shared.show_to_all(monitor::line(self.wall, db, &session.addr, args));
+        }
+    }
+
+    /// Writes the line about a command to a connection that listens.
+    pub(crate) fn show_line(&mut self, key: Key, line: &[u8]) {
+        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        if !connection.session.monitoring {
+            return;
+        }
+        connection.reply(line);
+        let limit = self.limits.output_bytes_max_pubsub;
+        if limit > 0 && connection.unsent_bytes() > limit {
+            (connection.closing, connection.killed) = (true, true);
+            self.stat(Counter::OutputLimitCloses, 1);
+        }
+        self.queue_flush(key);
+    }
+}

@@ -1,0 +1,283 @@
+//! Client-side caching (`CLIENT TRACKING`): clients of this worker that keep copies of values are told when those are out of date.
+//!
+//! Which client has read which key is known where the client is connected, and only there. From the first such client on the worker
+//! hears of every change on every node ([`crate::wire::changes`]): of those on another node over the very link over which it sends its
+//! reads there. So a change can only be missed together with that link, and then the clients are told to drop what they have from
+//! that node. The same happens when a partition gets another primary, and when this node has lost the others.
+//!
+//! A key is remembered before the command that reads it runs or leaves, and nobody is told of a change before the replies are out
+//! that were under way when it became known: whatever the order in which both arrive here, the client drops a value that is old.
+
+use super::tracking_table::Table;
+use crate::base::invalidation::Outdated;
+use crate::base::reply_to::{Owner, Target};
+use crate::base::slab::Key;
+use crate::shared::listeners::Listener;
+use crate::wire::changes;
+use crate::worker::Worker;
+use crate::worker::client::connection::{Connection, Queued};
+use commands::client::tracking::Mode;
+use commands::{Args, Command, Flags, Run};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use stdx::{Mono, PartitionId};
+
+/// Commands of clients with NOLOOP whose changes are recognised. Of a change that is not they are told, which does no harm.
+const OWN_MAX: usize = 10_000;
+
+/// The tracking clients of a worker.
+#[derive(Default)]
+pub(crate) struct Trackers {
+    pub(crate) clients: HashMap<Key, Tracker>,
+    pub(crate) table: Table,
+    /// Clients with BCAST by prefix.
+    pub(crate) prefixes: BTreeMap<Vec<u8>, Vec<Key>>,
+    /// How many clients have NOLOOP.
+    no_loops: usize,
+    /// Whose commands the requests to other nodes and the parts of split commands are, of clients with NOLOOP.
+    pub(crate) own: HashMap<Part, Key>,
+    /// What is to be told to clients whose connections are in use.
+    pub(crate) untold: Vec<(Key, Outdated)>,
+    pub(crate) had_lease: bool,
+}
+
+/// A client that keeps copies of values.
+pub(crate) struct Tracker {
+    pub(crate) mode: Mode,
+    pub(crate) no_loop: bool,
+    /// When it was told to drop everything, if it has sent no command since.
+    pub(crate) emptied_at: Option<Mono>,
+    /// What its present script reads is remembered, call by call. For that the script runs at this node.
+    follows_script: bool,
+}
+
+impl Trackers {
+    /// Forgets what a client has asked for, but not what it has read.
+    fn leave(&mut self, key: Key) -> bool {
+        let Some(tracker) = self.clients.remove(&key) else { return false };
+        self.no_loops -= usize::from(tracker.no_loop);
+        self.prefixes.retain(|_, clients| {
+            clients.retain(|client| *client != key);
+            !clients.is_empty()
+        });
+        true
+    }
+}
+
+/// What a command may have been made of.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Part {
+    /// The request of this id.
+    Request(u64),
+    /// Something of this gathering.
+    Gathering(Key),
+}
+
+/// The keys that a MULTI reads behind a CLIENT TRACKING or CACHING of its own. That takes effect only after them, so its client is told at
+/// once not to keep them.
+pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
+    let is_before = |queued: &&Queued| !matches!(queued.command.name, "client|tracking" | "client|caching");
+    let mut keys = Vec::new();
+    for Queued { command, words, .. } in queue.iter().skip_while(is_before) {
+        if command.flags.has(Flags::READONLY) || matches!(command.run, Run::Script(_)) {
+            let words: Vec<&[u8]> = words.iter().collect();
+            let named = command.key_positions(Args::new(&words)).filter_map(|at| words.get(at));
+            keys.extend(named.map(|key| key.to_vec()));
+        }
+    }
+    keys
+}
+
+impl Worker {
+    /// Follows what a command has changed about the tracking of a connection.
+    pub(crate) fn follow_tracking(&mut self, key: Key, connection: &Connection) {
+        let Some(tracking) = connection.session.tracking.as_deref() else { return self.stop_tracking(key) };
+        let is_same = |known: &Tracker| known.mode == tracking.mode && known.no_loop == tracking.no_loop;
+        if self.trackers.clients.get(&key).is_some_and(is_same) {
+            return;
+        }
+        if self.trackers.clients.is_empty() {
+            self.hear_of_changes(true);
+        }
+        self.trackers.leave(key);
+        for prefix in tracking.prefixes().into_iter().flatten() {
+            self.trackers.prefixes.entry(prefix.clone()).or_default().push(key);
+        }
+        let (mode, no_loop) = (tracking.mode.clone(), tracking.no_loop);
+        self.trackers.no_loops += usize::from(no_loop);
+        self.trackers.clients.insert(key, Tracker { mode, no_loop, emptied_at: None, follows_script: false });
+        self.note_trackers();
+    }
+
+    /// The connection is gone, or keeps no copies any longer.
+    pub(crate) fn stop_tracking(&mut self, key: Key) {
+        if !self.trackers.leave(key) {
+            return;
+        }
+        if self.trackers.clients.is_empty() {
+            self.trackers = Trackers::default();
+            self.hear_of_changes(false);
+        }
+        self.note_trackers();
+    }
+
+    /// Asks this node and all others for changes, or for no more of them.
+    fn hear_of_changes(&mut self, on: bool) {
+        self.shared.listen(self.listener(None), on);
+        for link in self.peers.values().copied().collect::<Vec<_>>() {
+            self.ask_for_changes(link, on);
+        }
+    }
+
+    /// This worker, or the other end of one of its links, as one who is told of changes.
+    pub(crate) fn listener(&self, link: Option<Key>) -> Listener {
+        Listener { worker: u16::try_from(self.index).expect("workers are few"), link }
+    }
+
+    /// A link to another node is new: what is read over it comes after this.
+    pub(crate) fn begin_to_hear(&mut self, link: Key) {
+        if !self.trackers.clients.is_empty() {
+            self.ask_for_changes(link, true);
+        }
+    }
+
+    fn ask_for_changes(&mut self, key: Key, on: bool) {
+        if let Some(link) = self.links.get_mut(key) {
+            changes::encode_listen(&mut link.output, on);
+            self.queue_link_flush(key);
+        }
+    }
+
+    /// Brings up to date what INFO says.
+    pub(crate) fn note_trackers(&self) {
+        let Trackers { clients, table, prefixes, .. } = &self.trackers;
+        self.shared.listeners.figures[self.index].set(clients.len(), table.len(), prefixes.len());
+    }
+
+    /// Remembers the keys that a command is about to read for a client that keeps copies; whether there are any.
+    #[inline]
+    pub(crate) fn remember_reads(
+        &mut self,
+        key: Key,
+        connection: &Connection,
+        command: &Command,
+        args: Args<'_>,
+    ) -> bool {
+        connection.session.tracking.is_some() && self.remember(key, connection, command, args)
+    }
+
+    fn remember(&mut self, key: Key, connection: &Connection, command: &Command, args: Args<'_>) -> bool {
+        let Some(tracking) = connection.session.tracking.as_deref() else { return false };
+        if let Some(tracker) = self.trackers.clients.get_mut(&key) {
+            (tracker.emptied_at, tracker.follows_script) = (None, false);
+        }
+        let is_broadcast = tracking.prefixes().is_some();
+        if !is_broadcast && !tracking.remembers() {
+            return false;
+        }
+        let (mut reads, mut has_script) = (false, false);
+        let (count, table) = (self.routing.partitions().max(1), &mut self.trackers.table);
+        let mut note = |command: &Command, args: Args<'_>| {
+            // Of a script it is not known beforehand what it does with its keys.
+            let is_script = matches!(command.run, Run::Script(_));
+            has_script |= is_script;
+            if !command.flags.has(Flags::READONLY) && !is_script {
+                return;
+            }
+            for word in command.key_positions(args).filter_map(|at| args.get(at)) {
+                reads = true;
+                if !is_broadcast {
+                    table.remember(PartitionId::of_key(word, count), word, key);
+                }
+            }
+        };
+        match &connection.transaction {
+            Some(transaction) if command.name == "exec" => {
+                for queued in &transaction.queue {
+                    let words: Vec<&[u8]> = queued.words.iter().collect();
+                    note(queued.command, Args::new(&words));
+                }
+            }
+            _ => note(command, args),
+        }
+        if let Some(tracker) = self.trackers.clients.get_mut(&key) {
+            tracker.follows_script = has_script && !is_broadcast;
+        }
+        self.note_trackers();
+        self.limit_tracked_keys();
+        reads || has_script
+    }
+
+    /// The connection that waits for `target`, if the reads of its script are to be remembered.
+    pub(crate) fn tracker_of_script(&self, target: Target) -> Option<Key> {
+        if self.trackers.clients.is_empty() {
+            return None;
+        }
+        let Owner::Connection(key) = self.root(target).owner else { return None };
+        self.trackers.clients.get(&key).is_some_and(|tracker| tracker.follows_script).then_some(key)
+    }
+
+    /// Remembers the keys that a script is about to read, declared or not.
+    pub(crate) fn remember_call(&mut self, target: Target, command: &Command, args: Args<'_>) {
+        let Some(key) = self.tracker_of_script(target).filter(|_| command.flags.has(Flags::READONLY)) else {
+            return;
+        };
+        let count = self.routing.partitions().max(1);
+        for word in command.key_positions(args).filter_map(|at| args.get(at)) {
+            self.trackers.table.remember(PartitionId::of_key(word, count), word, key);
+        }
+        self.note_trackers();
+        self.limit_tracked_keys();
+    }
+
+    /// Forgets keys above the limit, and tells who has read them.
+    pub(crate) fn limit_tracked_keys(&mut self) {
+        let max = self.limits.tracked_keys_max;
+        while max > 0
+            && self.shared.tracking_info().keys > max
+            && let Some((key, readers)) = self.trackers.table.forget_any()
+        {
+            let outdated: Outdated = Some(Arc::new([key.into_vec()]));
+            readers.iter().for_each(|reader| self.tell_client(*reader, outdated.clone()));
+            self.note_trackers();
+        }
+    }
+
+    /// A command of a client that keeps copies has run, or is under way: `reads` says whether it reads keys.
+    pub(crate) fn await_reads(
+        &self,
+        key: Key,
+        connection: &mut Connection,
+        (command, args): (&Command, Args<'_>),
+        reads: bool,
+    ) {
+        if connection.session.tracking.is_none() {
+            return;
+        }
+        if reads && self.blocked_connections.contains_key(&key) {
+            // It may wait for long, and other keys change meanwhile: what it reads in the end is not to be kept.
+            let words = command.key_positions(args).filter_map(|at| args.get(at));
+            connection.outdated.push((connection.next_slot(), Some(words.map(<[u8]>::to_vec).collect())));
+        } else if reads {
+            connection.reads_until = connection.next_slot();
+        }
+        if !command.name.starts_with("client|") {
+            connection.session.end_caching();
+        }
+    }
+
+    /// `part` is of a command for `target`: if that is of a client with NOLOOP, it is not told of what comes of it.
+    pub(crate) fn note_part(&mut self, part: Part, target: Target) {
+        if self.trackers.no_loops == 0 {
+            return;
+        }
+        if let Owner::Connection(client) = self.root(target).owner
+            && self.trackers.clients.get(&client).is_some_and(|tracker| tracker.no_loop)
+        {
+            if self.trackers.own.len() >= OWN_MAX {
+                self.trackers.own.clear();
+            }
+            self.trackers.own.insert(part, client);
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! Commands sent to other nodes: until their responses come, their links break or their time is over.
+
+use super::relay::Way;
+use super::rows::find;
+use crate::base::errors::{IN_DOUBT, NO_QUORUM, TRY_AGAIN};
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::slab::Key;
+use crate::base::stats::Counter;
+use crate::wire::frame::{self, Request, Scope, Status};
+use crate::worker::notify::tracking;
+use crate::worker::route::dispatch::Routes;
+use crate::worker::route::scripts::may_write;
+use crate::worker::{Forward, Held, Worker};
+use commands::{Args, Flags};
+use smallvec::SmallVec;
+use std::collections::HashMap;
+use std::time::Duration;
+use stdx::{Mono, NodeId, planted};
+
+/// Longest that a release without transactions runs a script that takes long.
+const PATIENT_MAX: Duration = Duration::from_secs(60);
+/// Primary and replica are silent while they copy a large value into their stores and logs: at least so fast.
+const COPIED_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
+/// Numbers of clients that are no connections have these bits.
+const OF_CALL: u32 = 1 << 23;
+const OF_LINK: u32 = 3 << 22;
+
+impl Forward {
+    /// Whether it is given up by now. `progress_at` is when a piece of a long frame moved on its link, which it may wait behind.
+    fn is_over(&self, now: Mono, progress_at: Mono, timeout: Duration) -> bool {
+        let more = if self.request.scope.is_patient() { PATIENT_MAX } else { Duration::ZERO };
+        let copying = Duration::from_secs(self.request.words.len_bytes() as u64 / COPIED_BYTES_PER_SECOND);
+        self.deadline + more + copying <= now
+            && (progress_at.0 == 0 || progress_at + timeout + copying <= now)
+    }
+}
+
+impl Worker {
+    /// Sends a request on its way; its response will be delivered to `target`.
+    pub(crate) fn forward(
+        &mut self,
+        way: impl Into<Way>,
+        routes: Routes,
+        request: Request,
+        target: Target,
+        deadline: Mono,
+    ) {
+        let (link, detour) = match way.into() {
+            Way::Link(link) => (link, None),
+            Way::Detour(link, node) => (link, Some(node)),
+        };
+        let part_of = match (target.owner, self.root(target).owner) {
+            _ if request.scope == Scope::Transact => None,
+            (Owner::Gathering(_), Owner::Connection(connection)) => Some(connection),
+            (Owner::Connection(connection), _) if request.scope.is_patient() => Some(connection),
+            _ => None,
+        };
+        if let Some(connection) = part_of {
+            *self.parts_sent.entry(connection).or_insert(0) += 1;
+        }
+        let key = self.forwards.insert(Forward { request, routes, target, link, deadline, part_of, detour });
+        let id = u64::from(key.index) << 32 | u64::from(key.generation);
+        self.note_part(tracking::Part::Request(id), target);
+        let tag = self.tag_of(target);
+        self.send_request(key, tag);
+        self.stat(Counter::Forwarded, 1);
+        self.queue_link_flush(link);
+    }
+
+    /// What tells another node whose request this is; nothing while some node would not understand.
+    #[inline]
+    pub(crate) fn tag_of(&self, target: Target) -> u64 {
+        if !self.shared.has_transactions() {
+            return 0;
+        }
+        frame::tag_of(match self.root(self.client_of(self.root(target))).owner {
+            Owner::Connection(key) => key.index % (OF_CALL - 1) + 1,
+            Owner::Link(key) => OF_LINK | (key.index % (1 << 22)),
+            Owner::Call(key) | Owner::Gathering(key) | Owner::Blocked(key) => {
+                OF_CALL | (key.index % (1 << 22))
+            }
+        })
+    }
+
+    /// The node that has a request still works on it, or has found room for it.
+    fn extend_forward(&mut self, key: Key, has_room: bool) {
+        let deadline = self.deadline();
+        let Some(forward) = self.forwards.get_mut(key) else { return };
+        forward.deadline = deadline;
+        let (link, target) = (forward.link, forward.target);
+        self.hear_of_room(link, key, has_room);
+        if let Target { owner: Owner::Link(link), slot, .. } = target {
+            self.respond(link, slot, Status::Working, &[]);
+        }
+    }
+
+    /// The response to a forwarded command.
+    pub(crate) fn forwarded(&mut self, id: u64, status: Status, reply: &[u8]) {
+        let key = Key { index: (id >> 32) as u32, generation: id as u32 };
+        if matches!(status, Status::Working | Status::Proceed) {
+            return self.extend_forward(key, status == Status::Proceed);
+        }
+        let Some(forward) = self.take_forward(key) else { return };
+        match status {
+            Status::Done | Status::Working | Status::Proceed => {
+                self.deliveries.push_back((forward.target, Delivery::Bytes(reply.to_vec())));
+            }
+            Status::Stale => {
+                if let Some(node) = forward.detour {
+                    self.change_detour(node);
+                }
+                if forward.request.scope.is_message()
+                    && let Some(link) = self.links.get(forward.link)
+                {
+                    self.note_missed(forward.detour.unwrap_or(link.peer.node), &forward.request);
+                }
+                self.come_back(forward);
+            }
+            Status::Throttled => {
+                self.note_throttled(self.root(forward.target), reply.try_into().ok().map(u64::from_le_bytes));
+                let deadline = self.deadline();
+                self.come_back(Forward { deadline, ..forward });
+            }
+            Status::Elsewhere => match forward.target {
+                Target { owner: Owner::Link(link), slot, .. } => self.respond(link, slot, status, &[]),
+                target => self
+                    .deliveries
+                    .push_back((target, Delivery::Bytes(crate::base::errors::UPGRADING.to_vec()))),
+            },
+            Status::TakesLong => self.be_patient(forward),
+        }
+    }
+
+    /// A script takes long, and was given up so that it holds nobody up. It is sent again once its client has nothing else under way: then
+    /// nothing can overtake it, whenever it ends.
+    fn be_patient(&mut self, mut forward: Forward) {
+        if let Owner::Link(link) = forward.target.owner {
+            return self.refuse_long_script(link, forward.target.slot);
+        }
+        forward.request.scope = forward.request.scope.patient();
+        self.come_back(forward);
+    }
+
+    /// A forwarded command is under way no longer.
+    pub(crate) fn take_forward(&mut self, key: Key) -> Option<Forward> {
+        let forward = self.forwards.remove(key)?;
+        if let Some(connection) = forward.part_of
+            && let Some(count) = self.parts_sent.get_mut(&connection)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.parts_sent.remove(&connection);
+            }
+        }
+        Some(forward)
+    }
+
+    /// A forwarded command was not executed: hold it and route it anew.
+    pub(crate) fn come_back(&mut self, forward: Forward) {
+        let Forward { request, routes, target, mut deadline, .. } = forward;
+        if request.scope.is_fleeting() {
+            return self.deliveries.push_back((target, Delivery::Bytes(Vec::new())));
+        }
+        if let Owner::Link(link) = target.owner {
+            return self.refuse_for_link(link, target.slot, &routes, Status::Stale);
+        }
+        if request.scope == Scope::Transact {
+            // Its coordinator starts again.
+            return self.deliveries.push_back((target, Delivery::Bytes(TRY_AGAIN.to_vec())));
+        }
+        if request.scope.is_patient() {
+            // How long it has run does not count.
+            deadline = self.deadline();
+        }
+        if self.is_hopeless(&request) {
+            self.note_missed_part(target, &request);
+            return self.deliveries.push_back((target, Delivery::Bytes(NO_QUORUM.to_vec())));
+        }
+        let root = self.root(target);
+        if let Owner::Connection(key) = root.owner
+            && let Some(Some(connection)) = self.connections.get_mut(key)
+        {
+            connection.set_held(root.slot, true);
+            self.has_come_back = true;
+        }
+        self.stat(Counter::HeldBack, 1);
+        self.held.push_back(Held { request, target, deadline, blocker: None });
+    }
+
+    /// A link broke, and nobody knows what of the commands under way on it was executed.
+    ///
+    /// A read may be asked again, unless its client sent a write behind it: that may have been executed, and the read would see it.
+    pub(crate) fn lose_all(&mut self, link: Key, peer: NodeId) {
+        let mut keys = self.forwards.keys();
+        keys.retain(|key| self.forwards.get(*key).is_some_and(|forward| forward.link == link));
+        let lost: Vec<Forward> = keys.into_iter().filter_map(|key| self.take_forward(key)).collect();
+        let place = |worker: &Worker, forward: &Forward| match worker.root(forward.target) {
+            Target { owner: Owner::Connection(connection), slot, .. } => Some((connection, slot)),
+            _ => None,
+        };
+        let mut last_writes: HashMap<Key, u64> = HashMap::new();
+        for forward in lost.iter().filter(|forward| writes(&forward.request)) {
+            if let Some((connection, slot)) = place(self, forward) {
+                let last = last_writes.entry(connection).or_default();
+                *last = slot.max(*last);
+            }
+        }
+        for forward in lost {
+            let is_overtaken = place(self, &forward).is_some_and(|(connection, slot)| {
+                last_writes.get(&connection).is_some_and(|last| slot < *last)
+            });
+            self.note_missed(forward.detour.unwrap_or(peer), &forward.request);
+            self.lost(forward, is_overtaken);
+        }
+    }
+
+    /// The link of a forwarded command broke, or its time is over, and nobody knows whether it was executed. `is_overtaken`: a later
+    /// write of its client may have been.
+    fn lost(&mut self, forward: Forward, is_overtaken: bool) {
+        let Forward { request, target, deadline, .. } = &forward;
+        if request.scope.is_fleeting() {
+            return self.come_back(forward);
+        }
+        let reply = if request.scope == Scope::Transact {
+            IN_DOUBT
+        } else if request.scope == Scope::Node || planted("deny-what-is-in-doubt") {
+            TRY_AGAIN
+        } else if writes(request) && !planted("retry-what-is-in-doubt") {
+            self.stat(Counter::InDoubt, 1);
+            IN_DOUBT
+        } else if is_overtaken || self.now >= *deadline || matches!(target.owner, Owner::Link(_)) {
+            TRY_AGAIN
+        } else {
+            return self.come_back(forward);
+        };
+        self.deliveries.push_back((*target, Delivery::Bytes(reply.to_vec())));
+    }
+
+    /// Gives up requests whose time is over.
+    pub(crate) fn time_out_forwards(&mut self) {
+        for key in self.forwards.keys() {
+            let Some(forward) = self.forwards.get(key).filter(|forward| forward.deadline <= self.now) else {
+                continue;
+            };
+            let link = self.links.get(forward.link).map(|link| (link.peer.node, link.outbox.progress_at));
+            if !forward.is_over(
+                self.now,
+                link.map_or(Mono(0), |(_, at)| at),
+                self.shared.config.forward_timeout,
+            ) {
+                continue;
+            }
+
+            let Some(forward) = self.take_forward(key) else { continue };
+            // What is queued behind it may wait for nothing else.
+            self.refill_link(forward.link);
+            self.queue_link_flush(forward.link);
+            if forward.request.scope == Scope::Await {
+                self.cancel_forward(key, &forward);
+            }
+            if let Some(node) = forward.detour.or(link.map(|(peer, _)| peer)) {
+                self.note_missed(node, &forward.request);
+            }
+            self.lost(forward, false);
+        }
+    }
+}
+
+/// Whether a request may change something; one that nobody knows may.
+fn writes(request: &Request) -> bool {
+    let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
+    let command = find(request.scope, Args::new(&words));
+    command.is_none_or(|command| command.flags.has(Flags::WRITE) || may_write(command))
+        || request.scope == Scope::Transaction
+}

@@ -1,0 +1,142 @@
+//! Long frames that arrive in pieces, and the room for them.
+//!
+//! The sender of a long request waits after its first piece until this node has reserved room, and says [`Status::Proceed`]. The room
+//! is kept until the replicas have the write. It is not kept while the request waits for a lock: whoever has that may need room too.
+
+use super::links::LinkPeer;
+use crate::base::reply_to::{Delivery, Target};
+use crate::base::slab::Key;
+use crate::shared::mail::Mail;
+use crate::shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
+use crate::wire::frame::{self, Frame, RESPONSE_HEADER_BYTES, Status, WITHDRAWN};
+use crate::worker::Worker;
+use crate::worker::fast_path::peer_batch::FrameRun;
+use stdx::{Mono, planted};
+
+/// A request is in its frame and in the record for replicas, and then in that and in the log.
+const REQUEST_COPIES: u64 = 2;
+
+/// What a link has received of long frames.
+#[derive(Default)]
+pub(crate) struct Inbox {
+    /// The start of a frame.
+    pieces: Vec<u8>,
+    /// The room for that frame, if it is a request.
+    admission: Option<Admission>,
+    /// The room of requests whose replies wait for commits, by id.
+    unconfirmed: Vec<(u64, Reservation)>,
+}
+
+struct Admission {
+    id: u64,
+    reservation: Reservation,
+    /// When the sender was told to proceed.
+    granted_at: Option<Mono>,
+}
+
+impl Inbox {
+    /// Whether a frame has begun to arrive.
+    pub(crate) fn is_receiving(&self) -> bool {
+        !self.pieces.is_empty()
+    }
+
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.pieces.capacity()
+    }
+
+    /// The request that waits for room.
+    pub(crate) fn waiting(&self) -> Option<u64> {
+        self.admission.as_ref().filter(|it| it.granted_at.is_none()).map(|it| it.id)
+    }
+
+    /// A request no longer waits for commits.
+    #[inline]
+    pub(crate) fn answered(&mut self, id: u64) {
+        if !self.unconfirmed.is_empty() {
+            self.unconfirmed.retain(|(other, _)| *other != id);
+        }
+    }
+}
+
+impl Worker {
+    /// Takes a piece, and handles its frame if that is whole now. False if it is malformed.
+    pub(crate) fn take_piece(
+        &mut self,
+        key: Key,
+        peer: LinkPeer,
+        (left, bytes): (u32, &[u8]),
+        released: &mut Vec<Target>,
+    ) -> bool {
+        let Some(link) = self.links.get_mut(key) else { return true };
+        link.outbox.progress_at = self.now;
+        let inbox = &mut link.inbox;
+        if left == WITHDRAWN {
+            (inbox.pieces, inbox.admission) = (Vec::new(), None);
+            return true;
+        }
+        let request = frame::request_id(bytes).filter(|_| !inbox.is_receiving());
+        // The first piece of a request is only its head.
+        inbox.pieces.reserve_exact(bytes.len() + if request.is_some() { 0 } else { left as usize });
+        inbox.pieces.extend_from_slice(bytes);
+        if left > 0 {
+            request.into_iter().for_each(|id| self.ask_for_room(key, id, left));
+            return true;
+        }
+        let (mut whole, admission) = (std::mem::take(&mut inbox.pieces), inbox.admission.take());
+        match frame::decode(&whole) {
+            Ok(Some((Frame::Response { id, status: Status::Done, .. }, len))) if len == whole.len() => {
+                if let Some(forward) =
+                    self.take_forward(Key { index: (id >> 32) as u32, generation: id as u32 })
+                {
+                    whole.drain(..RESPONSE_HEADER_BYTES);
+                    self.deliver(forward.target, Delivery::Bytes(whole));
+                }
+            }
+            Ok(Some((frame @ Frame::Request { .. }, len))) if len == whole.len() => {
+                self.handle_frame(key, peer, frame, &mut FrameRun::default(), released);
+                drop(whole);
+                if let (Some(link), Some(Admission { id, reservation, .. })) =
+                    (self.links.get_mut(key), admission)
+                    && link.gated.contains_key(&id)
+                {
+                    link.inbox.unconfirmed.push((id, reservation));
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// A request has begun, of which so many bytes are still to come.
+    fn ask_for_room(&mut self, key: Key, id: u64, bytes: u32) {
+        let waker = || self.waker(move || Mail::Admit(key));
+        let is_large = bytes as usize > LARGE_BYTES && !planted("admit-without-room");
+        let reservation =
+            is_large.then(|| self.shared.reserve_for_peer(u64::from(bytes) * REQUEST_COPIES, waker));
+        match (reservation.flatten(), self.links.get_mut(key)) {
+            (Some(reservation), Some(link)) => {
+                link.inbox.admission = Some(Admission { id, reservation, granted_at: None });
+                self.admit_request(key);
+            }
+            _ => self.respond(key, id, Status::Proceed, &[]),
+        }
+    }
+
+    /// Tells the sender of a long request to proceed, if there is room for it now.
+    pub(crate) fn admit_request(&mut self, key: Key) {
+        let admission = self.links.get_mut(key).and_then(|link| link.inbox.admission.as_mut());
+        if let Some(admission) = admission.filter(|it| it.granted_at.is_none() && it.reservation.is_granted())
+        {
+            admission.granted_at = Some(self.now);
+            let id = admission.id;
+            self.respond(key, id, Status::Proceed, &[]);
+        }
+    }
+
+    /// A node that has stopped in the middle of a request does not keep others waiting.
+    pub(crate) fn release_stalled_request(&mut self, key: Key) {
+        let Some(link) = self.links.get_mut(key) else { return };
+        let is_stalled = |at: Mono| self.now.since(at.max(link.outbox.progress_at)) > STALL_MAX;
+        link.inbox.admission.take_if(|it| it.granted_at.is_some_and(is_stalled));
+    }
+}

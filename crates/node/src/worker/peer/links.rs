@@ -1,0 +1,488 @@
+//! Links: connections to other nodes.
+//!
+//! A worker opens one link to every other member and takes the links that others open to it. On a link it opened it
+//! sends requests and, as primary, replication messages; on a link it was given it answers them.
+
+use super::inbox::Inbox;
+use super::outbox::Outbox;
+use super::requests::{GatedReplies, HeldRoutes};
+use super::waiting_clients::WaitingClients;
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::slab::Key;
+use crate::base::stats::Counter;
+use crate::partition::locks::{Cells, Wandering};
+use crate::shared::mail::Mail;
+use crate::wire::changes;
+use crate::wire::frame::{self, Frame, Status};
+use crate::worker::client::connection::{BUFFER_KEEP_BYTES, CHOKE_BYTES};
+use crate::worker::client::connections::TURN_TIME;
+use crate::worker::fast_path::peer_batch::FrameRun;
+use crate::worker::{Flush, Worker};
+use replication::Message;
+use smallvec::SmallVec;
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use stdx::{NodeId, PartitionId};
+
+/// What one worker tells another about waiting replies.
+type Letter = Vec<(Target, Delivery)>;
+
+/// Who is at the other end of a link, as proved in its handshake.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LinkPeer {
+    /// The node.
+    pub node: NodeId,
+    /// Its incarnation.
+    pub incarnation: u64,
+    /// Whether this side opened the link.
+    pub outbound: bool,
+}
+
+/// A link that should be opened.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WantedLink {
+    /// To which node.
+    pub node: NodeId,
+    /// In which incarnation.
+    pub incarnation: u64,
+    /// At which HTTP address.
+    pub http: SocketAddr,
+}
+
+/// One link.
+pub(crate) struct Link {
+    pub(crate) peer: LinkPeer,
+    pub(crate) input: Vec<u8>,
+    pub(crate) output: Vec<u8>,
+    /// What waits for room in the output.
+    pub(crate) outbox: Outbox,
+    /// What has arrived of frames that come in pieces.
+    pub(crate) inbox: Inbox,
+    /// Replies that wait for commits, by request id.
+    pub(crate) gated: GatedReplies,
+    /// Routes of held requests, by request id.
+    pub(crate) held_routes: HashMap<u64, HeldRoutes>,
+    /// The clients whose requests are held, or part of a transaction.
+    pub(crate) waiting: WaitingClients,
+    /// Room for one reply, used again for each.
+    pub(crate) scratch: Vec<u8>,
+    /// Refusals received on it, sent along with every request; see [`frame`].
+    pub(crate) era: u64,
+    /// Refusals sent on it.
+    pub(crate) refusals: u64,
+    /// Partitions of requests that were refused although a later one on them could be executed, with the number of the refusal.
+    pub(crate) refused: HashMap<PartitionId, u64>,
+    /// The same of the clients whose requests were refused.
+    pub(crate) refused_clients: HashMap<u32, u64>,
+    /// The memory that this node may use, as the other has said last.
+    pub(crate) allowed_bytes: u64,
+    pub(crate) closing: bool,
+    pub(crate) flush_queued: bool,
+}
+
+impl Worker {
+    /// Takes an authenticated link; `None` if the map no longer knows that peer, or if there is one to the same process: a second
+    /// may have been asked for while the first was on its way here, and closing that would lose what was sent on it.
+    pub fn link_opened(&mut self, peer: LinkPeer) -> Option<Key> {
+        self.begin_turn();
+        let known = self.routing.map.member(peer.node);
+        if peer.outbound && known.is_none_or(|member| member.incarnation != peer.incarnation) {
+            return None;
+        }
+        let present = self.peers.get(&peer.node).and_then(|key| self.links.get(*key));
+        if peer.outbound && present.is_some_and(|link| link.peer == peer && !link.closing) {
+            return None;
+        }
+        let key = self.links.insert(Link {
+            peer,
+            input: Vec::new(),
+            output: Vec::new(),
+            outbox: Outbox::default(),
+            inbox: Inbox::default(),
+            gated: GatedReplies::default(),
+            held_routes: HashMap::new(),
+            scratch: Vec::new(),
+            era: 0,
+            refusals: 0,
+            refused: HashMap::new(),
+            refused_clients: HashMap::new(),
+            waiting: WaitingClients::default(),
+            allowed_bytes: u64::MAX,
+            closing: false,
+            flush_queued: false,
+        });
+        if peer.outbound {
+            // Closed while it still is the peer's link, so that what it lost is known to be lost.
+            if let Some(old) = self.peers.get(&peer.node).copied() {
+                self.link_closed(old);
+            }
+            self.peers.insert(peer.node, key);
+            self.end_detour(peer.node);
+            self.begin_to_hear(key);
+            self.tell_wanted_events_to(key);
+            self.tell_scripts_to(key);
+            self.tell_missed();
+            self.attach_peers();
+            self.retry_held();
+            self.end_turn();
+        }
+        Some(key)
+    }
+
+    /// Links this worker wants and does not have.
+    pub fn wanted_links(&self) -> Vec<WantedLink> {
+        let partners = self.routing.map.partners_of(self.routing.me);
+        partners
+            .filter(|member| !self.peers.contains_key(&member.node))
+            .map(|m| WantedLink { node: m.node, incarnation: m.incarnation, http: m.http })
+            .collect()
+    }
+
+    /// Where the bytes received on a link are appended; `process_link` then looks at them.
+    pub fn link_input(&mut self, key: Key) -> Option<&mut Vec<u8>> {
+        Some(&mut self.links.get_mut(key)?.input)
+    }
+
+    /// The bytes to send on a link; the driver removes what it has sent.
+    pub fn link_output(&mut self, key: Key) -> Option<&mut Vec<u8>> {
+        Some(&mut self.links.get_mut(key)?.output)
+    }
+
+    /// Whether a link is to be closed.
+    pub fn is_link_closing(&self, key: Key) -> bool {
+        self.links.get(key).is_none_or(|link| link.closing)
+    }
+
+    /// Counts what the driver has moved on links.
+    pub fn count_link_io(&mut self, received: u64, sent: u64) {
+        self.stat(Counter::LinkInputBytes, received);
+        self.stat(Counter::LinkOutputBytes, sent);
+    }
+
+    /// To be called after each write to a link: gives back large buffers if it is quiet, and goes on with what has waited for room.
+    pub fn trim_link(&mut self, key: Key) {
+        self.link_has_sent(key);
+        if let Some(link) = self.links.get_mut(key) {
+            for buffer in [&mut link.input, &mut link.output] {
+                if buffer.is_empty() && buffer.capacity() > 4 * BUFFER_KEEP_BYTES {
+                    *buffer = Vec::new();
+                }
+            }
+        }
+    }
+
+    /// Handles the frames that have arrived on a link.
+    pub fn process_link(&mut self, key: Key) {
+        let Some(link) = self.links.get_mut(key) else { return };
+        let peer = link.peer;
+        let input = std::mem::take(&mut link.input);
+        let mut released = std::mem::take(&mut self.released);
+        let (mut run, mut at, began) = (FrameRun::default(), 0, self.shared.clock.mono());
+        self.now = began;
+        while let Some(bytes) = input.get(at..) {
+            if let Some((request, len)) = frame::decode_brief(bytes) {
+                if !run.takes_request(&request) {
+                    self.handle_run(key, peer, &mut run, &mut released);
+                    if self.shared.clock.mono().since(began) > TURN_TIME {
+                        self.go_on_next_turn(Flush::Link(key));
+                        break;
+                    }
+                    run.takes_request(&request);
+                }
+                at += len;
+                continue;
+            }
+            match frame::decode(bytes) {
+                Ok(Some((frame, len))) => {
+                    self.handle_frame(key, peer, frame, &mut run, &mut released);
+                    at += len;
+                    if at < input.len() && self.shared.clock.mono().since(began) > TURN_TIME {
+                        self.go_on_next_turn(Flush::Link(key));
+                        break;
+                    }
+                }
+                Ok(None) => break,
+                Err(frame::Malformed) => {
+                    self.refuse(key, peer);
+                    break;
+                }
+            }
+        }
+        self.handle_run(key, peer, &mut run, &mut released);
+        self.release_all(&mut released);
+        self.released = released;
+        if let Some(link) = self.links.get_mut(key) {
+            link.input = input;
+            link.input.drain(..at);
+        }
+        self.refill_link(key);
+        self.queue_link_flush(key);
+    }
+
+    /// Whether the driver should stop reading from this link for now: more has arrived than can be run.
+    pub fn is_link_choked(&self, key: Key) -> bool {
+        let place = Flush::Link(key);
+        (self.unfinished.contains(&place) || self.overdue.contains(&place))
+            && self.links.get(key).is_some_and(|link| link.input.len() > CHOKE_BYTES)
+    }
+
+    fn refuse(&mut self, key: Key, peer: LinkPeer) {
+        tracing::error!(peer = %peer.node, "malformed frame, closing the link");
+        if let Some(link) = self.links.get_mut(key) {
+            link.closing = true;
+        }
+    }
+
+    /// Whether this worker is linked to other nodes.
+    pub fn has_links(&self) -> bool {
+        !self.links.is_empty()
+    }
+
+    /// Tells everybody whose commit has happened: those of other workers by one letter each.
+    fn release_all(&mut self, released: &mut Vec<Target>) {
+        let mut elsewhere: SmallVec<[(u16, Letter); 4]> = SmallVec::new();
+        for target in released.drain(..) {
+            if usize::from(target.worker) == self.index {
+                self.deliver(target, Delivery::Released);
+                continue;
+            }
+            let delivery = (target, Delivery::Released);
+            match elsewhere.iter_mut().find(|(worker, _)| *worker == target.worker) {
+                Some((_, deliveries)) => deliveries.push(delivery),
+                None => elsewhere.push((target.worker, vec![delivery])),
+            }
+        }
+        for (worker, deliveries) in elsewhere {
+            self.shared.post(usize::from(worker), Mail::Deliver(deliveries));
+        }
+    }
+
+    /// A link is gone: what was sent on it and not answered is lost or comes back.
+    pub fn link_closed(&mut self, key: Key) {
+        self.now = self.shared.clock.mono();
+        let Some(link) = self.links.remove(key) else { return };
+        self.shared.listen(self.listener(Some(key)), false);
+        self.lose_coordinators(key);
+        if link.peer.outbound && self.peers.get(&link.peer.node) == Some(&key) {
+            self.peers.remove(&link.peer.node);
+            self.miss_link(link.peer.node);
+            self.distrust_node(link.peer.node);
+            let (me, workers) = (self.index, self.shared.config.workers);
+            for cell in self.cells.iter().skip(me).step_by(workers) {
+                if let Some(primary) = cell.state.lock().primary() {
+                    primary.detach(link.peer.node, self.now);
+                }
+            }
+        }
+        if self.shared.has_blocked.load(Ordering::Relaxed) {
+            let worker = u16::try_from(self.index).expect("workers are few");
+            self.cells.iter().for_each(|cell| cell.state.lock().blocked.forget_link(worker, key));
+        }
+        self.lose_all(key, link.peer.node);
+        self.settle();
+    }
+
+    pub(crate) fn drop_links_to(&mut self, node: NodeId) {
+        for key in self.links.keys() {
+            if self.links.get(key).is_some_and(|link| link.peer.node == node) {
+                if let Some(link) = self.links.get_mut(key) {
+                    link.closing = true;
+                }
+                self.queue_link_flush(key);
+            }
+        }
+    }
+
+    /// The link to a node, if it is up.
+    pub(crate) fn link_to(&self, node: NodeId) -> Option<Key> {
+        let key = *self.peers.get(&node)?;
+        self.links.get(key).filter(|link| !link.closing).map(|_| key)
+    }
+
+    pub(crate) fn queue_link_flush(&mut self, key: Key) {
+        if let Some(link) = self.links.get_mut(key)
+            && !std::mem::replace(&mut link.flush_queued, true)
+        {
+            self.flush.push(Flush::Link(key));
+        }
+    }
+
+    /// Sends what the replicas of dirty partitions can take.
+    pub(crate) fn replicate(&mut self, attach: bool) {
+        if self.pump.is_empty() {
+            return;
+        }
+        let mut dirty = std::mem::take(&mut self.pump);
+        let cells = Arc::clone(&self.cells);
+        let mut lock = Wandering::default();
+        for partition in dirty.drain(..) {
+            let owner = self.shared.owner_of(partition);
+            if owner == self.index {
+                self.pump_partition((&cells, &mut lock), partition, attach);
+            } else if self.has_more_to_tell((&cells, &mut lock), partition) {
+                lock = Wandering::default();
+                self.shared.post(owner, Mail::Pump(partition));
+            }
+        }
+        self.pump = dirty;
+    }
+
+    pub(crate) fn attach_peers(&mut self) {
+        let (me, workers) = (self.index, self.shared.config.workers);
+        let cells = Arc::clone(&self.cells);
+        for cell in cells.iter().skip(me).step_by(workers) {
+            let wants = |peer: &replication::Peer, last, committed| match peer.stage {
+                // Its link was full, or it keeps what it need not.
+                replication::Stage::Streaming => peer.sent < last || peer.awaits_commit(committed),
+                stage => stage != replication::Stage::Diverged,
+            };
+            let is_lagging = cell.state.try_lock().is_some_and(|mut state| {
+                state.primary().is_some_and(|primary| {
+                    let last = primary.last().counter;
+                    primary.peers().iter().any(|peer| wants(peer, last, primary.committed()))
+                })
+            });
+            if is_lagging {
+                self.pump_partition((&cells, &mut Wandering::default()), cell.id, true);
+            }
+        }
+    }
+
+    /// Sends what the peers of one partition can take. `lock` may be that of another.
+    pub(crate) fn pump_partition<'c>(
+        &mut self,
+        (cells, lock): (&'c Cells, &mut Wandering<'c>),
+        partition: PartitionId,
+        attach: bool,
+    ) {
+        let Some(state) = lock.go(cells, partition) else { return };
+        state.pump_queued = false;
+        // A worker reads the clock after every command, but does not know when others have.
+        state
+            .change_times
+            .stamp(|| if self.shared.config.workers == 1 { self.now } else { self.shared.clock.mono() });
+        if let Some(unheard) = &mut state.unheard {
+            unheard.take(&mut self.changes);
+        }
+        let (links, peers, flush) = (&mut self.links, &self.peers, &mut self.flush);
+        let (piece_bytes, mut has_sent_parts) = (self.limits.piece_bytes, false);
+        if let Some(primary) = state.primary().filter(|_| self.shared.has_flow_control()) {
+            primary.send_in_parts(piece_bytes);
+        }
+        let mut unreachable: SmallVec<[NodeId; 4]> = SmallVec::new();
+        state.pump(attach, &mut |node, message| {
+            let link = peers.get(&node).and_then(|key| Some((*key, links.get_mut(*key)?)));
+            match link {
+                Some((key, link)) => {
+                    if !link.takes(partition, &message, piece_bytes) {
+                        return false;
+                    }
+                    has_sent_parts |= matches!(message, Message::RecordPart { .. });
+                    frame::encode_replication(&mut link.output, partition, &message);
+                    if !std::mem::replace(&mut link.flush_queued, true) {
+                        flush.push(Flush::Link(key));
+                    }
+                }
+                None => unreachable.push(node),
+            }
+            true
+        });
+        let mut syncs = replication::Syncs::default();
+        if let Some(primary) = state.primary() {
+            unreachable.iter().for_each(|node| primary.detach(*node, self.now));
+            syncs = primary.take_syncs();
+        }
+        if has_sent_parts {
+            self.shared.part_sent_at.store(self.now.0, Ordering::Relaxed);
+        }
+        self.count_syncs(syncs);
+    }
+
+    fn count_syncs(&mut self, syncs: replication::Syncs) {
+        if syncs == replication::Syncs::default() {
+            return;
+        }
+        let replication::Syncs { by_backlog, by_difference, whole, bytes_sent, bytes_spared } = syncs;
+        for (counter, by) in [
+            (Counter::BacklogSyncs, by_backlog),
+            (Counter::DifferenceSyncs, by_difference),
+            (Counter::FullSyncs, whole),
+            (Counter::SyncBytes, bytes_sent),
+            (Counter::SyncBytesSpared, bytes_spared),
+        ] {
+            self.stat(counter, by);
+        }
+    }
+
+    pub(crate) fn handle_frame<'a>(
+        &mut self,
+        key: Key,
+        peer: LinkPeer,
+        frame: Frame<'a>,
+        run: &mut FrameRun<'a>,
+        released: &mut Vec<Target>,
+    ) {
+        match frame {
+            Frame::Request { id, era, routes, request } => {
+                self.handle_run(key, peer, run, released);
+                self.serve_request(key, id, HeldRoutes::new(era, routes), request);
+            }
+            Frame::Response { id, status, reply } => {
+                if !run.is_empty() {
+                    self.handle_run(key, peer, run, released);
+                }
+                if status.is_refusal()
+                    && let Some(link) = self.links.get_mut(key)
+                {
+                    link.era += 1;
+                }
+                self.response(id, status, reply);
+            }
+            Frame::Replication { partition, message } => {
+                if let Err(message) = run.take_message(partition, message) {
+                    self.handle_run(key, peer, run, released);
+                    let taken = run.take_message(partition, message);
+                    debug_assert!(taken.is_ok(), "an empty run takes anything");
+                }
+            }
+            Frame::Piece { left, bytes } => {
+                self.handle_run(key, peer, run, released);
+                if !self.take_piece(key, peer, (left, bytes), released) {
+                    self.refuse(key, peer);
+                }
+            }
+            Frame::Allowance(message) => {
+                self.handle_run(key, peer, run, released);
+                self.take_allowance(key, message);
+            }
+            Frame::Changes(changes::Message::Listen(on)) => self.shared.listen(self.listener(Some(key)), on),
+            Frame::Changes(changes::Message::Happened(body)) => {
+                if !self.hear_frame(body) {
+                    self.refuse(key, peer);
+                }
+            }
+        }
+    }
+
+    /// The response to a forwarded command: nearly always the reply of a command of a client of this worker.
+    fn response(&mut self, id: u64, status: Status, reply: &[u8]) {
+        let forward = Key { index: (id >> 32) as u32, generation: id as u32 };
+        match self.forwards.get(forward).map(|forward| forward.target.owner) {
+            Some(Owner::Connection(connection)) if status == Status::Done => {
+                if let Some(forward) = self.take_forward(forward) {
+                    self.show_reply(connection, forward.target.slot, reply);
+                }
+            }
+            _ => self.forwarded(id, status, reply),
+        }
+    }
+
+    pub(crate) fn answer_primary(&mut self, key: Key, partition: PartitionId, answer: &Message<'_>) {
+        if let Some(link) = self.links.get_mut(key) {
+            frame::encode_replication(&mut link.output, partition, answer);
+            self.queue_link_flush(key);
+        }
+    }
+}

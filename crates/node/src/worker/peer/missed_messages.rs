@@ -1,0 +1,140 @@
+//! Messages that may not have reached another node. Its subscribers are disconnected, as by a Redis that restarts, so that they know.
+//!
+//! The publisher's node remembers the channels, and tells the other as soon as there is a way to it.
+
+use crate::base::reply_to::{Owner, Target};
+use crate::shared::mail::Mail;
+use crate::wire::frame::{Request, Scope, Words};
+use crate::worker::Worker;
+use crate::worker::multi_node::scatter_gather::Kind;
+use crate::worker::route::dispatch::Routes;
+use commands::Args;
+use commands::session::ChannelKind;
+use protocol::Version;
+use std::collections::BTreeSet;
+use stdx::{NodeId, planted};
+
+/// Most bytes of channel names that are remembered for one node. Beyond that, all channels count as missed.
+const NAMES_BYTES_MAX: usize = 64 * 1024;
+
+/// What one process may have missed.
+#[derive(Default)]
+pub(crate) struct Missed {
+    incarnation: u64,
+    channels: BTreeSet<Vec<u8>>,
+    names_bytes: usize,
+}
+
+impl Missed {
+    fn is_all(&self) -> bool {
+        self.names_bytes > NAMES_BYTES_MAX
+    }
+
+    fn add(&mut self, channel: &[u8]) {
+        if !self.is_all() && !self.channels.contains(channel) {
+            self.names_bytes += channel.len() + size_of::<Vec<u8>>();
+            self.channels.insert(channel.to_vec());
+        }
+    }
+}
+
+impl Worker {
+    /// A request may not reach `node`: remembers its channels, if it has messages.
+    pub(crate) fn note_missed(&mut self, node: NodeId, request: &Request) {
+        self.note_missed_words(node, request.scope, &request.words.iter().collect::<Vec<_>>());
+    }
+
+    /// The same by its words.
+    pub(crate) fn note_missed_words(&mut self, node: NodeId, scope: Scope, words: &[&[u8]]) {
+        let is_publish =
+            |name: &[u8]| name.eq_ignore_ascii_case(b"publish") || name.eq_ignore_ascii_case(b"spublish");
+        let (channels, step) = match (scope, words) {
+            (Scope::Node, [name, rest @ ..]) if is_publish(name) => (rest, 2),
+            (Scope::Event | Scope::ShardMessage, _) => (words, 2),
+            (Scope::Missed, [_, rest @ ..]) => (rest, 1),
+            _ => return,
+        };
+        let Some(member) = self.routing.map.member(node).filter(|_| self.shared.has_flow_control()) else {
+            return;
+        };
+        let missed = self.missed.entry(node).or_default();
+        if missed.incarnation != member.incarnation {
+            *missed = Missed { incarnation: member.incarnation, ..Missed::default() };
+        }
+        channels.iter().step_by(step).for_each(|channel| missed.add(channel));
+        if channels.is_empty() {
+            missed.names_bytes = usize::MAX;
+        }
+    }
+
+    /// The same for the members that are down, and get nothing.
+    pub(crate) fn note_missed_by_absent(&mut self, scope: Scope, words: &[&[u8]]) {
+        let members = self.routing.map.members.values();
+        let absent: Vec<NodeId> = members
+            .filter(|it| !it.is_alive() && !it.is_witness() && it.node != self.routing.me)
+            .map(|it| it.node)
+            .collect();
+        absent.into_iter().for_each(|node| self.note_missed_words(node, scope, words));
+    }
+
+    /// The node that this part of a command over all nodes is for.
+    pub(crate) fn node_of_part(&self, target: Target) -> Option<NodeId> {
+        let Owner::Gathering(key) = target.owner else { return None };
+        let Kind::Nodes { others, .. } = &self.gatherings.get(key)?.kind else { return None };
+        others.get(usize::try_from(target.slot).ok()?.checked_sub(1)?).copied()
+    }
+
+    /// Such a part is given up.
+    pub(crate) fn note_missed_part(&mut self, target: Target, request: &Request) {
+        if let Some(node) = self.node_of_part(target) {
+            self.note_missed(node, request);
+        }
+    }
+
+    /// Tells those that can be reached again. A process that has ended has no subscribers left.
+    pub(crate) fn tell_missed(&mut self) {
+        for (node, missed) in std::mem::take(&mut self.missed) {
+            let member =
+                self.routing.map.member(node).filter(|member| member.incarnation == missed.incarnation);
+            let Some(is_alive) = member.map(cluster::Member::is_alive) else { continue };
+            let Some(way) = is_alive.then(|| self.way_to(node, self.nobody())).flatten() else {
+                self.missed.insert(node, missed);
+                continue;
+            };
+            let mut words = Words::copy_of(&[&missed.incarnation.to_le_bytes()]);
+            missed.channels.iter().filter(|_| !missed.is_all()).for_each(|channel| words.push(channel));
+            let (version, partitions) = (Version::Resp2, Vec::new());
+            let request = Request { scope: Scope::Missed, db: 0, version, touch: false, partitions, words };
+            self.forward(way, Routes::new(), request, self.nobody(), self.deadline());
+        }
+    }
+
+    /// Another node says that this one may have missed messages.
+    pub(crate) fn take_missed(&mut self, args: Args<'_>) {
+        let own = self.routing.map.member(self.routing.me).map(|member| member.incarnation.to_le_bytes());
+        if own.is_none_or(|own| own != args.name()) || planted("keep-who-has-missed-messages") {
+            return;
+        }
+        let registry = &self.shared.registry;
+        let mut subscribers = if args.len() == 1 { registry.subscribers() } else { Vec::new() };
+        for (kind, channel) in args
+            .tail(1)
+            .iter()
+            .flat_map(|channel| [(ChannelKind::Channel, channel), (ChannelKind::Shard, channel)])
+        {
+            subscribers
+                .extend(registry.receivers(kind, channel, &[]).into_iter().map(|outgoing| outgoing.to));
+        }
+        subscribers.sort_unstable_by_key(|it| (it.worker, it.connection.index, it.connection.generation));
+        subscribers.dedup();
+        if !subscribers.is_empty() {
+            tracing::warn!(
+                clients = subscribers.len(),
+                "subscribers may have missed messages of another node: disconnected"
+            );
+        }
+        subscribers
+            .into_iter()
+            .for_each(|it| self.shared.post(usize::from(it.worker), Mail::Kill(it.connection)));
+    }
+}

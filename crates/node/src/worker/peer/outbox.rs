@@ -1,0 +1,302 @@
+//! Flow control on a link: what its output has no room for stays where it is, and is copied there piece by piece.
+//!
+//! - A long request stays with its [`Forward`], and a long reply is moved here. Other frames pass between their pieces, except later
+//!   requests of the same client. One long frame is under way at a time, and the next begins right behind it: so the receiver knows
+//!   whether older requests are still to come. A long request goes on when the receiver has room for it (see `inbox`).
+//! - Records stay in the logs of their partitions.
+//! - A client whose replies fill the link is throttled: its further requests are refused, and its node sends them again when the
+//!   client has read what it got.
+
+use super::links::Link;
+use crate::base::slab::{Key, Keyed};
+use crate::shared::memory::LARGE_BYTES;
+use crate::wire::frame::{self, FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Status, WITHDRAWN};
+use crate::worker::{Flush, Forward, Worker};
+use std::collections::{HashMap, HashSet, VecDeque};
+use stdx::{Mono, PartitionId, planted};
+
+/// With so many pieces unsent, the next one waits.
+const PIECES_UNSENT_MAX: usize = 2;
+/// A frame travels in pieces if it is longer than so many.
+pub(crate) const PIECES_MIN: usize = 4;
+/// With more bytes unsent a link is congested: records wait, and clients may be throttled.
+const CONGESTED_BYTES: usize = 2 * 1024 * 1024;
+/// Bytes of replies that one client may add to a congested link, and to any while memory is short.
+const CLIENT_BYTES_MAX: usize = 2 * 1024 * 1024;
+const PRESSED_CLIENT_BYTES_MAX: usize = 64 * 1024;
+/// Long replies that wait on one link take this share of the budget for memory in transit, and one more.
+const LINK_SHARE: u64 = 8;
+
+/// What waits for room on a link.
+#[derive(Default)]
+pub(crate) struct Outbox {
+    frames: VecDeque<Queued>,
+    /// Partitions with records to send.
+    pub(crate) starved: VecDeque<PartitionId>,
+    /// Bytes that the driver has taken from the output and not sent yet.
+    leaving: usize,
+    /// Bytes of replies by client, since the link was last drained.
+    replied: HashMap<u32, usize>,
+    /// Clients whose node has been asked to find room for a large reply: the next one is sent.
+    announced: HashSet<u32>,
+    /// When a piece was sent or received last.
+    pub(crate) progress_at: Mono,
+}
+
+struct Queued {
+    head: Vec<u8>,
+    body: Body,
+    /// Of the body; `None` until the head has gone.
+    sent: Option<usize>,
+    /// The body stays until the receiver says that it has room.
+    awaits_room: bool,
+}
+
+enum Body {
+    Reply(Vec<u8>),
+    /// The words of a forward, and the tag of its client.
+    Request(Key, u64),
+}
+
+impl Outbox {
+    /// Whether no long frame is under way.
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.frames.is_empty()
+    }
+
+    /// Whether pieces or records wait for room in the output.
+    #[inline]
+    pub(crate) fn waits(&self) -> bool {
+        self.frames.front().is_some_and(|first| !first.awaits_room) || !self.starved.is_empty()
+    }
+
+    /// A request of this client has run; whether its node had found room for the reply.
+    #[inline]
+    pub(crate) fn end_announcement(&mut self, client: u32) -> bool {
+        !self.announced.is_empty() && self.announced.remove(&client)
+    }
+
+    fn reply_bytes(&self) -> usize {
+        let own = |queued: &Queued| if let Body::Reply(reply) = &queued.body { reply.capacity() } else { 0 };
+        self.frames.iter().map(own).sum()
+    }
+
+    fn has_request_of(&self, tag: u64) -> bool {
+        let is_theirs = |queued: &Queued| matches!(queued.body, Body::Request(_, other) if other == tag);
+        self.frames.iter().any(is_theirs) && !planted("overtake-a-long-request")
+    }
+}
+
+impl Link {
+    fn unsent_bytes(&self) -> usize {
+        self.output.len() + self.outbox.leaving
+    }
+
+    #[inline]
+    pub(crate) fn is_congested(&self) -> bool {
+        !self.outbox.is_empty() || self.unsent_bytes() > CONGESTED_BYTES
+    }
+
+    /// Whether there is room for a message of replication; if not, its partition is pumped again when there is.
+    #[inline]
+    pub(crate) fn takes(
+        &mut self,
+        partition: PartitionId,
+        message: &replication::Message<'_>,
+        piece_bytes: usize,
+    ) -> bool {
+        let unsent_max = match message {
+            replication::Message::Records { .. } => CONGESTED_BYTES,
+            replication::Message::RecordPart { .. } => PIECES_UNSENT_MAX * piece_bytes,
+            _ => return true,
+        };
+        let has_room = self.unsent_bytes() < unsent_max;
+        if !has_room && !self.outbox.starved.contains(&partition) {
+            self.outbox.starved.push_back(partition);
+        }
+        has_room
+    }
+
+    /// Memory that it holds for what is on its way.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        let replies = self.gated.values().map(|(reply, _)| reply.len()).chain([self.outbox.reply_bytes()]);
+        let buffers = [&self.input, &self.output].map(crate::worker::client::connection::transit_bytes);
+        replies.chain(buffers).sum::<usize>() + self.outbox.leaving + self.inbox.buffered_bytes()
+    }
+
+    /// Copies as many pieces to the output as that has room for.
+    fn feed(&mut self, forwards: &Keyed<Forward>, piece_bytes: usize, now: Mono) {
+        let Link { output, outbox, .. } = self;
+        while let Some(Queued { head, body, sent, awaits_room }) = outbox.frames.front_mut() {
+            let body = match body {
+                Body::Reply(reply) => Some(&reply[..]),
+                Body::Request(key, _) => forwards.get(*key).map(|forward| &forward.request.words.bytes[..]),
+            };
+            let Some(body) = body else {
+                frame::encode_piece(output, WITHDRAWN, &[]);
+                outbox.frames.pop_front();
+                continue;
+            };
+            let (piece, end) = match *sent {
+                None => (&head[..], 0),
+                Some(_) if *awaits_room => return,
+                Some(_) if output.len() + outbox.leaving >= PIECES_UNSENT_MAX * piece_bytes => return,
+                Some(sent) => {
+                    outbox.progress_at = now;
+                    let end = body.len().min(sent + piece_bytes);
+                    (&body[sent..end], end)
+                }
+            };
+            frame::encode_piece(output, u32::try_from(body.len() - end).expect("it fits a frame"), piece);
+            *sent = Some(end);
+            if end == body.len() {
+                outbox.frames.pop_front();
+            }
+        }
+    }
+}
+
+impl Worker {
+    /// Longest request or reply that goes on a link in one frame.
+    #[inline]
+    pub(crate) fn whole_bytes_max(&self) -> usize {
+        if self.shared.has_flow_control() { PIECES_MIN * self.limits.piece_bytes } else { usize::MAX }
+    }
+
+    /// Puts the request of a forward on its link.
+    pub(crate) fn send_request(&mut self, key: Key, tag: u64) {
+        let whole_bytes_max = self.whole_bytes_max();
+        let Some(Forward { request, routes, link, detour, .. }) = self.forwards.get(key) else { return };
+        let Some(link) = self.links.get_mut(*link) else { return };
+        let (id, era) = (u64::from(key.index) << 32 | u64::from(key.generation), link.era | tag);
+        // Messages for subscribers keep their order with everything else.
+        let is_long = request.words.len_bytes() > whole_bytes_max && !request.scope.is_message();
+        let wrapped = detour.map(|node| super::relay::wrapped(node, routes, request));
+        if !is_long && !link.outbox.has_request_of(tag) {
+            return frame::encode_request(
+                &mut link.output,
+                id,
+                era,
+                routes,
+                wrapped.as_ref().unwrap_or(request),
+            );
+        }
+        let mut head = Vec::new();
+        match &wrapped {
+            // It ends with the words of the request in it.
+            Some(wrapped) => {
+                frame::encode_request(&mut head, id, era, routes, wrapped);
+                head.truncate(head.len() - request.words.len_bytes());
+                head.shrink_to_fit();
+            }
+            None => frame::encode_request_head(&mut head, id, era, routes, request),
+        }
+        link.outbox.frames.push_back(Queued {
+            head,
+            body: Body::Request(key, tag),
+            sent: None,
+            awaits_room: is_long,
+        });
+        link.feed(&self.forwards, self.limits.piece_bytes, self.now);
+    }
+
+    /// Answers a request with a reply that may be long.
+    pub(crate) fn send_reply(&mut self, key: Key, id: u64, reply: Vec<u8>) {
+        let is_long =
+            reply.len() > self.whole_bytes_max() && reply.len() <= FRAME_BYTES_MAX - RESPONSE_HEADER_BYTES;
+        let Some(link) = self.links.get_mut(key) else { return };
+        if is_long {
+            let head = frame::response_head(id, Status::Done, reply.len()).to_vec();
+            link.outbox.frames.push_back(Queued {
+                head,
+                body: Body::Reply(reply),
+                sent: None,
+                awaits_room: false,
+            });
+            link.feed(&self.forwards, self.limits.piece_bytes, self.now);
+        } else {
+            frame::encode_response(&mut link.output, id, Status::Done, &reply);
+        }
+        self.queue_link_flush(key);
+    }
+
+    /// Tells how many bytes the driver has taken from a link's output and still has to send, where that takes longer than a moment.
+    pub fn link_still_sends(&mut self, key: Key, bytes: usize) {
+        if let Some(link) = self.links.get_mut(key) {
+            link.outbox.leaving = bytes;
+        }
+    }
+
+    /// The driver has sent something of a link's output.
+    pub(crate) fn link_has_sent(&mut self, key: Key) {
+        let Some(link) = self.links.get_mut(key) else { return };
+        if link.outbox.is_empty() && link.unsent_bytes() == 0 && !link.outbox.replied.is_empty() {
+            link.outbox.replied.clear();
+        }
+        if link.outbox.waits() && link.unsent_bytes() < PIECES_UNSENT_MAX * self.limits.piece_bytes {
+            self.go_on_next_turn(Flush::Link(key));
+        }
+    }
+
+    /// Goes on with what has waited for room on a link.
+    #[inline]
+    pub(crate) fn refill_link(&mut self, key: Key) {
+        let Some(link) = self.links.get_mut(key) else { return };
+        if !link.outbox.starved.is_empty() {
+            self.pump.extend(link.outbox.starved.drain(..));
+        }
+        if !link.outbox.is_empty() {
+            link.feed(&self.forwards, self.limits.piece_bytes, self.now);
+        }
+    }
+
+    /// The node that has the head of a long request says whether it has room for the rest, or is still waiting for that.
+    pub(crate) fn hear_of_room(&mut self, key: Key, request: Key, has_room: bool) {
+        let Some(link) = self.links.get_mut(key) else { return };
+        if let Some(Queued { body: Body::Request(first, _), awaits_room, .. }) =
+            link.outbox.frames.front_mut()
+            && *first == request
+        {
+            *awaits_room &= !has_room;
+            link.outbox.progress_at = self.now;
+            link.feed(&self.forwards, self.limits.piece_bytes, self.now);
+            self.queue_link_flush(key);
+        }
+    }
+
+    /// Whether replies of a client, which its node numbers so, are held to a share of the link now.
+    fn limits_replies(&self, link: &Link, client: u32) -> bool {
+        client != 0 && self.shared.has_flow_control() && (self.is_pressed || link.is_congested())
+    }
+
+    /// Whether the next request of a client is refused because of the replies that it has on their way, or because its
+    /// reply is known to be large and the link has enough of those.
+    pub(crate) fn throttles(&mut self, key: Key, client: u32) -> bool {
+        let bytes_max = if self.is_pressed { PRESSED_CLIENT_BYTES_MAX } else { CLIENT_BYTES_MAX };
+        let Some(link) = self.links.get_mut(key) else { return false };
+        if link.outbox.announced.contains(&client)
+            && link.outbox.reply_bytes() as u64 > self.shared.transit_budget() / LINK_SHARE
+        {
+            return true;
+        }
+        let is_over = link.outbox.replied.get(&client).is_some_and(|bytes| *bytes > bytes_max);
+        is_over && link.outbox.replied.remove(&client).is_some()
+    }
+
+    /// Whether a reply may be sent. A large one that `may_wait` is first announced, so that the client's node finds room for it.
+    pub(crate) fn admits_reply(&mut self, key: Key, client: u32, bytes: usize, may_wait: bool) -> bool {
+        let is_limited = self.links.get(key).is_some_and(|link| self.limits_replies(link, client));
+        let Some(link) = self.links.get_mut(key) else { return true };
+        let is_announced = link.outbox.end_announcement(client);
+        if !is_limited {
+            return true;
+        }
+        if bytes > LARGE_BYTES && may_wait && !is_announced {
+            link.outbox.announced.insert(client);
+            return false;
+        }
+        *link.outbox.replied.entry(client).or_default() += bytes;
+        true
+    }
+}

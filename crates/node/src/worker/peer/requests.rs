@@ -1,0 +1,364 @@
+//! Requests that other nodes forward to this one: run at once, held, refused or waiting for their commits.
+
+use super::rows::find;
+use crate::base::errors::OUT_OF_MEMORY;
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::slab::{IdHasher, Key};
+use crate::execute::Refusal;
+use crate::wire::frame::{self, RequestRef, Route, Scope, Status};
+use crate::worker::client::connection::HeldReply;
+use crate::worker::route::dispatch::{Meta, Outcome};
+use crate::worker::{Held, Worker};
+use commands::{Args, Flags};
+use protocol::Reply;
+use smallvec::SmallVec;
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
+use std::hash::BuildHasherDefault;
+use std::time::Duration;
+use stdx::Mono;
+
+/// Room for a reply that a link keeps for the next one.
+pub(crate) const SCRATCH_KEEP_BYTES: usize = 16 * 1024;
+
+/// How often other nodes are told that their requests are still being worked on, as a share of their time-out.
+const WORKING_SHARE: u32 = 8;
+
+/// Replies that wait for so many commits, by request id.
+pub(crate) type GatedReplies = HashMap<u64, (HeldReply, u32), BuildHasherDefault<IdHasher>>;
+
+/// How a request came that is held.
+#[derive(Default)]
+pub(crate) struct HeldRoutes {
+    era: u64,
+    client: u32,
+    pub(crate) routes: SmallVec<[Route; 1]>,
+}
+
+impl HeldRoutes {
+    /// `era` as it stands in the frame.
+    pub(crate) fn new(era: u64, routes: SmallVec<[Route; 1]>) -> HeldRoutes {
+        let (era, client) = frame::split_era(era);
+        HeldRoutes { era, client, routes }
+    }
+}
+
+impl Worker {
+    /// A request of the peer: run it here, under exactly the reigns it was routed by.
+    pub(crate) fn serve_request(&mut self, key: Key, id: u64, routes: HeldRoutes, request: RequestRef<'_>) {
+        let target = self.target(Owner::Link(key), id);
+        match request.scope {
+            Scope::PassOn => return self.pass_on(key, id, routes, request),
+            Scope::Transact => {
+                return self.take_remote_message(request.encoded_words(), routes.routes, target);
+            }
+            Scope::Cancel if self.take_cancel(key, request) => {
+                return self.respond(key, id, Status::Done, &[]);
+            }
+            Scope::Retired => return self.respond(key, id, Status::Done, crate::base::errors::UPGRADING),
+            _ => {}
+        }
+        let is_behind = self.links.get(key).is_some_and(|link| link.waiting.has(routes.client));
+        if (request.scope == Scope::Copy || !is_behind) && self.try_for_link(key, &routes, request, target) {
+            return;
+        }
+        if is_behind {
+            // It has not been tried, so that is another's.
+            self.transactions.take_blocker();
+        }
+        let request = request.to_request(&routes.routes);
+        if let Some(link) = self.links.get_mut(key) {
+            link.waiting.hold(routes.client);
+            link.held_routes.insert(id, routes);
+        }
+        self.hold(request, target, self.deadline_for_link());
+    }
+
+    /// When a request of another node is given back: well before the sender gives it up, so that it learns that nothing was executed.
+    pub(crate) fn deadline_for_link(&self) -> Mono {
+        self.now + self.shared.config.forward_timeout / 2
+    }
+
+    /// The number of the client whose held request this is; 0 unless it has come over a link.
+    pub(crate) fn client_on_link(&self, target: Target) -> u32 {
+        let Owner::Link(link) = target.owner else { return 0 };
+        self.links
+            .get(link)
+            .and_then(|link| link.held_routes.get(&target.slot))
+            .map_or(0, |routes| routes.client)
+    }
+
+    /// Tells other nodes which of their requests wait here for transactions or for room, so that they do not take them for lost.
+    pub(crate) fn tell_working(&mut self) {
+        if self.now < self.working_at {
+            return;
+        }
+        self.working_at = self.now + self.shared.config.forward_timeout / WORKING_SHARE;
+        let part_sent_at = Mono(self.shared.part_sent_at.load(std::sync::atomic::Ordering::Relaxed));
+        let is_replicating = part_sent_at.0 > 0
+            && self.now.since(part_sent_at) < self.shared.config.forward_timeout / WORKING_SHARE;
+        let blocked = self.held.iter().filter(|held| held.blocker.is_some());
+        let blocked: HashSet<(Owner, u32)> =
+            blocked.map(|held| (held.target.owner, self.client_on_link(held.target))).collect();
+        for key in self.links.keys() {
+            let Some(link) = self.links.get(key) else { continue };
+            let waits = |client: u32| {
+                blocked.contains(&(Owner::Link(key), client)) || link.waiting.is_in_transaction(client)
+            };
+            let held = link.held_routes.iter().map(|(id, routes)| (*id, routes.client));
+            // Only a node that numbers its clients understands.
+            let mut ids: Vec<u64> = held
+                .chain(link.waiting.in_transactions())
+                .filter(|(_, client)| *client != 0 && waits(*client))
+                .map(|(id, _)| id)
+                .collect();
+            // What waits for replicas may wait behind a long record, which is getting on.
+            if is_replicating {
+                ids.extend(link.gated.keys());
+            }
+            ids.extend(link.inbox.waiting());
+            ids.sort_unstable();
+            ids.into_iter().for_each(|id| self.respond(key, id, Status::Working, &[]));
+        }
+    }
+
+    /// One attempt at a request of a peer; false if it cannot run now.
+    fn try_for_link(
+        &mut self,
+        key: Key,
+        routes: &HeldRoutes,
+        request: RequestRef<'_>,
+        target: Target,
+    ) -> bool {
+        let words: SmallVec<[&[u8]; 16]> = request.words().collect();
+        let args = Args::new(&words);
+        let meta = Meta {
+            scope: request.scope,
+            db: request.db,
+            version: request.version,
+            touch: request.touch,
+            partitions: &[],
+            spots: &[],
+            deadline: self.now,
+        };
+        let mut out =
+            self.links.get_mut(key).map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
+        let started = self.now;
+        let command = find(request.scope, args);
+        let is_plain = matches!(request.scope, Scope::Keys | Scope::Limited | Scope::Transaction);
+        let result = match command {
+            // Of a patient client nothing else is under way.
+            _ if !request.scope.is_patient() && self.overtakes(key, routes) => Err(Refusal::Stale),
+            _ if is_plain && self.throttles(key, routes.client) => {
+                return self.throttle((key, target.slot), routes, &[]);
+            }
+            // The node that was asked has looked at its own memory only.
+            Some(command) if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() => {
+                Reply::new(&mut out, request.version).error(OUT_OF_MEMORY);
+                Ok(Outcome::Ready)
+            }
+            Some(command) if request.scope.is_for_node() || !routes.routes.is_empty() => {
+                let result = self.run_here(command, args, &meta, &routes.routes, target, &mut out);
+                if result.is_ok() {
+                    // Running a command on partitions has read the clock at its end, for the lease.
+                    if self.now == started {
+                        self.now = self.shared.clock.mono();
+                    }
+                    let (nanos, failed) = (self.now.0 - started.0, has_failed(request.scope, &out));
+                    let stats = self.shared.stats.of(self.index);
+                    stats.ran_for_peer(command.index(), 1, nanos, u64::from(failed));
+                }
+                result
+            }
+            _ => {
+                out.extend_from_slice(b"-ERR a node sent a command that this version does not know\r\n");
+                Ok(Outcome::Ready)
+            }
+        };
+        let may_wait = is_plain
+            && matches!(result, Ok(Outcome::Ready | Outcome::Gated(_)))
+            && command.is_some_and(crate::worker::route::stale_reads::only_reads);
+        if result.is_ok() && !self.admits_reply(key, routes.client, out.len(), may_wait) {
+            return self.throttle((key, target.slot), routes, &(out.len() as u64).to_le_bytes());
+        }
+        let result = match result {
+            // An attempt has found nothing, and its client is not told so yet.
+            Ok(Outcome::Gated(_)) if out.is_empty() && request.scope != Scope::LastAttempt => {
+                Ok(Outcome::Ready)
+            }
+            other => other,
+        };
+        let is_taken = self.answer_link((key, target.slot), routes, result, &mut out);
+        self.give_scratch_back(key, out);
+        is_taken
+    }
+
+    /// Refuses a request, and those of its client behind it, until the client's node sends them again. Gives true: it is answered.
+    fn throttle(&mut self, (key, id): (Key, u64), routes: &HeldRoutes, body: &[u8]) -> bool {
+        self.refuse_client(key, routes.client);
+        self.respond(key, id, Status::Throttled, body);
+        true
+    }
+
+    /// Answers a request that was tried, now or when what it waits for has happened; false if it could not run now.
+    fn answer_link(
+        &mut self,
+        (key, id): (Key, u64),
+        routes: &HeldRoutes,
+        result: Result<Outcome, Refusal>,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        match result {
+            Ok(Outcome::Ready) if out.len() > self.whole_bytes_max() => {
+                self.send_reply(key, id, std::mem::take(out));
+            }
+            Ok(Outcome::Ready) => self.respond(key, id, Status::Done, out),
+
+            Ok(Outcome::Gated(gates)) => {
+                if let Some(link) = self.links.get_mut(key) {
+                    link.gated.insert(id, (HeldReply::from_slice(out), gates));
+                }
+            }
+            Ok(Outcome::Elsewhere) => {}
+            Ok(Outcome::Held) => {
+                if let Some(link) = self.links.get_mut(key) {
+                    link.waiting.begin_transaction(id, routes.client);
+                }
+            }
+            Err(Refusal::Stale) => {
+                if routes.routes.len() > 1 {
+                    self.remember_refusal(key, &routes.routes);
+                }
+                self.refuse_client(key, routes.client);
+                self.respond(key, id, Status::Stale, &[]);
+            }
+            Err(Refusal::Behind | Refusal::NotNow | Refusal::Locked(_) | Refusal::NeedsTransaction) => {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn give_scratch_back(&mut self, key: Key, mut out: Vec<u8>) {
+        if let Some(link) = self.links.get_mut(key) {
+            out.clear();
+            out.shrink_to(SCRATCH_KEEP_BYTES);
+            link.scratch = out;
+        }
+    }
+
+    /// Tries a held request of a peer again.
+    pub(crate) fn retry_for_link(&mut self, key: Key, mut held: Held) -> Option<Held> {
+        let (id, timeout) = (held.target.slot, self.shared.config.forward_timeout);
+        let routes = self.links.get_mut(key)?.held_routes.remove(&id)?;
+        // For a lock it waits as long as a client of this node would: its sender is told meanwhile.
+        let is_over = self.now >= held.deadline + held.blocker.map_or(Duration::ZERO, |_| timeout / 2);
+        match held.blocker {
+            Some(blocker) if is_over => {
+                self.respond(key, id, Status::Done, crate::partition::key_locks::locked_out(blocker))
+            }
+            _ if is_over || self.shared.is_cut_off() => {
+                self.refuse_client(key, routes.client);
+                self.refuse_for_link(key, id, &routes.routes, Status::Stale);
+            }
+            _ if self.try_for_link(key, &routes, held.request.as_ref(), held.target) => {}
+            _ => {
+                held.blocker = self.transactions.take_blocker();
+                self.links.get_mut(key)?.held_routes.insert(id, routes);
+                return Some(held);
+            }
+        }
+        self.links.get_mut(key)?.waiting.unhold(routes.client);
+        None
+    }
+
+    /// A request of a client is about to be refused: so are its later ones, until the sender knows.
+    fn refuse_client(&mut self, key: Key, client: u32) {
+        if let Some(link) = self.links.get_mut(key).filter(|_| client != 0) {
+            link.refused_clients.insert(client, link.refusals + 1);
+        }
+    }
+
+    /// Whether a request would overtake one that was refused and whose sender does not know it yet.
+    pub(crate) fn overtakes(&mut self, key: Key, routes: &HeldRoutes) -> bool {
+        let Some(link) = self.links.get_mut(key) else { return false };
+        let is_unknown = |refusal: &u64| *refusal > routes.era;
+        // A request that is held, or still arriving, may have been sent in an earlier era than this one.
+        if link.waiting.is_empty() && !link.inbox.is_receiving() {
+            link.refused.retain(|_, refusal| is_unknown(refusal));
+            link.refused_clients.retain(|_, refusal| is_unknown(refusal));
+        }
+        link.refused_clients.get(&routes.client).is_some_and(is_unknown)
+            || routes.routes.iter().any(|route| link.refused.get(&route.partition).is_some_and(is_unknown))
+    }
+
+    /// A request on these partitions is about to be refused, and a later one could be executed before the sender knows.
+    pub(crate) fn remember_refusal(&mut self, key: Key, routes: &[Route]) {
+        if let Some(link) = self.links.get_mut(key) {
+            let refusal = link.refusals + 1;
+            link.refused.extend(routes.iter().map(|route| (route.partition, refusal)));
+        }
+    }
+
+    /// A request was not executed, and whatever comes behind it on these partitions is not to be either until the sender knows.
+    pub(crate) fn refuse_for_link(&mut self, link: Key, id: u64, routes: &[Route], status: Status) {
+        self.remember_refusal(link, routes);
+        self.respond(link, id, status, &[]);
+    }
+
+    /// The same for a script that takes long: it may come to need any partition.
+    pub(crate) fn refuse_long_script(&mut self, link: Key, id: u64) {
+        let routes: Vec<Route> = self.routing.all().into_iter().map(|id| self.routing.route(id)).collect();
+        self.refuse_for_link(link, id, &routes, Status::TakesLong);
+    }
+
+    pub(crate) fn respond(&mut self, key: Key, id: u64, status: Status, reply: &[u8]) {
+        if status == Status::Done && reply.len() > self.whole_bytes_max() {
+            return self.send_reply(key, id, reply.to_vec());
+        }
+        if let Some(link) = self.links.get_mut(key) {
+            link.refusals += u64::from(status.is_refusal());
+            frame::encode_response(&mut link.output, id, status, reply);
+        }
+        self.queue_link_flush(key);
+    }
+
+    pub(crate) fn deliver_to_link(&mut self, key: Key, id: u64, delivery: Delivery) {
+        let reply = match delivery {
+            Delivery::Bytes(bytes) => {
+                if self.links.get_mut(key).is_some_and(|link| link.waiting.answered(id)) {
+                    self.transactions.retry_soon();
+                }
+                HeldReply::from_vec(bytes)
+            }
+            Delivery::Unconfirmed { wrote } => {
+                if let Some(link) = self.links.get_mut(key) {
+                    link.gated.remove(&id);
+                    link.inbox.answered(id);
+                }
+                HeldReply::from_slice(crate::base::errors::unconfirmed(wrote))
+            }
+            Delivery::Released => {
+                let Some(link) = self.links.get_mut(key) else { return };
+                let Entry::Occupied(mut gated) = link.gated.entry(id) else { return };
+                gated.get_mut().1 -= 1;
+                if gated.get().1 > 0 {
+                    return;
+                }
+                let (reply, _) = gated.remove();
+                link.inbox.answered(id);
+                if !reply.spilled() {
+                    frame::encode_response(&mut link.output, id, Status::Done, &reply);
+                    return self.queue_link_flush(key);
+                }
+                reply
+            }
+        };
+        self.send_reply(key, id, reply.into_vec());
+    }
+}
+
+/// Whether a request counts as failed here. Whether an attempt ends the waiting is up to the node that makes it.
+fn has_failed(scope: Scope, reply: &[u8]) -> bool {
+    reply.starts_with(b"-") && !scope.is_attempt()
+}

@@ -1,0 +1,40 @@
+//! Which row of the command table a request of each scope is about: what runs, what it is counted as.
+
+use crate::base::script_caller::CALLER_WORDS;
+use crate::wire::frame::Scope;
+use commands::table::lookup;
+use commands::{Args, Command};
+
+/// The row that runs a request of this scope.
+pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
+    match scope {
+        Scope::Transaction => lookup(b"exec"),
+        Scope::Watch => lookup(b"watch"),
+        Scope::Follow => lookup(b"acl|setuser"),
+        Scope::Keys
+        | Scope::Patient
+        | Scope::Partitions
+        | Scope::Node
+        | Scope::Attempt
+        | Scope::Reattempt
+        | Scope::LastAttempt
+        | Scope::Beforehand
+        | Scope::Copy => commands::find(args).ok(),
+        Scope::Event | Scope::ShardMessage | Scope::Missed | Scope::Refused | Scope::Wanted => {
+            lookup(b"publish")
+        }
+        // These are no commands, or for another node to run.
+        Scope::PassOn | Scope::Transact | Scope::Retired => None,
+        // With some words more than the command has.
+        Scope::Await | Scope::Cancel | Scope::Limited | Scope::PatientLimited => {
+            let more = match scope {
+                Scope::Await => 1,
+                Scope::Cancel => 2,
+                _ => CALLER_WORDS,
+            };
+            let words = args.as_slice();
+            let own = words.get(..words.len().checked_sub(more)?).filter(|own| !own.is_empty())?;
+            commands::find(Args::new(own)).ok()
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The clients of another node whose requests have not taken effect here yet: later ones of the same client wait behind them.
+
+use crate::base::slab::IdHasher;
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::hash::BuildHasherDefault;
+
+type ById<V> = HashMap<u64, V, BuildHasherDefault<IdHasher>>;
+
+/// Those of one link, by their numbers.
+#[derive(Default)]
+pub(crate) struct WaitingClients {
+    /// How many requests of each are held, and how many part of a transaction.
+    counts: ById<(u32, u32)>,
+    /// The clients of the latter, by the ids of the requests.
+    in_transactions: ById<u32>,
+    /// Those of them whose clients were killed.
+    cancelled: Vec<u64>,
+}
+
+impl WaitingClients {
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.counts.is_empty()
+    }
+
+    pub(crate) fn has(&self, client: u32) -> bool {
+        self.counts.contains_key(&u64::from(client))
+    }
+
+    pub(crate) fn is_in_transaction(&self, client: u32) -> bool {
+        self.counts.get(&u64::from(client)).is_some_and(|(_, transactions)| *transactions > 0)
+    }
+
+    /// The requests that are part of a transaction, each with its client.
+    pub(crate) fn in_transactions(&self) -> impl Iterator<Item = (u64, u32)> {
+        self.in_transactions.iter().map(|(id, client)| (*id, *client))
+    }
+
+    pub(crate) fn hold(&mut self, client: u32) {
+        self.counts.entry(u64::from(client)).or_default().0 += 1;
+    }
+
+    pub(crate) fn unhold(&mut self, client: u32) {
+        self.take(client, (1, 0));
+    }
+
+    pub(crate) fn begin_transaction(&mut self, id: u64, client: u32) {
+        self.counts.entry(u64::from(client)).or_default().1 += 1;
+        self.in_transactions.insert(id, client);
+    }
+
+    /// The client of a request was killed; false if that is not part of a transaction.
+    pub(crate) fn cancel(&mut self, id: u64) -> bool {
+        let is_known = self.in_transactions.contains_key(&id);
+        if is_known && !self.is_cancelled(id) {
+            self.cancelled.push(id);
+        }
+        is_known
+    }
+
+    pub(crate) fn is_cancelled(&self, id: u64) -> bool {
+        self.cancelled.contains(&id)
+    }
+
+    /// A request is answered; whether others of its client have waited for its transaction.
+    #[inline]
+    pub(crate) fn answered(&mut self, id: u64) -> bool {
+        let client = if self.is_empty() { None } else { self.in_transactions.remove(&id) };
+        client.is_some_and(|client| {
+            self.cancelled.retain(|cancelled| *cancelled != id);
+            self.take(client, (0, 1))
+        })
+    }
+
+    /// Whether any are left.
+    fn take(&mut self, client: u32, (held, transactions): (u32, u32)) -> bool {
+        let Entry::Occupied(mut counts) = self.counts.entry(u64::from(client)) else { return false };
+        *counts.get_mut() = (counts.get().0 - held, counts.get().1 - transactions);
+        let are_left = *counts.get() != (0, 0);
+        if !are_left {
+            counts.remove();
+        }
+        are_left
+    }
+}

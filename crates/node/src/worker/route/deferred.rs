@@ -1,0 +1,198 @@
+//! Commands held back: each is tried again, in order, when something has changed, until its deadline.
+
+use super::dispatch::Outcome;
+use crate::base::errors::{CLUSTER_DOWN, FENCED, NO_QUORUM};
+use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::partition::key_locks::locked_out;
+use crate::wire::frame::{Request, Scope};
+use crate::worker::client::order::Path;
+use crate::worker::multi_node::scatter_gather::meta_of;
+use crate::worker::peer::rows::find;
+use crate::worker::{Held, Worker};
+use commands::{Args, Run};
+use protocol::Reply;
+use smallvec::SmallVec;
+use std::collections::{HashMap, HashSet};
+
+impl Worker {
+    /// Tries held commands again, in order. Later ones of the same client wait behind one that is still held.
+    pub(crate) fn retry_held(&mut self) {
+        if std::mem::take(&mut self.has_come_back) {
+            self.sort_held();
+        }
+        // By who waits: whether its commands may go on in this pass.
+        let mut may_go: HashMap<(Owner, u32), bool> = HashMap::new();
+        let mut blocked: HashSet<(Owner, u32)> = HashSet::new();
+        for _ in 0..self.held.len() {
+            let Some(mut held) = self.held.pop_front() else { break };
+            let root = self.root(held.target);
+            let client = (root.owner, self.client_on_link(root));
+            if let Owner::Link(link) = root.owner
+                && (blocked.contains(&client)
+                    || self.links.get(link).is_some_and(|link| link.waiting.is_in_transaction(client.1)))
+            {
+                // Its time begins when what is before it has stopped waiting for a transaction.
+                held.deadline = self.deadline_for_link();
+                self.held.push_back(held);
+                continue;
+            }
+            let goes = may_go.entry(client).or_insert_with(|| self.is_quiet(root.owner));
+            *goes = *goes && !self.is_barred(root.owner, root.slot) && !self.would_overtake_again(&held);
+            *goes = *goes && !self.awaits_room(root);
+            if !*goes && self.is_throttled(root) {
+                // It waits for its own client, not for the cluster.
+                held.deadline = self.deadline();
+            }
+            if !*goes && held.deadline > self.now {
+                self.held.push_back(held);
+                continue;
+            }
+            let (count, is_patient) = (self.held.len(), held.request.scope.is_patient());
+            if let Some(held) = self.retry(held) {
+                blocked.extend(held.blocker.map(|_| client));
+                self.end_throttle(root);
+
+                self.held.push_back(held);
+            }
+            if self.held.len() > count || is_patient {
+                // It, or a part that it was split into, is held or waited for: nothing may overtake it.
+                may_go.insert(client, false);
+            }
+        }
+    }
+
+    /// Puts the commands of each connection in their order: one that has come back may be older than those that were held.
+    fn sort_held(&mut self) {
+        let mut held = std::mem::take(&mut self.held);
+        held.make_contiguous().sort_by_key(|held| match self.root(held.target) {
+            Target { owner: Owner::Connection(_), slot, .. } => slot,
+            _ => 0,
+        });
+        self.held = held;
+    }
+
+    /// Whether a command that has come back has to wait for earlier ones of its connection that are under way again.
+    fn would_overtake_again(&self, held: &Held) -> bool {
+        let Owner::Connection(key) = held.target.owner else { return false };
+        let Some(Some(connection)) = self.connections.get(key) else { return false };
+        let (is_ordered, path) =
+            if connection.in_flight == 0 { return false } else { self.order_of(&held.request) };
+        !connection.pending().admits(is_ordered, || path)
+    }
+
+    /// Whether a request must not overtake others, and where it goes.
+    fn order_of(&self, request: &Request) -> (bool, Path) {
+        let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
+        match find(request.scope, Args::new(&words)).filter(|_| request.scope != Scope::Transaction) {
+            Some(command) => {
+                (self.is_ordered(command, Args::new(&words)), self.path_of(command, Args::new(&words)))
+            }
+            None => (true, self.path_to(&request.partitions)),
+        }
+    }
+
+    /// Who waits in the end for what is delivered to `target`, which may be a part of a command.
+    pub(crate) fn root(&self, target: Target) -> Target {
+        let mut root = target;
+        while let Owner::Gathering(key) = root.owner {
+            match self.gatherings.get(key) {
+                Some(gathering) => root = gathering.target,
+                None => break,
+            }
+        }
+        root
+    }
+
+    /// Whether an earlier command of a connection has come to take several steps, and is not answered yet.
+    fn is_barred(&self, owner: Owner, slot: u64) -> bool {
+        let Owner::Connection(key) = owner else { return false };
+        matches!(self.connections.get(key), Some(Some(connection)) if connection.is_barred(slot))
+    }
+
+    /// Whether nothing of a connection is under way. A command that came back waits for later ones that were sent
+    /// after it: they come back too, and then all go on in their order.
+    fn is_quiet(&self, owner: Owner) -> bool {
+        let Owner::Connection(key) = owner else { return true };
+        let in_flight =
+            matches!(self.connections.get(key), Some(Some(connection)) if connection.in_flight > 0);
+        !in_flight && !self.parts_sent.contains_key(&key)
+    }
+
+    fn retry(&mut self, held: Held) -> Option<Held> {
+        if let Owner::Link(link) = held.target.owner {
+            return self.retry_for_link(link, held);
+        }
+        let Held { request, target, deadline, blocker } = held;
+        let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
+        let args = Args::new(&words);
+        let meta = meta_of(&request, deadline);
+        let mut out = Vec::new();
+        let outcome = if self.now >= deadline {
+            self.note_missed_part(target, &request);
+            out.extend_from_slice(if self.shared.is_fenced() {
+                FENCED
+            } else {
+                blocker.map_or(CLUSTER_DOWN, locked_out)
+            });
+            Some(Outcome::Ready)
+        } else if let Some(error) = self.refusal_of_stranger(target) {
+            Reply::new(&mut out, request.version).error(error);
+            Some(Outcome::Ready)
+        } else {
+            match find(request.scope, args) {
+                Some(command) => match self.refusal_of_held(target, request.scope, command, args) {
+                    Some(error) => {
+                        Reply::new(&mut out, request.version).error(&error);
+                        Some(Outcome::Ready)
+                    }
+                    None => self.attempt(command, args, &meta, target, &mut out),
+                },
+                None => Some(Outcome::Ready),
+            }
+        };
+        match outcome {
+            None if self.shared.is_cut_off() => {
+                self.deliveries.push_back((target, Delivery::Bytes(NO_QUORUM.to_vec())));
+            }
+            None => {
+                drop(words);
+                return Some(Held { request, target, deadline, blocker: self.transactions.take_blocker() });
+            }
+            Some(Outcome::Ready) => self.deliveries.push_back((target, Delivery::Bytes(out))),
+            Some(Outcome::Gated(gates)) => {
+                self.deliver_gated(target, out, gates);
+                self.wake_connection(target);
+            }
+            // Split by now, and a part of it waits: its place in the connection stays held until all parts are done.
+            Some(Outcome::Held) => {
+                if let Target { owner: Owner::Connection(key), slot, .. } = self.root(target)
+                    && let Some(Some(connection)) = self.connections.get_mut(key)
+                {
+                    connection.barrier = Some(slot);
+                }
+            }
+            Some(Outcome::Elsewhere) => {
+                let (version, (_, path)) = (self.way_version(), self.order_of(&request));
+                let may_be_script = request.scope == Scope::Transaction
+                    || find(request.scope, args).is_some_and(|it| matches!(it.run, Run::Script(_)));
+                if let Owner::Connection(key) = target.owner
+                    && let Some(Some(connection)) = self.connections.get_mut(key)
+                {
+                    connection.note_sent(path, may_be_script);
+                    connection.set_held(target.slot, false);
+                    connection.in_flight_version = version;
+                }
+                self.wake_connection(target);
+            }
+        }
+        None
+    }
+
+    fn wake_connection(&mut self, target: Target) {
+        if let Owner::Connection(key) = target.owner
+            && matches!(self.connections.get(key), Some(Some(connection)) if connection.stalled)
+        {
+            self.ready.push(key);
+        }
+    }
+}

@@ -1,0 +1,321 @@
+//! Where a command runs: here, on another node, on several, or later.
+//!
+//! One attempt either executes the command, sends it on, makes it a transaction, or finds that it cannot run now. In the last case nothing
+//! has happened yet, so it is held and tried again when the map, the lease or a link has changed, until its deadline.
+//! That is how clients see neither a fail-over nor a migration unless it takes too long.
+
+mod local;
+
+use crate::base::errors::{CLUSTER_DOWN, NO_QUORUM};
+use crate::base::key_location::Spot;
+use crate::base::reply_to::{Owner, Target};
+use crate::base::stats::Counter;
+use crate::shared::routing::Destination;
+use crate::wire::frame::{Request, Route, Scope, Words};
+use crate::worker::transaction::Hints;
+use crate::worker::{Held, Worker};
+use commands::generic::sort;
+use commands::{Args, Command, Gather, Merge, Run};
+use protocol::{Reply, Version};
+use smallvec::SmallVec;
+use stdx::{Mono, PartitionId, Random, planted};
+
+/// Most commands held back by one worker; above it they are refused at once.
+const HELD_MAX: usize = 100_000;
+
+/// How a command is to be run, apart from its words.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Meta<'a> {
+    pub(crate) scope: Scope,
+    pub(crate) db: u8,
+    pub(crate) version: Version,
+    pub(crate) touch: bool,
+    pub(crate) partitions: &'a [PartitionId],
+    /// Where its keys are, in their order, as far as that is known.
+    pub(crate) spots: &'a [Spot],
+    /// When it is given up, wherever it waits: kept when it is held or sent again.
+    pub(crate) deadline: Mono,
+}
+
+/// What became of a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Outcome {
+    /// The reply has been written.
+    Ready,
+    /// The reply has been written, but must wait for so many commits.
+    Gated(u32),
+    /// The reply will be delivered to the target.
+    Elsewhere,
+    /// As `Elsewhere`, but the command, or a part of it, has not been executed or sent yet: nothing that comes after it
+    /// may overtake it.
+    Held,
+}
+
+pub(crate) type Routes = SmallVec<[Route; 1]>;
+
+impl Meta<'_> {
+    pub(crate) fn request(&self, args: Args<'_>) -> Request {
+        Request {
+            scope: self.scope,
+            db: self.db,
+            version: self.version,
+            touch: self.touch,
+            partitions: self.partitions.to_vec(),
+            words: Words::copy_of(args.as_slice()),
+        }
+    }
+}
+
+impl Worker {
+    /// Runs a command, sends it on, or holds it.
+    pub(crate) fn submit(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        let mark = out.len();
+        if let Some(outcome) = self.attempt(command, args, meta, target, out) {
+            return outcome;
+        }
+        out.truncate(mark);
+        if self.held.len() >= HELD_MAX {
+            out.extend_from_slice(CLUSTER_DOWN);
+            return Outcome::Ready;
+        }
+        if self.shared.is_cut_off() {
+            out.extend_from_slice(NO_QUORUM);
+            return Outcome::Ready;
+        }
+        self.hold(meta.request(args), target, meta.deadline);
+        Outcome::Held
+    }
+
+    /// What is known of a command on keys that begins now.
+    pub(crate) fn new_meta(&self, db: u8, version: Version) -> Meta<'static> {
+        Meta {
+            scope: Scope::Keys,
+            db,
+            version,
+            touch: true,
+            partitions: &[],
+            spots: &[],
+            deadline: self.deadline(),
+        }
+    }
+
+    /// When a command that arrives now is given up.
+    pub(crate) fn deadline(&self) -> Mono {
+        self.now + self.shared.config.forward_timeout
+    }
+
+    pub(crate) fn hold(&mut self, request: Request, target: Target, deadline: Mono) {
+        self.stat(Counter::HeldBack, 1);
+        let blocker = self.transactions.take_blocker();
+        self.stat(Counter::TransactionWaits, u64::from(blocker.is_some()));
+        self.held.push_back(Held { request, target, deadline, blocker });
+    }
+
+    /// One attempt; `None` if the command cannot run now and nothing has happened.
+    // long function: one arm for each way that a command can go.
+    pub(crate) fn attempt(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        if self.shared.is_cut_off()
+            && let Some(outcome) = self.attempt_copies(command, args, meta, target, out)
+        {
+            return Some(outcome);
+        }
+        match (meta.scope, command.run) {
+            (Scope::Keys, Run::Partitions { merge, validate, .. }) => match validate(args) {
+                Ok(()) => {
+                    let partitions = self.partitions_for(command);
+                    if partitions.is_empty() && self.routing.partitions() > 0 {
+                        let nothing = Gather::new(Random::seeded(self.random.next_u64()));
+                        nothing.finish(merge, &mut Reply::new(out, meta.version));
+                        return Some(Outcome::Ready);
+                    }
+                    if self.needs_transaction(&partitions, merge) {
+                        return Some(self.begin_transaction(
+                            (command, args),
+                            meta,
+                            Hints::default(),
+                            target,
+                            out,
+                        ));
+                    }
+                    let meta = Meta { scope: Scope::Partitions, partitions: &partitions, ..*meta };
+                    self.scatter_partitions(command, args, &meta, merge, target, out)
+                }
+                Err(text) => Some(refuse(&text, meta, out)),
+            },
+            // A share that could not run where it was sent: its partitions may have different primaries by now.
+            (Scope::Partitions, Run::Partitions { merge, .. }) => {
+                self.scatter_partitions(command, args, meta, merge, target, out)
+            }
+            (Scope::Keys | Scope::Partitions, Run::Scan) => {
+                self.attempt_scan(command, args, meta, target, out)
+            }
+            (Scope::Keys, Run::Blocking(blocking)) => {
+                self.attempt_blocking(command, blocking, args, meta, target, out)
+            }
+            (
+                Scope::Keys | Scope::Limited | Scope::Patient | Scope::PatientLimited,
+                Run::Script(scripted),
+            ) => self.attempt_script(command, scripted, args, meta, target, out),
+            // A client that knows the cluster asks every node.
+            (Scope::Keys, Run::Nodes { .. })
+                if self.limits.redirects && command.name.starts_with("pubsub|") =>
+            {
+                self.run_here(command, args, &Meta { scope: Scope::Node, ..*meta }, &[], target, out).ok()
+            }
+            (Scope::Keys, Run::Nodes { merge, .. }) => {
+                Some(self.scatter_nodes(command, args, meta, merge, target, out))
+            }
+            (Scope::Keys, Run::Agree(plan)) => Some(self.attempt_agreed(plan, args, meta, target, out)),
+            (
+                Scope::Keys
+                | Scope::Limited
+                | Scope::Patient
+                | Scope::PatientLimited
+                | Scope::Transaction
+                | Scope::Watch
+                | Scope::Partitions
+                | Scope::Attempt
+                | Scope::Reattempt
+                | Scope::LastAttempt
+                | Scope::Beforehand,
+                _,
+            ) => self.attempt_routed(command, args, meta, target, out),
+            (Scope::Node | Scope::Follow, _) => {
+                match self.node_of_part(target).filter(|_| !planted("publish-again-at-home")) {
+                    // It has come back from there, and this node has run its own part long ago.
+                    Some(node) => {
+                        self.send_to_one_node(node, args, meta, target);
+                        Some(Outcome::Elsewhere)
+                    }
+                    None => self.run_here(command, args, meta, &[], target, out).ok(),
+                }
+            }
+            (Scope::Copy, _) => {
+                self.attempt(command, args, &Meta { scope: Scope::Keys, ..*meta }, target, out)
+            }
+            // Neither is routed anew: see `come_back`.
+            (
+                Scope::Await
+                | Scope::Cancel
+                | Scope::Event
+                | Scope::ShardMessage
+                | Scope::Missed
+                | Scope::Refused
+                | Scope::Wanted
+                | Scope::PassOn
+                | Scope::Transact
+                | Scope::Retired,
+                _,
+            ) => Some(Outcome::Ready),
+        }
+    }
+
+    /// Whether a command over these partitions is a transaction. One that only counts runs as one step where one node has them all,
+    /// and a client that knows the cluster asks each node for its own.
+    fn needs_transaction(&self, partitions: &[PartitionId], merge: Merge) -> bool {
+        let (destination, is_count) =
+            (self.routing.destination(partitions), matches!(merge, Merge::Sum | Merge::AnyOne));
+        match destination {
+            _ if partitions.is_empty() || partitions.len() < usize::from(self.routing.partitions()) => false,
+            Destination::Here => !is_count,
+            _ => self.shared.has_transactions(),
+        }
+    }
+
+    pub(crate) fn attempt_routed(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        let mut partitions = self.partitions_of(command, args, meta)?;
+        let derives_keys = meta.scope == Scope::Keys && command.derives_keys() && sort::derives_keys(args);
+        if derives_keys {
+            partitions = SmallVec::from_vec(self.routing.all());
+        }
+        let destination = match (target.owner, self.routing.destination(&partitions)) {
+            (Owner::Connection(key), _) if self.has_open_group(key) => Destination::Split,
+            _ if self.tracker_of_script(target).is_some() && self.shared.has_transactions() => {
+                Destination::Split
+            }
+            (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
+            (_, destination) => destination,
+        };
+        let routes =
+            |worker: &Worker| partitions.iter().map(|id| worker.routing.route(*id)).collect::<Routes>();
+        match (destination, command.run) {
+            (Destination::Here, _) => self.run_here(command, args, meta, &routes(self), target, out).ok(),
+            (Destination::There(node), _) => {
+                let way = self.way_to(node, target)?;
+                self.forward(way, routes(self), meta.request(args), target, meta.deadline);
+                Some(Outcome::Elsewhere)
+            }
+            (Destination::Nowhere, _) => None,
+            (Destination::Split, Run::Fanout { group, merge, .. }) if !self.shared.has_transactions() => {
+                self.scatter_keys(command, args, meta, (usize::from(group), merge), target)
+            }
+            (Destination::Split, _) => {
+                Some(self.begin_transaction((command, args), meta, Hints::default(), target, out))
+            }
+        }
+    }
+
+    /// The partitions a command touches, ascending, each once; `None` before there is a cluster.
+    pub(crate) fn partitions_of(
+        &self,
+        command: &Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+    ) -> Option<SmallVec<[PartitionId; 2]>> {
+        let count = self.routing.partitions();
+        if count == 0 {
+            return None;
+        }
+        if !meta.partitions.is_empty() {
+            return Some(SmallVec::from_slice(meta.partitions));
+        }
+        if let (Scope::Keys, [spot]) = (meta.scope, meta.spots)
+            && command.is_brief()
+        {
+            return Some(SmallVec::from_iter([spot.partition]));
+        }
+        let mut partitions: SmallVec<[PartitionId; 2]> = match meta.scope {
+            Scope::Watch => SmallVec::from_iter([PartitionId::of_key(args.at(1), count)]),
+            _ => command
+                .key_positions(args)
+                .filter_map(|index| args.get(index))
+                .map(|key| PartitionId::of_key(key, count))
+                .collect(),
+        };
+        if partitions.len() > 1 {
+            partitions.sort_unstable();
+            partitions.dedup();
+        }
+        if partitions.is_empty() {
+            partitions.push(self.any_partition());
+        }
+        Some(partitions)
+    }
+}
+
+/// Answers with an error, and nothing has happened.
+pub(crate) fn refuse(text: &str, meta: &Meta<'_>, out: &mut Vec<u8>) -> Outcome {
+    Reply::new(out, meta.version).error(text);
+    Outcome::Ready
+}

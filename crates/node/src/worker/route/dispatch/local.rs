@@ -1,0 +1,212 @@
+//! A request whose partitions are this node's: it runs, and its reply is ready, waits for a commit, or is withheld.
+
+use super::{Meta, Outcome, refuse};
+use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
+use crate::base::reply_to::{Delivery, Target, wakes};
+use crate::base::stats::Counter;
+use crate::base::transaction_id::Mode;
+use crate::execute::{Executed, Executor, Refusal};
+use crate::wire::frame::{Route, Scope};
+use crate::worker::Worker;
+use crate::worker::transaction::Hints;
+use commands::table::Blocking;
+use commands::{Args, Command, Gather, Merge, Run};
+use protocol::Reply;
+use stdx::Random;
+
+impl Worker {
+    /// Runs a request on partitions of this node: as one step, or else as a transaction. `Err` if it was not run.
+    pub(crate) fn run_here(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Result<Outcome, Refusal> {
+        let mark = out.len();
+        self.make_room_for_value(command, args, meta.db);
+        let has_several_keys = || {
+            matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
+                && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
+        };
+        match self.run_one_step(command, args, meta, routes, target, out) {
+            // One key is free sooner or later. Several might never be at the same time.
+            Err(Refusal::Locked(blocker)) if !has_several_keys() => {
+                self.transactions.note_blocker(blocker);
+                Err(Refusal::Locked(blocker))
+            }
+            Err(refusal @ (Refusal::Locked(_) | Refusal::NeedsTransaction)) => {
+                out.truncate(mark);
+                let hints = Hints { refusal: Some(refusal), ..Hints::default() };
+                Ok(self.begin_transaction((command, args), meta, hints, target, out))
+            }
+            ran => ran,
+        }
+    }
+
+    /// Runs a request under the mutexes of its partitions. `Err` if it was not run.
+    // long function: one arm for each kind of request.
+    pub(crate) fn run_one_step(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Result<Outcome, Refusal> {
+        let mark = out.len();
+        let executed = match (meta.scope, command.run) {
+            (Scope::Node, Run::Nodes { local, .. }) => {
+                let mut host = self.host(None);
+                local(&mut host, args, &mut Reply::new(out, meta.version));
+                return Ok(Outcome::Ready);
+            }
+            (Scope::Follow, _) if self.follows(args) => {
+                Reply::new(out, meta.version).ok();
+                return Ok(Outcome::Ready);
+            }
+            (Scope::Follow, _) => return Err(Refusal::Behind),
+            (Scope::Copy, _) => {
+                self.answer_from_copies(command, args, meta, target, out);
+                return Ok(Outcome::Ready);
+            }
+            (scope, _) if scope.is_message() => {
+                self.take_message(scope, args);
+                return Ok(Outcome::Ready);
+            }
+            // A number or a key of each: no reason to lock and unlock for every one.
+            (
+                Scope::Partitions,
+                Run::Partitions { local, merge: merge @ (Merge::Sum | Merge::AnyOne), .. },
+            ) => {
+                let mut gather = Gather::new(Random::seeded(self.random.next_u64()));
+                let executed = self.executor(meta, target, |executor| {
+                    executor.partitions(local, args, routes, &mut gather)
+                })?;
+                gather.finish(merge, &mut Reply::new(out, meta.version));
+                executed
+            }
+            (Scope::Partitions, Run::Partitions { local, merge, .. }) => {
+                self.executor(meta, target, |executor| executor.check(routes))?;
+                let mut gather = Gather::new(Random::seeded(self.random.next_u64()));
+                let mut total = Executed::default();
+                for route in routes {
+                    let done = match self.executor(meta, target, |executor| {
+                        executor.partition(local, args, (*route, Mode::of(command)), &mut gather)
+                    }) {
+                        Ok(done) => done,
+                        Err(refusal) if !total.wrote && total.gates == 0 => return Err(refusal),
+                        Err(_) => {
+                            // Part of it is done and cannot be undone: the client has to know.
+                            total.lease_lost = true;
+                            break;
+                        }
+                    };
+                    total.lease_lost |= done.lease_lost;
+                    total.wrote |= done.wrote;
+                    total.gates += done.gates;
+                }
+                gather.finish(merge, &mut Reply::new(out, meta.version));
+                total
+            }
+            (Scope::Partitions, Run::Scan) => self.run_scan(args, meta, routes, target, out)?,
+            (Scope::Transaction, _) => self.run_transaction(args, meta, routes, target, out)?,
+            (Scope::Watch, _) => self.run_watch(args, meta, routes, out)?,
+            (Scope::Await, Run::Blocking(blocking)) => {
+                return self.run_await(command, blocking, args, meta, routes, target);
+            }
+            (Scope::Cancel, Run::Blocking(_)) => return self.run_cancel(command, args, meta, routes, target),
+            // It has been run by now.
+            (Scope::Cancel, _) => return Ok(Outcome::Ready),
+            (Scope::Beforehand, Run::Blocking(Blocking { beforehand: Some(beforehand), .. })) => self
+                .executor(meta, target, |executor| {
+                    let mut reply = Reply::new(out, meta.version);
+                    executor.keys(command, &Run::Read(beforehand.find), (args, &[]), routes, &mut reply)
+                })?,
+            (_, Run::Script(_)) => self.run_script(command, args, meta, routes, target, out)?,
+            (_, Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_)) => {
+                let mut reply = Reply::new(out, meta.version);
+                self.executor(meta, target, |executor| {
+                    executor.keys(command, &command.run, (args, meta.spots), routes, &mut reply)
+                })?
+            }
+            _ => return Ok(refuse("ERR this command cannot be sent to another node", meta, out)),
+        };
+        Ok(self.judge(executed, target, mark, out))
+    }
+
+    /// Turns the result of an execution into what happens to its reply.
+    fn judge(&mut self, executed: Executed, target: Target, mark: usize, out: &mut Vec<u8>) -> Outcome {
+        if executed.lease_lost {
+            // Read the value, then the clock, then the lease: what was read may be overwritten elsewhere by now.
+            out.truncate(mark);
+            out.extend_from_slice(if executed.wrote { IN_DOUBT } else { TRY_AGAIN });
+            if executed.gates > 0 {
+                self.deliveries.push_back((target, Delivery::Unconfirmed { wrote: executed.wrote }));
+            }
+        }
+        match executed.gates {
+            0 => Outcome::Ready,
+            gates => Outcome::Gated(gates),
+        }
+    }
+
+    /// Calls `run` with an executor and books what it leaves behind.
+    pub(crate) fn executor<T>(
+        &mut self,
+        meta: &Meta<'_>,
+        target: Target,
+        run: impl FnOnce(&mut Executor<'_>) -> T,
+    ) -> T {
+        let (mut lookups, mut woken, mut refused) = ((0, 0), Vec::new(), Vec::new());
+        let (mut unlocked, notes_events) = (Vec::new(), self.shared.events().is_on());
+        let mut executor = Executor {
+            shared: &self.shared,
+            cells: &self.cells,
+            db: meta.db,
+            touch: meta.touch,
+            policy: self.limits.eviction,
+            scope: meta.scope,
+            now: self.now,
+            wall: self.wall,
+            target,
+            pump: &mut self.pump,
+            defers_replication: false,
+            // With `acks primary` nothing else would slow writers down to what replicas take.
+            waits_for_replicas: self.shared.config.wait_for_in_sync || self.is_pressed,
+            notes_events,
+            encodes: notes_events,
+            origin: None,
+            unlocked: &mut unlocked,
+            events: &mut self.events,
+            engine: &mut self.engine,
+            outgoing: &mut self.outgoing,
+            published: &mut self.published,
+            refused: &mut refused,
+            woken: &mut woken,
+            lookups: &mut lookups,
+            counts_lookups: true,
+            limits: &self.limits,
+            stats: self.shared.stats.of(self.index),
+        };
+        let result = run(&mut executor);
+        let now = executor.now;
+        self.now = now;
+        if !unlocked.is_empty() {
+            self.wake_workers(unlocked);
+        }
+        self.has_woken |= !woken.is_empty();
+        self.deliveries.extend(woken.into_iter().map(wakes));
+        refused.into_iter().for_each(|refused| self.note_refused_script(target, refused));
+        if lookups.0 > 0 {
+            self.stat(Counter::Hits, lookups.0);
+        }
+        if lookups.1 > 0 {
+            self.stat(Counter::Misses, lookups.1);
+        }
+        result
+    }
+}

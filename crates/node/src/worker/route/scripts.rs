@@ -1,0 +1,250 @@
+//! Scripts and functions on their way: from the node that is asked to the primary of their keys.
+
+use super::dispatch::{Meta, Outcome};
+use crate::base::reply_to::Target;
+use crate::base::script_caller;
+use crate::base::slab::Key;
+use crate::execute::host::NodeHost;
+use crate::execute::script::ScriptCall;
+use crate::execute::{Executed, Refusal};
+use crate::shared::libraries;
+use crate::shared::script_cache::DIGEST_CHARS;
+use crate::wire::frame::{Route, Scope, Words};
+use crate::worker::Worker;
+use crate::worker::client::connection::{Connection, Queued};
+use crate::worker::multi::Entry;
+use ::scripting::{Flags, Libraries, Refusal as Refused, Script};
+use commands::acl::User;
+use commands::agree::Plan;
+use commands::table::{Group, Scripted, lookup};
+use commands::{Args, Command, Run, scripting};
+use protocol::Reply;
+use std::sync::Arc;
+use stdx::PartitionId;
+
+/// In the place of the digest of a script that is not known: no node knows this one either.
+const NO_DIGEST: &[u8] = &[b'-'; DIGEST_CHARS];
+
+impl Worker {
+    /// Tells a node that may have been started just now which scripts every node has.
+    pub(crate) fn tell_scripts_to(&mut self, link: Key) {
+        // One of the workers is enough.
+        if self.index != 0 {
+            return;
+        }
+        let loaded = self.shared.scripts.lock().loaded();
+        for script in loaded {
+            self.tell(link, Scope::Node, Words::copy_of(&[&b"SCRIPT"[..], b"LOAD", script.body()]));
+        }
+    }
+
+    /// Runs a script here or sends it on; one that is named by its digest goes as a whole, because the primary may not know it.
+    pub(crate) fn attempt_script(
+        &mut self,
+        command: &'static Command,
+        scripted: Scripted,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        let (own, _) = script_caller::split(args.as_slice(), meta.scope.has_caller());
+        if let Err(text) = self.check_script(scripted, Args::new(own)) {
+            // Without a lease this node may lack the newest libraries, as when it has just started.
+            if text == Refused::NoFunction.text() && !self.shared.may_serve(self.now) {
+                return None;
+            }
+            Reply::new(out, meta.version).error(&text);
+            return Some(Outcome::Ready);
+        }
+        if !scripted.is_by_digest() {
+            return self.send_script(command, args, meta, target, out);
+        }
+        let Some(script) = self.shared.scripts.lock().get(args.at(1)).cloned() else {
+            Reply::new(out, meta.version).error(Refused::NoScript.text());
+            return Some(Outcome::Ready);
+        };
+        let name = whole(scripted);
+        let mut words = args.as_slice().to_vec();
+        (words[0], words[1]) = (name, script.body());
+        let command = lookup(name).expect("EVAL is in the table");
+        self.send_script(command, Args::new(&words), meta, target, out)
+    }
+
+    fn send_script(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        match self.attempt_routed(command, args, meta, target, out)? {
+            Outcome::Elsewhere if meta.scope.is_patient() => Some(Outcome::Held),
+            outcome => Some(outcome),
+        }
+    }
+
+    /// Where a command without keys runs: at the node that is asked, if that has a partition. From another node a script
+    /// would reach for keys past the commands that its client has sent elsewhere before.
+    pub(crate) fn any_partition(&self) -> PartitionId {
+        let mut all = (0..self.routing.partitions()).map(PartitionId);
+        all.find(|id| self.routing.own_reign(*id).is_some()).unwrap_or(PartitionId(0))
+    }
+
+    /// The libraries as each command of a MULTI will find them, if one of them changes any and a function is called.
+    pub(crate) fn libraries_of(&mut self, entries: &[Entry]) -> Vec<Option<Arc<Libraries>>> {
+        let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
+        for entry in entries {
+            match entry {
+                Entry::Keyed { is_function } => all.push(changed.clone().filter(|_| *is_function)),
+                Entry::Here {
+                    command: Command { run: Run::Agree(plan), group: Group::Scripting, .. },
+                    words,
+                    ..
+                } => {
+                    let words: Vec<&[u8]> = words.iter().collect();
+                    let before = changed.clone().unwrap_or_else(|| self.shared.libraries.current());
+                    let host = NodeHost { libraries: Some(Arc::clone(&before)), ..self.host(None) };
+                    // What is wrong with it is answered in its place, when it runs.
+                    if let Ok(Plan { change, .. }) = plan(&host, Args::new(&words)) {
+                        changed =
+                            Some(Arc::new(libraries::changed(&before, change.replaces, change.entries)));
+                    }
+                }
+                Entry::Here { .. } | Entry::Refused(_) => {}
+            }
+        }
+        if all.iter().any(Option::is_some) { all } else { Vec::new() }
+    }
+
+    /// Whether the script or function of a command says of itself that it writes nothing.
+    pub(crate) fn declares_no_writes(&self, command: &Command, args: Args<'_>) -> bool {
+        self.declared_flags(command, args).is_some_and(|flags| flags.contains(Flags::NO_WRITES))
+    }
+
+    /// Whether it has flags, and that is not among them.
+    pub(crate) fn declares_writes(&self, command: &Command, args: Args<'_>) -> bool {
+        may_write(command)
+            && self.declared_flags(command, args).is_some_and(|flags| !flags.contains(Flags::NO_WRITES))
+    }
+
+    fn declared_flags(&self, command: &Command, args: Args<'_>) -> Option<Flags> {
+        let (Run::Script(scripted), Some(word)) = (command.run, args.get(1)) else { return None };
+        if scripted.is_function() {
+            self.shared.libraries.current().function(word).map(|(_, function)| function.flags)
+        } else if scripted.is_by_digest() {
+            self.shared.scripts.lock().get(word).and_then(Script::flags)
+        } else {
+            Script::new(word).ok().and_then(|script| script.flags())
+        }
+    }
+
+    /// Looks at a script before it is sent anywhere, in Redis's order, and remembers it.
+    fn check_script(&self, scripted: Scripted, args: Args<'_>) -> Result<(), String> {
+        if scripted.is_by_digest() && args.at(1).len() != DIGEST_CHARS {
+            return Err(Refused::NoScript.text().to_owned());
+        }
+        if scripted.is_function() && self.shared.libraries.current().function(args.at(1)).is_none() {
+            return Err(Refused::NoFunction.text().to_owned());
+        }
+        scripting::keys_and_arguments(scripted, args).map_err(|error| error.to_string())?;
+        if scripted.is_function() || scripted.is_by_digest() {
+            return Ok(());
+        }
+        let mut scripts = self.shared.scripts.lock();
+        if scripts.find(args.at(1)).is_none() {
+            scripts.add(args.at(1)).map_err(|error| String::from_utf8_lossy(error.text()).into_owned())?;
+        }
+        Ok(())
+    }
+
+    /// The words behind a script that runs for a user with limited permissions.
+    pub(crate) fn caller_words(&mut self, user: &Arc<User>, client: &str) -> Words {
+        Words::copy_of(&[user.name(), self.script_callers.describe(user), client.as_bytes()])
+    }
+
+    /// The same for the user of a connection; nothing if that may do everything.
+    pub(crate) fn caller_of(&mut self, connection: &Connection) -> Option<Words> {
+        let user = &connection.session.user;
+        if user.is_unrestricted() {
+            return None;
+        }
+        let client = commands::client::list::line(&connection.session.describe(self.now));
+        Some(self.caller_words(user, client.trim_end()))
+    }
+
+    /// Gives the scripts of a transaction all that their primary needs to know: the script in place of its digest, and whom
+    /// it runs for; whether that is somebody with limited permissions.
+    pub(crate) fn complete_scripts(&mut self, connection: &Connection, queue: &mut [Queued]) -> bool {
+        let (mut caller, mut loaded, mut is_flushed) = (None, Vec::<Script>::new(), false);
+        for queued in queue {
+            // These run behind the commands on keys, which must find what they will have done.
+            match queued.command.name {
+                "script|flush" => (loaded, is_flushed) = (Vec::new(), true),
+                "script|load" => {
+                    loaded.extend(queued.words.iter().nth(2).and_then(|body| Script::new(body).ok()));
+                }
+                "eval" | "eval_ro" if is_flushed => {
+                    loaded.extend(queued.words.iter().nth(1).and_then(|body| Script::new(body).ok()));
+                }
+                _ => {}
+            }
+            let Run::Script(scripted) = queued.command.run else { continue };
+            let caller = caller.get_or_insert_with(|| self.caller_of(connection));
+            let mut words: Vec<&[u8]> = queued.words.iter().collect();
+            // What is wrong with it is answered in its place, by whoever runs it.
+            let is_sound = self.check_script(scripted, Args::new(&words)).is_ok();
+            let known = || self.shared.scripts.lock().get(words[1]).cloned().filter(|_| !is_flushed);
+            let queued_before =
+                || loaded.iter().find(|script| script.sha().eq_ignore_ascii_case(words[1])).cloned();
+            let script =
+                if is_sound && scripted.is_by_digest() { queued_before().or_else(known) } else { None };
+            match &script {
+                Some(script) => (words[0], words[1]) = (whole(scripted), script.body()),
+                None if is_sound && scripted.is_by_digest() => words[1] = NO_DIGEST,
+                None => {}
+            }
+            words.extend(caller.iter().flat_map(Words::iter));
+            let words = Words::copy_of(&words);
+            queued.words = words;
+        }
+        caller.flatten().is_some()
+    }
+
+    /// Runs a script on partitions of this node, beginning with those of its keys.
+    pub(crate) fn run_script(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        target: Target,
+        out: &mut Vec<u8>,
+    ) -> Result<Executed, Refusal> {
+        let is_limited = meta.scope.has_caller();
+        let (words, behind) = script_caller::split(args.as_slice(), is_limited);
+        let caller = is_limited.then(|| self.script_callers.read(behind));
+        let writes_several = routes.len() > 1 && may_write(command) && self.shared.needs_prepare();
+        if writes_several || self.shared.scripts.lock().is_transactional(args.at(1)) {
+            self.executor(meta, target, |executor| executor.check(routes))?;
+            return Err(Refusal::NeedsTransaction);
+        }
+        let call = ScriptCall { command, words, caller: caller.as_ref(), is_full: self.is_out_of_memory() };
+        // Without keys it was sent to any partition, which it may not need.
+        let has_keys = command.key_positions(Args::new(words)).next().is_some();
+        let routes = if has_keys { routes } else { &[] };
+        let mut reply = Reply::new(out, meta.version);
+        self.executor(meta, target, |executor| executor.script(&call, routes, &mut reply))
+    }
+}
+
+/// The command that takes the script itself instead of its digest.
+fn whole(scripted: Scripted) -> &'static [u8] {
+    if scripted.is_read_only() { b"EVAL_RO" } else { b"EVAL" }
+}
+
+/// Whether a command runs a script that may write, whatever its flags say.
+pub(crate) fn may_write(command: &Command) -> bool {
+    matches!(command.run, Run::Script(scripted) if !scripted.is_read_only())
+}

@@ -1,0 +1,117 @@
+//! Looking at some of the commands of clients, so many in a second however busy the worker is, to know which keys are hot.
+
+use crate::worker::Worker;
+use crate::worker::fast_path::parsed_batch::{Ahead, Words};
+use commands::{Args, Command};
+use std::time::Duration;
+use stdx::{Mono, Random};
+
+/// Samples taken in a second, about.
+const SAMPLES_PER_SECOND: u64 = 4_000;
+/// After so many samples, or so long, it is worked out anew how many commands are passed over.
+const SAMPLES_MAX: u64 = 500;
+const PERIOD: Duration = Duration::from_millis(100);
+const PASSED_OVER_MAX: u64 = 100_000;
+
+/// Chooses the commands.
+#[derive(Debug, Default)]
+pub(crate) struct Sampler {
+    /// Commands to pass over before the next sample, and how many that are on average.
+    left: usize,
+    every: u64,
+    /// Commands since the last sample, for all of which the next one stands.
+    passed: u64,
+    taken: u64,
+    since: Mono,
+}
+
+impl Sampler {
+    /// So many commands have run: the place of the one to look at, if any.
+    #[inline]
+    fn pass(&mut self, ran: usize) -> Option<usize> {
+        self.passed += ran as u64;
+        let at = self.left;
+        if ran <= at {
+            self.left = at - ran;
+            return None;
+        }
+        Some(at)
+    }
+
+    /// Chooses the next one; how many commands the present one stands for.
+    fn advance(&mut self, now: Mono, random: &mut Random) -> u64 {
+        self.taken += 1;
+        let elapsed = now.since(self.since);
+        if self.taken >= SAMPLES_MAX || elapsed >= PERIOD {
+            let wanted = (elapsed.as_micros() as u64).max(1_000) * SAMPLES_PER_SECOND / 1_000_000;
+            self.every = (self.every.max(1) * self.taken / wanted.max(1)).min(PASSED_OVER_MAX);
+            (self.taken, self.since) = (0, now);
+        }
+        // By chance, or clients that repeat a pattern would always be met at the same place of it.
+        self.left = random.below(2 * self.every.max(1) - 1) as usize;
+        std::mem::take(&mut self.passed)
+    }
+}
+
+impl Worker {
+    /// A run of so many commands from the step `start` on is over.
+    #[inline]
+    pub(crate) fn sample_run(&mut self, ahead: &Ahead, input: &[u8], start: usize, ran: usize) {
+        if let Some(at) = self.sampler.pass(ran) {
+            let Some(command) = ahead.step(start + at).and_then(|step| step.command) else { return };
+            let mut words = Words::new();
+            ahead.words(start + at, input, &mut words);
+            self.take_sample(command, Args::new(&words));
+        }
+    }
+
+    /// A command is over that was no part of a run.
+    #[inline]
+    pub(crate) fn sample_command(&mut self, command: &Command, args: Args<'_>) {
+        if self.sampler.pass(1).is_some() {
+            self.take_sample(command, args);
+        }
+    }
+
+    #[cold]
+    fn take_sample(&mut self, command: &Command, args: Args<'_>) {
+        let stands_for = self.sampler.advance(self.now, &mut self.random);
+        if let Some(key) = command.key_positions(args).next().and_then(|index| args.get(index)) {
+            self.shared.hot_keys[self.index].lock().add(key, stands_for as f64, self.now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Samples taken in the tenth second at so many commands in each, which come in runs.
+    fn samples(commands_per_second: u64, run: usize) -> (u64, u64) {
+        let (mut sampler, mut random, mut now) = (Sampler::default(), Random::seeded(1), Mono(1));
+        let (mut taken, mut stood_for) = (0, 0);
+        let pause = Duration::from_nanos(1_000_000_000 * run as u64 / commands_per_second);
+        for _ in 0..10 * commands_per_second / run as u64 {
+            now = now + pause;
+            if sampler.pass(run).is_some() {
+                let commands = sampler.advance(now, &mut random);
+                if now > Mono(9_000_000_000) {
+                    taken += 1;
+                    stood_for += commands;
+                }
+            }
+        }
+        (taken, stood_for)
+    }
+
+    #[test]
+    fn there_are_as_many_samples_however_much_there_is_to_do() {
+        for (rate, run) in [(1_000_000, 64), (1_000_000, 1), (100_000, 16)] {
+            let (taken, stood_for) = samples(rate, run);
+            assert!((1_000..10_000).contains(&taken), "{rate}: {taken}");
+            assert!(stood_for.abs_diff(rate) < rate / 10, "{rate}: {stood_for}");
+        }
+        let (taken, stood_for) = samples(100, 1);
+        assert!(taken == stood_for && taken >= 100, "all of a few: {taken}");
+    }
+}

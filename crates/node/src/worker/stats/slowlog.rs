@@ -1,0 +1,70 @@
+//! The slow log and latency events.
+
+use crate::base::slab::Key;
+use crate::wire::frame::Words;
+use crate::worker::Worker;
+use crate::worker::client::connection::Connection;
+use commands::host::LatencyEvent;
+use commands::{Args, Command, Flags};
+use smallvec::SmallVec;
+
+/// Samples of one latency event, as Redis keeps them.
+const LATENCY_SAMPLES_MAX: usize = 160;
+
+impl Worker {
+    /// Whether so long a command may be worth noting.
+    #[inline]
+    pub(crate) fn is_slow(&self, nanos: u64) -> bool {
+        let (slow_us, latency_ms) = (self.limits.slowlog_slower_than_us, self.limits.latency_threshold_ms);
+        (slow_us >= 0 && nanos / 1_000 >= slow_us.unsigned_abs())
+            || (latency_ms > 0 && nanos / 1_000_000 >= latency_ms)
+    }
+
+    /// Notes a slow command in the slow log and as a latency event, as the limits say.
+    #[cold]
+    pub(crate) fn log_if_slow(&self, connection: &Connection, command: &Command, args: Args<'_>, nanos: u64) {
+        let micros = nanos / 1_000;
+        let threshold = self.limits.slowlog_slower_than_us;
+        if threshold >= 0 && micros >= threshold.unsigned_abs() && !command.flags.has(Flags::SKIP_SLOWLOG) {
+            let client = (connection.session.addr.as_str(), connection.session.name.as_slice());
+            self.shared.log_slow((command, args), (self.wall, micros), client, self.limits.slowlog_len_max);
+        }
+        let latency_ms = self.limits.latency_threshold_ms;
+        if latency_ms > 0 && micros / 1_000 >= latency_ms {
+            self.log_latency(command, micros / 1_000);
+        }
+    }
+
+    /// Statistics and slow log of a command that did not run when it was sent: one of a transaction, or one that has waited for data.
+    pub(crate) fn account_late(
+        &self,
+        connection: Key,
+        (command, words): (&Command, &Words),
+        nanos: u64,
+        reply: &[u8],
+    ) {
+        let failed = u64::from(reply.starts_with(b"-"));
+        self.shared.stats.of(self.index).ran(command.index(), 1, nanos, failed);
+        if self.is_slow(nanos)
+            && let Some(Some(connection)) = self.connections.get(connection)
+        {
+            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
+            self.log_if_slow(connection, command, Args::new(&list), nanos);
+        }
+    }
+
+    fn log_latency(&self, command: &Command, ms: u64) {
+        let name = if command.flags.has(Flags::FAST) { "fast-command" } else { "command" };
+        let mut events = self.shared.latency_events.lock();
+        let event = events.entry(name.to_owned()).or_insert_with(|| LatencyEvent {
+            name: name.to_owned(),
+            samples: Vec::new(),
+            max_ms: 0,
+        });
+        event.max_ms = event.max_ms.max(ms);
+        event.samples.push((self.wall, ms));
+        if event.samples.len() > LATENCY_SAMPLES_MAX {
+            event.samples.remove(0);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! A transaction at its coordinator: the requests that it carries, and its present attempt.
+//!
+//! A hot key allows one transaction for each round trip. So requests that want a key which a transaction of the same worker is
+//! writing collect in a successor, and run there one after the other. Whatever goes wrong with such a group, but for a
+//! conflict, splits it by client, so that no request fails for the sake of another.
+
+use super::member::Member;
+use crate::base::reply_to::Target;
+use crate::base::slab::Key;
+use crate::base::subscriptions::{Outgoing, Published};
+use crate::base::transaction_id::TransactionId;
+use crate::transaction::message::{Conflict, End};
+use crate::transaction::round::Rounds;
+use smallvec::SmallVec;
+use std::time::Duration;
+use stdx::Mono;
+
+/// Most requests of a group.
+const MEMBERS_MAX: usize = 128;
+/// A group with so many bytes of arguments takes no more.
+const BYTES_MAX: usize = 1024 * 1024;
+
+/// Successors that begin with the lock that a transaction has died of.
+const CONTENDED_SUCCESSORS: u8 = 16;
+
+/// What a transaction waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Phase {
+    /// The end of the turn, or of its predecessor. It takes more requests.
+    Collecting,
+    /// A primary, a link or an interpreter.
+    BackingOff,
+    /// Its participants.
+    Round(End),
+    /// The next time slice for its script.
+    Yielded,
+}
+
+/// One attempt.
+#[derive(Default)]
+pub(crate) struct Attempt {
+    pub(crate) id: TransactionId,
+    pub(crate) began_at: Mono,
+    /// The same in microseconds of the wall clock.
+    pub(crate) began_us: u64,
+
+    pub(crate) heartbeat_at: Mono,
+    /// It reads without locks.
+    pub(crate) is_unlocked: bool,
+    pub(crate) rounds: Rounds,
+    /// The participants of the round under way.
+    pub(crate) addressed: SmallVec<[usize; 4]>,
+    /// The request that is being planned.
+    pub(crate) at: usize,
+    /// How long its scripts have run.
+    pub(crate) script_time: Duration,
+    /// What they have published: it leaves at commit.
+    pub(crate) outgoing: Vec<Outgoing>,
+    pub(crate) published: Published,
+}
+
+/// A transaction.
+pub(crate) struct Group {
+    pub(crate) members: Vec<Member>,
+    pub(crate) phase: Phase,
+    /// Microseconds of the wall clock when it was made: kept by all attempts, so that it becomes the oldest in the end.
+    pub(crate) age_us: u64,
+    pub(crate) attempt: Attempt,
+    /// Reading without locks has failed, or would.
+    pub(crate) needs_locks: bool,
+    /// The lock that the last attempt died of. The next one waits for it before it takes any other.
+    pub(crate) conflict: Option<Conflict>,
+    /// The last such lock, and how many more successors begin with it: they are likely to meet it too.
+    contended: Option<(Conflict, u8)>,
+    /// Scripts lock exclusively what they read: two that read a key and then write it would conflict again and again.
+    pub(crate) locks_exclusively: bool,
+    /// Attempts that have failed after a long run, and were given new time.
+    pub(crate) extensions: u8,
+    /// Hashes of the keys by which later requests find it.
+    pub(crate) keys: SmallVec<[u64; 4]>,
+    /// Transactions that start when it ends.
+    pub(crate) successors: SmallVec<[Key; 1]>,
+    pub(crate) writes: bool,
+    bytes: usize,
+}
+
+impl Group {
+    pub(crate) fn new(member: Member, age_us: u64) -> Group {
+        Group {
+            writes: member.writes(),
+            bytes: member.len_bytes(),
+            members: vec![member],
+            phase: Phase::Collecting,
+            age_us,
+            attempt: Attempt::default(),
+            needs_locks: false,
+            conflict: None,
+            contended: None,
+            locks_exclusively: false,
+            extensions: 0,
+            keys: SmallVec::new(),
+            successors: SmallVec::new(),
+        }
+    }
+
+    /// Whether another request may join.
+    pub(crate) fn is_open(&self) -> bool {
+        self.phase == Phase::Collecting
+            && self.members.len() < MEMBERS_MAX
+            && self.bytes < BYTES_MAX
+            && self.members[0].may_share()
+    }
+
+    pub(crate) fn add(&mut self, member: Member) {
+        self.writes |= member.writes();
+        self.bytes += member.len_bytes();
+        self.members.push(member);
+    }
+
+    /// An attempt has died of this lock.
+    pub(crate) fn note_conflict(&mut self, conflict: Conflict) {
+        (self.conflict, self.contended) = (Some(conflict), Some((conflict, CONTENDED_SUCCESSORS)));
+        self.locks_exclusively = true;
+    }
+
+    /// Waiting for a contended lock first costs a short round; dying of it undoes all that was done and prepared elsewhere.
+    pub(crate) fn inherit_contention(&mut self, predecessor: &Group) {
+        let Some((conflict, left @ 1..)) = predecessor.contended else { return };
+        if self.phase == Phase::Collecting && self.writes && self.keys.contains(&conflict.key) {
+            (self.conflict, self.contended) = (Some(conflict), Some((conflict, left - 1)));
+        }
+    }
+
+    /// Who waits for it, if that is one client.
+    pub(crate) fn client(&self) -> Option<Target> {
+        let first = self.members[0].target;
+        self.members[1..].iter().all(|other| other.target.is_same_client(first)).then_some(first)
+    }
+
+    /// One group for each client, with its requests in their order.
+    pub(crate) fn split(&mut self) -> Vec<Group> {
+        let mut groups: Vec<Group> = Vec::new();
+        for member in std::mem::take(&mut self.members) {
+            match groups.iter_mut().find(|group| group.members[0].target.is_same_client(member.target)) {
+                Some(group) => group.add(member),
+                None => groups.push(Group {
+                    phase: Phase::BackingOff,
+                    needs_locks: true,
+                    ..Group::new(member, self.age_us)
+                }),
+            }
+        }
+        groups
+    }
+}

@@ -1,0 +1,169 @@
+//! A client's request as part of a transaction: one command, or those of a MULTI with its watched keys.
+
+use crate::base::argv::Words;
+use crate::base::reply_to::Target;
+use crate::base::script_caller;
+use crate::base::transaction_id::Mode;
+use crate::execute::script::Suspended;
+use crate::transaction::multi::{Watched, decode_transaction};
+use crate::transaction::plan::{Answer, Plan};
+use crate::transaction::round::{Rounds, Slot};
+use crate::wire::frame::Scope;
+use commands::{Args, Command, Flags, Merge, Run};
+use protocol::{Reply, Version};
+use scripting::Libraries;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use stdx::Mono;
+
+/// One command of a request.
+pub(crate) struct Statement {
+    pub(crate) command: &'static Command,
+    pub(crate) db: u8,
+    /// Its own arguments, and behind them those of its caller if it has one.
+    pub(crate) words: Words,
+    pub(crate) has_caller: bool,
+    /// The functions as earlier commands of its MULTI will leave them, if they change any.
+    pub(crate) libraries: Option<Arc<Libraries>>,
+}
+
+/// A request.
+pub(crate) struct Member {
+    /// Who gets the reply.
+    pub(crate) target: Target,
+    pub(crate) arrived_at: Mono,
+    /// From then on it is not started again after a failure.
+    pub(crate) deadline: Mono,
+    pub(crate) scope: Scope,
+    pub(crate) version: Version,
+    pub(crate) touch: bool,
+    pub(crate) watches: Vec<Watched>,
+    pub(crate) statements: Vec<Statement>,
+    /// A participant is at `maxmemory`: the request is treated as a full Redis would treat it.
+    pub(crate) is_full: bool,
+    pub(crate) progress: Progress,
+}
+
+/// How far a request has come in this attempt.
+#[derive(Default)]
+pub(crate) struct Progress {
+    pub(crate) has_begun: bool,
+    /// Watched keys are being compared.
+    pub(crate) comparisons: Vec<Slot>,
+    /// Of the statements that need nothing more.
+    pub(crate) answers: SmallVec<[Answer; 1]>,
+    /// The next statement, if it has begun.
+    pub(crate) plan: Option<Plan>,
+    pub(crate) script: Option<Box<Suspended>>,
+    /// The whole reply, where no statement runs.
+    pub(crate) refusal: Option<Vec<u8>>,
+}
+
+impl Statement {
+    /// Its own arguments.
+    pub(crate) fn arguments(&self) -> SmallVec<[&[u8]; 16]> {
+        let mut words: SmallVec<[&[u8]; 16]> = self.words.iter().collect();
+        words.truncate(script_caller::split(&words, self.has_caller).0.len());
+        words
+    }
+
+    pub(crate) fn is_script(&self) -> bool {
+        matches!(self.command.run, Run::Script(_))
+    }
+}
+
+/// The watched keys and the commands of a request of this scope; `None` if it is malformed.
+pub(crate) fn statements_of(
+    command: &'static Command,
+    args: Args<'_>,
+    (scope, db): (Scope, u8),
+) -> Option<(Vec<Watched>, Vec<Statement>)> {
+    let statement = |command, db, words: &[&[u8]], has_caller| Statement {
+        command,
+        db,
+        words: Words::copy_of(words),
+        has_caller,
+        libraries: None,
+    };
+    if scope != Scope::Transaction {
+        return Some((Vec::new(), vec![statement(command, db, args.as_slice(), scope.has_caller())]));
+    }
+    let multi = decode_transaction(args)?;
+    let watches =
+        multi.watches.iter().map(|(db, key, token)| Watched { db: *db, key: key.to_vec(), token: *token });
+    let statements = multi
+        .commands
+        .iter()
+        .map(|it| Some(statement(*it.command.as_ref().ok()?, it.db, it.words, it.has_caller)));
+    Some((watches.collect(), statements.collect::<Option<_>>()?))
+}
+
+impl Member {
+    /// Whether it may write.
+    pub(crate) fn writes(&self) -> bool {
+        self.statements.iter().any(|it| Mode::of(it.command) == Mode::Exclusive)
+    }
+
+    pub(crate) fn has_scripts(&self) -> bool {
+        self.statements.iter().any(Statement::is_script)
+    }
+
+    /// Whether it is refused while memory is full.
+    pub(crate) fn needs_room(&self) -> bool {
+        self.statements.iter().any(|it| it.command.flags.has(Flags::DENYOOM))
+    }
+
+    /// Whether it is worth trying without locks: it only reads, and it is cheap to do so twice.
+    pub(crate) fn may_go_unlocked(&self) -> bool {
+        let is_cheap = |it: &Statement| match it.command.run {
+            Run::Partitions { merge, .. } => matches!(merge, Merge::Sum | Merge::AnyOne),
+            Run::Script(_) | Run::Scan => false,
+            _ => true,
+        };
+        self.watches.is_empty() && !self.writes() && self.statements.iter().all(is_cheap)
+    }
+
+    /// Whether it may share a transaction with other requests. A WATCH would not notice what earlier ones of them change.
+    pub(crate) fn may_share(&self) -> bool {
+        self.watches.is_empty() && !self.statements.iter().any(|it| it.command.run.is_everywhere())
+    }
+
+    /// Whether it is one LMOVE or RPOPLPUSH that will run.
+    pub(crate) fn is_list_move(&self) -> bool {
+        let is_move =
+            matches!(&self.statements[..], [it] if matches!(it.command.name, "lmove" | "rpoplpush"));
+        is_move && self.scope == Scope::Keys && !self.is_full
+    }
+
+    /// Whether it is the same move as `other`, with a reply of the same form.
+    pub(crate) fn repeats(&self, other: &Member) -> bool {
+        let is_same = |(a, b): (&Statement, &Statement)| a.db == b.db && a.words.bytes == b.words.bytes;
+        self.is_list_move()
+            && self.version == other.version
+            && self.statements.iter().zip(&other.statements).all(is_same)
+    }
+
+    pub(crate) fn len_bytes(&self) -> usize {
+        self.statements.iter().map(|it| it.words.len_bytes()).sum()
+    }
+
+    /// Its reply, once all operations have run. `count` is told each command of a MULTI with its reply.
+    pub(crate) fn reply(&mut self, rounds: &mut Rounds, mut count: impl FnMut(&Statement, &[u8])) -> Vec<u8> {
+        let Progress { mut answers, refusal, .. } = std::mem::take(&mut self.progress);
+        if let Some(refusal) = refusal {
+            return refusal;
+        }
+        if self.scope != Scope::Transaction {
+            return answers.pop().map(|answer| answer.resolve(rounds, self.version)).unwrap_or_default();
+        }
+        let mut bytes = Vec::new();
+        let mut reply = Reply::new(&mut bytes, self.version);
+        reply.array(answers.len());
+        for (statement, answer) in self.statements.iter().zip(answers) {
+            let part = answer.resolve(rounds, self.version);
+            count(statement, &part);
+            reply.raw(&part);
+        }
+        bytes
+    }
+}
