@@ -19,7 +19,7 @@ mod scenarios;
 use harness::EXIT_USAGE;
 use harness::context::Context;
 use harness::report::Report;
-use scenarios::{LINES, Line};
+use scenarios::{SCENARIOS, Scenario};
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
         }
     };
     match chosen(&names) {
-        Ok(lines) => run_all(&lines, &context),
+        Ok(scenarios) => run_all(&scenarios, &context),
         Err(unknown) => {
             eprintln!("acceptance: there is no run named {unknown:?}\n\n{}", usage());
             ExitCode::from(EXIT_USAGE)
@@ -49,35 +49,38 @@ fn usage() -> String {
     let mut text = String::from(
         "usage: acceptance NAME...|all [--short] [--rounds N] [--operations N] [--seed N] [--binary PATH]\n       acceptance differential [--commands N] [--seed N] [--family NAME]...\n\nruns:\n",
     );
-    for line in LINES {
-        text.push_str(&format!("  {:<16} {}\n", line.name, line.what));
+    for scenario in SCENARIOS {
+        text.push_str(&format!("  {:<16} {}\n", scenario.name, scenario.what));
     }
     text
 }
 
-fn chosen(names: &[String]) -> std::result::Result<Vec<&'static Line>, String> {
+fn chosen(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, String> {
     if names.iter().any(|name| name == "all") {
-        return Ok(LINES.iter().collect());
+        return Ok(SCENARIOS.iter().collect());
     }
-    names.iter().map(|name| LINES.iter().find(|line| line.name == name).ok_or_else(|| name.clone())).collect()
+    names
+        .iter()
+        .map(|name| SCENARIOS.iter().find(|scenario| scenario.name == name).ok_or_else(|| name.clone()))
+        .collect()
 }
 
 /// Runs the lines one after another (they share two cores) and prints the table and the closing line.
-fn run_all(lines: &[&Line], context: &Context) -> ExitCode {
-    let mut reports: Vec<(&Line, Report)> = Vec::new();
-    for line in lines {
-        println!("== {}: {}", line.name, line.what);
+fn run_all(scenarios: &[&Scenario], context: &Context) -> ExitCode {
+    let mut reports: Vec<(&Scenario, Report)> = Vec::new();
+    for scenario in scenarios {
+        println!("== {}: {}", scenario.name, scenario.what);
         let started = Instant::now();
-        let report = (line.run)(context).unwrap_or_else(|error| Report::broken(&error.to_string()));
+        let report = (scenario.run)(context).unwrap_or_else(|error| Report::broken(&error.to_string()));
         for row in report.rows() {
             println!("   {row}");
         }
         println!("   took {:.1} s", started.elapsed().as_secs_f64());
-        reports.push((line, report));
+        reports.push((scenario, report));
     }
     println!("\n{:<16} {:<44} {:>22} {:>16}  result", "run", "figure", "measured", "limit");
-    for (line, report) in &reports {
-        for row in report.table_rows(line.name) {
+    for (scenario, report) in &reports {
+        for row in report.table_rows(scenario.name) {
             println!("{row}");
         }
     }

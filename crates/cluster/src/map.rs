@@ -99,8 +99,9 @@ pub struct Assignment {
     /// The epoch in which the partition last began empty. Data of an earlier epoch is void: whoever still holds some
     /// must drop it instead of serving it.
     pub born: Epoch,
-    /// The epoch in which the present primary took over. Changes of the in-sync set raise the epoch but not the
-    /// reign, so they disturb neither replication streams nor forwarded requests.
+    /// The primary epoch: the epoch in which the present primary took over. Changes of the in-sync set do not
+    /// raise it, so they disturb neither replication streams nor forwarded requests. The field's name is part of
+    /// the Raft log's format and of the library's API.
     pub reign: Epoch,
     /// Who executes commands; `None` until the first assignment.
     pub primary: Option<NodeId>,

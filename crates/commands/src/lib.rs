@@ -21,7 +21,7 @@ mod distinct;
 pub mod docs;
 pub mod error;
 pub mod events;
-pub mod express;
+pub mod fast_op;
 pub mod filter;
 pub mod flags;
 pub mod gather;
@@ -53,6 +53,6 @@ pub mod transaction;
 
 pub use args::Args;
 pub use context::{Access, Placed, ReadCtx, WriteCtx};
-pub use express::Express;
+pub use fast_op::FastOp;
 pub use gather::Gather;
 pub use table::{Command, FindError, Flags, Merge, Run, find, find_row};

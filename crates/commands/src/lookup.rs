@@ -245,20 +245,20 @@ static ROWS: [Command; ROWS_COUNT] = {
     rows
 };
 
-static BRIEF: [bool; ROWS_COUNT] = {
-    let mut brief = [false; ROWS_COUNT];
+static SINGLE_KEY_FAST: [bool; ROWS_COUNT] = {
+    let mut is_single_key_fast = [false; ROWS_COUNT];
     let mut row = 0;
     while row < ROWS_COUNT {
-        brief[row] = ROWS[row].derive_brief();
+        is_single_key_fast[row] = ROWS[row].derive_single_key_fast();
         row += 1;
     }
-    brief
+    is_single_key_fast
 };
 
 /// Whether the row at this place of the joined table is brief.
 #[inline]
-pub(crate) fn is_brief(index: usize) -> bool {
-    BRIEF[index]
+pub(crate) fn is_single_key_fast(index: usize) -> bool {
+    SINGLE_KEY_FAST[index]
 }
 
 /// At most a quarter full, so that a probe rarely looks at a second place.

@@ -373,11 +373,11 @@ impl Command {
     /// Whether it reads or writes exactly one key, its second word, in about constant time: then it may share the cost of
     /// locking, of the clock and of statistics with others like it.
     #[inline]
-    pub fn is_brief(&self) -> bool {
-        crate::lookup::is_brief(self.index())
+    pub fn is_single_key_fast(&self) -> bool {
+        crate::lookup::is_single_key_fast(self.index())
     }
 
-    pub(crate) const fn derive_brief(&self) -> bool {
+    pub(crate) const fn derive_single_key_fast(&self) -> bool {
         let one_key = matches!(self.keys.0, [KeySpec { first: 1, find: Find::Range { last: 1, .. }, .. }]);
         one_key
             && matches!(self.run, Run::Read(_) | Run::Write(_))

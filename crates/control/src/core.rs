@@ -15,7 +15,7 @@ use tokio::task::AbortHandle;
 
 use super::events::EventBus;
 use super::gossip;
-use super::leader::Reign;
+use super::leader::LeaderTerm;
 use super::link::{Links, Target};
 use super::plane::{DataLinks, Plane};
 use super::rpc::Peers;
@@ -92,7 +92,7 @@ pub(super) struct Core {
     /// This process has once had its copy of every partition that it is to have.
     pub(super) was_complete: AtomicBool,
     /// What this node does as leader, while it leads.
-    pub(super) reign: Mutex<Option<Reign>>,
+    pub(super) leader_term: Mutex<Option<LeaderTerm>>,
     /// Wakes the lease task: the map has changed in a way that asks for a new registration, or a leader was found.
     pub(super) renew_now: Notify,
     /// Version of the map that the data plane serves by.
@@ -127,7 +127,7 @@ impl Core {
             events,
             board: Board::default(),
             was_complete: false.into(),
-            reign: Mutex::new(None),
+            leader_term: Mutex::new(None),
             renew_now: Notify::new(),
             in_force: watch::Sender::default(),
             leaving: false.into(),

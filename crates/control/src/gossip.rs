@@ -9,7 +9,7 @@ use cluster::gossip::{
     Config, DATAGRAM_BYTES_MAX, Gossip, Identity, MemberState, Outputs, ReceiveError, Stats,
 };
 use parking_lot::RwLock;
-use process::logging::Seldom;
+use process::logging::RateLimit;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -123,9 +123,9 @@ pub(super) struct Runner {
     is_deaf: bool,
     saved: Vec<u8>,
     /// Of snapshots that cannot be written.
-    complaints: Seldom,
+    complaints: RateLimit,
     /// Of nodes whose clocks are wrong, or this one's.
-    skews: Seldom,
+    skews: RateLimit,
     leaving: Option<oneshot::Sender<()>>,
 }
 
@@ -162,8 +162,8 @@ impl Runner {
             out: Outputs::default(),
             dir,
             saved,
-            complaints: Seldom::default(),
-            skews: Seldom::default(),
+            complaints: RateLimit::default(),
+            skews: RateLimit::default(),
             leaving: None,
         })
     }
@@ -235,7 +235,7 @@ impl Runner {
         if let Err(error) = self.gossip.receive(from, datagram, now, wall, &mut self.out) {
             tracing::debug!(%from, %error, "gossip datagram refused");
             // Who sends it is told nothing, and only has the secret to blame.
-            if matches!(error, ReceiveError::Skew { .. }) && self.skews.tells(now) {
+            if matches!(error, ReceiveError::Skew { .. }) && self.skews.allows(now) {
                 self.events
                     .warn(format!("the node at {from} is not listened to: {error}. Set the clocks (NTP)"));
             }
@@ -289,7 +289,7 @@ impl Runner {
         let written = tokio::task::spawn_blocking(move || Disk::save_gossip_snapshot(&dir, &bytes)).await;
         match written.map_err(io::Error::other).and_then(|written| written) {
             Ok(()) => self.saved = snapshot,
-            Err(error) if self.complaints.tells(self.clock.mono()) => {
+            Err(error) if self.complaints.allows(self.clock.mono()) => {
                 tracing::warn!(%error, "the membership snapshot could not be written");
             }
             Err(_) => {}

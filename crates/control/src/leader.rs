@@ -1,9 +1,9 @@
 //! What the Raft leader does for the cluster: grants leases, fails dead members over, plans moves, keeps the voters right.
 //!
-//! Decisions are made in [`Reign`], one per term; this carries them out. Everything it wants goes through Raft, so a
+//! Decisions are made in [`LeaderTerm`], one per term; this carries them out. Everything it wants goes through Raft, so a
 //! leader that has been replaced without knowing proposes in vain.
 
-mod reign;
+mod leader_term;
 mod returning;
 mod stopping;
 
@@ -17,8 +17,8 @@ use tokio::time::{sleep, timeout};
 
 use super::core::Core;
 use super::rpc::{Answer, Asker, Request};
-use reign::Action;
-pub(super) use reign::Reign;
+use leader_term::Action;
+pub(super) use leader_term::LeaderTerm;
 
 /// Time between steps, unless the map changes first.
 const STEP_PERIOD: Duration = Duration::from_millis(25);
@@ -47,7 +47,7 @@ pub(super) async fn run(core: Arc<Core>) {
 
 fn step(core: &Arc<Core>) {
     let Some(leadership) = core.raft.leadership() else {
-        *core.reign.lock() = None;
+        *core.leader_term.lock() = None;
         return;
     };
     let map = core.raft.map();
@@ -58,9 +58,9 @@ fn step(core: &Arc<Core>) {
     let somebody_leaves = map.members.values().any(|member| member.state == MemberState::Leaving);
     let voters = if somebody_leaves { core.raft.status().voters } else { Vec::new() };
     let is_serving = !core.is_retired() && !core.is_stuck();
-    let actions = with_reign(core, leadership, |reign| {
-        (reign.is_serving, reign.voters) = (is_serving, voters);
-        reign.step(&map, core.me.node, core.clock.mono())
+    let actions = with_leader_term(core, leadership, |leader_term| {
+        (leader_term.is_serving, leader_term.voters) = (is_serving, voters);
+        leader_term.step(&map, core.me.node, core.clock.mono())
     });
     for action in actions {
         match action {
@@ -82,22 +82,23 @@ fn step(core: &Arc<Core>) {
 }
 
 /// The present term's reign, begun if need be.
-fn with_reign<R>(core: &Core, leadership: Leadership, act: impl FnOnce(&mut Reign) -> R) -> R {
-    let mut held = core.reign.lock();
-    let is_current = held.as_ref().is_some_and(|reign| reign.term == leadership.term);
+fn with_leader_term<R>(core: &Core, leadership: Leadership, act: impl FnOnce(&mut LeaderTerm) -> R) -> R {
+    let mut held = core.leader_term.lock();
+    let is_current = held.as_ref().is_some_and(|leader_term| leader_term.term == leadership.term);
     if !is_current {
         let (lease, margin) =
             ((core.settings.lease, core.settings.lease_renew), core.settings.failover_margin);
         let Leadership { term, since, .. } = leadership;
-        *held = Some(Reign::new(term, core.me.incarnation, since, lease, margin));
+        *held = Some(LeaderTerm::new(term, core.me.incarnation, since, lease, margin));
     }
     act(held.as_mut().expect("set above"))
 }
 
 /// Reports to the reign of `term`, if it still lasts.
-fn report(core: &Core, term: u64, tell: impl FnOnce(&mut Reign)) {
-    if let Some(reign) = core.reign.lock().as_mut().filter(|reign| reign.term == term) {
-        tell(reign);
+fn report(core: &Core, term: u64, tell: impl FnOnce(&mut LeaderTerm)) {
+    if let Some(leader_term) = core.leader_term.lock().as_mut().filter(|leader_term| leader_term.term == term)
+    {
+        tell(leader_term);
     }
 }
 
@@ -108,11 +109,11 @@ async fn perform(core: &Arc<Core>, term: u64, action: Action) {
             let target = core.target_of(node, http);
             let answer = core.peers.ask(target, &Request::Probe, PROBE_PATIENCE).await;
             let answered = matches!(answer, Ok(Answer::Here));
-            report(core, term, |reign| reign.probed(node, asked, answered));
+            report(core, term, |leader_term| leader_term.probed(node, asked, answered));
         }
         Action::NodesDown(nodes) => {
             if fail_over(core, term, MapCommand::NodesDown(nodes)).await {
-                report(core, term, Reign::failure_decided);
+                report(core, term, LeaderTerm::failure_decided);
             }
         }
         Action::Plan(changes) => propose_plan(core, term, MapCommand::Changes(changes)).await,
@@ -122,14 +123,14 @@ async fn perform(core: &Arc<Core>, term: u64, action: Action) {
                 Ok(applied) if applied.refused.is_none() => {}
                 outcome => tracing::debug!(?outcome, "a drained member could not be forgotten"),
             }
-            report(core, term, Reign::forget_resolved);
+            report(core, term, LeaderTerm::forget_resolved);
         }
         Action::Reconcile(down) => reconcile(core, term, &down).await,
         Action::RaiseFeatureLevel => {
             if let Err(obstacle) = core.raise_feature_level().await {
                 tracing::debug!(%obstacle, "feature level not raised");
             }
-            report(core, term, |reign| reign.raise_resolved(core.clock.mono()));
+            report(core, term, |leader_term| leader_term.raise_resolved(core.clock.mono()));
         }
     }
 }
@@ -139,7 +140,7 @@ async fn propose_plan(core: &Arc<Core>, term: u64, command: MapCommand) {
         tracing::debug!(%error, "plan not committed");
         sleep(REPEAT_PAUSE).await;
     }
-    report(core, term, Reign::plan_resolved);
+    report(core, term, LeaderTerm::plan_resolved);
 }
 
 /// Proposes a failure until its outcome is known: true then. An entry whose answer was lost is decided once a later one
@@ -175,7 +176,7 @@ async fn reconcile(core: &Arc<Core>, term: u64, down: &BTreeMap<NodeId, Duration
         Err(error) => tracing::debug!(%error, "voters not reconciled"),
     }
     let now: Mono = core.clock.mono();
-    report(core, term, |reign| reign.reconciled(changed, now));
+    report(core, term, |leader_term| leader_term.reconciled(changed, now));
 }
 
 impl Core {
@@ -184,14 +185,16 @@ impl Core {
         // A leader that may not act yet has heard nobody. Who does not lead says so itself.
         let Some(leadership) = self.raft.leadership() else { return !self.raft.is_leader() };
         let (now, map) = (self.clock.mono(), self.raft.map());
-        with_reign(self, leadership, |reign| reign.may_register(&map, member, now))
+        with_leader_term(self, leadership, |leader_term| leader_term.may_register(&map, member, now))
     }
 
     /// Answers a node that wants to stop. Those that were let go before do not count as others that have its copies.
     pub(super) fn let_stop(&self, asker: Asker) -> Answer {
         let Some(leadership) = self.raft.leadership() else { return self.not_leader() };
         let (now, map) = (self.clock.mono(), self.raft.map());
-        match with_reign(self, leadership, |reign| reign.stopping.may_go(&map, asker.node, now)) {
+        match with_leader_term(self, leadership, |leader_term| {
+            leader_term.stopping.may_go(&map, asker.node, now)
+        }) {
             true => Answer::Here,
             false => Answer::Refused("it has the last copy of something".to_owned()),
         }
@@ -201,11 +204,11 @@ impl Core {
     pub(super) fn grant(&self, asker: Asker) -> Answer {
         let Some(leadership) = self.raft.leadership() else { return self.not_leader() };
         let (now, map) = (self.clock.mono(), self.raft.map());
-        let (granted, pardoned) = with_reign(self, leadership, |reign| {
+        let (granted, pardoned) = with_leader_term(self, leadership, |leader_term| {
             let member = map.member(asker.node).filter(|member| member.incarnation == asker.incarnation);
-            let pardoned = member.is_some_and(|member| reign.pardon(member));
+            let pardoned = member.is_some_and(|member| leader_term.pardon(member));
             let granted =
-                reign.granter.renew(asker.node, asker.incarnation, now, leadership.quorum_acked, &map);
+                leader_term.granter.renew(asker.node, asker.incarnation, now, leadership.quorum_acked, &map);
             (granted, pardoned)
         });
         if pardoned {

@@ -18,8 +18,8 @@
 //! Must not know values or HTTP routes.
 
 mod agree;
+mod cloned_dir;
 mod coordinate;
-mod copied;
 mod core;
 pub mod disk;
 mod events;
@@ -40,10 +40,10 @@ mod rpc;
 pub mod simulated;
 mod stats;
 mod status;
-mod strangers;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod unknown_nodes;
 mod upgrade;
 
 use bytes::Bytes;
@@ -76,7 +76,7 @@ use plane::NodePlane;
 use rpc::Peers;
 use transport::Transport;
 
-pub use copied::refuse_copy;
+pub use cloned_dir::refuse_copy;
 pub use disk::{Disk, DiskError};
 pub use events::{ClusterEvent, EVENTS_CHANNEL, EVENTS_RECENT_MAX};
 pub use link::LINK_PATH;
@@ -444,7 +444,7 @@ fn spawn_tasks(core: &Arc<Core>, knows_others: bool, link_requests: UnboundedRec
     core.tasks.spawn(coordinate::run(Arc::clone(core)));
     core.tasks.spawn(last_copy::run(Arc::clone(core)));
     core.tasks.spawn(stats::run(Arc::clone(core)));
-    core.tasks.spawn(strangers::watch(Arc::clone(core)));
+    core.tasks.spawn(unknown_nodes::watch(Arc::clone(core)));
     core.tasks.spawn(dial_data_links(Arc::clone(core), link_requests));
     let guarded = Arc::clone(core);
     core.tasks.spawn(async move {

@@ -55,7 +55,7 @@ pub use value::{JSON_MARK, TTL_SECONDS_MAX};
 
 use connection::{Activity, Stream};
 use places::Places;
-use process::logging::Seldom;
+use process::logging::RateLimit;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -176,7 +176,7 @@ pub async fn serve(
         page: page::Page::new(),
         stop: stop.clone(),
     });
-    let mut complaints = Seldom::default();
+    let mut complaints = RateLimit::default();
     loop {
         tokio::select! {
             biased;
@@ -191,7 +191,7 @@ pub async fn serve(
                     admit(&server, stream, peer);
                 }
                 Err(error) => {
-                    if complaints.tells(server.clock.mono()) {
+                    if complaints.allows(server.clock.mono()) {
                         warn!(%error, "cannot accept an HTTP connection");
                     }
                     tokio::time::sleep(ACCEPT_REST).await;

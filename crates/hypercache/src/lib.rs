@@ -4,7 +4,7 @@
 //! that `tests/public_api.rs` pins.
 
 pub mod cli;
-mod garbage;
+mod lazy_free;
 mod open_files;
 pub mod platform;
 pub mod server;

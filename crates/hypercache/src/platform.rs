@@ -1,6 +1,6 @@
 //! The process around the node: directives, secrets and facts about memory and processor time.
 
-use crate::garbage::GarbageThread;
+use crate::lazy_free::LazyFreeThread;
 use crate::shutdown::Shutdown;
 use cluster::MapCommand;
 use commands::acl::Users;
@@ -88,7 +88,7 @@ pub struct ServerPlatform {
     apart_before: AtomicI64,
     memory_at_start: u64,
     /// To the thread that frees what is slow to free.
-    discarded: GarbageThread,
+    discarded: LazyFreeThread,
 }
 
 /// In `apart`: the memory of every thread is counted.
@@ -142,7 +142,7 @@ impl ServerPlatform {
             apart: AtomicUsize::new(NOBODY),
             apart_before: AtomicI64::new(0),
             memory_at_start: (allocator.held_bytes)(),
-            discarded: GarbageThread::start(allocator),
+            discarded: LazyFreeThread::start(allocator),
             allocator,
         })
     }
@@ -387,7 +387,7 @@ impl Platform for ServerPlatform {
     }
 
     fn yield_to_freeing(&self) {
-        GarbageThread::give_way();
+        LazyFreeThread::give_way();
     }
 
     fn fragmentation(&self) -> Option<Fragmentation> {

@@ -14,7 +14,7 @@ mod uring;
 
 // The load generator drives connections on the same ring.
 pub use sockets::Outgoing;
-pub use uring::{Completion, Gather, Haste, Ring, Token, probe as probe_ring};
+pub use uring::{Completion, Gather, Ring, SendMode, Token, probe as probe_ring};
 
 use crate::tls::Session;
 use config::IoBackend;

@@ -9,7 +9,7 @@ mod session;
 use certificates::Certificates;
 pub use certificates::{authorities, certificates, private_key, provider};
 use config::{Config, Directives};
-use process::logging::Seldom;
+use process::logging::RateLimit;
 pub use session::Session;
 use std::io;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ impl Tls {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
         let hand_over = Arc::new(hand_over);
-        let mut complaints = Seldom::default();
+        let mut complaints = RateLimit::default();
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -88,12 +88,12 @@ impl Tls {
                     });
                 }
                 Ok(_) => {
-                    if complaints.tells(self.clock.mono()) {
+                    if complaints.allows(self.clock.mono()) {
                         tracing::warn!("there are too many TLS connections for another one");
                     }
                 }
                 Err(error) => {
-                    if complaints.tells(self.clock.mono()) {
+                    if complaints.allows(self.clock.mono()) {
                         tracing::warn!(%error, "cannot accept a TLS connection");
                     }
                     sleep(ACCEPT_REST).await;

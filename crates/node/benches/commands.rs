@@ -9,7 +9,7 @@
 
 use criterion::{BatchSize, Criterion, Throughput};
 use mimalloc::MiMalloc;
-use node::{Key, Worker};
+use node::{SlabId, Worker};
 use protocol::encode_command;
 use std::cell::RefCell;
 use stdx::{Clock, Random};
@@ -76,7 +76,7 @@ fn input(template: &str, random: Option<&mut Random>) -> Vec<u8> {
 }
 
 /// Hands one input to each of the connections, runs them all, and throws the replies away.
-fn turn(worker: &mut Worker, connections: &[Key], inputs: &[Vec<u8>]) {
+fn turn(worker: &mut Worker, connections: &[SlabId], inputs: &[Vec<u8>]) {
     worker.begin_turn();
     for (&connection, input) in connections.iter().zip(inputs) {
         worker.input(connection).expect("open").extend_from_slice(input);
@@ -100,14 +100,14 @@ fn turn(worker: &mut Worker, connections: &[Key], inputs: &[Vec<u8>]) {
 
 /// A turn that is measured, under a name of its own for those who count instructions.
 #[inline(never)]
-fn measured(worker: &mut Worker, connections: &[Key], inputs: &[Vec<u8>]) {
+fn measured(worker: &mut Worker, connections: &[SlabId], inputs: &[Vec<u8>]) {
     turn(worker, connections, inputs);
 }
 
 fn main() {
     let mut criterion = Criterion::default().configure_from_args();
     let mut worker = single::single_node(Clock::system(), 1);
-    let connections: Vec<Key> =
+    let connections: Vec<SlabId> =
         (0..CONNECTIONS).map(|_| worker.accept(String::new(), String::new(), 0).expect("room")).collect();
     (0..ELEMENTS).step_by(PIPELINE).for_each(|_| {
         turn(&mut worker, &connections[..1], &[input("RPUSH mylist xxx", None)]);

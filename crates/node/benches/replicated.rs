@@ -6,7 +6,7 @@
 use criterion::{BatchSize, Criterion, Throughput};
 use linked::Linked;
 use mimalloc::MiMalloc;
-use node::Key;
+use node::SlabId;
 use protocol::encode_command;
 use stdx::{Clock, Random};
 
@@ -36,7 +36,7 @@ fn sets(random: &mut Random, pipeline: usize) -> Vec<Vec<u8>> {
 }
 
 /// Hands one input to each of the connections and runs all nodes until every reply is there.
-fn run(nodes: &mut Linked, connections: &[Key], inputs: &[Vec<u8>], pipeline: usize) {
+fn run(nodes: &mut Linked, connections: &[SlabId], inputs: &[Vec<u8>], pipeline: usize) {
     nodes.turn(0, |worker| {
         for (&connection, input) in connections.iter().zip(inputs) {
             worker.input(connection).expect("open").extend_from_slice(input);
@@ -62,7 +62,7 @@ fn main() {
     let mut criterion = Criterion::default().configure_from_args();
     let mut nodes = Linked::new(Clock::system(), 3, 2);
     let accept = |_| nodes.workers[0].accept(String::new(), String::new(), 0).expect("room");
-    let connections: Vec<Key> = (0..CONNECTIONS).map(accept).collect();
+    let connections: Vec<SlabId> = (0..CONNECTIONS).map(accept).collect();
     let mut random = Random::seeded(1);
     for pipeline in [1, 16] {
         let mut group = criterion.benchmark_group("replicated");

@@ -6,7 +6,7 @@
 
 use criterion::{BatchSize, Criterion, Throughput};
 use mimalloc::MiMalloc;
-use node::{Key, Worker};
+use node::{SlabId, Worker};
 use protocol::encode_command;
 use std::cell::RefCell;
 use std::time::Duration;
@@ -43,7 +43,7 @@ fn mget(random: &mut Random) -> Vec<u8> {
 }
 
 /// Hands one input to each of the connections, runs them all, and throws the replies away.
-fn turn(worker: &mut Worker, connections: &[Key], inputs: &[Vec<u8>]) {
+fn turn(worker: &mut Worker, connections: &[SlabId], inputs: &[Vec<u8>]) {
     worker.begin_turn();
     for (&connection, input) in connections.iter().zip(inputs) {
         worker.input(connection).expect("open").extend_from_slice(input);
@@ -68,7 +68,7 @@ fn turn(worker: &mut Worker, connections: &[Key], inputs: &[Vec<u8>]) {
 fn main() {
     let mut criterion = Criterion::default().configure_from_args();
     let mut worker = single::single_node(Clock::system(), 1);
-    let connections: Vec<Key> =
+    let connections: Vec<SlabId> =
         (0..50).map(|_| worker.accept(String::new(), String::new(), 0).expect("room")).collect();
     for first in (0..KEYS).step_by(64) {
         let mut input = Vec::new();

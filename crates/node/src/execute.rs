@@ -14,15 +14,15 @@ pub(crate) mod participant;
 pub(crate) mod script;
 
 use self::script::{Reached, Runner};
-use crate::base::key_location::Spot;
+use crate::base::key_location::KeyLocation;
 use crate::base::platform::Limits;
-use crate::base::reply_to::Target;
+use crate::base::reply_to::ReplyTo;
 use crate::base::stats::Stats;
 use crate::base::subscriptions::{Outgoing, Published};
 use crate::base::transaction_id::Mode;
 use crate::partition::State;
 use crate::partition::key_locks::{ALL_KEYS, Blocker};
-use crate::partition::locks::{Cells, Held, Locked};
+use crate::partition::locks::{Locked, LockedState, PartitionLocks};
 use crate::shared::Shared;
 use crate::wire::frame::{Route, Scope};
 use commands::acl::Refused;
@@ -69,7 +69,7 @@ pub(crate) struct Executed {
 /// The things every execution needs.
 pub(crate) struct Executor<'a> {
     pub(crate) shared: &'a Shared,
-    pub(crate) cells: &'a Cells,
+    pub(crate) cells: &'a PartitionLocks,
     pub(crate) db: u8,
     pub(crate) touch: bool,
     pub(crate) policy: Policy,
@@ -78,9 +78,9 @@ pub(crate) struct Executor<'a> {
     /// Outside of attempts, a command that may wait for data and finds none says so.
     pub(crate) scope: Scope,
     /// Who waits for the commit.
-    pub(crate) target: Target,
+    pub(crate) reply_to: ReplyTo,
     /// Partitions that have something to send; the caller hands them to their workers.
-    pub(crate) pump: &'a mut Vec<PartitionId>,
+    pub(crate) to_replicate: &'a mut Vec<PartitionId>,
     /// No client waits for what is logged: it goes to the replicas with the next record, or with all that lags, on a timer.
     pub(crate) defers_replication: bool,
     /// Whether a reply waits for the commit of what it wrote or saw.
@@ -102,7 +102,7 @@ pub(crate) struct Executor<'a> {
     /// What scripts were not allowed to do.
     pub(crate) refused: &'a mut Vec<Refused>,
     /// Clients who wait for data and may find some now.
-    pub(crate) woken: &'a mut Vec<Target>,
+    pub(crate) woken: &'a mut Vec<ReplyTo>,
     /// Whether reads are counted, and their misses told.
     pub(crate) counts_lookups: bool,
     /// Hits and misses of reads.
@@ -120,12 +120,12 @@ type TogetherFn<'f, 'a> =
 
 impl<'a> Executor<'a> {
     /// Runs a `Read` or `Write` on the partitions of its keys. `routes` are sorted by partition, without doubles;
-    /// `spots` may say where the keys are.
+    /// `locations` may say where the keys are.
     pub(crate) fn keys(
         &mut self,
         command: &Command,
         run: &Run,
-        (args, spots): (Args<'_>, &[Spot]),
+        (args, locations): (Args<'_>, &[KeyLocation]),
         routes: &[Route],
         reply: &mut Reply<'_>,
     ) -> Result<Executed, Refusal> {
@@ -147,7 +147,7 @@ impl<'a> Executor<'a> {
         }
         let keys = command.key_positions(args).filter_map(|index| args.get(index));
         if !is_in_vain {
-            let placed = place(routes, spots, keys.clone());
+            let placed = place(routes, locations, keys.clone());
             self.run_on((command, run), &mut states, &placed, args, reply);
         }
         let db = self.db;
@@ -307,7 +307,7 @@ impl<'a> Executor<'a> {
     pub(crate) fn run_on(
         &mut self,
         command: (&Command, &Run),
-        states: &mut [Held<'_>],
+        states: &mut [LockedState<'_>],
         placed: &[Placed<'_>],
         args: Args<'_>,
         reply: &mut Reply<'_>,
@@ -434,7 +434,7 @@ impl<'a> Executor<'a> {
     }
 
     pub(crate) fn lock(&self, routes: &[Route]) -> Result<Locked<'a>, Refusal> {
-        let cells: &'a Cells = self.cells;
+        let cells: &'a PartitionLocks = self.cells;
         cells.lock(routes).ok_or(Refusal::Behind)
     }
 
@@ -442,7 +442,7 @@ impl<'a> Executor<'a> {
     /// the counter of what it read.
     pub(crate) fn close(
         &mut self,
-        states: &mut [Held<'_>],
+        states: &mut [LockedState<'_>],
         seen: impl Fn(PartitionId, &State) -> u64,
     ) -> Executed {
         let mut executed = Executed::default();
@@ -459,10 +459,10 @@ impl<'a> Executor<'a> {
             let wrote = state.conclude(self.now);
             if wrote.is_some() {
                 executed.wrote = true;
-                if let Some(unheard) = &mut state.unheard {
-                    unheard.made_by(self.target);
+                if let Some(invalidations) = &mut state.invalidations {
+                    invalidations.made_by(self.reply_to);
                 }
-                self.queue_pump(*id, state);
+                self.queue_replication(*id, state);
                 let garbage = state.store.take_garbage();
                 if !garbage.is_empty() {
                     executed.garbage.push(garbage);
@@ -477,7 +477,7 @@ impl<'a> Executor<'a> {
         if self.waits_for_replicas {
             for at in order {
                 let (counter, state) = (counters[at], &mut *states[at].1);
-                let waits = counter > 0 && state.wait_for(counter, self.target, executed.wrote);
+                let waits = counter > 0 && state.wait_for(counter, self.reply_to, executed.wrote);
                 executed.gates += u32::from(waits);
             }
         }
@@ -486,10 +486,10 @@ impl<'a> Executor<'a> {
     }
 
     /// A partition has logged something: its replicas get it at the end of the turn.
-    pub(crate) fn queue_pump(&mut self, id: PartitionId, state: &mut State) {
-        let may_wait = self.defers_replication && state.unheard.is_none() && !state.is_handing_over;
-        if !may_wait && state.has_peers() && !std::mem::replace(&mut state.pump_queued, true) {
-            self.pump.push(id);
+    pub(crate) fn queue_replication(&mut self, id: PartitionId, state: &mut State) {
+        let may_wait = self.defers_replication && state.invalidations.is_none() && !state.is_handing_over;
+        if !may_wait && state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true) {
+            self.to_replicate.push(id);
         }
     }
 
@@ -504,17 +504,17 @@ impl<'a> Executor<'a> {
     }
 }
 
-/// What is known of the keys: `spots` are theirs, in their order, or nothing is.
+/// What is known of the keys: `locations` are theirs, in their order, or nothing is.
 fn place<'k>(
     routes: &[Route],
-    spots: &[Spot],
+    locations: &[KeyLocation],
     keys: impl Iterator<Item = &'k [u8]>,
 ) -> SmallVec<[Placed<'k>; 4]> {
-    let place = |(key, spot): (&'k [u8], &Spot)| {
-        let access = routes.binary_search_by_key(&spot.partition, |route| route.partition).ok()?;
-        Some(Placed { key, locator: spot.locator, access })
+    let place = |(key, location): (&'k [u8], &KeyLocation)| {
+        let access = routes.binary_search_by_key(&location.partition, |route| route.partition).ok()?;
+        Some(Placed { key, locator: location.locator, access })
     };
-    keys.zip(spots).map_while(place).collect()
+    keys.zip(locations).map_while(place).collect()
 }
 
 /// `encodes`: somebody wants the effects even if no replica and no disk does.

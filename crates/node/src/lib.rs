@@ -23,12 +23,12 @@ mod transaction;
 mod wire;
 mod worker;
 
-pub use base::argv::Words;
+pub use base::argv::{Argv, Argv as Words};
 pub use base::lease::Lease;
 pub use base::local_call::{CALLER, Call};
 pub use base::platform::{Ended, Fragmentation, Limits, Platform, SoftLimit, Unread};
 pub use base::proposal::{ProposalAnswer, ProposalOutcome, replace_users};
-pub use base::slab::Key;
+pub use base::slab::{SlabId, SlabId as Key};
 pub use base::stats;
 pub use partition::journal::Journal;
 pub use shared::coordinator::Coordinator;

@@ -23,10 +23,10 @@ use self::branch::Branches;
 use self::change_times::ChangeTimes;
 use self::data_meter::DataMeter;
 use self::journal::{Copying, Kept};
-use self::pending_invalidations::Unheard;
+use self::pending_invalidations::PendingInvalidations;
 use self::replica_data::{Chunks, Copy, apply_all};
 use self::watched_keys::Watches;
-use crate::base::reply_to::Target;
+use crate::base::reply_to::ReplyTo;
 use commands::context::Touched;
 use effect::RecordBuilder;
 use replication::{ChunkSource, Follower, FollowerStage, Message, Primary};
@@ -43,7 +43,7 @@ const WRITES_LOOKED_AT_MAX: usize = 64;
 
 /// What a command has to look at before it runs, beside role and reign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Door {
+pub(crate) enum AccessState {
     /// Nothing.
     Open,
     /// Whether a hand-over is under way, and whether transactions have locked its keys.
@@ -64,9 +64,9 @@ pub(crate) enum Role {
 #[repr(C)]
 pub(crate) struct State {
     /// Reign of the assignment this state reflects.
-    pub(crate) reign: Epoch,
+    pub(crate) primary_epoch: Epoch,
     /// Follows from `is_handing_over` and `branches`.
-    pub(crate) door: Door,
+    pub(crate) access_state: AccessState,
     /// Keys written but not committed: counter, database, hash.
     uncommitted: VecDeque<(u64, u8, u64)>,
     pub(crate) role: Role,
@@ -88,7 +88,7 @@ pub(crate) struct State {
     /// Keys that transactions watch.
     watches: Watches,
     /// Already in its worker's list of partitions to pump.
-    pub(crate) pump_queued: bool,
+    pub(crate) is_replication_queued: bool,
     /// The evictor is told of its keys.
     pub(crate) watched: bool,
     /// Where changes are kept across restarts, if they are.
@@ -98,7 +98,7 @@ pub(crate) struct State {
     /// Clients whose commands wait for data.
     pub(crate) blocked: BlockedClients,
     /// Changes that nobody has been told of, while anybody wants to be.
-    pub(crate) unheard: Option<Box<Unheard>>,
+    pub(crate) invalidations: Option<Box<PendingInvalidations>>,
     /// A copy that is being made.
     pub(crate) copying: Option<Copying>,
     /// The last record of a whole copy that is held without a role: restored at the start, or left when the role ended and
@@ -116,7 +116,7 @@ pub(crate) struct State {
 /// A reply that waits for a commit.
 struct Waiter {
     counter: u64,
-    target: Target,
+    reply_to: ReplyTo,
     /// Whether its command changed anything, here or in another partition.
     wrote: bool,
 }
@@ -125,15 +125,15 @@ struct Waiter {
 #[derive(Default)]
 pub(crate) struct Aftermath {
     /// Replies that will never be confirmed, and whether their commands wrote.
-    pub(crate) unconfirmed: Vec<(Target, bool)>,
+    pub(crate) unconfirmed: Vec<(ReplyTo, bool)>,
     /// Replies whose writes are committed after all.
-    pub(crate) released: Vec<Target>,
+    pub(crate) released: Vec<ReplyTo>,
     /// Clients who wait for data that will come to another node.
-    pub(crate) woken: Vec<Target>,
+    pub(crate) woken: Vec<ReplyTo>,
     /// Data to drop.
     pub(crate) garbage: Option<Garbage>,
     /// Whether there is something to send.
-    pub(crate) pump: bool,
+    pub(crate) to_replicate: bool,
 }
 
 impl State {
@@ -145,21 +145,21 @@ impl State {
             touched: Vec::new(),
             role: Role::None,
             epoch: Epoch(0),
-            reign: Epoch(0),
+            primary_epoch: Epoch(0),
             born: Epoch(0),
             waiters: VecDeque::new(),
             uncommitted: VecDeque::new(),
             watches: Watches::default(),
-            door: Door::Open,
+            access_state: AccessState::Open,
             change_times: ChangeTimes::default(),
             is_handing_over: false,
             branches: Box::default(),
-            pump_queued: false,
+            is_replication_queued: false,
             watched: false,
             kept: None,
             awaited: VecDeque::new(),
             blocked: BlockedClients::default(),
-            unheard: None,
+            invalidations: None,
             copying: None,
             unowned: None,
             meter: Arc::default(),
@@ -221,27 +221,32 @@ impl State {
         }
     }
 
-    /// Whether it may run a command that was routed under `reign`, the lease apart.
+    /// Whether it may run a command that was routed under `primary_epoch`, the lease apart.
     #[inline]
-    pub(crate) fn serves(&self, reign: Epoch) -> bool {
-        self.reign == reign && self.door == Door::Open && matches!(self.role, Role::Primary(_))
+    pub(crate) fn serves(&self, primary_epoch: Epoch) -> bool {
+        self.primary_epoch == primary_epoch
+            && self.access_state == AccessState::Open
+            && matches!(self.role, Role::Primary(_))
     }
 
-    /// Whether any key may be read that was routed under `reign`, the lease apart, and the reply needs to wait for nothing.
+    /// Whether any key may be read that was routed under `primary_epoch`, the lease apart, and the reply needs to wait for nothing.
     #[inline(always)]
-    pub(crate) fn is_open_to_reads(&self, reign: Option<Epoch>) -> bool {
-        reign.is_some_and(|reign| self.serves(reign)) && self.is_settled()
+    pub(crate) fn is_open_to_reads(&self, primary_epoch: Option<Epoch>) -> bool {
+        primary_epoch.is_some_and(|primary_epoch| self.serves(primary_epoch)) && self.is_settled()
     }
 
     /// Begins or ends a hand-over.
     pub(crate) fn set_handing_over(&mut self, is_handing_over: bool) {
         self.is_handing_over = is_handing_over;
-        self.refresh_door();
+        self.refresh_access_state();
     }
 
-    pub(crate) fn refresh_door(&mut self) {
-        self.door =
-            if self.is_handing_over || !self.branches.open.is_empty() { Door::Guarded } else { Door::Open };
+    pub(crate) fn refresh_access_state(&mut self) {
+        self.access_state = if self.is_handing_over || !self.branches.open.is_empty() {
+            AccessState::Guarded
+        } else {
+            AccessState::Open
+        };
     }
 
     /// Whether a replica or a disk keeps what is logged here.
@@ -258,7 +263,7 @@ impl State {
     /// Whether there is anybody to tell of changes: replicas, or clients that keep copies of values.
     #[inline]
     pub(crate) fn has_peers(&self) -> bool {
-        matches!(&self.role, Role::Primary(primary) if primary.has_peers() || self.unheard.is_some())
+        matches!(&self.role, Role::Primary(primary) if primary.has_peers() || self.invalidations.is_some())
     }
 
     /// Whether a peer can be sent something now.
@@ -308,8 +313,8 @@ impl State {
         if let Some(copying) = &mut self.copying {
             copying.written.extend_from_slice(record.bytes());
         }
-        if let Some(unheard) = &mut self.unheard {
-            unheard.note(record.bytes());
+        if let Some(invalidations) = &mut self.invalidations {
+            invalidations.note(record.bytes());
         }
         record.clear();
         if primary.committed() < counter {
@@ -334,16 +339,16 @@ impl State {
         if matches!(message, Message::Attach { epoch, .. } if epoch > self.epoch)
             && !planted("attach-by-an-old-map")
         {
-            return Some(Message::Behind { reign: self.reign, stream });
+            return Some(Message::Behind { primary_epoch: self.primary_epoch, stream });
         }
-        let State { store, role, reign, born, kept, copying, .. } = self;
+        let State { store, role, primary_epoch, born, kept, copying, .. } = self;
         match role {
             Role::Follower { follower, .. } => {
                 follower.step(message, &mut Copy { store, now, born: *born, kept: kept.as_ref(), copying })
             }
-            _ if theirs < *reign => Some(Message::Fenced { reign: *reign }),
+            _ if theirs < *primary_epoch => Some(Message::Fenced { primary_epoch: *primary_epoch }),
             // Our map does not know that role yet.
-            _ => Some(Message::Behind { reign: *reign, stream }),
+            _ => Some(Message::Behind { primary_epoch: *primary_epoch, stream }),
         }
     }
 
@@ -377,15 +382,15 @@ impl State {
     }
 
     /// Sends what the peers can take.
-    pub(crate) fn pump(&mut self, attach: bool, send: &mut dyn FnMut(NodeId, Message<'_>) -> bool) {
+    pub(crate) fn send_to_peers(&mut self, attach: bool, send: &mut dyn FnMut(NodeId, Message<'_>) -> bool) {
         let copies = |peer: &replication::Peer| matches!(peer.stage, replication::Stage::Syncing { .. });
-        if self.door == Door::Guarded
+        if self.access_state == AccessState::Guarded
             && self.primary().is_some_and(|primary| primary.peers().iter().any(copies))
         {
             self.hide_branches();
         }
         if let Role::Primary(primary) = &mut self.role {
-            primary.pump(&mut Chunks { store: &self.store }, attach, send);
+            primary.send_to_peers(&mut Chunks { store: &self.store }, attach, send);
         }
     }
 
@@ -393,21 +398,27 @@ impl State {
     pub(crate) fn watch(&mut self, db: u8, key: &[u8], now: Wall) -> WatchToken {
         let last = self.primary().map_or(0, |primary| primary.last().counter);
         self.watches.add((db, self.store.hash(key)), last);
-        WatchToken { reign: self.reign, counter: last, content: self.content_of(db, key, now) }
+        WatchToken {
+            primary_epoch: self.primary_epoch,
+            counter: last,
+            content: self.content_of(db, key, now),
+        }
     }
 
     /// Whether a watched key is untouched since its token was given.
     pub(crate) fn unchanged(&self, db: u8, key: &[u8], token: &WatchToken, now: Wall) -> bool {
-        if token.reign != self.reign && planted("forget-what-was-watched") {
+        if token.primary_epoch != self.primary_epoch && planted("forget-what-was-watched") {
             return true;
         }
         // A new primary does not know which keys the records since then have changed, and perhaps changed back.
         let last = self.last();
-        if token.reign != self.reign && (last.counter != token.counter || last.epoch > token.reign) {
+        if token.primary_epoch != self.primary_epoch
+            && (last.counter != token.counter || last.epoch > token.primary_epoch)
+        {
             return false;
         }
         let hash = self.store.hash(key);
-        match self.watches.changed((db, hash)).filter(|_| token.reign == self.reign) {
+        match self.watches.changed((db, hash)).filter(|_| token.primary_epoch == self.primary_epoch) {
             Some(changed) => {
                 let exists = self.store.peek(db, key, hash, now).is_some();
                 changed <= token.counter && exists != (token.content == Some(0))
@@ -427,7 +438,7 @@ impl State {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct WatchToken {
     /// Reign of the primary that gave the token.
-    pub reign: Epoch,
+    pub primary_epoch: Epoch,
     /// Last record written when the key was watched.
     pub counter: u64,
     /// Digest of what the key held then, by which a later primary tells whether it has changed. 0: nothing, and expiring counts as a change;

@@ -40,13 +40,13 @@ use self::script_cache::Scripts;
 use self::users::UserState;
 use crate::base::lease::Lease;
 use crate::base::platform::{Limits, Platform};
-use crate::base::reply_to::{Delivery, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::base::stats::{AllStats, Counter};
 use crate::base::subscriptions::{Registry, Subscriber};
 use crate::partition::journal::{Awaiting, HeldAnswer, Journal, Kept};
-use crate::partition::locks::Cells;
-use crate::partition::{Door, Role};
+use crate::partition::locks::PartitionLocks;
+use crate::partition::{AccessState, Role};
 use cluster::map::ClusterMap;
 use commands::acl::Users;
 use commands::events::Event;
@@ -89,7 +89,7 @@ struct Mailbox {
 /// A connection as other workers may see it.
 pub(crate) struct ClientRecord {
     pub(crate) worker: u16,
-    pub(crate) connection: Key,
+    pub(crate) connection: SlabId,
     pub(crate) is_authenticated: bool,
     pub(crate) info: ClientInfo,
     /// The moment that `info` is of.
@@ -102,7 +102,7 @@ pub(crate) struct Paused {
     pub(crate) until: Mono,
     pub(crate) what: Pause,
     /// Connections whose commands it holds back, by worker.
-    pub(crate) clients: HashSet<(u16, Key)>,
+    pub(crate) clients: HashSet<(u16, SlabId)>,
 }
 
 /// The node's shared state; workers and the control plane hold it in an `Arc`.
@@ -146,7 +146,7 @@ pub struct Shared {
     /// Whether any partition may have clients who wait for data.
     pub(crate) has_blocked: AtomicBool,
     /// Connections whose commands wait for data, by worker.
-    pub(crate) blocked: Mutex<HashSet<(u16, Key)>>,
+    pub(crate) blocked: Mutex<HashSet<(u16, SlabId)>>,
     pub(crate) is_fenced: AtomicBool,
     /// The node is about to stop: its coordinator hands over everything that another node has too.
     pub(crate) hands_over_all: AtomicBool,
@@ -162,7 +162,7 @@ pub struct Shared {
     transacting: Box<[AtomicU64]>,
     hash_key: u64,
     hash_seed: AtomicU64,
-    pub(crate) partitions: RwLock<Arc<Cells>>,
+    pub(crate) partitions: RwLock<Arc<PartitionLocks>>,
     /// The cluster that the partitions are of.
     cells_of: AtomicU64,
     routing: RwLock<Arc<Routing>>,
@@ -225,7 +225,7 @@ impl Shared {
             mailboxes: (0..config.workers).map(|_| mailbox()).collect(),
             routing: RwLock::new(Arc::new(Routing::new(Arc::new(ClusterMap::default()), config.node))),
             routing_version: AtomicU64::new(0),
-            partitions: RwLock::new(Arc::new(Cells::new(0, 0, config.workers))),
+            partitions: RwLock::new(Arc::new(PartitionLocks::new(0, 0, config.workers))),
             cells_of: AtomicU64::new(0),
             is_sole_member: AtomicBool::new(false),
             is_cut_off: AtomicBool::new(false),
@@ -378,8 +378,8 @@ impl Shared {
         let mut state = cell.state.lock();
         let hash = state.store.hash(key);
         if state.primary().is_none()
-            || state.reign != routing.route(partition).reign
-            || state.door != Door::Open
+            || state.primary_epoch != routing.route(partition).primary_epoch
+            || state.access_state != AccessState::Open
             || state.dirty_counter(db, hash) > 0
         {
             return None;
@@ -455,7 +455,7 @@ impl Shared {
         stdx::hash::hash64(self.hash_seed.load(Ordering::Relaxed), key)
     }
 
-    pub(crate) fn cells(&self) -> Arc<Cells> {
+    pub(crate) fn cells(&self) -> Arc<PartitionLocks> {
         Arc::clone(&self.partitions.read())
     }
 
@@ -538,10 +538,11 @@ impl Shared {
         );
         let seed = stdx::hash::mix64(self.hash_key ^ stdx::hash::mix64(cluster_id));
         self.hash_seed.store(seed, Ordering::Release);
-        let made = Cells::new(partitions, seed, self.config.workers);
+        let made = PartitionLocks::new(partitions, seed, self.config.workers);
         for cell in made.iter() {
             let mut state = cell.state.lock();
-            (state.unheard, state.meter) = (self.listeners.unheard(), Arc::clone(&self.memory.data));
+            (state.invalidations, state.meter) =
+                (self.listeners.invalidations(), Arc::clone(&self.memory.data));
         }
         if let Some(journal) = &*self.journal.read() {
             journal.cluster(cluster_id, partitions);
@@ -553,10 +554,10 @@ impl Shared {
     }
 
     /// Tells the workers that replies need not wait any longer.
-    pub(crate) fn release(&self, released: Vec<Target>) {
-        let mut mail: Vec<Vec<(Target, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
-        for target in released {
-            mail[usize::from(target.worker)].push((target, Delivery::Released));
+    pub(crate) fn release(&self, released: Vec<ReplyTo>) {
+        let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
+        for reply_to in released {
+            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released));
         }
         for (worker, deliveries) in mail.into_iter().enumerate().filter(|(_, mail)| !mail.is_empty()) {
             self.post(worker, Mail::Deliver(deliveries));

@@ -28,15 +28,15 @@ mod transaction;
 use self::client::connection::Connection;
 use crate::base::invalidation::Change;
 use crate::base::platform::Limits;
-use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::script_caller::Callers;
-use crate::base::slab::{Key, Keyed};
+use crate::base::slab::{Slab, SlabId};
 use crate::base::stats::Counter;
 use crate::base::subscriptions::Published;
 use crate::execute::host::NodeHost;
 use crate::execute::script::Runner;
 use crate::partition::key_locks::Blocker;
-use crate::partition::locks::Cells;
+use crate::partition::locks::PartitionLocks;
 use crate::shared::Shared;
 use crate::shared::mail::Mail;
 use crate::shared::routing::Routing;
@@ -62,9 +62,9 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 const TIMEOUT_PERIOD: Duration = Duration::from_millis(50);
 
 /// A command held back: not executed, to be tried again.
-pub(crate) struct Held {
+pub(crate) struct Deferred {
     request: Request,
-    target: Target,
+    reply_to: ReplyTo,
     deadline: Mono,
     /// What it has met the last time, if that was a lock.
     blocker: Option<Blocker>,
@@ -74,13 +74,13 @@ pub(crate) struct Held {
 pub(crate) struct Forward {
     request: Request,
     routes: SmallVec<[Route; 1]>,
-    target: Target,
-    link: Key,
+    reply_to: ReplyTo,
+    link: SlabId,
     deadline: Mono,
     /// The connection whose command this is a part of.
-    part_of: Option<Key>,
+    part_of: Option<SlabId>,
     /// For whom it is, if not for the node at the end of the link.
-    detour: Option<NodeId>,
+    relay: Option<NodeId>,
 }
 
 /// A caller outside the workers.
@@ -97,16 +97,16 @@ struct Caller {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flush {
     /// A client connection.
-    Connection(Key),
+    Connection(SlabId),
     /// A link.
-    Link(Key),
+    Link(SlabId),
 }
 
 /// One worker.
 pub struct Worker {
     index: usize,
     shared: Arc<Shared>,
-    cells: Arc<Cells>,
+    cells: Arc<PartitionLocks>,
     routing: Arc<Routing>,
     limits: Limits,
     /// The version of the directives that they are of.
@@ -114,43 +114,43 @@ pub struct Worker {
     now: Mono,
     wall: Wall,
     random: Random,
-    connections: Keyed<Option<Box<Connection>>>,
-    links: Keyed<self::peer::links::Link>,
+    connections: Slab<Option<Box<Connection>>>,
+    links: Slab<self::peer::links::Link>,
     peers: self::fast_path::forwarder::Peers,
-    detours: HashMap<NodeId, self::peer::relay::Detour>,
-    way_changes: u64,
-    forwards: Keyed<Forward>,
-    gatherings: Keyed<self::multi_node::scatter_gather::Gathering>,
+    relays: HashMap<NodeId, self::peer::relay::Relay>,
+    hop_changes: u64,
+    forwards: Slab<Forward>,
+    multi_node_ops: Slab<self::multi_node::scatter_gather::MultiNodeOp>,
     transactions: transaction::Transactions,
     /// Connections whose clients have gone, and whose last commands are still being run.
-    departed: Vec<Key>,
-    callers: Keyed<Caller>,
+    departed: Vec<SlabId>,
+    callers: Slab<Caller>,
     /// Requests from outside that CLIENT PAUSE holds back.
     paused_calls: Vec<crate::base::local_call::Call>,
     /// Clients whose commands wait for data, in what order their time is over, and by their connections.
-    blocked: Keyed<blocking::Blocked>,
+    blocked: Slab<blocking::Blocked>,
     blocked_until: BinaryHeap<Reverse<(Mono, u32, u32)>>,
-    blocked_connections: HashMap<Key, Key>,
+    blocked_connections: HashMap<SlabId, SlabId>,
     /// Those that are to try again soon.
-    blocked_retries: Vec<Target>,
-    held: VecDeque<Held>,
+    blocked_retries: Vec<ReplyTo>,
+    deferred: VecDeque<Deferred>,
     /// Some of them have come back from other nodes since they were tried last.
     has_come_back: bool,
 
     /// How many parts of split commands, and scripts that take long, are under way to other nodes, by connection.
-    parts_sent: HashMap<Key, u32>,
-    pump: Vec<PartitionId>,
+    parts_sent: HashMap<SlabId, u32>,
+    to_replicate: Vec<PartitionId>,
     /// Room for commands parsed ahead, used again for every connection.
-    ahead: Option<Box<self::fast_path::parsed_batch::Ahead>>,
+    batch: Option<Box<self::fast_path::parsed_batch::ParsedBatch>>,
     /// The replies of a run; its room is used again.
     replies: self::fast_path::batch::Replies,
     flush: Vec<Flush>,
     /// Room for whose commits have happened, used again for every link.
-    released: Vec<Target>,
+    released: Vec<ReplyTo>,
     /// Connections whose output waits for the replies behind it, by when it waits no longer: one queue for each time limit.
-    corked: [VecDeque<(Mono, Key)>; 2],
+    corked: [VecDeque<(Mono, SlabId)>; 2],
     /// Connections to process again.
-    ready: Vec<Key>,
+    ready: Vec<SlabId>,
     /// Somebody may find data now for which he has waited: he comes before the next command of whoever brought it.
     has_woken: bool,
     /// When this turn began; `now` moves on.
@@ -158,7 +158,7 @@ pub struct Worker {
     /// Where there is more to run than fitted into this turn, and into the one before.
     unfinished: Vec<Flush>,
     overdue: Vec<Flush>,
-    deliveries: VecDeque<(Target, Delivery)>,
+    deliveries: VecDeque<(ReplyTo, Delivery)>,
     outgoing: Vec<crate::base::subscriptions::Outgoing>,
     /// What scripts have published, and events, for subscribers on other nodes.
     published: Published,
@@ -172,7 +172,7 @@ pub struct Worker {
     changes: Vec<Change>,
     waits: Vec<self::client::wait::Wait>,
     /// Connections whose records for CLIENT LIST are out of date.
-    active: Vec<Key>,
+    active: Vec<SlabId>,
     expiry: self::cron::expiry::Expiry,
     /// There is more data than the limit allows, and some of it can be evicted.
     is_evicting: bool,
@@ -211,26 +211,26 @@ impl Worker {
             now,
             wall: shared.clock.wall(),
             random: Random::system(),
-            connections: Keyed::new(),
-            links: Keyed::new(),
+            connections: Slab::new(),
+            links: Slab::new(),
             peers: self::fast_path::forwarder::Peers::default(),
-            detours: HashMap::new(),
-            way_changes: 0,
-            forwards: Keyed::new(),
-            gatherings: Keyed::new(),
+            relays: HashMap::new(),
+            hop_changes: 0,
+            forwards: Slab::new(),
+            multi_node_ops: Slab::new(),
             transactions: transaction::Transactions::new(&shared, index),
             departed: Vec::new(),
-            callers: Keyed::new(),
+            callers: Slab::new(),
             paused_calls: Vec::new(),
-            blocked: Keyed::new(),
+            blocked: Slab::new(),
             blocked_until: BinaryHeap::new(),
             blocked_connections: HashMap::new(),
             blocked_retries: Vec::new(),
-            held: VecDeque::new(),
+            deferred: VecDeque::new(),
             has_come_back: false,
             parts_sent: HashMap::new(),
-            pump: Vec::new(),
-            ahead: None,
+            to_replicate: Vec::new(),
+            batch: None,
             replies: self::fast_path::batch::Replies::default(),
             flush: Vec::new(),
             released: Vec::new(),
@@ -331,7 +331,7 @@ impl Worker {
         if self.expiry.is_under_way() || self.is_evicting || self.enrols() {
             return self.now;
         }
-        let waits = !self.held.is_empty() || !self.waits.is_empty() || self.transactions.is_busy();
+        let waits = !self.deferred.is_empty() || !self.waits.is_empty() || self.transactions.is_busy();
         let mut next = if !waits && self.blocked_retries.is_empty() {
             // Without links there is nobody to attach.
             if self.peers.is_empty() { self.timeout_at } else { self.timeout_at.min(self.attach_at) }
@@ -347,7 +347,7 @@ impl Worker {
 
     /// Whether the next turn has to come at once: there is more to run than fitted into this one.
     pub fn has_unfinished(&self) -> bool {
-        !self.unfinished.is_empty() || self.has_asides()
+        !self.unfinished.is_empty() || self.has_background_scripts()
     }
 
     /// Timers: retries, timeouts, expiry, attaching of replicas.
@@ -356,7 +356,7 @@ impl Worker {
         if self.now >= self.retry_at {
             self.retry_at = self.now + RETRY_PERIOD;
             self.check_waits();
-            self.retry_held();
+            self.retry_deferred();
             self.retry_transactions();
             self.retry_blocked();
         }
@@ -368,7 +368,7 @@ impl Worker {
             if self.index == 0 && (self.limits.has_budget() || self.now >= self.idle_at) {
                 self.shared.survey_memory(self.now);
             }
-            self.ask_for_allowance();
+            self.ask_for_memory_budget();
             self.make_room(Duration::ZERO);
             self.time_out_forwards();
             if self.routing.partitions() == 0 {
@@ -417,11 +417,11 @@ impl Worker {
             match mail {
                 Mail::Deliver(deliveries) => self.deliveries.extend(deliveries),
                 Mail::Unlocked(partition) => self.transactions.note_unlocked(partition),
-                Mail::Pump(partition) => self.pump.push(partition),
+                Mail::Replicate(partition) => self.to_replicate.push(partition),
                 Mail::Changed => {
                     self.refresh_routing();
                     self.refresh_users();
-                    self.retry_held();
+                    self.retry_deferred();
                     self.retry_transactions();
                     self.resume_stalled();
                     std::mem::take(&mut self.paused_calls).into_iter().for_each(|call| self.run_call(call));
@@ -429,10 +429,10 @@ impl Worker {
                 Mail::Monitor(key, line) => self.show_line(key, &line),
                 Mail::Publish(outgoing) => outgoing.iter().for_each(|message| self.show(message)),
                 Mail::Changes(link, changes) => self.take_changes(link, &changes),
-                Mail::Outdated(key, outdated) => self.show_outdated(key, &outdated, true),
+                Mail::Invalidation(key, invalidated) => self.send_invalidation(key, &invalidated, true),
                 Mail::Resume(key) => self.ready.push(key),
                 Mail::Admit(key) => self.admit_request(key),
-                Mail::RetryHeld => self.transactions.retry_soon(),
+                Mail::RetryDeferred => self.transactions.retry_soon(),
                 Mail::Kill(key) => self.kill(key),
                 Mail::Unblock(key, how) => self.unblock(key, how),
                 Mail::WantEvents => self.tell_wanted_events(),
@@ -461,22 +461,22 @@ impl Worker {
         self.shared.count(self.index, counter, by);
     }
 
-    fn host(&mut self, connection: Option<Key>) -> NodeHost<'_> {
+    fn host(&mut self, connection: Option<SlabId>) -> NodeHost<'_> {
         self.host_answering(connection, None)
     }
 
     /// The same for a command that may be answered later.
     fn host_answering(
         &mut self,
-        connection: Option<Key>,
-        later: Option<(Target, protocol::Version)>,
+        connection: Option<SlabId>,
+        later: Option<(ReplyTo, protocol::Version)>,
     ) -> NodeHost<'_> {
         let worker = u16::try_from(self.index).expect("workers are few");
-        let later = later.map(|(target, version)| (&self.shared, target, version));
+        let later = later.map(|(reply_to, version)| (&self.shared, reply_to, version));
         NodeHost { connection, later, ..NodeHost::new(&self.shared, worker, &mut self.outgoing, self.now) }
     }
 
-    fn target(&self, owner: Owner, slot: u64) -> Target {
-        Target { worker: u16::try_from(self.index).expect("workers are few"), owner, slot }
+    fn reply_to(&self, owner: Owner, slot: u64) -> ReplyTo {
+        ReplyTo { worker: u16::try_from(self.index).expect("workers are few"), owner, slot }
     }
 }

@@ -2,7 +2,7 @@
 
 mod single;
 
-use node::{Key, Shared, Worker};
+use node::{Shared, SlabId, Worker};
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Clock, PartitionId, Wall};
@@ -12,7 +12,7 @@ const KEYS: u64 = 20_000;
 /// More than any slice may remove when turns are short.
 const SLICE_MAX: i64 = 200;
 
-fn ask(worker: &mut Worker, key: Key, commands: &[Vec<String>]) -> Vec<u8> {
+fn ask(worker: &mut Worker, key: SlabId, commands: &[Vec<String>]) -> Vec<u8> {
     let mut input = Vec::new();
     commands.iter().for_each(|words| protocol::encode_command(&mut input, words));
     worker.begin_turn();
@@ -23,7 +23,7 @@ fn ask(worker: &mut Worker, key: Key, commands: &[Vec<String>]) -> Vec<u8> {
     std::mem::take(worker.output(key).expect("open"))
 }
 
-fn keys_held(worker: &mut Worker, key: Key) -> i64 {
+fn keys_held(worker: &mut Worker, key: SlabId) -> i64 {
     let reply = ask(worker, key, &[vec!["DBSIZE".into()]]);
     let text = String::from_utf8(reply).expect("digits");
     text.trim_start_matches(':').trim_end().parse().expect("a number")

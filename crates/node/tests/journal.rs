@@ -5,7 +5,7 @@
 mod single;
 
 use cluster::map::MapCommand;
-use node::{Journal, Key, NoCopy, Shared, Worker};
+use node::{Journal, NoCopy, Shared, SlabId, Worker};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ impl Journal for Book {
 struct Node {
     shared: Arc<Shared>,
     worker: Worker,
-    client: Key,
+    client: SlabId,
 }
 
 impl Node {
@@ -116,7 +116,7 @@ impl Node {
     }
 
     /// What is answered at once.
-    fn send(&mut self, client: Key, lines: &[&str]) -> String {
+    fn send(&mut self, client: SlabId, lines: &[&str]) -> String {
         let input = self.worker.input(client).expect("open");
         for line in lines {
             let words: Vec<&str> = line.split(' ').collect();
@@ -128,7 +128,7 @@ impl Node {
         self.answers(client)
     }
 
-    fn answers(&mut self, client: Key) -> String {
+    fn answers(&mut self, client: SlabId) -> String {
         self.worker.take_flush(&mut Vec::new());
         let output = std::mem::take(self.worker.output(client).expect("open"));
         String::from_utf8_lossy(&output).into_owned()

@@ -9,13 +9,13 @@ mod linked;
 mod single;
 
 use linked::Linked;
-use node::{Key, LinkPeer, Worker};
+use node::{LinkPeer, SlabId, Worker};
 use single::platform;
 use stdx::{Clock, NodeId, Random, Wall};
 
 const COMMANDS: usize = 4_000;
 
-fn client(workers: usize) -> (Worker, Key) {
+fn client(workers: usize) -> (Worker, SlabId) {
     let mut worker = single::single_node(Clock::manual(Wall(1_700_000_000_000)), workers);
     let key = worker.accept(String::new(), String::new(), 0).expect("there is room");
     (worker, key)

@@ -14,16 +14,16 @@ use tracing_subscriber::util::SubscriberInitExt;
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
 /// How often a failure that repeats is told.
-const SELDOM: Duration = Duration::from_secs(60);
+const REPEAT_PERIOD: Duration = Duration::from_secs(60);
 
 /// Lets a message through now and then: for failures that repeat many times a second, or for as long as a disk is full.
 #[derive(Default, Debug)]
-pub struct Seldom(Option<Mono>);
+pub struct RateLimit(Option<Mono>);
 
-impl Seldom {
+impl RateLimit {
     /// Whether to tell it, at `now`.
-    pub fn tells(&mut self, now: Mono) -> bool {
-        let tells = self.0.is_none_or(|told| now.since(told) >= SELDOM);
+    pub fn allows(&mut self, now: Mono) -> bool {
+        let tells = self.0.is_none_or(|told| now.since(told) >= REPEAT_PERIOD);
         if tells {
             self.0 = Some(now);
         }

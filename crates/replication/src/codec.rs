@@ -36,10 +36,10 @@ impl std::error::Error for CodecError {}
 const OFTEN_BYTES: usize = 1 + 8 + 8 + 8 + 4;
 
 /// They are put together first, and appended at once.
-fn often(tag: u8, reign: Epoch, (stream, counter): (u64, u64), last: u32) -> [u8; OFTEN_BYTES] {
+fn often(tag: u8, primary_epoch: Epoch, (stream, counter): (u64, u64), last: u32) -> [u8; OFTEN_BYTES] {
     let mut fields = [0; OFTEN_BYTES];
     fields[0] = tag;
-    fields[1..9].copy_from_slice(&reign.0.to_le_bytes());
+    fields[1..9].copy_from_slice(&primary_epoch.0.to_le_bytes());
     fields[9..17].copy_from_slice(&stream.to_le_bytes());
     fields[17..25].copy_from_slice(&counter.to_le_bytes());
     fields[25..].copy_from_slice(&last.to_le_bytes());
@@ -49,35 +49,35 @@ fn often(tag: u8, reign: Epoch, (stream, counter): (u64, u64), last: u32) -> [u8
 /// Appends `message` to `out`.
 pub fn encode(out: &mut Vec<u8>, message: &Message<'_>) {
     match message {
-        Message::Records { reign, stream, committed, records } => {
+        Message::Records { primary_epoch, stream, committed, records } => {
             let records = records.as_bytes();
             let len = u32::try_from(records.len()).expect("a message holds far less than 4 GiB");
             out.reserve(OFTEN_BYTES + records.len());
-            out.extend_from_slice(&often(RECORDS, *reign, (*stream, *committed), len));
+            out.extend_from_slice(&often(RECORDS, *primary_epoch, (*stream, *committed), len));
             out.extend_from_slice(records);
         }
-        Message::Ack { reign, stream, counter, chunks } => {
-            out.extend_from_slice(&often(ACK, *reign, (*stream, *counter), *chunks));
+        Message::Ack { primary_epoch, stream, counter, chunks } => {
+            out.extend_from_slice(&often(ACK, *primary_epoch, (*stream, *counter), *chunks));
         }
-        Message::RecordPart { reign, stream, left, bytes } => {
-            head(out, RECORD_PART, *reign);
+        Message::RecordPart { primary_epoch, stream, left, bytes } => {
+            head(out, RECORD_PART, *primary_epoch);
             put_u64(out, *stream);
             put_u64(out, *left);
             put_bytes(out, bytes);
         }
-        Message::Attach { reign, stream, epoch } => {
-            head(out, ATTACH, *reign);
+        Message::Attach { primary_epoch, stream, epoch } => {
+            head(out, ATTACH, *primary_epoch);
             put_u64(out, *stream);
             put_u64(out, epoch.0);
         }
-        Message::SyncBegin { reign, stream, at, keep } => {
-            head(out, SYNC_BEGIN, *reign);
+        Message::SyncBegin { primary_epoch, stream, at, keep } => {
+            head(out, SYNC_BEGIN, *primary_epoch);
             put_u64(out, *stream);
             put_seq(out, *at);
             out.push(u8::from(*keep));
         }
-        Message::Compare { reign, stream, from, spans } => {
-            head(out, COMPARE, *reign);
+        Message::Compare { primary_epoch, stream, from, spans } => {
+            head(out, COMPARE, *primary_epoch);
             put_u64(out, *stream);
             put_u64(out, *from);
             put_u32(out, spans.len());
@@ -85,8 +85,8 @@ pub fn encode(out: &mut Vec<u8>, message: &Message<'_>) {
                 [to, first, second].into_iter().for_each(|number| put_u64(out, *number));
             }
         }
-        Message::Chunk { reign, stream, replaces, effects, done } => {
-            head(out, CHUNK, *reign);
+        Message::Chunk { primary_epoch, stream, replaces, effects, done } => {
+            head(out, CHUNK, *primary_epoch);
             put_u64(out, *stream);
             out.push(u8::from(*done) | u8::from(replaces.is_some()) << 1);
             if let Some(span) = replaces {
@@ -94,23 +94,23 @@ pub fn encode(out: &mut Vec<u8>, message: &Message<'_>) {
             }
             put_bytes(out, effects);
         }
-        Message::Position { reign, stream, last, usable, order, stopping } => {
-            head(out, POSITION, *reign);
+        Message::Position { primary_epoch, stream, last, usable, order, stopping } => {
+            head(out, POSITION, *primary_epoch);
             put_u64(out, *stream);
             put_seq(out, *last);
             out.push(u8::from(*usable) | u8::from(*stopping) << 1);
             put_u64(out, *order);
         }
-        Message::Differing { reign, stream, reached, spans } => {
-            head(out, DIFFERING, *reign);
+        Message::Differing { primary_epoch, stream, reached, spans } => {
+            head(out, DIFFERING, *primary_epoch);
             put_u64(out, *stream);
             put_u64(out, *reached);
             put_u32(out, spans.len());
             spans.iter().for_each(|span| put_span(out, *span));
         }
-        Message::Fenced { reign } => head(out, FENCED, *reign),
-        Message::Behind { reign, stream } => {
-            head(out, BEHIND, *reign);
+        Message::Fenced { primary_epoch } => head(out, FENCED, *primary_epoch),
+        Message::Behind { primary_epoch, stream } => {
+            head(out, BEHIND, *primary_epoch);
             put_u64(out, *stream);
         }
     }
@@ -121,53 +121,59 @@ pub fn encode(out: &mut Vec<u8>, message: &Message<'_>) {
 pub fn decode(bytes: &[u8]) -> Result<Message<'_>, CodecError> {
     let mut reader = Reader { bytes };
     let tag = reader.u8()?;
-    let reign = Epoch(reader.u64()?);
+    let primary_epoch = Epoch(reader.u64()?);
     if tag == FENCED {
-        return if reader.bytes.is_empty() { Ok(Message::Fenced { reign }) } else { Err(CodecError) };
+        return if reader.bytes.is_empty() { Ok(Message::Fenced { primary_epoch }) } else { Err(CodecError) };
     }
     let stream = reader.u64()?;
     let message = match tag {
-        ATTACH => Message::Attach { reign, stream, epoch: Epoch(reader.u64()?) },
+        ATTACH => Message::Attach { primary_epoch, stream, epoch: Epoch(reader.u64()?) },
         RECORDS => {
             let committed = reader.u64()?;
             let records = Records::checked(reader.sized()?)?;
-            Message::Records { reign, stream, committed, records }
+            Message::Records { primary_epoch, stream, committed, records }
         }
         RECORD_PART => {
-            Message::RecordPart { reign, stream, left: reader.u64()?, bytes: reader.sized()?.into() }
+            Message::RecordPart { primary_epoch, stream, left: reader.u64()?, bytes: reader.sized()?.into() }
         }
         SYNC_BEGIN => {
             let at = reader.seq()?;
-            Message::SyncBegin { reign, stream, at, keep: reader.u8()? != 0 }
+            Message::SyncBegin { primary_epoch, stream, at, keep: reader.u8()? != 0 }
         }
         COMPARE => {
             let from = reader.u64()?;
-            Message::Compare { reign, stream, from, spans: reader.many(Reader::span_digest)? }
+            Message::Compare { primary_epoch, stream, from, spans: reader.many(Reader::span_digest)? }
         }
         CHUNK => {
             let bits = reader.u8()?;
             let replaces = if bits & 2 != 0 { Some(reader.span()?) } else { None };
-            Message::Chunk { reign, stream, replaces, effects: reader.sized()?.into(), done: bits & 1 != 0 }
+            Message::Chunk {
+                primary_epoch,
+                stream,
+                replaces,
+                effects: reader.sized()?.into(),
+                done: bits & 1 != 0,
+            }
         }
         POSITION => {
             let (last, bits) = (reader.seq()?, reader.u8()?);
             let (usable, stopping) = (bits & 1 != 0, bits & 2 != 0);
-            Message::Position { reign, stream, last, usable, order: reader.u64()?, stopping }
+            Message::Position { primary_epoch, stream, last, usable, order: reader.u64()?, stopping }
         }
         DIFFERING => {
             let reached = reader.u64()?;
-            Message::Differing { reign, stream, reached, spans: reader.many(Reader::span)? }
+            Message::Differing { primary_epoch, stream, reached, spans: reader.many(Reader::span)? }
         }
-        ACK => Message::Ack { reign, stream, counter: reader.u64()?, chunks: reader.u32()? },
-        BEHIND => Message::Behind { reign, stream },
+        ACK => Message::Ack { primary_epoch, stream, counter: reader.u64()?, chunks: reader.u32()? },
+        BEHIND => Message::Behind { primary_epoch, stream },
         _ => return Err(CodecError),
     };
     if reader.bytes.is_empty() { Ok(message) } else { Err(CodecError) }
 }
 
-fn head(out: &mut Vec<u8>, tag: u8, reign: Epoch) {
+fn head(out: &mut Vec<u8>, tag: u8, primary_epoch: Epoch) {
     out.push(tag);
-    put_u64(out, reign.0);
+    put_u64(out, primary_epoch.0);
 }
 
 fn put_u64(out: &mut Vec<u8>, value: u64) {
@@ -248,25 +254,36 @@ mod tests {
     #[test]
     fn round_trip_and_every_truncation_is_refused() {
         let seq = Seq { epoch: Epoch(3), counter: 9 };
-        let (reign, stream) = (Epoch(4), 6);
+        let (primary_epoch, stream) = (Epoch(4), 6);
         let span = Span { from: 3, to: 4 };
         let mut records = Records::default();
         records.push(seq, b"abc");
         records.push(seq, b"");
         let messages = [
-            Message::Attach { reign, stream, epoch: Epoch(5) },
-            Message::Records { reign, stream, committed: 8, records },
-            Message::RecordPart { reign, stream, left: 7, bytes: b"xyz"[..].into() },
-            Message::SyncBegin { reign, stream, at: seq, keep: true },
-            Message::Compare { reign, stream, from: 1, spans: vec![SpanDigest { to: 7, digest: [8, 9] }; 2] },
-            Message::Chunk { reign, stream, replaces: None, effects: b"xyz"[..].into(), done: true },
-            Message::Chunk { reign, stream, replaces: Some(span), effects: b"xyz"[..].into(), done: false },
-            Message::Position { reign, stream, last: seq, usable: false, order: 5, stopping: false },
-            Message::Position { reign, stream, last: seq, usable: true, order: 5, stopping: true },
-            Message::Differing { reign, stream, reached: 9, spans: vec![span; 3] },
-            Message::Ack { reign, stream, counter: 7, chunks: 2 },
-            Message::Fenced { reign },
-            Message::Behind { reign, stream },
+            Message::Attach { primary_epoch, stream, epoch: Epoch(5) },
+            Message::Records { primary_epoch, stream, committed: 8, records },
+            Message::RecordPart { primary_epoch, stream, left: 7, bytes: b"xyz"[..].into() },
+            Message::SyncBegin { primary_epoch, stream, at: seq, keep: true },
+            Message::Compare {
+                primary_epoch,
+                stream,
+                from: 1,
+                spans: vec![SpanDigest { to: 7, digest: [8, 9] }; 2],
+            },
+            Message::Chunk { primary_epoch, stream, replaces: None, effects: b"xyz"[..].into(), done: true },
+            Message::Chunk {
+                primary_epoch,
+                stream,
+                replaces: Some(span),
+                effects: b"xyz"[..].into(),
+                done: false,
+            },
+            Message::Position { primary_epoch, stream, last: seq, usable: false, order: 5, stopping: false },
+            Message::Position { primary_epoch, stream, last: seq, usable: true, order: 5, stopping: true },
+            Message::Differing { primary_epoch, stream, reached: 9, spans: vec![span; 3] },
+            Message::Ack { primary_epoch, stream, counter: 7, chunks: 2 },
+            Message::Fenced { primary_epoch },
+            Message::Behind { primary_epoch, stream },
         ];
         for message in &messages {
             let mut bytes = Vec::new();

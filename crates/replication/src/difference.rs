@@ -43,8 +43,8 @@ pub struct SpanDigest {
 }
 
 /// Makes the digests of one sync unlike those of any other: a collision, should there ever be one, does not last.
-pub(crate) fn salt(reign: Epoch, stream: u64) -> u64 {
-    mix64(reign.0 ^ mix64(stream))
+pub(crate) fn salt(primary_epoch: Epoch, stream: u64) -> u64 {
+    mix64(primary_epoch.0 ^ mix64(stream))
 }
 
 /// A sync that compares.

@@ -36,7 +36,7 @@ pub enum Stage {
 /// One partition's follower (an in-sync replica or a learner: it cannot tell, and need not).
 #[derive(Debug)]
 pub struct Follower {
-    reign: Epoch,
+    primary_epoch: Epoch,
     /// The stream it listens to: the one attached last.
     stream: u64,
     /// It has complained about the stream and ignores the rest of it.
@@ -49,15 +49,15 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// Follows the primary of `reign`, starting from a copy that ends with `log`.
-    pub fn new(reign: Epoch, log: Log, stage: Stage) -> Follower {
+    /// Follows the primary of `primary_epoch`, starting from a copy that ends with `log`.
+    pub fn new(primary_epoch: Epoch, log: Log, stage: Stage) -> Follower {
         let committed = log.base_counter();
-        Follower { reign, stream: 0, broken: false, stage, log, committed, parts: Vec::new() }
+        Follower { primary_epoch, stream: 0, broken: false, stage, log, committed, parts: Vec::new() }
     }
 
     /// The reign this follower obeys.
-    pub fn reign(&self) -> Epoch {
-        self.reign
+    pub fn primary_epoch(&self) -> Epoch {
+        self.primary_epoch
     }
 
     /// How whole the copy is.
@@ -79,11 +79,11 @@ impl Follower {
     pub fn step(&mut self, message: Message<'_>, copy: &mut dyn Applier) -> Option<Message<'static>> {
         // Answers to a primary find nobody: this partition has another role here now.
         let (theirs, stream) = message.sent_by_primary()?;
-        if theirs < self.reign && !planted("skip-the-fence") {
-            return Some(Message::Fenced { reign: self.reign });
+        if theirs < self.primary_epoch && !planted("skip-the-fence") {
+            return Some(Message::Fenced { primary_epoch: self.primary_epoch });
         }
-        if theirs > self.reign {
-            return Some(Message::Behind { reign: self.reign, stream });
+        if theirs > self.primary_epoch {
+            return Some(Message::Behind { primary_epoch: self.primary_epoch, stream });
         }
         if matches!(message, Message::Attach { .. }) && stream >= self.stream {
             (self.stream, self.broken, self.parts) = (stream, false, Vec::new());
@@ -114,7 +114,14 @@ impl Follower {
 
     fn position(&self, copy: &dyn Applier) -> Message<'static> {
         let (last, usable, order) = (self.log.last(), self.stage == Stage::Usable, copy.order());
-        Message::Position { reign: self.reign, stream: self.stream, last, usable, order, stopping: false }
+        Message::Position {
+            primary_epoch: self.primary_epoch,
+            stream: self.stream,
+            last,
+            usable,
+            order,
+            stopping: false,
+        }
     }
 
     /// The stream does not fit the copy: says so once and waits to be attached anew.
@@ -193,8 +200,8 @@ impl Follower {
         if self.stage != Stage::Syncing {
             return self.complain(copy);
         }
-        let (reached, spans) = copy.compare(from, spans, salt(self.reign, self.stream));
-        Some(Message::Differing { reign: self.reign, stream: self.stream, reached, spans })
+        let (reached, spans) = copy.compare(from, spans, salt(self.primary_epoch, self.stream));
+        Some(Message::Differing { primary_epoch: self.primary_epoch, stream: self.stream, reached, spans })
     }
 
     fn chunk(
@@ -214,6 +221,11 @@ impl Follower {
     }
 
     fn ack(&self, chunks: u32) -> Message<'static> {
-        Message::Ack { reign: self.reign, stream: self.stream, counter: self.log.last().counter, chunks }
+        Message::Ack {
+            primary_epoch: self.primary_epoch,
+            stream: self.stream,
+            counter: self.log.last().counter,
+            chunks,
+        }
     }
 }

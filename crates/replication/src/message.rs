@@ -19,7 +19,7 @@ pub enum Message<'a> {
     /// added again.
     Attach {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// Of the partition in the sender's map.
@@ -28,7 +28,7 @@ pub enum Message<'a> {
     /// Primary: consecutive records of the log.
     Records {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// Counter up to which every required peer has acknowledged.
@@ -39,7 +39,7 @@ pub enum Message<'a> {
     /// Primary: the next bytes of one long record.
     RecordPart {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// Bytes of the record that come after these.
@@ -51,7 +51,7 @@ pub enum Message<'a> {
     /// plus the records after it.
     SyncBegin {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// Last record not sent live.
@@ -62,7 +62,7 @@ pub enum Message<'a> {
     /// Primary: this is what I hold after the last record that I sent, from `from` on. Where do you differ?
     Compare {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// Where the first span begins.
@@ -73,7 +73,7 @@ pub enum Message<'a> {
     /// Primary: a piece of the store as effects.
     Chunk {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// Where everything is to be removed first.
@@ -86,7 +86,7 @@ pub enum Message<'a> {
     /// Follower: my copy ends at `last`; `usable` says whether it is a whole one, `order` how its keys are ordered.
     Position {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// End of what the follower has applied.
@@ -101,7 +101,7 @@ pub enum Message<'a> {
     /// Follower: the answer to a Compare.
     Differing {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// How far was compared.
@@ -112,7 +112,7 @@ pub enum Message<'a> {
     /// Follower: applied everything up to `counter`.
     Ack {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// Counter of the last record applied.
@@ -123,12 +123,12 @@ pub enum Message<'a> {
     /// Follower: your reign is over; mine is this.
     Fenced {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
     },
     /// Follower: ask again, for I have not seen your reign yet or have no room for a copy; mine is this.
     Behind {
         /// Reign of the sender.
-        reign: Epoch,
+        primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
     },
@@ -138,12 +138,12 @@ impl Message<'_> {
     /// Reign and stream of a message that a primary sends; `None` for an answer.
     pub fn sent_by_primary(&self) -> Option<(Epoch, u64)> {
         match self {
-            Message::Attach { reign, stream, .. }
-            | Message::Records { reign, stream, .. }
-            | Message::RecordPart { reign, stream, .. }
-            | Message::SyncBegin { reign, stream, .. }
-            | Message::Compare { reign, stream, .. }
-            | Message::Chunk { reign, stream, .. } => Some((*reign, *stream)),
+            Message::Attach { primary_epoch, stream, .. }
+            | Message::Records { primary_epoch, stream, .. }
+            | Message::RecordPart { primary_epoch, stream, .. }
+            | Message::SyncBegin { primary_epoch, stream, .. }
+            | Message::Compare { primary_epoch, stream, .. }
+            | Message::Chunk { primary_epoch, stream, .. } => Some((*primary_epoch, *stream)),
             Message::Position { .. }
             | Message::Differing { .. }
             | Message::Ack { .. }
@@ -155,31 +155,39 @@ impl Message<'_> {
     /// The same message, independent of what it was borrowed from.
     pub fn into_owned(self) -> Message<'static> {
         match self {
-            Message::Records { reign, stream, committed, records } => {
-                Message::Records { reign, stream, committed, records: records.into_owned() }
+            Message::Records { primary_epoch, stream, committed, records } => {
+                Message::Records { primary_epoch, stream, committed, records: records.into_owned() }
             }
-            Message::Chunk { reign, stream, replaces, effects, done } => {
-                Message::Chunk { reign, stream, replaces, effects: Cow::Owned(effects.into_owned()), done }
+            Message::Chunk { primary_epoch, stream, replaces, effects, done } => Message::Chunk {
+                primary_epoch,
+                stream,
+                replaces,
+                effects: Cow::Owned(effects.into_owned()),
+                done,
+            },
+            Message::RecordPart { primary_epoch, stream, left, bytes } => {
+                Message::RecordPart { primary_epoch, stream, left, bytes: Cow::Owned(bytes.into_owned()) }
             }
-            Message::RecordPart { reign, stream, left, bytes } => {
-                Message::RecordPart { reign, stream, left, bytes: Cow::Owned(bytes.into_owned()) }
+            Message::Attach { primary_epoch, stream, epoch } => {
+                Message::Attach { primary_epoch, stream, epoch }
             }
-            Message::Attach { reign, stream, epoch } => Message::Attach { reign, stream, epoch },
-            Message::SyncBegin { reign, stream, at, keep } => Message::SyncBegin { reign, stream, at, keep },
-            Message::Compare { reign, stream, from, spans } => {
-                Message::Compare { reign, stream, from, spans }
+            Message::SyncBegin { primary_epoch, stream, at, keep } => {
+                Message::SyncBegin { primary_epoch, stream, at, keep }
             }
-            Message::Position { reign, stream, last, usable, order, stopping } => {
-                Message::Position { reign, stream, last, usable, order, stopping }
+            Message::Compare { primary_epoch, stream, from, spans } => {
+                Message::Compare { primary_epoch, stream, from, spans }
             }
-            Message::Differing { reign, stream, reached, spans } => {
-                Message::Differing { reign, stream, reached, spans }
+            Message::Position { primary_epoch, stream, last, usable, order, stopping } => {
+                Message::Position { primary_epoch, stream, last, usable, order, stopping }
             }
-            Message::Ack { reign, stream, counter, chunks } => {
-                Message::Ack { reign, stream, counter, chunks }
+            Message::Differing { primary_epoch, stream, reached, spans } => {
+                Message::Differing { primary_epoch, stream, reached, spans }
             }
-            Message::Fenced { reign } => Message::Fenced { reign },
-            Message::Behind { reign, stream } => Message::Behind { reign, stream },
+            Message::Ack { primary_epoch, stream, counter, chunks } => {
+                Message::Ack { primary_epoch, stream, counter, chunks }
+            }
+            Message::Fenced { primary_epoch } => Message::Fenced { primary_epoch },
+            Message::Behind { primary_epoch, stream } => Message::Behind { primary_epoch, stream },
         }
     }
 }

@@ -120,7 +120,7 @@ pub struct Peer {
 /// One partition's primary.
 #[derive(Debug)]
 pub struct Primary {
-    reign: Epoch,
+    primary_epoch: Epoch,
     /// Of the map that the peers are from.
     epoch: Epoch,
     log: Log,
@@ -141,13 +141,13 @@ pub struct Primary {
 }
 
 impl Primary {
-    /// Takes over in `reign` with a whole copy that ends with `log`. Records that the log still keeps are not known to
+    /// Takes over in `primary_epoch` with a whole copy that ends with `log`. Records that the log still keeps are not known to
     /// be committed: [`Primary::set_peers`] says who else must have them, and has to be called next.
-    pub fn new(reign: Epoch, log: Log) -> Primary {
+    pub fn new(primary_epoch: Epoch, log: Log) -> Primary {
         let committed = log.base_counter();
         Primary {
-            reign,
-            epoch: reign,
+            primary_epoch,
+            epoch: primary_epoch,
             log,
             committed,
             durable: None,
@@ -208,8 +208,8 @@ impl Primary {
     }
 
     /// The reign of this primary.
-    pub fn reign(&self) -> Epoch {
-        self.reign
+    pub fn primary_epoch(&self) -> Epoch {
+        self.primary_epoch
     }
 
     /// Last record written.
@@ -245,7 +245,7 @@ impl Primary {
     /// Gives up the role; the log is what the next role starts from: of what is committed it keeps nothing.
     pub fn into_log(mut self) -> Log {
         if planted("truncate-by-watermark") {
-            return Log::starting_after(Seq { epoch: self.reign, counter: self.committed });
+            return Log::starting_after(Seq { epoch: self.primary_epoch, counter: self.committed });
         }
         self.log.trim(self.committed);
         self.log
@@ -345,7 +345,7 @@ impl Primary {
     /// Appends a record and returns its counter. `effects` are not looked at when there is neither a peer nor a backlog.
     pub fn append(&mut self, effects: &[u8], now: Mono) -> u64 {
         let last = self.log.last();
-        let seq = Seq { epoch: self.reign, counter: last.counter + 1 };
+        let seq = Seq { epoch: self.primary_epoch, counter: last.counter + 1 };
         if self.peers.is_empty() && self.backlog_bytes == 0 {
             self.log.skip_to(seq);
             if self.durable.is_none() {
@@ -382,30 +382,32 @@ impl Primary {
 
     /// Takes one answer of a peer.
     pub fn step(&mut self, from: NodeId, message: Message<'_>, now: Mono) {
-        let reign = self.reign;
+        let primary_epoch = self.primary_epoch;
         let Some(index) = self.peers.iter().position(|peer| peer.node == from) else { return };
         let current = self.peers[index].stream;
         match message {
-            Message::Position { reign: theirs, stream, last, usable, order, stopping }
-                if theirs == reign && stream == current =>
+            Message::Position { primary_epoch: theirs, stream, last, usable, order, stopping }
+                if theirs == primary_epoch && stream == current =>
             {
                 self.peers[index].order = order;
                 self.peers[index].stopping = stopping;
                 self.position(index, last, usable, now);
             }
-            Message::Differing { reign: theirs, stream, reached, spans }
-                if theirs == reign && stream == current =>
+            Message::Differing { primary_epoch: theirs, stream, reached, spans }
+                if theirs == primary_epoch && stream == current =>
             {
                 self.differing(index, reached, &spans, now);
             }
-            Message::Ack { reign: theirs, stream, counter, chunks }
-                if theirs == reign && stream == current =>
+            Message::Ack { primary_epoch: theirs, stream, counter, chunks }
+                if theirs == primary_epoch && stream == current =>
             {
                 self.ack(index, counter, chunks, now);
             }
-            Message::Fenced { reign: theirs } if theirs > reign => self.fenced = true,
+            Message::Fenced { primary_epoch: theirs } if theirs > primary_epoch => self.fenced = true,
             // The peer's map lags behind: ask again at the next retry.
-            Message::Behind { reign: theirs, stream } if theirs <= reign && stream == current => {
+            Message::Behind { primary_epoch: theirs, stream }
+                if theirs <= primary_epoch && stream == current =>
+            {
                 self.peers[index].retry_later();
             }
             _ => {}

@@ -57,7 +57,7 @@ impl Applier for Copy<'_> {
     fn compare(&mut self, from: u64, spans: &[SpanDigest], salt: u64) -> (u64, Vec<Span>) {
         let (mut at, mut keys, mut differing) = (from, 0, Vec::new());
         for SpanDigest { to, digest } in spans {
-            let here = self.0.stretch(at, *to, (ANSWER_KEYS_MAX, usize::MAX), salt);
+            let here = self.0.hash_range(at, *to, (ANSWER_KEYS_MAX, usize::MAX), salt);
             let equal = here.to == *to && here.digest == *digest;
             let missed = self.1 == Mistake::TakenForEqual && here.keys == 2;
             if !equal && !missed {
@@ -75,7 +75,7 @@ impl Applier for Copy<'_> {
     fn chunk(&mut self, replaces: Option<Span>, effects: &[u8], _is_last: bool) -> bool {
         if let Some(Span { from, to }) = replaces.filter(|_| self.1 != Mistake::NotEmptied) {
             let too_far = if self.1 == Mistake::EmptiedTooFar { 1 << 29 } else { 0 };
-            self.0.clear_stretch(from.saturating_sub(too_far), to, NOW);
+            self.0.clear_range(from.saturating_sub(too_far), to, NOW);
         }
         self.apply_all(effects)
     }
@@ -122,9 +122,10 @@ impl ChunkSource for Chunks<'_> {
     fn digests(&mut self, from: u64, salt: u64) -> Vec<(SpanDigest, u64)> {
         let (mut spans, mut at) = (Vec::new(), from);
         while at < PLACE_END && spans.len() < 3 {
-            let stretch = self.0.stretch(at, PLACE_END, (2, 100), salt);
-            spans.push((SpanDigest { to: stretch.to, digest: stretch.digest }, stretch.bytes as u64));
-            at = stretch.to;
+            let hash_range = self.0.hash_range(at, PLACE_END, (2, 100), salt);
+            spans
+                .push((SpanDigest { to: hash_range.to, digest: hash_range.digest }, hash_range.bytes as u64));
+            at = hash_range.to;
         }
         spans
     }
@@ -154,7 +155,7 @@ struct Node {
 #[derive(Clone, Debug)]
 struct Map {
     epoch: u64,
-    reign: u64,
+    primary_epoch: u64,
     primary: usize,
     in_sync: Vec<usize>,
     learners: Vec<usize>,
@@ -206,7 +207,7 @@ impl World {
         let mut world = World {
             random: Random::seeded(seed),
             nodes: (0..NODES).map(node).collect(),
-            map: Map { epoch: 1, reign: 1, primary: 0, in_sync: vec![0], learners: vec![] },
+            map: Map { epoch: 1, primary_epoch: 1, primary: 0, in_sync: vec![0], learners: vec![] },
             links: HashMap::new(),
             history: HashMap::from([(Seq::default(), Partition::new(3).digest())]),
             written: Vec::new(),
@@ -238,13 +239,13 @@ impl World {
         if std::mem::replace(&mut node.epoch, map.epoch) == map.epoch {
             return;
         }
-        let reign = Epoch(map.reign);
+        let primary_epoch = Epoch(map.primary_epoch);
         let is_primary = map.primary == index;
         let follows = map.in_sync.contains(&index) || map.learners.contains(&index);
         let keeps = match &node.role {
             Role::None => !follows,
-            Role::Primary(primary) => is_primary && primary.reign() == reign,
-            Role::Follower(follower) => !is_primary && follows && follower.reign() == reign,
+            Role::Primary(primary) => is_primary && primary.primary_epoch() == primary_epoch,
+            Role::Follower(follower) => !is_primary && follows && follower.primary_epoch() == primary_epoch,
         };
         if !keeps {
             let (log, stage) = match std::mem::replace(&mut node.role, Role::None) {
@@ -256,9 +257,9 @@ impl World {
             };
             if is_primary {
                 assert_eq!(stage, FollowerStage::Usable, "the map chose a copy that is not whole");
-                node.role = Role::Primary(Primary::new(reign, log));
+                node.role = Role::Primary(Primary::new(primary_epoch, log));
             } else if follows {
-                node.role = Role::Follower(Follower::new(reign, log, stage));
+                node.role = Role::Follower(Follower::new(primary_epoch, log, stage));
             } else if keeps_copy && stage == FollowerStage::Usable {
                 node.unowned = Some(log.last());
             } else {
@@ -274,10 +275,12 @@ impl World {
 
     /// The primary of the newest reign, once it knows that it is.
     fn ruler(&mut self) -> Option<(usize, &mut Primary, &mut Partition)> {
-        let (index, reign) = (self.map.primary, Epoch(self.map.reign));
+        let (index, primary_epoch) = (self.map.primary, Epoch(self.map.primary_epoch));
         let node = &mut self.nodes[index];
         match &mut node.role {
-            Role::Primary(primary) if primary.reign() == reign => Some((index, primary, &mut node.store)),
+            Role::Primary(primary) if primary.primary_epoch() == primary_epoch => {
+                Some((index, primary, &mut node.store))
+            }
             _ => None,
         }
     }
@@ -383,11 +386,11 @@ impl World {
         self.written.push((seq, number, value));
     }
 
-    fn pump(&mut self, index: usize, attach: bool) {
+    fn send_to_peers(&mut self, index: usize, attach: bool) {
         let node = &mut self.nodes[index];
         let Role::Primary(primary) = &mut node.role else { return };
         let links = &mut self.links;
-        primary.pump(&mut Chunks(&node.store, self.mistake), attach, &mut |to, message| {
+        primary.send_to_peers(&mut Chunks(&node.store, self.mistake), attach, &mut |to, message| {
             let of_pair = links.entry((index, to.0 as usize)).or_default();
             if of_pair.last().is_none_or(|link| link.cut) {
                 of_pair.push(Link::default());
@@ -418,24 +421,24 @@ impl World {
             let (theirs, stream) = message.sent_by_primary().expect("sent by a primary");
             let answer = match &mut node.role {
                 Role::Follower(follower) => {
-                    let (reign, last) = (follower.reign(), follower.last());
+                    let (primary_epoch, last) = (follower.primary_epoch(), follower.last());
                     let answer = follower.step(message, &mut Copy(&mut node.store, self.mistake));
                     // Rule 2: another reign changes nothing, and is told so.
-                    if theirs != reign {
+                    if theirs != primary_epoch {
                         assert_eq!(follower.last(), last);
                         let refused = match answer {
-                            Some(Message::Fenced { .. }) => theirs < reign,
-                            Some(Message::Behind { .. }) => theirs > reign,
+                            Some(Message::Fenced { .. }) => theirs < primary_epoch,
+                            Some(Message::Behind { .. }) => theirs > primary_epoch,
                             _ => false,
                         };
                         assert!(refused, "{answer:?}");
                     }
                     answer
                 }
-                Role::Primary(primary) if theirs < primary.reign() => {
-                    Some(Message::Fenced { reign: primary.reign() })
+                Role::Primary(primary) if theirs < primary.primary_epoch() => {
+                    Some(Message::Fenced { primary_epoch: primary.primary_epoch() })
                 }
-                _ => Some(Message::Behind { reign: Epoch(0), stream }),
+                _ => Some(Message::Behind { primary_epoch: Epoch(0), stream }),
             };
             link.back.extend(answer);
         } else if link.cut {
@@ -478,7 +481,7 @@ impl World {
                 if self.random.chance(0.5) {
                     self.map.learners.push(old);
                 }
-                self.map.reign = self.map.epoch + 1;
+                self.map.primary_epoch = self.map.epoch + 1;
                 self.fail_overs += 1;
             }
             _ => return,
@@ -515,7 +518,7 @@ impl World {
             0..=9 => self.write(primary),
             10..=29 => {
                 let attach = self.random.chance(0.3);
-                self.pump(primary, attach);
+                self.send_to_peers(primary, attach);
             }
             30..=88 => self.deliver(primary, to),
             89..=92 => self.see_map(any),
@@ -529,7 +532,7 @@ impl World {
 
     fn check(&mut self) {
         if let Some((_, primary, _)) = self.ruler() {
-            let (counter, reign) = (primary.committed(), primary.reign());
+            let (counter, primary_epoch) = (primary.committed(), primary.primary_epoch());
             for node in &self.map.in_sync {
                 if let Role::Follower(follower) = &self.nodes[*node].role {
                     assert!(follower.last().counter >= counter, "node {node} lacks what is committed");
@@ -538,11 +541,11 @@ impl World {
             // Records up to the committed counter that this primary wrote itself are acknowledged to clients.
             let committed = &mut self.committed;
             self.written.retain(|(seq, key, value)| {
-                if seq.epoch == reign && seq.counter <= counter {
+                if seq.epoch == primary_epoch && seq.counter <= counter {
                     let newest = committed.entry(*key).or_default();
                     *newest = (*newest).max(*value);
                 }
-                seq.epoch == reign && seq.counter > counter
+                seq.epoch == primary_epoch && seq.counter > counter
             });
         }
         let committed = std::mem::take(&mut self.committed);
@@ -575,20 +578,20 @@ impl World {
             self.now += 1;
             for from in 0..NODES {
                 self.see_map(from);
-                self.pump(from, true);
+                self.send_to_peers(from, true);
                 for to in (0..NODES).flat_map(|to| [to; 20]) {
                     self.deliver(from, to);
                 }
             }
             self.drop_diverged();
         }
-        let (reign, owners) = (Epoch(self.map.reign), self.map.clone());
+        let (primary_epoch, owners) = (Epoch(self.map.primary_epoch), self.map.clone());
         let Some((_, primary, store)) = self.ruler() else { panic!("a primary rules") };
         let (last, digest) = (primary.last(), store.digest());
         assert_eq!(primary.committed(), last.counter);
         for node in owners.in_sync.iter().chain(&owners.learners).filter(|n| **n != owners.primary) {
             let Role::Follower(follower) = &self.nodes[*node].role else { panic!("node {node} follows") };
-            assert_eq!((follower.reign(), follower.stage()), (reign, FollowerStage::Usable));
+            assert_eq!((follower.primary_epoch(), follower.stage()), (primary_epoch, FollowerStage::Usable));
             assert_eq!((follower.last(), self.nodes[*node].store.digest()), (last, digest), "node {node}");
         }
     }

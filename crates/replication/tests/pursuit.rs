@@ -4,7 +4,7 @@ use replication::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, ChunkSource, Log, Message, 
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq};
 
 const PEER: NodeId = NodeId(2);
-const REIGN: Epoch = Epoch(5);
+const PRIMARY_EPOCH: Epoch = Epoch(5);
 const NOW: Mono = Mono(0);
 
 /// So many chunks long.
@@ -27,13 +27,20 @@ impl ChunkSource for Queue {
 
 /// Round trips until a learner has a queue of 100 chunks that grows by `growth` chunks in each.
 fn round_trips(growth: u32) -> Option<u32> {
-    let (mut primary, mut queue) = (Primary::new(REIGN, Log::default()), Queue(100));
-    primary.set_peers(REIGN, &[], &[PEER], NOW);
-    primary.pump(&mut queue, true, &mut |_, _| true);
-    let (reign, stream) = (REIGN, 1);
+    let (mut primary, mut queue) = (Primary::new(PRIMARY_EPOCH, Log::default()), Queue(100));
+    primary.set_peers(PRIMARY_EPOCH, &[], &[PEER], NOW);
+    primary.send_to_peers(&mut queue, true, &mut |_, _| true);
+    let (primary_epoch, stream) = (PRIMARY_EPOCH, 1);
     primary.step(
         PEER,
-        Message::Position { reign, stream, last: Seq::default(), usable: false, order: 0, stopping: false },
+        Message::Position {
+            primary_epoch,
+            stream,
+            last: Seq::default(),
+            usable: false,
+            order: 0,
+            stopping: false,
+        },
         NOW,
     );
     (1..200).find(|_| {
@@ -42,11 +49,15 @@ fn round_trips(growth: u32) -> Option<u32> {
             queue.0 += 1;
         }
         let mut chunks = 0;
-        primary.pump(&mut queue, false, &mut |_, message| {
+        primary.send_to_peers(&mut queue, false, &mut |_, message| {
             chunks += u32::from(matches!(message, Message::Chunk { .. }));
             true
         });
-        primary.step(PEER, Message::Ack { reign, stream, counter: primary.last().counter, chunks }, NOW);
+        primary.step(
+            PEER,
+            Message::Ack { primary_epoch, stream, counter: primary.last().counter, chunks },
+            NOW,
+        );
         primary.peers()[0].stage == Stage::Streaming
     })
 }

@@ -9,7 +9,7 @@ use stdx::{Cursor, Epoch, Mono, NodeId, Seq};
 
 const PEER: NodeId = NodeId(2);
 const OTHER: NodeId = NodeId(3);
-const REIGN: Epoch = Epoch(5);
+const PRIMARY_EPOCH: Epoch = Epoch(5);
 const NOW: Mono = Mono(0);
 
 /// A copy that only counts what was applied; effects that start with `!` are corrupt.
@@ -85,24 +85,24 @@ fn encoded(records: Vec<(Seq, &'static [u8])>) -> Records<'static> {
 }
 
 fn records(stream: u64, committed: u64, records: Vec<(Seq, &'static [u8])>) -> Message<'static> {
-    Message::Records { reign: REIGN, stream, committed, records: encoded(records) }
+    Message::Records { primary_epoch: PRIMARY_EPOCH, stream, committed, records: encoded(records) }
 }
 
 fn attach(stream: u64) -> Message<'static> {
-    Message::Attach { reign: REIGN, stream, epoch: REIGN }
+    Message::Attach { primary_epoch: PRIMARY_EPOCH, stream, epoch: PRIMARY_EPOCH }
 }
 
 fn position(stream: u64, last: Seq, usable: bool) -> Message<'static> {
-    Message::Position { reign: REIGN, stream, last, usable, order: 0, stopping: false }
+    Message::Position { primary_epoch: PRIMARY_EPOCH, stream, last, usable, order: 0, stopping: false }
 }
 
 fn ack(stream: u64, counter: u64, chunks: u32) -> Message<'static> {
-    Message::Ack { reign: REIGN, stream, counter, chunks }
+    Message::Ack { primary_epoch: PRIMARY_EPOCH, stream, counter, chunks }
 }
 
-fn pump(primary: &mut Primary, attach: bool) -> Vec<(NodeId, Message<'static>)> {
+fn send_to_peers(primary: &mut Primary, attach: bool) -> Vec<(NodeId, Message<'static>)> {
     let mut sent = Vec::new();
-    primary.pump(&mut OneChunk, attach, &mut |node, message| {
+    primary.send_to_peers(&mut OneChunk, attach, &mut |node, message| {
         sent.push((node, message.into_owned()));
         true
     });
@@ -117,9 +117,9 @@ fn append(primary: &mut Primary, count: usize) {
 
 /// A primary whose peers stream; `log` is what it and they begin with.
 fn streaming(in_sync: &[NodeId], learners: &[NodeId]) -> Primary {
-    let mut primary = Primary::new(REIGN, Log::default());
-    primary.set_peers(REIGN, in_sync, learners, NOW);
-    let streams: BTreeMap<NodeId, u64> = pump(&mut primary, false)
+    let mut primary = Primary::new(PRIMARY_EPOCH, Log::default());
+    primary.set_peers(PRIMARY_EPOCH, in_sync, learners, NOW);
+    let streams: BTreeMap<NodeId, u64> = send_to_peers(&mut primary, false)
         .into_iter()
         .map(|(node, message)| (node, message.sent_by_primary().expect("an Attach").1))
         .collect();
@@ -137,33 +137,36 @@ fn stage(primary: &Primary, node: NodeId) -> Stage {
 #[test]
 fn rule_2_another_reign_is_refused() {
     let (mut follower, mut copy) =
-        (Follower::new(REIGN, Log::default(), FollowerStage::Usable), Tally::default());
+        (Follower::new(PRIMARY_EPOCH, Log::default(), FollowerStage::Usable), Tally::default());
     let older = Message::Records {
-        reign: Epoch(4),
+        primary_epoch: Epoch(4),
         stream: 1,
         committed: 0,
         records: encoded(vec![record(4, 1, b"x")]),
     };
-    assert_eq!(follower.step(older, &mut copy), Some(Message::Fenced { reign: REIGN }));
-    let newer = Message::SyncBegin { reign: Epoch(6), stream: 3, at: seq(6, 1), keep: false };
-    assert_eq!(follower.step(newer, &mut copy), Some(Message::Behind { reign: REIGN, stream: 3 }));
+    assert_eq!(follower.step(older, &mut copy), Some(Message::Fenced { primary_epoch: PRIMARY_EPOCH }));
+    let newer = Message::SyncBegin { primary_epoch: Epoch(6), stream: 3, at: seq(6, 1), keep: false };
+    assert_eq!(
+        follower.step(newer, &mut copy),
+        Some(Message::Behind { primary_epoch: PRIMARY_EPOCH, stream: 3 })
+    );
     assert_eq!((copy.applied, copy.cleared, follower.last()), (0, 0, Seq::default()));
 
     let mut primary = streaming(&[PEER], &[]);
     append(&mut primary, 1);
-    primary.step(PEER, Message::Ack { reign: Epoch(4), stream: 1, counter: 1, chunks: 0 }, NOW);
+    primary.step(PEER, Message::Ack { primary_epoch: Epoch(4), stream: 1, counter: 1, chunks: 0 }, NOW);
     assert_eq!(primary.committed(), 0, "an acknowledgement of another reign counts for nothing");
-    primary.step(PEER, Message::Fenced { reign: Epoch(6) }, NOW);
+    primary.step(PEER, Message::Fenced { primary_epoch: Epoch(6) }, NOW);
     assert!(primary.is_fenced());
 }
 
 #[test]
 fn what_an_older_stream_delivers_late_is_ignored() {
     let (mut follower, mut copy) =
-        (Follower::new(REIGN, Log::default(), FollowerStage::Usable), Tally::default());
+        (Follower::new(PRIMARY_EPOCH, Log::default(), FollowerStage::Usable), Tally::default());
     assert!(follower.step(attach(1), &mut copy).is_some());
     assert_eq!(follower.step(attach(2), &mut copy), Some(position(2, Seq::default(), true)));
-    let late = Message::SyncBegin { reign: REIGN, stream: 1, at: seq(5, 7), keep: false };
+    let late = Message::SyncBegin { primary_epoch: PRIMARY_EPOCH, stream: 1, at: seq(5, 7), keep: false };
     assert_eq!(follower.step(late, &mut copy), None);
     assert_eq!(follower.step(attach(1), &mut copy), None);
     assert_eq!((copy.cleared, follower.stage()), (0, FollowerStage::Usable));
@@ -172,7 +175,7 @@ fn what_an_older_stream_delivers_late_is_ignored() {
     let mut primary = streaming(&[PEER], &[]);
     append(&mut primary, 2);
     primary.detach(PEER, NOW);
-    let sent = pump(&mut primary, true);
+    let sent = send_to_peers(&mut primary, true);
     assert!(matches!(sent[..], [(PEER, Message::Attach { stream: 2, .. })]), "{sent:?}");
     primary.step(PEER, position(1, seq(5, 2), true), NOW);
     primary.step(PEER, ack(1, 2, 0), NOW);
@@ -182,7 +185,7 @@ fn what_an_older_stream_delivers_late_is_ignored() {
 #[test]
 fn a_hole_is_reported_once_and_keeps_the_copy() {
     let (mut follower, mut copy) =
-        (Follower::new(REIGN, Log::default(), FollowerStage::Usable), Tally::default());
+        (Follower::new(PRIMARY_EPOCH, Log::default(), FollowerStage::Usable), Tally::default());
     follower.step(attach(1), &mut copy);
     follower.step(records(1, 0, vec![record(5, 1, b"x")]), &mut copy);
     let complaint = follower.step(records(1, 0, vec![record(5, 3, b"x")]), &mut copy);
@@ -199,7 +202,7 @@ fn a_hole_is_reported_once_and_keeps_the_copy() {
 fn a_learner_that_was_removed_and_added_again_unseen_starts_over() {
     let mut primary = streaming(&[], &[PEER]);
     append(&mut primary, 1);
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(PEER, ack(1, 1, 0), NOW);
     primary.set_peers(Epoch(6), &[], &[PEER], NOW);
     assert_eq!(primary.promotable().collect::<Vec<_>>(), [PEER], "the next map says the same");
@@ -208,7 +211,7 @@ fn a_learner_that_was_removed_and_added_again_unseen_starts_over() {
 
     // At its end: a new follower hears a stream that it never attached to.
     let (mut follower, mut copy) =
-        (Follower::new(REIGN, Log::default(), FollowerStage::Usable), Tally::default());
+        (Follower::new(PRIMARY_EPOCH, Log::default(), FollowerStage::Usable), Tally::default());
     let answer = follower.step(records(1, 0, vec![record(5, 2, b"x")]), &mut copy);
     assert_eq!(answer, Some(position(1, Seq::default(), true)));
     assert_eq!(follower.step(records(1, 0, vec![record(5, 1, b"x")]), &mut copy), None);
@@ -218,13 +221,13 @@ fn a_learner_that_was_removed_and_added_again_unseen_starts_over() {
 fn a_complaint_makes_the_primary_attach_anew() {
     let mut primary = streaming(&[PEER], &[]);
     append(&mut primary, 3);
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(PEER, position(1, seq(5, 1), true), NOW);
     assert_eq!(stage(&primary, PEER), Stage::Detached);
-    assert!(pump(&mut primary, false).is_empty(), "only at the next retry");
-    pump(&mut primary, true);
+    assert!(send_to_peers(&mut primary, false).is_empty(), "only at the next retry");
+    send_to_peers(&mut primary, true);
     primary.step(PEER, position(2, seq(5, 1), true), NOW);
-    let sent = pump(&mut primary, false);
+    let sent = send_to_peers(&mut primary, false);
     let [(PEER, Message::Records { records, .. })] = &sent[..] else { panic!("{sent:?}") };
     assert_eq!(records.iter().map(|(seq, _)| seq.counter).collect::<Vec<_>>(), [2, 3]);
 }
@@ -232,28 +235,29 @@ fn a_complaint_makes_the_primary_attach_anew() {
 #[test]
 fn rule_7_a_diverged_copy_is_usable_only_after_a_full_sync() {
     // Its last record was written by a primary of which nothing is known here.
-    let mut primary = Primary::new(REIGN, Log::default());
-    primary.set_peers(REIGN, &[PEER], &[], NOW);
+    let mut primary = Primary::new(PRIMARY_EPOCH, Log::default());
+    primary.set_peers(PRIMARY_EPOCH, &[PEER], &[], NOW);
     append(&mut primary, 4);
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(PEER, position(1, seq(4, 2), true), NOW);
     assert_eq!(stage(&primary, PEER), Stage::Diverged);
     primary.step(PEER, ack(1, 4, 0), NOW);
     primary.detach(PEER, NOW);
-    assert!(pump(&mut primary, true).is_empty(), "it has to leave the in-sync set first");
+    assert!(send_to_peers(&mut primary, true).is_empty(), "it has to leave the in-sync set first");
     assert_eq!((stage(&primary, PEER), primary.committed()), (Stage::Diverged, 0));
 
     primary.set_peers(Epoch(6), &[], &[PEER], NOW);
     assert_eq!(primary.committed(), 4, "committed without it, once the map says so");
-    pump(&mut primary, true);
+    send_to_peers(&mut primary, true);
     primary.step(PEER, position(2, seq(4, 2), true), NOW);
-    let sent = pump(&mut primary, false);
+    let sent = send_to_peers(&mut primary, false);
     assert!(matches!(&sent[..], [(_, Message::SyncBegin { .. }), (_, Message::Chunk { done: true, .. })]));
     assert_eq!(primary.promotable().count(), 0);
 
     let mut log = Log::starting_after(seq(4, 1));
     log.push(seq(4, 2), b"x");
-    let (mut follower, mut copy) = (Follower::new(REIGN, log, FollowerStage::Usable), Tally::default());
+    let (mut follower, mut copy) =
+        (Follower::new(PRIMARY_EPOCH, log, FollowerStage::Usable), Tally::default());
     follower.step(attach(2), &mut copy);
     let mut answers = sent.into_iter().map(|(_, message)| follower.step(message, &mut copy));
     assert_eq!(answers.next(), Some(None));
@@ -268,16 +272,16 @@ fn rule_5_a_new_primary_does_not_take_its_own_log_for_committed() {
     let mut log = Log::default();
     (1..=3).for_each(|counter| log.push(seq(4, counter), b"x"));
     log.trim(1);
-    let mut primary = Primary::new(REIGN, log);
-    primary.set_peers(REIGN, &[PEER, OTHER], &[], NOW);
+    let mut primary = Primary::new(PRIMARY_EPOCH, log);
+    primary.set_peers(PRIMARY_EPOCH, &[PEER, OTHER], &[], NOW);
     assert_eq!((primary.committed(), primary.unconfirmed().iter().count()), (1, 2));
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(PEER, position(1, seq(4, 3), true), NOW);
     assert_eq!(primary.committed(), 1);
     // A peer that lacks some of them is continued, not copied anew.
     primary.step(OTHER, position(2, seq(4, 1), true), NOW);
     assert_eq!((stage(&primary, OTHER), primary.committed()), (Stage::Streaming, 1));
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(OTHER, ack(2, 3, 0), NOW);
     assert_eq!((primary.committed(), primary.unconfirmed().iter().count()), (3, 0));
 }
@@ -286,19 +290,19 @@ fn rule_5_a_new_primary_does_not_take_its_own_log_for_committed() {
 fn a_promotion_waits_for_everything_written_before_it() {
     let mut primary = streaming(&[PEER], &[OTHER]);
     append(&mut primary, 3);
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(PEER, ack(1, 3, 0), NOW);
     assert_eq!(primary.committed(), 3, "a learner is not waited for");
     assert_eq!(primary.require(OTHER), Some(3));
     append(&mut primary, 1);
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(PEER, ack(1, 4, 0), NOW);
     assert_eq!(primary.committed(), 3, "from now on it is");
     assert!(!primary.has_confirmed(OTHER, 3));
     primary.step(OTHER, ack(2, 4, 0), NOW);
     assert!(primary.committed() == 4 && primary.has_confirmed(OTHER, 3));
     append(&mut primary, 1);
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(PEER, ack(1, 5, 0), NOW);
     primary.unrequire(OTHER);
     assert_eq!(primary.committed(), 5);
@@ -311,10 +315,10 @@ fn a_promotion_waits_for_everything_written_before_it() {
 fn a_record_larger_than_the_log_still_reaches_peers_that_keep_up() {
     let mut primary = streaming(&[PEER], &[]);
     append(&mut primary, 1);
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     let huge = vec![0; replication::LOG_BYTES_MAX + 1];
     primary.append(&huge, NOW);
-    let sent = pump(&mut primary, false);
+    let sent = send_to_peers(&mut primary, false);
     assert!(matches!(&sent[..], [(PEER, Message::Records { records, .. })] if records.iter().count() == 1));
     assert_eq!(stage(&primary, PEER), Stage::Streaming);
     primary.step(PEER, ack(1, 2, 0), NOW);
@@ -328,16 +332,16 @@ fn a_learner_further_back_than_the_log_is_copied_anew() {
     for _ in 0..3 {
         primary.append(&large, NOW);
     }
-    assert!(pump(&mut primary, false).is_empty());
+    assert!(send_to_peers(&mut primary, false).is_empty());
     assert_eq!(stage(&primary, PEER), Stage::Detached);
-    pump(&mut primary, true);
+    send_to_peers(&mut primary, true);
     primary.step(PEER, position(2, Seq::default(), true), NOW);
-    assert!(matches!(&pump(&mut primary, false)[..], [(_, Message::SyncBegin { .. }), ..]));
+    assert!(matches!(&send_to_peers(&mut primary, false)[..], [(_, Message::SyncBegin { .. }), ..]));
 }
 
 #[test]
 fn where_the_disk_counts_nothing_is_committed_before_it_is_there() {
-    let mut alone = Primary::new(REIGN, Log::starting_after(seq(4, 9)));
+    let mut alone = Primary::new(PRIMARY_EPOCH, Log::starting_after(seq(4, 9)));
     alone.require_disk();
     append(&mut alone, 3);
     assert_eq!((alone.last().counter, alone.committed()), (12, 9));
@@ -349,7 +353,7 @@ fn where_the_disk_counts_nothing_is_committed_before_it_is_there() {
     let mut primary = streaming(&[PEER], &[]);
     primary.require_disk();
     append(&mut primary, 2);
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(PEER, ack(1, 2, 0), NOW);
     assert_eq!(primary.committed(), 0, "the peer has it, the disk has not");
     primary.durable(1);
@@ -361,15 +365,15 @@ fn a_follower_that_comes_back_soon_gets_only_what_it_missed() {
     let mut primary = streaming(&[PEER], &[]);
     primary.keep_backlog(1_000);
     append(&mut primary, 2);
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(PEER, ack(1, 2, 0), NOW);
     primary.set_peers(Epoch(6), &[], &[], NOW);
     append(&mut primary, 3);
     assert_eq!(primary.committed(), 5);
     primary.set_peers(Epoch(7), &[], &[PEER], NOW);
-    pump(&mut primary, false);
+    send_to_peers(&mut primary, false);
     primary.step(PEER, position(2, seq(5, 2), true), NOW);
-    let sent = pump(&mut primary, false);
+    let sent = send_to_peers(&mut primary, false);
     let [(PEER, Message::Records { records, .. })] = &sent[..] else { panic!("{sent:?}") };
     assert_eq!(records.iter().map(|(seq, _)| seq.counter).collect::<Vec<_>>(), [3, 4, 5]);
 
@@ -382,15 +386,15 @@ fn a_follower_that_comes_back_soon_gets_only_what_it_missed() {
 /// A learner that holds something, up to the end of a sync.
 #[test]
 fn a_copy_in_the_same_order_is_compared_and_only_what_differs_is_sent() {
-    let mut primary = Primary::new(REIGN, Log::starting_after(seq(5, 9)));
-    primary.set_peers(REIGN, &[], &[PEER], NOW);
+    let mut primary = Primary::new(PRIMARY_EPOCH, Log::starting_after(seq(5, 9)));
+    primary.set_peers(PRIMARY_EPOCH, &[], &[PEER], NOW);
     let log = Log::starting_after(seq(4, 3));
-    let mut follower = Follower::new(REIGN, log, FollowerStage::Usable);
+    let mut follower = Follower::new(PRIMARY_EPOCH, log, FollowerStage::Usable);
     let mut copy = Tally { order: ORDER, ..Tally::default() };
     let mut questions = 0;
     for _ in 0..10 {
         append(&mut primary, 1);
-        for (_, message) in pump(&mut primary, false) {
+        for (_, message) in send_to_peers(&mut primary, false) {
             questions += usize::from(matches!(message, Message::Compare { .. }));
             if let Some(answer) = follower.step(message, &mut copy) {
                 primary.step(PEER, answer, NOW);
@@ -410,16 +414,23 @@ fn a_copy_in_the_same_order_is_compared_and_only_what_differs_is_sent() {
 #[test]
 fn a_copy_in_another_order_is_not_compared() {
     for order in [0, ORDER + 1] {
-        let mut primary = Primary::new(REIGN, Log::starting_after(seq(5, 9)));
-        primary.set_peers(REIGN, &[], &[PEER], NOW);
-        pump(&mut primary, false);
+        let mut primary = Primary::new(PRIMARY_EPOCH, Log::starting_after(seq(5, 9)));
+        primary.set_peers(PRIMARY_EPOCH, &[], &[PEER], NOW);
+        send_to_peers(&mut primary, false);
         let last = seq(4, 3);
         primary.step(
             PEER,
-            Message::Position { reign: REIGN, stream: 1, last, usable: true, order, stopping: false },
+            Message::Position {
+                primary_epoch: PRIMARY_EPOCH,
+                stream: 1,
+                last,
+                usable: true,
+                order,
+                stopping: false,
+            },
             NOW,
         );
-        let sent = pump(&mut primary, false);
+        let sent = send_to_peers(&mut primary, false);
         assert!(matches!(
             &sent[..],
             [(_, Message::SyncBegin { keep: false, .. }), (_, Message::Chunk { .. })]
@@ -430,11 +441,11 @@ fn a_copy_in_another_order_is_not_compared() {
 
 #[test]
 fn an_answer_to_no_question_makes_the_primary_begin_anew() {
-    let mut primary = Primary::new(REIGN, Log::starting_after(seq(5, 9)));
-    primary.set_peers(REIGN, &[], &[PEER], NOW);
-    pump(&mut primary, false);
+    let mut primary = Primary::new(PRIMARY_EPOCH, Log::starting_after(seq(5, 9)));
+    primary.set_peers(PRIMARY_EPOCH, &[], &[PEER], NOW);
+    send_to_peers(&mut primary, false);
     let position = Message::Position {
-        reign: REIGN,
+        primary_epoch: PRIMARY_EPOCH,
         stream: 1,
         last: seq(4, 3),
         usable: false,
@@ -442,14 +453,19 @@ fn an_answer_to_no_question_makes_the_primary_begin_anew() {
         stopping: false,
     };
     primary.step(PEER, position, NOW);
-    let sent = pump(&mut primary, false);
+    let sent = send_to_peers(&mut primary, false);
     assert!(matches!(&sent[..], [(_, Message::SyncBegin { keep: true, .. }), (_, Message::Compare { .. })]));
-    let answer = |stream, reached| Message::Differing { reign: REIGN, stream, reached, spans: Vec::new() };
+    let answer = |stream, reached| Message::Differing {
+        primary_epoch: PRIMARY_EPOCH,
+        stream,
+        reached,
+        spans: Vec::new(),
+    };
     primary.step(PEER, answer(9, 20), NOW);
     assert!(matches!(stage(&primary, PEER), Stage::Syncing { .. }), "of another stream");
     primary.step(PEER, answer(1, 0), NOW);
     assert_eq!(stage(&primary, PEER), Stage::Detached);
-    let sent = pump(&mut primary, true);
+    let sent = send_to_peers(&mut primary, true);
     assert!(matches!(sent[..], [(PEER, Message::Attach { stream: 2, .. })]), "{sent:?}");
 }
 
@@ -457,19 +473,19 @@ fn an_answer_to_no_question_makes_the_primary_begin_anew() {
 fn records_for_which_there_is_no_room_come_again() {
     let mut primary = streaming(&[NodeId(2)], &[]);
     append(&mut primary, 2);
-    primary.pump(&mut OneChunk, false, &mut |_, _| false);
+    primary.send_to_peers(&mut OneChunk, false, &mut |_, _| false);
     assert_eq!(primary.peers()[0].sent, 0);
-    assert_eq!(pump(&mut primary, false).len(), 1);
-    assert_eq!((primary.peers()[0].sent, pump(&mut primary, false).len()), (2, 0));
+    assert_eq!(send_to_peers(&mut primary, false).len(), 1);
+    assert_eq!((primary.peers()[0].sent, send_to_peers(&mut primary, false).len()), (2, 0));
 }
 
 #[test]
 fn a_follower_is_told_once_that_it_need_not_keep_a_large_record() {
-    let mut primary = Primary::new(REIGN, Log::default());
-    primary.set_peers(REIGN, &[PEER], &[], NOW);
-    let mut follower = Follower::new(REIGN, Log::default(), FollowerStage::Usable);
+    let mut primary = Primary::new(PRIMARY_EPOCH, Log::default());
+    primary.set_peers(PRIMARY_EPOCH, &[PEER], &[], NOW);
+    let mut follower = Follower::new(PRIMARY_EPOCH, Log::default(), FollowerStage::Usable);
     let mut exchange = |primary: &mut Primary| {
-        let sent = pump(primary, true);
+        let sent = send_to_peers(primary, true);
         let count = sent.len();
         for answer in
             sent.into_iter().filter_map(|(_, message)| follower.step(message, &mut Tally::default()))

@@ -8,7 +8,7 @@
 use crate::connection::Connection;
 use crate::world::{Event, Place, World};
 use history::{Action, End, Entry, History, OPERATIONS_PER_KEY_MAX, Seen};
-use node::Key;
+use node::SlabId;
 use protocol::Value;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -266,7 +266,7 @@ impl World {
     }
 
     /// What clients have written to a worker that has not read it yet.
-    pub(crate) fn take_written(&mut self, place: Place) -> Vec<(Key, Vec<u8>)> {
+    pub(crate) fn take_written(&mut self, place: Place) -> Vec<(SlabId, Vec<u8>)> {
         let connections = self.clients.sessions.iter_mut().filter_map(|session| session.connection.as_mut());
         let there = connections.filter(|connection| connection.place == place);
         there.map(|connection| (connection.key, std::mem::take(&mut connection.outgoing))).collect()
@@ -283,7 +283,7 @@ impl World {
     }
 
     /// Bytes have come back on a connection, and it may have been closed.
-    pub(crate) fn answered(&mut self, place: Place, key: Key, bytes: &[u8], closes: bool) {
+    pub(crate) fn answered(&mut self, place: Place, key: SlabId, bytes: &[u8], closes: bool) {
         let now = self.now;
         let is_its = |session: &Session| {
             session

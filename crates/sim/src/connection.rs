@@ -1,7 +1,7 @@
 //! A client's connection to one worker of a node. Bytes pass without delay; a stopped node reads them when it goes on.
 
 use crate::world::{Place, World};
-use node::Key;
+use node::SlabId;
 use protocol::Value;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const FAVOURITE_FOR: Duration = Duration::from_secs(1);
 /// An open connection.
 pub(crate) struct Connection {
     pub(crate) place: Place,
-    pub(crate) key: Key,
+    pub(crate) key: SlabId,
     /// Written and not yet read by the node.
     pub(crate) outgoing: Vec<u8>,
     /// Received and not yet a whole reply.
@@ -20,7 +20,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// What the node has not read yet, and where it goes.
-    pub(crate) fn take_outgoing(&mut self) -> (Place, Key, Vec<u8>) {
+    pub(crate) fn take_outgoing(&mut self) -> (Place, SlabId, Vec<u8>) {
         (self.place, self.key, std::mem::take(&mut self.outgoing))
     }
 
@@ -54,7 +54,7 @@ impl World {
     }
 
     /// A worker reads what a client has written, if that is anything.
-    pub(crate) fn deliver(&mut self, place: Place, key: Key, bytes: Vec<u8>) {
+    pub(crate) fn deliver(&mut self, place: Place, key: SlabId, bytes: Vec<u8>) {
         if bytes.is_empty() {
             return;
         }

@@ -116,13 +116,13 @@ impl World {
         self.tell(&format!("{fault:?} {a} {b}"));
         match fault {
             Fault::Isolate => {
-                let late = (0..self.machines.len()).find(|node| !self.weather.lateness(*node).is_zero());
+                let late = (0..self.machines.len()).find(|node| !self.conditions.lateness(*node).is_zero());
                 self.isolate(late.unwrap_or(a));
             }
             Fault::Delay => {
                 let late = LATE_MS.0 + self.random.below(LATE_MS.1);
                 self.trouble(a);
-                self.weather.delay(a, Duration::from_millis(late));
+                self.conditions.delay(a, Duration::from_millis(late));
             }
             Fault::Deafen => self.cut(a, b),
             Fault::Sever => {
@@ -132,10 +132,10 @@ impl World {
             Fault::Split => self.split(),
             Fault::Break => self.break_links(a, b),
             Fault::Slow => {
-                self.weather.delay_max =
+                self.conditions.delay_max =
                     Duration::from_nanos(self.random.below(DELAY_BAD.as_nanos() as u64) + 1);
             }
-            Fault::Lose => self.weather.loss = 0.05,
+            Fault::Lose => self.conditions.loss = 0.05,
             Fault::Jump => {
                 let ahead = JUMP.as_millis() as u64;
                 let by = self.random.below(2 * ahead);
@@ -179,7 +179,7 @@ impl World {
 
     /// Nothing that one sends reaches the other.
     fn cut(&mut self, from: usize, to: usize) {
-        self.weather.cut(from, to);
+        self.conditions.cut(from, to);
         self.trouble(from);
         self.trouble(to);
     }
@@ -297,7 +297,7 @@ impl World {
                 machine.process.as_ref().is_some_and(|process| Some(process.incarnation) == registered);
             runs && was_well(machine)
                 && machine.id == *node
-                && self.weather.lateness(other).is_zero()
+                && self.conditions.lateness(other).is_zero()
                 && !machine.is_paused()
                 && (0..self.machines.len()).all(|peer| !self.is_apart(other, peer))
         };
@@ -318,7 +318,7 @@ impl World {
     }
 
     fn is_apart(&self, a: usize, b: usize) -> bool {
-        self.weather.is_cut(a, b) || self.weather.is_cut(b, a)
+        self.conditions.is_cut(a, b) || self.conditions.is_cut(b, a)
     }
 
     /// Has a node leave the cluster, if enough others stay.
@@ -339,7 +339,7 @@ impl World {
             for b in 0..self.machines.len() {
                 if self.is_apart(a, b) {
                     self.trouble(a);
-                    self.weather.mend(a, b);
+                    self.conditions.mend(a, b);
                 }
             }
             self.machines[a].raft_log.plan_crash(None);
@@ -347,13 +347,13 @@ impl World {
                 self.trouble(a);
                 self.resume(a);
             }
-            if !self.weather.lateness(a).is_zero() {
+            if !self.conditions.lateness(a).is_zero() {
                 self.trouble(a);
-                self.weather.delay(a, Duration::ZERO);
+                self.conditions.delay(a, Duration::ZERO);
             }
         }
-        let fair = crate::weather::Weather::fair(self.machines.len());
-        (self.weather.delay_max, self.weather.loss) = (fair.delay_max, fair.loss);
+        let fair = crate::conditions::NetworkConditions::fair(self.machines.len());
+        (self.conditions.delay_max, self.conditions.loss) = (fair.delay_max, fair.loss);
     }
 
     /// Starts so many processes that do not run.

@@ -32,6 +32,7 @@
 mod bugs;
 mod busy;
 mod clients;
+mod conditions;
 mod connection;
 mod counters;
 mod faults;
@@ -46,7 +47,6 @@ mod raft_disk;
 mod run;
 mod scale;
 mod setup;
-mod weather;
 mod world;
 
 pub use bugs::{BUGS, Bug};

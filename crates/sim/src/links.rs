@@ -6,7 +6,7 @@
 use crate::machine::index_of;
 use crate::world::{Event, Place, World};
 use cluster::map::Role;
-use node::{Key, LinkPeer, WantedLink, Worker};
+use node::{LinkPeer, SlabId, WantedLink, Worker};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use stdx::{Mono, NodeId};
@@ -22,7 +22,7 @@ const RETRANSMISSION_MAX: Duration = Duration::from_millis(20);
 
 struct End {
     place: Place,
-    key: Key,
+    key: SlabId,
     /// Bytes on their way to this end, each with its arrival.
     inbox: VecDeque<(Mono, Vec<u8>)>,
     last_arrival: Mono,
@@ -47,7 +47,7 @@ pub(crate) struct Links {
 
 impl Links {
     /// The number and side of an open end.
-    fn find(&self, place: Place, key: Key) -> Option<(u64, usize)> {
+    fn find(&self, place: Place, key: SlabId) -> Option<(u64, usize)> {
         self.links.iter().find_map(|(number, link)| {
             let is_end = |end: &End| end.is_open && end.place == place && end.key == key;
             link.ends.iter().position(is_end).map(|side| (*number, side))
@@ -97,7 +97,8 @@ impl World {
         };
         let (_, wanted) = self.links.dials.remove(at);
         let there = Place { node: index_of(to), worker: from.worker, incarnation: wanted.incarnation };
-        let is_cut = self.weather.is_cut(from.node, there.node) || self.weather.is_cut(there.node, from.node);
+        let is_cut =
+            self.conditions.is_cut(from.node, there.node) || self.conditions.is_cut(there.node, from.node);
         if is_cut || self.machines[there.node].id != to || self.worker(there).is_none() {
             return;
         }
@@ -122,10 +123,10 @@ impl World {
     }
 
     /// Sends what a worker has written to a link.
-    pub(crate) fn send_bytes(&mut self, place: Place, key: Key, bytes: Vec<u8>, closes: bool) {
+    pub(crate) fn send_bytes(&mut self, place: Place, key: SlabId, bytes: Vec<u8>, closes: bool) {
         let Some((number, side)) = self.links.find(place, key) else { return };
         let to = self.links.links[&number].ends[1 - side].place.node;
-        let arrives = self.now + self.delay() + self.weather.lateness(to) + self.retransmission();
+        let arrives = self.now + self.delay() + self.conditions.lateness(to) + self.retransmission();
         let link = self.links.links.get_mut(&number).expect("found above");
         let other = &mut link.ends[1 - side];
         if !bytes.is_empty() && !link.is_broken {
@@ -159,7 +160,7 @@ impl World {
         if !end.is_open {
             return;
         }
-        if self.weather.is_cut(from, place.node) || self.machines[place.node].is_paused() {
+        if self.conditions.is_cut(from, place.node) || self.machines[place.node].is_paused() {
             return self.plan(self.now + BLOCKED_LOOK, Event::Arrive { link: number, side });
         }
         let Some((_, bytes)) = end.inbox.pop_front() else { return };

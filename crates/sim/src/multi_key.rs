@@ -8,7 +8,7 @@ use crate::clients::PATIENCE;
 use crate::connection::Connection;
 use crate::setup::Setup;
 use crate::world::{Event, Place, World};
-use node::Key;
+use node::SlabId;
 use protocol::Value;
 use std::time::Duration;
 use stdx::Mono;
@@ -63,7 +63,7 @@ impl MultiKeyClients {
     }
 
     /// What clients have written to a worker that has not read it yet.
-    pub(crate) fn take_written(&mut self, place: Place) -> Vec<(Key, Vec<u8>)> {
+    pub(crate) fn take_written(&mut self, place: Place) -> Vec<(SlabId, Vec<u8>)> {
         let connections = self.sessions.iter_mut().filter_map(|session| session.connection.as_mut());
         let there = connections.filter(|connection| connection.place == place);
         there.map(|connection| (connection.key, std::mem::take(&mut connection.outgoing))).collect()
@@ -153,7 +153,7 @@ impl World {
     }
 
     /// Bytes have come back on a connection, perhaps of one of these clients, and it may have been closed.
-    pub(crate) fn multi_key_answered(&mut self, place: Place, key: Key, bytes: &[u8], closes: bool) {
+    pub(crate) fn multi_key_answered(&mut self, place: Place, key: SlabId, bytes: &[u8], closes: bool) {
         let clients = &mut self.multi_key;
         let is_it = |connection: &Connection| connection.place == place && connection.key == key;
         let found =

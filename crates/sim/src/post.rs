@@ -104,7 +104,7 @@ impl World {
                 self.send(to, from, Content::Answer { answer, result: refused });
                 continue;
             }
-            if self.random.chance(self.weather.loss) {
+            if self.random.chance(self.conditions.loss) {
                 // The link breaks: before the request has arrived, or after.
                 let reset = || io::Error::from(io::ErrorKind::ConnectionReset);
                 if self.random.chance(0.5) {
@@ -126,7 +126,7 @@ impl World {
         if let Some(sent) = self.post.sent.get_mut(from) {
             *sent += content.bytes() as u64;
         }
-        let arrives = self.now + self.delay() + self.weather.lateness(to);
+        let arrives = self.now + self.delay() + self.conditions.lateness(to);
         let last = self.post.last.entry((from, to)).or_default();
         let due = arrives.max(*last);
         *last = due;
@@ -143,7 +143,7 @@ impl World {
         let all = std::mem::take(&mut self.post.under_way);
         let (arriving, waiting): (Vec<_>, Vec<_>) = all.into_iter().partition(|parcel| {
             parcel.due <= now
-                && !self.weather.is_cut(parcel.from, parcel.to)
+                && !self.conditions.is_cut(parcel.from, parcel.to)
                 && self.machines[parcel.to].runs_control()
         });
         self.post.under_way = waiting;

@@ -4,14 +4,14 @@
 //! happen one after the other, at times that the seed has chosen.
 
 use crate::clients::Clients;
+use crate::conditions::NetworkConditions;
 use crate::invariants::Witness;
 use crate::links::Links;
 use crate::machine::{Machine, Standstill};
 use crate::multi_key::MultiKeyClients;
 use crate::post::Post;
 use crate::setup::Setup;
-use crate::weather::Weather;
-use node::{Flush, Key, Worker};
+use node::{Flush, SlabId, Worker};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stdx::hash::mix64;
@@ -78,7 +78,7 @@ pub(crate) struct World {
     pub(crate) random: Random,
     pub(crate) trace: Trace,
     pub(crate) machines: Vec<Machine>,
-    pub(crate) weather: Weather,
+    pub(crate) conditions: NetworkConditions,
     pub(crate) links: Links,
     pub(crate) post: Post,
     pub(crate) clients: Clients,
@@ -108,7 +108,7 @@ impl World {
             random: Random::seeded(setup.seed),
             trace: Trace::default(),
             machines: (0..setup.nodes).map(|index| Machine::new(index, start)).collect(),
-            weather: Weather::fair(setup.nodes),
+            conditions: NetworkConditions::fair(setup.nodes),
             links: Links::default(),
             post: Post::default(),
             clients: Clients::new(setup.clients, setup.keys),
@@ -183,7 +183,7 @@ impl World {
 
     /// A one-way delay.
     pub(crate) fn delay(&mut self) -> Duration {
-        let longest = self.weather.delay_max.as_nanos() as u64;
+        let longest = self.conditions.delay_max.as_nanos() as u64;
         Duration::from_nanos(20_000 + self.random.below(longest))
     }
 
@@ -351,7 +351,7 @@ impl World {
     }
 }
 
-type Output = Vec<(Key, Vec<u8>, bool)>;
+type Output = Vec<(SlabId, Vec<u8>, bool)>;
 
 /// What a worker has written to links and to clients, and whether each is to be closed.
 fn take_output(worker: &mut Worker) -> (Output, Output) {

@@ -182,8 +182,8 @@ fn walks(criterion: &mut Criterion) {
         bencher.iter(|| {
             let (partition, mut at, mut sum) = (next(), 0, 0);
             while at < PLACE_END {
-                let stretch = partition.stretch(at, PLACE_END, (16, usize::MAX), 1);
-                (at, sum) = (stretch.to, sum ^ stretch.digest[0]);
+                let hash_range = partition.hash_range(at, PLACE_END, (16, usize::MAX), 1);
+                (at, sum) = (hash_range.to, sum ^ hash_range.digest[0]);
             }
             black_box(sum)
         });

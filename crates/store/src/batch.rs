@@ -6,7 +6,7 @@
 //! found from one pass to the next (group prefetching: Chen et al., "Improving Hash Join Performance through Prefetching", 2004).
 
 use crate::entry::{EntryRef, is_expired};
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::partition::Partition;
 use crate::segment::{Segment, mark_of};
 use stdx::Wall;
@@ -36,7 +36,7 @@ pub fn get_many<'p>(
     loop {
         let mut batch: [Option<Wanted<'p>>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
         let mut homes: [Option<(&Segment, u32)>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
-        let mut nodes: [Option<&Node>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
+        let mut nodes: [Option<&KeyRecord>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
         let mut len = 0;
         while len < BATCH_KEYS_MAX
             && let Some(wanted) = keys.next()
@@ -70,7 +70,7 @@ pub fn get_many<'p>(
 
 /// Looks for a key that is not where its tag was seen first.
 #[inline(never)]
-fn search<'p>(home: Option<(&'p Segment, u32)>, key: &[u8]) -> Option<&'p Node> {
+fn search<'p>(home: Option<(&'p Segment, u32)>, key: &[u8]) -> Option<&'p KeyRecord> {
     let (segment, mark) = home?;
     segment.node(segment.find(mark, key)?)
 }

@@ -10,7 +10,7 @@ use crate::hash::{self, ExpiringHash, HashRef};
 use crate::list::{self, List, ListRef};
 use crate::members::Members;
 use crate::memory::allocation_bytes;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::set::{self, SetRef};
 use crate::sorted_set::{self, SortedSet, SortedSetRef};
 use crate::stream::{self, Stream};
@@ -95,7 +95,7 @@ pub(crate) fn packed_ref(kind: Kind, packed: &[u8]) -> ValueRef<'_> {
 
 /// Changes the collection of a node; one of another kind stays as it is.
 pub(crate) fn change(
-    node: &mut Node,
+    node: &mut KeyRecord,
     kind: Kind,
     change: Change<'_>,
     hash_seed: u64,

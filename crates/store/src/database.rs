@@ -14,7 +14,7 @@ use crate::garbage::Remains;
 use crate::hash::ExpiringHash;
 use crate::locator::Locator;
 use crate::memory::allocation_bytes;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::segment::mark_of;
 use crate::table::Table;
 use crate::value::StringRef;
@@ -51,7 +51,7 @@ impl<'a> Keys<'a> {
         mark: u32,
         start: (Wall, u32),
         end: Option<(Wall, u32)>,
-    ) -> impl Iterator<Item = (&'a Node, Wall, u64)> {
+    ) -> impl Iterator<Item = (&'a KeyRecord, Wall, u64)> {
         self.table.with_tag_of(mark).filter_map(move |node| {
             let at = node.expire_at()?;
             if (at, mark) < start || end.is_some_and(|end| (at, mark) >= end) {
@@ -75,7 +75,7 @@ impl<'a> Keys<'a> {
     /// The tickets that there should be.
     #[cfg(test)]
     pub(crate) fn tickets(self) -> impl Iterator<Item = (Wall, u32)> {
-        let mark = move |node: &Node| mark_of(hash64(self.hash_seed, node.key()));
+        let mark = move |node: &KeyRecord| mark_of(hash64(self.hash_seed, node.key()));
         self.table.iter().filter_map(move |node| Some((node.expire_at()?, mark(node))))
     }
 }
@@ -113,12 +113,12 @@ impl Database {
 
     /// For the access clock alone.
     #[inline(always)]
-    pub(crate) fn find_mut(&mut self, at: Locator, key: &[u8]) -> Option<&mut Node> {
+    pub(crate) fn find_mut(&mut self, at: Locator, key: &[u8]) -> Option<&mut KeyRecord> {
         self.table.find_mut(at, key)
     }
 
     /// The node that a token leads to, and the hash of its key.
-    pub(crate) fn find_token(&self, token: Token) -> Option<(&Node, u64)> {
+    pub(crate) fn find_token(&self, token: Token) -> Option<(&KeyRecord, u64)> {
         let mut nodes = self.table.with_tag_of(token.mark());
         nodes.find_map(|node| {
             let hash = hash64(self.hash_seed, node.key());
@@ -127,7 +127,7 @@ impl Database {
     }
 
     /// The same, for the access clock alone.
-    pub(crate) fn find_token_mut(&mut self, token: Token) -> Option<&mut Node> {
+    pub(crate) fn find_token_mut(&mut self, token: Token) -> Option<&mut KeyRecord> {
         let hash_seed = self.hash_seed;
         self.table.find_where(token.mark(), |node| token.is_of(hash64(hash_seed, node.key())))
     }
@@ -150,10 +150,10 @@ impl Database {
         value: &[u8],
         expire_at: Option<Wall>,
         now: Moment,
-    ) -> Option<Node> {
+    ) -> Option<KeyRecord> {
         let value = StringRef::of(value);
         let Some(node) = self.table.find_mut(at, key) else {
-            self.insert(at.mark(), Node::new(key, value, expire_at, Access::begun(now)));
+            self.insert(at.mark(), KeyRecord::new(key, value, expire_at, Access::begun(now)));
             return None;
         };
         let deadline = node.expire_at();
@@ -171,7 +171,7 @@ impl Database {
     /// Changes a part of a value; a missing one is empty before.
     pub(crate) fn splice(&mut self, at: Locator, key: &[u8], offset: usize, part: &[u8], now: Moment) {
         let Some(node) = self.table.find_mut(at, key) else {
-            let mut node = Node::new(key, StringRef::raw(b""), None, Access::begun(now));
+            let mut node = KeyRecord::new(key, StringRef::raw(b""), None, Access::begun(now));
             node.splice(offset, part);
             self.insert(at.mark(), node);
             return;
@@ -188,8 +188,8 @@ impl Database {
         at: Locator,
         key: &[u8],
         now: Moment,
-        make: impl FnOnce(Access) -> Node,
-    ) -> Option<Node> {
+        make: impl FnOnce(Access) -> KeyRecord,
+    ) -> Option<KeyRecord> {
         let Some(node) = self.table.find_mut(at, key) else {
             let node = make(Access::begun(now));
             self.filters.add_node(&node);
@@ -222,7 +222,7 @@ impl Database {
     ) {
         let Some(node) = self.table.find_mut(at, key) else {
             if change.makes(kind) {
-                let mut node = Node::of_packed(key, kind, &[], None, Access::begun(now));
+                let mut node = KeyRecord::of_packed(key, kind, &[], None, Access::begun(now));
                 collection::change(&mut node, kind, change, self.hash_seed, remains);
                 self.insert(at.mark(), node);
             }
@@ -259,7 +259,7 @@ impl Database {
         &mut self,
         at: Locator,
         key: &[u8],
-        change: impl FnOnce(&mut Node) -> T,
+        change: impl FnOnce(&mut KeyRecord) -> T,
     ) -> Option<T> {
         let node = self.table.find_mut(at, key)?;
         let (bytes, due) = (node.bytes(), node.next_field_deadline());
@@ -280,7 +280,7 @@ impl Database {
         self.move_deadline(at.mark(), deadline, to);
     }
 
-    pub(crate) fn remove(&mut self, mark: u32, key: &[u8]) -> Option<Node> {
+    pub(crate) fn remove(&mut self, mark: u32, key: &[u8]) -> Option<KeyRecord> {
         let node = self.table.remove(mark, key)?;
         self.node_bytes -= node.bytes();
         self.filters.remove_node(&node);
@@ -309,7 +309,7 @@ impl Database {
         })
     }
 
-    fn insert(&mut self, mark: u32, node: Node) {
+    fn insert(&mut self, mark: u32, node: KeyRecord) {
         let hash_seed = self.hash_seed;
         let expire_at = node.expire_at();
         self.node_bytes += node.bytes();
@@ -328,7 +328,7 @@ impl Database {
     /// What [`bytes`](Self::bytes) and the index of deadlines must agree with, by counting anew.
     #[cfg(test)]
     pub(crate) fn check(&self) {
-        assert_eq!(self.node_bytes, self.table.iter().map(Node::bytes).sum::<usize>());
+        assert_eq!(self.node_bytes, self.table.iter().map(KeyRecord::bytes).sum::<usize>());
         assert_eq!(self.table.len(), self.table.iter().count() as u64);
         let expiring = self.table.iter().filter(|node| node.expire_at().is_some()).count();
         assert_eq!(self.deadlines.len(), expiring as u64);

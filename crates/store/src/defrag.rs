@@ -5,7 +5,7 @@
 //! anybody knowing which those are. Left where they are: the elements of large collections, filters, and tables.
 
 use crate::Partition;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::raw::LargeValue;
 use stdx::allocator::CLASSED_BYTES_MAX;
 use stdx::limits::DATABASES;
@@ -47,10 +47,10 @@ impl Partition {
 }
 
 /// Gives a node new blocks of the same sizes; the bytes that were copied.
-fn relocate(node: &mut Node) -> usize {
+fn relocate(node: &mut KeyRecord) -> usize {
     let (kind, expire_at, access) = (node.kind(), node.expire_at(), node.access());
     let Some(large) = node.as_large_mut() else {
-        return node.replace(Node::packed(node.key(), kind, node.stored(), expire_at, access)).bytes();
+        return node.replace(KeyRecord::packed(node.key(), kind, node.stored(), expire_at, access)).bytes();
     };
     let (value, copied) = match std::mem::replace(&mut large.value, LargeValue::Bytes(Vec::new())) {
         // What is longer has pages of its own.
@@ -61,6 +61,6 @@ fn relocate(node: &mut Node) -> usize {
         }
         other => (other, 0),
     };
-    node.replace(Node::large(node.key(), kind, value, expire_at, access));
+    node.replace(KeyRecord::large(node.key(), kind, value, expire_at, access));
     copied + node.key().len()
 }

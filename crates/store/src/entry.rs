@@ -2,7 +2,7 @@
 
 use crate::access::seconds_of;
 use crate::deadlines::TICKET_BYTES;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::segment::SLOT_BYTES;
 use crate::snapshot::with_effect;
 use crate::value::ValueRef;
@@ -12,13 +12,13 @@ use stdx::Wall;
 /// A key's value and what is known about the key, borrowed from the partition.
 #[derive(Clone, Copy, Debug)]
 pub struct EntryRef<'a> {
-    node: &'a Node,
+    node: &'a KeyRecord,
     now: Wall,
 }
 
 impl<'a> EntryRef<'a> {
     #[inline]
-    pub(crate) fn new(node: &'a Node, now: Wall) -> EntryRef<'a> {
+    pub(crate) fn new(node: &'a KeyRecord, now: Wall) -> EntryRef<'a> {
         EntryRef { node, now }
     }
 

@@ -1,7 +1,7 @@
 //! Eviction: which key goes when memory is short.
 //!
 //! An [`Evictor`] belongs to a node, not to a partition: a cache may have fewer keys than a node has partitions times a
-//! few, and what is worth keeping is decided over all of them. Partitions that *watch* its [`Pulse`] tell it what came
+//! few, and what is worth keeping is decided over all of them. Partitions that *watch* its [`AccessClock`] tell it what came
 //! and went, through an inbox; reads tell it nothing, but leave a note in the entry: the tick of a clock that goes by uses,
 //! and how often it was used, in the byte beside the seconds of the last use. When memory is short the evictor is asked
 //! for a [`Token`] at a time, looks at a few entries through [`Entries`], and names the one to be removed. The removal is
@@ -21,28 +21,28 @@
 //! write is never refused in favour of older keys, because Redis's clients expect to read what they wrote), and the sizes
 //! of values under any rule but `gdsf`. Why, and what was measured: `docs/design/0007-eviction.md`.
 
+mod access_clock;
 mod census;
 mod chunks;
 mod dead;
-mod drawn;
 mod entries;
 mod evictor;
 mod ghost;
 #[cfg(test)]
 mod model;
 mod policy;
-mod pulse;
 mod queues;
 mod removed;
 mod ring;
+mod sampled;
 mod shadow;
 mod sized;
 mod token;
 
+pub use access_clock::AccessClock;
 pub use entries::{Entries, Facts, Group, Partitions};
 pub use evictor::Evictor;
 pub use policy::{Policy, Rule, Scope};
-pub use pulse::Pulse;
 pub use token::Token;
 
-pub(crate) use pulse::Note;
+pub(crate) use access_clock::Note;

@@ -4,7 +4,7 @@
 
 use crate::Partition;
 use crate::memory::allocation_bytes;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use std::collections::BTreeSet;
 use stdx::Wall;
 use stdx::limits::DATABASES;
@@ -45,13 +45,13 @@ impl FieldDeadlines {
 
     /// Notes what a new node holds.
     #[inline]
-    pub(crate) fn add_node(&mut self, node: &Node) {
+    pub(crate) fn add_node(&mut self, node: &KeyRecord) {
         self.change(node.key(), None, node.next_field_deadline());
     }
 
     /// Forgets a node that is gone.
     #[inline]
-    pub(crate) fn remove_node(&mut self, node: &Node) {
+    pub(crate) fn remove_node(&mut self, node: &KeyRecord) {
         self.change(node.key(), node.next_field_deadline(), None);
     }
 
@@ -81,7 +81,7 @@ impl FieldDeadlines {
 
     /// What the entries must agree with, by asking all nodes.
     #[cfg(test)]
-    pub(crate) fn check<'a>(&self, nodes: impl Iterator<Item = &'a Node>) {
+    pub(crate) fn check<'a>(&self, nodes: impl Iterator<Item = &'a KeyRecord>) {
         let expected: BTreeSet<(Wall, Box<[u8]>)> =
             nodes.filter_map(|node| Some((node.next_field_deadline()?, node.key().into()))).collect();
         assert_eq!(self.keys, expected);

@@ -3,7 +3,7 @@
 //! A walk over all keys would say the same and hold up whoever asks.
 
 use crate::filter::{Filter, FilterKind};
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::value::ValueRef;
 use std::ops::{AddAssign, SubAssign};
 
@@ -53,7 +53,7 @@ impl FilterTotals {
 
     /// Counts what a new node holds, if that is a filter.
     #[inline]
-    pub(crate) fn add_node(&mut self, node: &Node) {
+    pub(crate) fn add_node(&mut self, node: &KeyRecord) {
         if node.is_large()
             && let ValueRef::Filter(filter) = node.value()
         {
@@ -63,7 +63,7 @@ impl FilterTotals {
 
     /// Counts what a node that is gone held no more, if that was a filter.
     #[inline]
-    pub(crate) fn remove_node(&mut self, node: &Node) {
+    pub(crate) fn remove_node(&mut self, node: &KeyRecord) {
         if node.is_large()
             && let ValueRef::Filter(filter) = node.value()
         {

@@ -4,7 +4,7 @@ use crate::cuckoo::SubFilter;
 use crate::database::Database;
 use crate::list::Dropped;
 use crate::memory::allocation_bytes;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::stream::StreamParts;
 
 /// Freeing so many allocations takes some hundred microseconds.
@@ -26,7 +26,7 @@ pub struct Garbage {
 #[derive(Debug)]
 pub(crate) enum Remains {
     /// A large node that was removed or replaced.
-    Node(Node),
+    KeyRecord(KeyRecord),
     /// The pieces that a whole filter was read from.
     Pieces(Vec<u8>),
     /// A part of a cuckoo filter that has lost its last item.
@@ -63,7 +63,7 @@ impl Remains {
     /// Roughly how many allocations there are.
     fn allocations(&self) -> usize {
         match self {
-            Remains::Node(node) => node.value().elements_len().unwrap_or(1),
+            Remains::KeyRecord(node) => node.value().elements_len().unwrap_or(1),
             Remains::Pieces(_) | Remains::SubFilter(_) => 1,
             Remains::ListParts(parts) => parts.memory_bytes() / LIST_CHUNK_BYTES,
             Remains::StreamParts(parts) => parts.allocations(),
@@ -72,7 +72,7 @@ impl Remains {
 
     fn bytes(&self) -> usize {
         match self {
-            Remains::Node(node) => node.bytes(),
+            Remains::KeyRecord(node) => node.bytes(),
             Remains::Pieces(bytes) => allocation_bytes(bytes.capacity()),
             Remains::SubFilter(part) => part.memory_bytes(),
             Remains::ListParts(parts) => parts.memory_bytes(),

@@ -144,8 +144,8 @@ impl<'a> HashRef<'a> {
             Repr::Large(members) => members.random(random),
             Repr::Expiring(hash, now) => {
                 let is_there = |pair: &(&[u8], &[u8])| !is_expired(hash.deadline(pair.0), now);
-                let mut drawn = (0..RANDOM_TRIES_MAX).map_while(|_| hash.fields().random(random));
-                drawn.find(is_there).or_else(|| self.iter().next())
+                let mut sampled = (0..RANDOM_TRIES_MAX).map_while(|_| hash.fields().random(random));
+                sampled.find(is_there).or_else(|| self.iter().next())
             }
         }
     }

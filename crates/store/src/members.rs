@@ -5,7 +5,7 @@
 
 use crate::garbage::Remains;
 use crate::locator::Locator;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::raw::{Alias, PACKED_BYTES_MAX};
 use crate::segment::mark_of;
 use crate::table::{POSITIONS, Table};
@@ -26,7 +26,7 @@ pub(crate) struct Members {
 /// A member as it was before a change.
 #[derive(Debug)]
 pub(crate) struct FormerMember {
-    node: Node,
+    node: KeyRecord,
     /// If not, the node only has its name.
     was_member: bool,
 }
@@ -38,7 +38,7 @@ impl FormerMember {
 
     /// Leaves it in `remains` if it may take long to free.
     pub(crate) fn discard(self, remains: &mut Vec<Remains>) {
-        remains.extend(Some(self.node).filter(Node::is_large).map(Remains::Node));
+        remains.extend(Some(self.node).filter(KeyRecord::is_large).map(Remains::KeyRecord));
     }
 }
 
@@ -57,7 +57,7 @@ impl Members {
 
     /// The bytes of a member, if it is one.
     pub(crate) fn get(&self, member: &[u8]) -> Option<&[u8]> {
-        self.table.find(self.locator(member), member).map(Node::stored)
+        self.table.find(self.locator(member), member).map(KeyRecord::stored)
     }
 
     /// Adds a member, or replaces its bytes. What that leaves behind and is not small goes to `remains`.
@@ -73,7 +73,7 @@ impl Members {
         let former_bytes = node.bytes();
         let former = node.set_member_value(bytes);
         self.node_bytes = self.node_bytes - former_bytes + node.bytes();
-        remains.extend(former.filter(Node::is_large).map(Remains::Node));
+        remains.extend(former.filter(KeyRecord::is_large).map(Remains::KeyRecord));
     }
 
     /// Adds a member that is not here yet. For a sorted set, which keeps a second pointer to it.
@@ -82,7 +82,7 @@ impl Members {
     }
 
     /// The node of a member, if it is one, to overwrite its bytes by as many.
-    pub(crate) fn node_mut(&mut self, member: &[u8]) -> Option<&mut Node> {
+    pub(crate) fn node_mut(&mut self, member: &[u8]) -> Option<&mut KeyRecord> {
         self.table.find_mut(self.locator(member), member)
     }
 
@@ -91,7 +91,7 @@ impl Members {
         let mark = self.locator(member).mark();
         if let Some(node) = self.table.remove(mark, member) {
             self.node_bytes -= node.bytes();
-            remains.extend(Some(node).filter(Node::is_large).map(Remains::Node));
+            remains.extend(Some(node).filter(KeyRecord::is_large).map(Remains::KeyRecord));
         }
     }
 
@@ -100,7 +100,7 @@ impl Members {
         let bytes = self.get(member);
         if bytes.is_none_or(|bytes| bytes.len() <= PACKED_BYTES_MAX) {
             return FormerMember {
-                node: Node::of_member(member, bytes.unwrap_or_default()),
+                node: KeyRecord::of_member(member, bytes.unwrap_or_default()),
                 was_member: bytes.is_some(),
             };
         }
@@ -164,13 +164,13 @@ impl Members {
     }
 
     fn add_at(&mut self, at: Locator, member: &[u8], bytes: &[u8]) -> Alias {
-        let node = Node::of_member(member, bytes);
+        let node = KeyRecord::of_member(member, bytes);
         let alias = node.alias();
         self.insert(at, node);
         alias
     }
 
-    fn insert(&mut self, at: Locator, node: Node) {
+    fn insert(&mut self, at: Locator, node: KeyRecord) {
         self.node_bytes += node.bytes();
         let hash_seed = self.hash_seed;
         self.table.insert(at.mark(), node, |key| mark_of(hash64(hash_seed, key)));

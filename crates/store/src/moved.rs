@@ -1,7 +1,7 @@
 //! Large values that get another key: the value itself moves, whatever its size.
 
 use crate::collection::Collection;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::raw::LargeValue;
 use crate::snapshot::with_effect;
 use crate::{Locator, Partition};
@@ -11,7 +11,7 @@ use stdx::Wall;
 /// A large value without a key, with its deadline.
 #[derive(Debug)]
 #[must_use = "it is in no partition"]
-pub struct Moved(Node);
+pub struct Moved(KeyRecord);
 
 impl Partition {
     /// Takes a large value, and its key out of the partition; `None`, and nothing happens, if there is no such value.
@@ -45,7 +45,8 @@ impl Partition {
         }
         let before = self.watched_len(db);
         self.replacing(db, key, at, |partition| {
-            partition.set_node(db, key, at, now, |access| Node::large(key, kind, value, expire_at, access));
+            partition
+                .set_node(db, key, at, now, |access| KeyRecord::large(key, kind, value, expire_at, access));
             true
         });
         self.note_change(&Effect::SetString { db, key, value: b"", expire_at }, at, before);

@@ -9,7 +9,7 @@ use crate::access::Access;
 use crate::collection::{Collection, packed_ref, place};
 use crate::filter::Filter;
 use crate::hash::ExpiringHash;
-pub(crate) use crate::raw::Node;
+pub(crate) use crate::raw::KeyRecord;
 use crate::raw::{INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, RAW, shape_of};
 use crate::value::{INTEGER_CHARS_MAX, Repr, StringRef, ValueRef};
 use effect::Kind;
@@ -28,19 +28,29 @@ pub(crate) struct SpliceUndo {
     is_raw: bool,
 }
 
-impl Node {
-    pub(crate) fn new(key: &[u8], value: StringRef<'_>, expire_at: Option<Wall>, access: Access) -> Node {
+impl KeyRecord {
+    pub(crate) fn new(
+        key: &[u8],
+        value: StringRef<'_>,
+        expire_at: Option<Wall>,
+        access: Access,
+    ) -> KeyRecord {
         let stored = Stored::of(value);
         if fits(key.len(), stored.bytes().len()) {
-            return Node::packed(key, stored.kind(), stored.bytes(), expire_at, access);
+            return KeyRecord::packed(key, stored.kind(), stored.bytes(), expire_at, access);
         }
         let value = copying::copy_of(value.as_bytes(&mut [0; INTEGER_CHARS_MAX]));
-        Node::large(key, 0, LargeValue::Bytes(value), expire_at, access)
+        KeyRecord::large(key, 0, LargeValue::Bytes(value), expire_at, access)
     }
 
     /// A node that holds a filter.
-    pub(crate) fn of_filter(key: &[u8], filter: Filter, expire_at: Option<Wall>, access: Access) -> Node {
-        Node::large(key, 0, LargeValue::Filter(Box::new(filter)), expire_at, access)
+    pub(crate) fn of_filter(
+        key: &[u8],
+        filter: Filter,
+        expire_at: Option<Wall>,
+        access: Access,
+    ) -> KeyRecord {
+        KeyRecord::large(key, 0, LargeValue::Filter(Box::new(filter)), expire_at, access)
     }
 
     /// A node that holds a packed collection.
@@ -50,11 +60,11 @@ impl Node {
         packed: &[u8],
         expire_at: Option<Wall>,
         access: Access,
-    ) -> Node {
+    ) -> KeyRecord {
         if fits(key.len(), packed.len()) {
-            return Node::packed(key, shape_of(kind), packed, expire_at, access);
+            return KeyRecord::packed(key, shape_of(kind), packed, expire_at, access);
         }
-        Node::large(key, shape_of(kind), LargeValue::Bytes(packed.to_vec()), expire_at, access)
+        KeyRecord::large(key, shape_of(kind), LargeValue::Bytes(packed.to_vec()), expire_at, access)
     }
 
     /// A node that holds a large collection.
@@ -63,18 +73,18 @@ impl Node {
         collection: Collection,
         expire_at: Option<Wall>,
         access: Access,
-    ) -> Node {
+    ) -> KeyRecord {
         let shape = shape_of(collection.kind());
-        Node::large(key, shape, LargeValue::Collection(Box::new(collection)), expire_at, access)
+        KeyRecord::large(key, shape, LargeValue::Collection(Box::new(collection)), expire_at, access)
     }
 
     /// A node of a member or a field, whose value are these very bytes.
-    pub(crate) fn of_member(key: &[u8], value: &[u8]) -> Node {
+    pub(crate) fn of_member(key: &[u8], value: &[u8]) -> KeyRecord {
         let access = Access::from_bits(0);
         if fits(key.len(), value.len()) {
-            return Node::packed(key, RAW, value, None, access);
+            return KeyRecord::packed(key, RAW, value, None, access);
         }
-        Node::large(key, RAW, LargeValue::Bytes(value.to_vec()), None, access)
+        KeyRecord::large(key, RAW, LargeValue::Bytes(value.to_vec()), None, access)
     }
 
     /// Whether this is its key: lengths first, short keys word by word without a call.
@@ -154,20 +164,20 @@ impl Node {
             return;
         }
         let kind = self.collection_kind().expect("the caller has seen that the node holds a collection");
-        self.replace(Node::of_packed(self.key(), kind, &packed, expire_at, self.access()));
+        self.replace(KeyRecord::of_packed(self.key(), kind, &packed, expire_at, self.access()));
     }
 
     /// Replaces the packed collection that it holds by a large one, deadline and access clock stay.
     pub(crate) fn set_collection(&mut self, collection: Collection) {
-        self.replace(Node::of_collection(self.key(), collection, self.expire_at(), self.access()));
+        self.replace(KeyRecord::of_collection(self.key(), collection, self.expire_at(), self.access()));
     }
 
     /// Replaces the value of a member or a field; gives back the former node if its memory could not be used again.
-    pub(crate) fn set_member_value(&mut self, value: &[u8]) -> Option<Node> {
+    pub(crate) fn set_member_value(&mut self, value: &[u8]) -> Option<KeyRecord> {
         if fits(self.key().len(), value.len()) && self.overwrite(RAW, value, None) {
             return None;
         }
-        let new = Node::of_member(self.key(), value);
+        let new = KeyRecord::of_member(self.key(), value);
         Some(self.replace(new))
     }
 
@@ -181,20 +191,20 @@ impl Node {
 
     /// Replaces value and deadline; gives back the former node if its memory could not be used again. Without one,
     /// the node takes as much memory as before.
-    pub(crate) fn set(&mut self, value: StringRef<'_>, expire_at: Option<Wall>) -> Option<Node> {
+    pub(crate) fn set(&mut self, value: StringRef<'_>, expire_at: Option<Wall>) -> Option<KeyRecord> {
         let stored = Stored::of(value);
         if fits(self.key().len(), stored.bytes().len())
             && self.overwrite(stored.kind(), stored.bytes(), expire_at)
         {
             return None;
         }
-        let new = Node::new(self.key(), value, expire_at, self.access());
+        let new = KeyRecord::new(self.key(), value, expire_at, self.access());
         Some(self.replace(new))
     }
 
     pub(crate) fn set_expire_at(&mut self, at: Option<Wall>) {
         if !self.overwrite_deadline(at) {
-            let new = Node::packed(self.key(), self.kind(), self.stored(), at, self.access());
+            let new = KeyRecord::packed(self.key(), self.kind(), self.stored(), at, self.access());
             self.replace(new);
         }
     }
@@ -225,7 +235,7 @@ impl Node {
             self.set(StringRef::raw(&value), self.expire_at());
         } else {
             let value = LargeValue::Bytes(value);
-            self.replace(Node::large(self.key(), RAW, value, self.expire_at(), self.access()));
+            self.replace(KeyRecord::large(self.key(), RAW, value, self.expire_at(), self.access()));
         }
     }
 
@@ -237,15 +247,15 @@ impl Node {
     }
 
     /// A copy of one that [is packed](Node::is_packed).
-    pub(crate) fn copy_packed(&self) -> Node {
+    pub(crate) fn copy_packed(&self) -> KeyRecord {
         debug_assert!(self.is_packed());
         let (key, kind, expire_at, access) = (self.key(), self.kind(), self.expire_at(), self.access());
         let Some(Large { value: LargeValue::Bytes(packed), .. }) = self.as_large() else {
-            return Node::packed(key, kind, self.stored(), expire_at, access);
+            return KeyRecord::packed(key, kind, self.stored(), expire_at, access);
         };
         let mut copy = Vec::with_capacity(packed.capacity());
         copy.extend_from_slice(packed);
-        Node::large(key, kind, LargeValue::Bytes(copy), expire_at, access)
+        KeyRecord::large(key, kind, LargeValue::Bytes(copy), expire_at, access)
     }
 
     /// The inverse of a splice of `len` bytes that is made next; `None` if it holds no large string.
@@ -271,7 +281,7 @@ impl Node {
     }
 
     /// Takes the place, and the tag, of this node.
-    pub(crate) fn replace(&mut self, mut new: Node) -> Node {
+    pub(crate) fn replace(&mut self, mut new: KeyRecord) -> KeyRecord {
         new.set_tag(self.tag());
         std::mem::replace(self, new)
     }
@@ -361,7 +371,7 @@ mod tests {
     const SECONDS: u32 = 77;
     const TAG: u16 = 0xfedc;
 
-    fn string(node: &Node) -> StringRef<'_> {
+    fn string(node: &KeyRecord) -> StringRef<'_> {
         match node.value() {
             ValueRef::String(string) => string,
             other => panic!("not a string: {other:?}"),
@@ -369,7 +379,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(node: &Node, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
+    fn check(node: &KeyRecord, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
         assert_eq!(node.key(), key);
         assert_eq!(string(node).as_bytes(&mut [0; 20]), value);
         assert_eq!((node.expire_at(), node.access()), (expire_at, Access::new(SECONDS)));
@@ -377,7 +387,7 @@ mod tests {
         assert_eq!(node.tag(), TAG, "whatever happens to the node, its slot stays the same");
     }
 
-    fn tagged(mut node: Node) -> Node {
+    fn tagged(mut node: KeyRecord) -> KeyRecord {
         node.set_tag(TAG);
         node
     }
@@ -396,7 +406,8 @@ mod tests {
                         (Some(Wall(2)), None),
                         (Some(Wall(3)), Some(Wall(4))),
                     ] {
-                        let mut node = tagged(Node::new(key, StringRef::of(from), at, Access::new(SECONDS)));
+                        let mut node =
+                            tagged(KeyRecord::new(key, StringRef::of(from), at, Access::new(SECONDS)));
                         check(&node, key, from, at);
                         node.set_expire_at(then);
                         check(&node, key, from, then);
@@ -411,14 +422,14 @@ mod tests {
 
     #[test]
     fn a_long_key_keeps_a_number_recognisable() {
-        let node = Node::new(&[b'k'; 5_000], StringRef::of(b"17"), None, Access::new(SECONDS));
+        let node = KeyRecord::new(&[b'k'; 5_000], StringRef::of(b"17"), None, Access::new(SECONDS));
         assert!(node.is_large());
         assert_eq!((string(&node).encoding(), string(&node).as_integer()), ("int", Some(17)));
     }
 
     #[test]
     fn a_splice_is_remembered_by_the_encoding() {
-        let mut node = tagged(Node::new(b"k", StringRef::of(b"1x"), None, Access::new(SECONDS)));
+        let mut node = tagged(KeyRecord::new(b"k", StringRef::of(b"1x"), None, Access::new(SECONDS)));
         assert_eq!((string(&node).encoding(), string(&node).as_integer()), ("embstr", None));
         node.splice(1, b"7");
         assert_eq!((string(&node).encoding(), string(&node).as_integer()), ("raw", Some(17)));
@@ -428,7 +439,8 @@ mod tests {
 
     #[test]
     fn splice_crosses_forms() {
-        let mut node = tagged(Node::new(b"k", StringRef::of(b"12"), Some(Wall(5)), Access::new(SECONDS)));
+        let mut node =
+            tagged(KeyRecord::new(b"k", StringRef::of(b"12"), Some(Wall(5)), Access::new(SECONDS)));
         node.splice(2, b"3");
         check(&node, b"k", b"123", Some(Wall(5)));
         assert_eq!((string(&node).encoding(), string(&node).as_integer()), ("raw", Some(123)));
@@ -451,8 +463,8 @@ mod tests {
         }
     }
 
-    fn set_filter(node: &mut Node, filter: Filter, expire_at: Option<Wall>) -> Node {
-        node.replace(Node::of_filter(node.key(), filter, expire_at, node.access()))
+    fn set_filter(node: &mut KeyRecord, filter: Filter, expire_at: Option<Wall>) -> KeyRecord {
+        node.replace(KeyRecord::of_filter(node.key(), filter, expire_at, node.access()))
     }
 
     /// What a pointer to a filter goes through: made over every form, changed, given a deadline, replaced by every form.
@@ -463,7 +475,7 @@ mod tests {
         for key in [&b""[..], b"key", &[b'k'; 3_000]] {
             for value in [&b""[..], b"12", b"abcdefgh", &large] {
                 let mut node =
-                    tagged(Node::new(key, StringRef::of(value), Some(Wall(3)), Access::new(SECONDS)));
+                    tagged(KeyRecord::new(key, StringRef::of(value), Some(Wall(3)), Access::new(SECONDS)));
                 let string_bytes = node.bytes();
                 let former = set_filter(&mut node, filter(100).unwrap(), Some(Wall(4)));
                 assert_eq!(

@@ -18,7 +18,7 @@ use crate::filter_totals::FilterTotals;
 use crate::garbage::{Garbage, Remains};
 use crate::hash::ExpiringHash;
 use crate::locator::Locator;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::table::POSITIONS;
 use crate::undo::{Inverse, Undo};
 use crate::watch::Watch;
@@ -100,7 +100,7 @@ impl Partition {
 
     /// A key was asked for, and this node found.
     #[inline(always)]
-    pub(crate) fn note_use(&self, db: u8, hash: u64, node: Option<&Node>, now: Wall) {
+    pub(crate) fn note_use(&self, db: u8, hash: u64, node: Option<&KeyRecord>, now: Wall) {
         let moment = match &self.watch {
             None => Moment::plain(seconds_of(now)),
             Some(watch) => watch.read_at(db, hash, node.is_some(), seconds_of(now)),
@@ -255,9 +255,9 @@ impl Partition {
         let former = self.database_mut(db).set_node(at, key, moment, |access| {
             if kind == Kind::ExpiringHash {
                 let hash = Collection::Expiring(Box::new(ExpiringHash::of_elements(elements, hash_seed)));
-                return Node::of_collection(key, hash, expire_at, access);
+                return KeyRecord::of_collection(key, hash, expire_at, access);
             }
-            let mut node = Node::of_packed(key, kind, &[], expire_at, access);
+            let mut node = KeyRecord::of_packed(key, kind, &[], expire_at, access);
             collection::change(&mut node, kind, Change::Whole(elements), hash_seed, &mut Vec::new());
             node
         });
@@ -286,7 +286,7 @@ impl Partition {
             _ => return true,
         };
         let Ok(filter) = filter else { return false };
-        self.set_node(db, key, at, now, |access| Node::of_filter(key, filter, expire_at, access));
+        self.set_node(db, key, at, now, |access| KeyRecord::of_filter(key, filter, expire_at, access));
         true
     }
 
@@ -410,7 +410,7 @@ impl Partition {
     /// among many expired ones.
     pub fn random_key(&self, db: u8, random: &mut Random, now: Wall) -> Option<&[u8]> {
         let table = self.database(db)?.table();
-        table.random(random, |node| !is_expired(node.expire_at(), now)).map(Node::key)
+        table.random(random, |node| !is_expired(node.expire_at(), now)).map(KeyRecord::key)
     }
 
     /// Visits keys whose deadline has passed (database, key, hash), at most `budget`, and says how many; those of one
@@ -481,7 +481,7 @@ impl Partition {
     }
 
     /// Takes a key out, with what it has.
-    pub(crate) fn unlink(&mut self, db: u8, key: &[u8], mark: u32) -> Option<Node> {
+    pub(crate) fn unlink(&mut self, db: u8, key: &[u8], mark: u32) -> Option<KeyRecord> {
         let database = self.databases[usize::from(db)].as_mut()?;
         let removed = database.remove(mark, key);
         // The last key gone, a table that was big gives its segments back as a whole; a small one stays for the next.
@@ -498,7 +498,7 @@ impl Partition {
         key: &[u8],
         at: Locator,
         now: Wall,
-        make: impl FnOnce(Access) -> Node,
+        make: impl FnOnce(Access) -> KeyRecord,
     ) {
         let moment = self.moment(now);
         let former = self.database_mut(db).set_node(at, key, moment, make);
@@ -510,11 +510,11 @@ impl Partition {
     }
 
     #[inline]
-    fn discard(&mut self, node: Option<Node>) {
+    fn discard(&mut self, node: Option<KeyRecord>) {
         if let Some(node) = node
             && node.is_large()
         {
-            self.garbage.remains.push(Remains::Node(node));
+            self.garbage.remains.push(Remains::KeyRecord(node));
         }
     }
 }

@@ -9,7 +9,7 @@
 use crate::hash::HashRef;
 use crate::list::{List, ListRef, PART};
 use crate::members::Members;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::snapshot::with_effect;
 use crate::stream::Stream;
 use crate::table::POSITIONS;
@@ -32,7 +32,7 @@ struct Key<'a> {
 /// Pushes the part of a value that begins at `from`, some `bytes_max` long; where the next one begins, if there is one.
 pub(crate) fn copy_part(
     db: u8,
-    node: &Node,
+    node: &KeyRecord,
     from: From,
     bytes_max: usize,
     out: &mut RecordBuilder,

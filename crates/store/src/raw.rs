@@ -56,19 +56,20 @@ const NODE_ALIGN: usize = 1;
 const TAG_SHIFT: u32 = 48;
 const ADDRESS_MASK: usize = (1 << TAG_SHIFT) - 1;
 const LINE_BYTES: usize = 64;
-/// Slots that [`Node::tagged`] compares at once: as many as a cache line has.
+/// Slots that [`KeyRecord::tagged`] compares at once: as many as a cache line has.
 pub(crate) const WINDOW_SLOTS: usize = 8;
 
 const _: () = assert!(size_of::<usize>() == 8, "a tag needs the upper bits of an address");
-const _: () = assert!(size_of::<Option<Node>>() == 8, "a slot of a segment is one word");
+const _: () = assert!(size_of::<Option<KeyRecord>>() == 8, "a slot of a segment is one word");
 const _: () = assert!(PACKED_BYTES_MAX <= u16::MAX as usize, "the length of a value takes two bytes");
 const _: () = assert!(HEADER_BYTES == 8);
-const _: () = assert!(size_of::<[Option<Node>; WINDOW_SLOTS]>() == 4 * 16, "four registers hold a window");
+const _: () =
+    assert!(size_of::<[Option<KeyRecord>; WINDOW_SLOTS]>() == 4 * 16, "four registers hold a window");
 
 /// One key and what belongs to it, owned; and the tag of its slot, which is the table's to use.
 #[derive(Debug)]
 #[repr(transparent)]
-pub(crate) struct Node(NonNull<u8>);
+pub(crate) struct KeyRecord(NonNull<u8>);
 
 /// A second pointer to a node, which does not own it: the place of a sorted set's element in its order.
 ///
@@ -118,7 +119,7 @@ const fn is_send<T: Send>() {}
 const _: () = is_send::<Large>();
 
 // SAFETY: a node owns its block alone, and what lies in it is plain bytes, or a `Large`, which is `Send`.
-unsafe impl Send for Node {}
+unsafe impl Send for KeyRecord {}
 
 // SAFETY: an alias never leaves the set that owns its node, so both go to another thread together.
 unsafe impl Send for Alias {}
@@ -126,11 +127,11 @@ unsafe impl Send for Alias {}
 impl Alias {
     /// The node, which is still owned by its table (see the type).
     #[inline]
-    pub(crate) fn node(&self) -> &Node {
+    pub(crate) fn node(&self) -> &KeyRecord {
         // SAFETY: both types are transparent over the same pointer, copied with its provenance from a node that is alive
         // as long as its set keeps the alias. The set is borrowed as long as this reference is, so that none of its nodes
         // is borrowed mutably or dropped meanwhile.
-        unsafe { NonNull::from(&self.0).cast::<Node>().as_ref() }
+        unsafe { NonNull::from(&self.0).cast::<KeyRecord>().as_ref() }
     }
 }
 
@@ -152,7 +153,7 @@ impl Large {
     }
 }
 
-impl Node {
+impl KeyRecord {
     /// A packed node. `kind` is [`INTEGER`], [`RAW`], [`shape_of`] a collection or 0; key and value are within the maxima.
     pub(crate) fn packed(
         key: &[u8],
@@ -160,7 +161,7 @@ impl Node {
         value: &[u8],
         expire_at: Option<Wall>,
         access: Access,
-    ) -> Node {
+    ) -> KeyRecord {
         let header = Header {
             access: access.bits(),
             flags: kind & SHAPE | if expire_at.is_some() { EXPIRES } else { 0 },
@@ -171,7 +172,7 @@ impl Node {
         // SAFETY: the layout is not empty, it has a header at least.
         let block = unsafe { alloc(layout) };
         let Some(block) = NonNull::new(block) else { handle_alloc_error(layout) };
-        let node = Node::untagged(block);
+        let node = KeyRecord::untagged(block);
         // SAFETY: the block is new and as long as the lengths in the header ask for; deadline,
         // key and value come one after the other behind it. The sources cannot lie in it.
         unsafe {
@@ -192,10 +193,10 @@ impl Node {
         value: LargeValue,
         expire_at: Option<Wall>,
         access: Access,
-    ) -> Node {
+    ) -> KeyRecord {
         let header = Header { access: access.bits(), flags: LARGE | kind & SHAPE, key_len: 0, value_len: 0 };
         let large = Box::new(Large { header: Cell::new(header), key: key.into(), value, expire_at });
-        Node::untagged(NonNull::from(Box::leak(large)).cast())
+        KeyRecord::untagged(NonNull::from(Box::leak(large)).cast())
     }
 
     /// A second pointer to the same block, for a set that owns both.
@@ -213,7 +214,7 @@ impl Node {
     /// Which slots of a window have a node with this tag, as bits; of the tag 0 unused ones seem to have one as well.
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     #[inline(always)]
-    pub(crate) fn tagged(window: &[Option<Node>; WINDOW_SLOTS], tag: u16) -> u32 {
+    pub(crate) fn tagged(window: &[Option<KeyRecord>; WINDOW_SLOTS], tag: u16) -> u32 {
         use std::arch::x86_64::{
             __m128, __m128i, _mm_castps_si128, _mm_castsi128_ps, _mm_cmpeq_epi16, _mm_loadu_ps,
             _mm_movemask_ps, _mm_set1_epi16, _mm_shuffle_ps,
@@ -239,13 +240,13 @@ impl Node {
     /// Which slots of a window have a node with this tag, as bits; of the tag 0 unused ones seem to have one as well.
     #[cfg(not(all(target_arch = "x86_64", not(miri))))]
     #[inline(always)]
-    pub(crate) fn tagged(window: &[Option<Node>; WINDOW_SLOTS], tag: u16) -> u32 {
-        Node::tagged_one_by_one(window, tag)
+    pub(crate) fn tagged(window: &[Option<KeyRecord>; WINDOW_SLOTS], tag: u16) -> u32 {
+        KeyRecord::tagged_one_by_one(window, tag)
     }
 
     /// The same for any processor.
     #[cfg(any(test, miri, not(target_arch = "x86_64")))]
-    fn tagged_one_by_one(window: &[Option<Node>; WINDOW_SLOTS], tag: u16) -> u32 {
+    fn tagged_one_by_one(window: &[Option<KeyRecord>; WINDOW_SLOTS], tag: u16) -> u32 {
         window.iter().enumerate().fold(0, |found, (place, slot)| {
             // No node is the word zero: see the layout of `Option<NonNull>`.
             let word = slot.as_ref().map_or(0, |node| node.0.addr().get());
@@ -274,7 +275,7 @@ impl Node {
     /// The parts, if it is large.
     #[inline]
     pub(crate) fn as_large(&self) -> Option<&Large> {
-        // SAFETY: the flag says that the block is a `Large`, boxed by `Node::large` and owned by this node.
+        // SAFETY: the flag says that the block is a `Large`, boxed by `KeyRecord::large` and owned by this node.
         self.is_large().then(|| unsafe { self.block().cast().as_ref() })
     }
 
@@ -301,7 +302,7 @@ impl Node {
         self.set_header(Header { flags: header.flags | RAW, ..header });
     }
 
-    /// Takes [`Node::set_raw`] back.
+    /// Takes [`KeyRecord::set_raw`] back.
     pub(crate) fn clear_raw(&mut self) {
         let header = self.header();
         self.set_header(Header { flags: header.flags & !RAW, ..header });
@@ -462,12 +463,12 @@ impl Node {
         }
     }
 
-    fn untagged(block: NonNull<u8>) -> Node {
+    fn untagged(block: NonNull<u8>) -> KeyRecord {
         assert!(
             block.addr().get() & !ADDRESS_MASK == 0,
             "addresses of this system do not leave room for a tag"
         );
-        Node(block)
+        KeyRecord(block)
     }
 
     #[inline]
@@ -497,7 +498,7 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for KeyRecord {
     fn drop(&mut self) {
         let header = self.header();
         // SAFETY: the block was made by `large` from a box, or by `packed` with the layout that the header tells, for
@@ -541,13 +542,13 @@ mod tests {
         for _ in 0..if cfg!(miri) { 20 } else { 5_000 } {
             // Few tags, the extremes and those next to them among them, so that most windows have several of one.
             let tags = [0, 1, 0x7fff, 0x8000, 0xfffe, u16::MAX, random.next_u64() as u16];
-            let window: [Option<Node>; WINDOW_SLOTS] = std::array::from_fn(|_| {
-                let mut node = Node::packed(b"key", 0, b"value", None, Access::new(0));
+            let window: [Option<KeyRecord>; WINDOW_SLOTS] = std::array::from_fn(|_| {
+                let mut node = KeyRecord::packed(b"key", 0, b"value", None, Access::new(0));
                 node.set_tag(tags[random.below(tags.len() as u64) as usize]);
                 (random.below(4) > 0).then_some(node)
             });
             for tag in tags {
-                assert_eq!(Node::tagged(&window, tag), Node::tagged_one_by_one(&window, tag));
+                assert_eq!(KeyRecord::tagged(&window, tag), KeyRecord::tagged_one_by_one(&window, tag));
             }
         }
     }

@@ -12,7 +12,7 @@
 //! the keys again, with the nodes brought closer ahead of that.
 
 use crate::memory::{filling_len, slice_bytes};
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::raw::WINDOW_SLOTS;
 use std::ops::{ControlFlow, Range};
 use stdx::prefetch::prefetch_address;
@@ -27,7 +27,7 @@ const SEGMENT_SLOTS_MIN: usize = 8;
 /// about the same time, and what they leave behind is of use only to those that come to the same size.
 const SIZES: [usize; 9] = [SEGMENT_SLOTS_MIN, 16, 32, 64, 128, 256, 448, 640, SEGMENT_SLOTS_MAX];
 /// Memory of one slot.
-pub(crate) const SLOT_BYTES: usize = size_of::<Option<Node>>();
+pub(crate) const SLOT_BYTES: usize = size_of::<Option<KeyRecord>>();
 /// Slots by which a split and a walk ask for nodes ahead of reading them.
 const SLOTS_AHEAD: usize = 16;
 /// Slots whose nodes [`Segment::walk`] asks for at once.
@@ -54,7 +54,7 @@ pub(crate) fn mark_of(hash: u64) -> u32 {
 /// Nodes whose marks share the first `depth` bits.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    slots: Box<[Option<Node>]>,
+    slots: Box<[Option<KeyRecord>]>,
     len: u32,
     depth: u32,
 }
@@ -78,7 +78,7 @@ impl Segment {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        slice_bytes::<Option<Node>>(self.slots())
+        slice_bytes::<Option<KeyRecord>>(self.slots())
     }
 
     /// Whether one more node keeps the load at seven eighths: beyond, probing gets long.
@@ -134,7 +134,7 @@ impl Segment {
         let mut start = (home & !(WINDOW_SLOTS - 1)).min(self.slots.len() - WINDOW_SLOTS);
         for _ in 0..WINDOWS_MAX {
             let window = self.slots.get(start..)?.first_chunk::<WINDOW_SLOTS>()?;
-            let found = Node::tagged(window, tag);
+            let found = KeyRecord::tagged(window, tag);
             if found != 0 {
                 let slot = start + found.trailing_zeros() as usize;
                 self.node_if_any(slot)?.prefetch();
@@ -147,29 +147,29 @@ impl Segment {
 
     /// The node in `slot`, if one is there.
     #[inline]
-    pub(crate) fn node(&self, slot: usize) -> Option<&Node> {
+    pub(crate) fn node(&self, slot: usize) -> Option<&KeyRecord> {
         self.slots[slot].as_ref()
     }
 
     /// The same of a slot that there may not be.
     #[inline]
-    pub(crate) fn node_if_any(&self, slot: usize) -> Option<&Node> {
+    pub(crate) fn node_if_any(&self, slot: usize) -> Option<&KeyRecord> {
         self.slots.get(slot)?.as_ref()
     }
 
     /// The node in a slot that there may not be.
     #[inline]
-    pub(crate) fn node_mut_if_any(&mut self, slot: usize) -> Option<&mut Node> {
+    pub(crate) fn node_mut_if_any(&mut self, slot: usize) -> Option<&mut KeyRecord> {
         self.slots.get_mut(slot)?.as_mut()
     }
 
     #[inline]
-    pub(crate) fn node_mut(&mut self, slot: usize) -> Option<&mut Node> {
+    pub(crate) fn node_mut(&mut self, slot: usize) -> Option<&mut KeyRecord> {
         self.slots[slot].as_mut()
     }
 
     /// Adds a node whose key is not here yet. The caller has made room. Whether nodes crowd together here.
-    pub(crate) fn insert(&mut self, mark: u32, mut node: Node) -> bool {
+    pub(crate) fn insert(&mut self, mark: u32, mut node: KeyRecord) -> bool {
         debug_assert!(self.len() < self.slots());
         node.set_tag(self.tag(mark));
         self.insert_tagged(node) > CROWD_STEPS
@@ -178,13 +178,14 @@ impl Segment {
     /// Whether there will be more nodes than a segment holds, if those with higher marks than any here are yet to come, and are
     /// as many in proportion.
     pub(crate) fn will_overflow(&self) -> bool {
-        let is_low = |node: &Node| (usize::from(node.tag()) + 1) * SEGMENT_LEN_MAX < self.len() << TAG_BITS;
+        let is_low =
+            |node: &KeyRecord| (usize::from(node.tag()) + 1) * SEGMENT_LEN_MAX < self.len() << TAG_BITS;
         // The highest are at the end: where marks are random the first look settles it.
         self.slots.iter().rev().flatten().all(is_low)
     }
 
     /// Takes the node out of `slot` and moves back those behind it that are not at home.
-    pub(crate) fn remove(&mut self, slot: usize) -> Option<Node> {
+    pub(crate) fn remove(&mut self, slot: usize) -> Option<KeyRecord> {
         let removed = self.slots[slot].take()?;
         self.len -= 1;
         let mut gap = slot;
@@ -247,7 +248,7 @@ impl Segment {
     }
 
     /// The nodes whose home is `home`. Brings one closer that a walk from home to home comes to soon.
-    pub(crate) fn at_home(&self, home: usize) -> impl Iterator<Item = &Node> {
+    pub(crate) fn at_home(&self, home: usize) -> impl Iterator<Item = &KeyRecord> {
         if let Some(Some(ahead)) = self.slots.get(home + SLOTS_AHEAD) {
             ahead.prefetch();
         }
@@ -255,14 +256,18 @@ impl Segment {
     }
 
     /// Visits the nodes of these homes in their order, up to the end of the home in which `visit` has had enough. The home after that.
-    pub(crate) fn walk(&self, homes: Range<usize>, mut visit: impl FnMut(&Node) -> ControlFlow<()>) -> usize {
+    pub(crate) fn walk(
+        &self,
+        homes: Range<usize>,
+        mut visit: impl FnMut(&KeyRecord) -> ControlFlow<()>,
+    ) -> usize {
         let Range { start, mut end } = homes;
         // Nodes of the last homes may stand in the first slots, whose numbers go on counting then.
         for at in start..2 * self.slots() {
             let slot = if at < self.slots() { at } else { at - self.slots() };
             if (at - start).is_multiple_of(WALK_SLOTS) {
                 let len = end.saturating_sub(at).min(WALK_SLOTS);
-                self.slots[slot..].iter().take(len).flatten().for_each(Node::prefetch);
+                self.slots[slot..].iter().take(len).flatten().for_each(KeyRecord::prefetch);
             }
             let node = self.slots[slot].as_ref();
             let steps = node.map_or(0, |node| self.displacement(node.tag(), slot));
@@ -279,13 +284,13 @@ impl Segment {
 
     /// The nodes whose tag is that of this mark: one, as a rule.
     #[inline]
-    pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &Node> {
+    pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &KeyRecord> {
         let tag = self.tag(mark);
         self.probe(self.home(tag)).filter(move |node| node.tag() == tag)
     }
 
     /// The slot of a node whose tag is that of this mark and which is accepted.
-    pub(crate) fn find_where(&self, mark: u32, accept: impl Fn(&Node) -> bool) -> Option<usize> {
+    pub(crate) fn find_where(&self, mark: u32, accept: impl Fn(&KeyRecord) -> bool) -> Option<usize> {
         let tag = self.tag(mark);
         let home = self.home(tag);
         let steps = self.probe(home).position(|node| node.tag() == tag && accept(node))?;
@@ -293,7 +298,7 @@ impl Segment {
     }
 
     /// All nodes, each of which is asked for ahead of being reached.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &KeyRecord> {
         self.slots.iter().enumerate().filter_map(|(slot, node)| {
             if let Some(Some(ahead)) = self.slots.get(slot + SLOTS_AHEAD) {
                 ahead.prefetch();
@@ -304,7 +309,7 @@ impl Segment {
 
     /// The nodes among which those of a home are: from there to an unused slot or a node of a higher home.
     #[inline]
-    fn probe(&self, home: usize) -> impl Iterator<Item = &Node> {
+    fn probe(&self, home: usize) -> impl Iterator<Item = &KeyRecord> {
         let mut slot = home;
         let mut steps = 0;
         std::iter::from_fn(move || {
@@ -331,7 +336,7 @@ impl Segment {
     }
 
     /// Puts a node behind all of its home and before those of higher homes, which move on by one slot. Steps from its home.
-    fn insert_tagged(&mut self, node: Node) -> usize {
+    fn insert_tagged(&mut self, node: KeyRecord) -> usize {
         let mut slot = self.home(node.tag());
         let mut steps = 0;
         while let Some(here) = &self.slots[slot]
@@ -388,7 +393,7 @@ fn slots_for(len: usize) -> usize {
 fn slots_from(slots: usize) -> usize {
     match SIZES.into_iter().find(|&size| size >= slots) {
         Some(size) => size,
-        None => filling_len::<Option<Node>>(slots),
+        None => filling_len::<Option<KeyRecord>>(slots),
     }
 }
 
@@ -410,8 +415,8 @@ mod tests {
         u32::from_le_bytes(*key.first_chunk().expect("eight bytes"))
     }
 
-    fn node(key: &[u8]) -> Node {
-        Node::new(key, StringRef::of(b"v"), None, Access::new(0))
+    fn node(key: &[u8]) -> KeyRecord {
+        KeyRecord::new(key, StringRef::of(b"v"), None, Access::new(0))
     }
 
     /// Every node is found, stands where its home reaches it and in the order of homes, and the counts agree.

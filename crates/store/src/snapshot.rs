@@ -7,10 +7,10 @@
 //! left out: the access clock, which is a node's own.
 
 use crate::Partition;
-use crate::node::Node;
+use crate::hash_range::{place, place_of};
+use crate::node::KeyRecord;
 use crate::parts::copy_part;
 use crate::segment::mark_of;
-use crate::stretch::{place, place_of};
 use crate::table::POSITIONS;
 use crate::value::{INTEGER_CHARS_MAX, ValueRef};
 use effect::{Effect, Elements, Kind, RecordBuilder};
@@ -178,7 +178,7 @@ fn elements_digest(seed: u64, kind: Kind, elements: Elements<'_>) -> u64 {
 }
 
 /// Visits the effect that sets this key.
-pub(crate) fn with_effect(db: u8, node: &Node, visit: &mut dyn FnMut(Effect<'_>)) {
+pub(crate) fn with_effect(db: u8, node: &KeyRecord, visit: &mut dyn FnMut(Effect<'_>)) {
     let (key, expire_at) = (node.key(), node.expire_at());
     match node.value() {
         ValueRef::String(value) => {

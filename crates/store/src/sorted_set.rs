@@ -20,7 +20,7 @@ mod tests;
 
 use crate::garbage::Remains;
 use crate::members::Members;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use std::cmp::Ordering;
 
 pub use entries::{SortedSetEntries, SortedSetRef};
@@ -95,7 +95,7 @@ type Entry<'a> = (f64, &'a [u8]);
 
 /// The score that an element's node has for its value.
 #[inline]
-fn score_of(node: &Node) -> f64 {
+fn score_of(node: &KeyRecord) -> f64 {
     score_from(node.stored())
 }
 

@@ -9,7 +9,7 @@
 
 use crate::locator::Locator;
 use crate::memory::slice_bytes;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::segment::{MARK_BITS, SEGMENT_SLOTS_MAX, Segment, TAG_BITS, mark_of};
 use std::ops::{ControlFlow, Range};
 use stdx::Random;
@@ -79,7 +79,7 @@ impl Table {
     }
 
     #[inline(always)]
-    pub(crate) fn find(&self, at: Locator, key: &[u8]) -> Option<&Node> {
+    pub(crate) fn find(&self, at: Locator, key: &[u8]) -> Option<&KeyRecord> {
         let (index, slot) = at.guess();
         if let Some(node) = self.at(index, slot, key) {
             return Some(node);
@@ -89,7 +89,7 @@ impl Table {
     }
 
     #[inline(always)]
-    pub(crate) fn find_mut(&mut self, at: Locator, key: &[u8]) -> Option<&mut Node> {
+    pub(crate) fn find_mut(&mut self, at: Locator, key: &[u8]) -> Option<&mut KeyRecord> {
         let (index, slot) = at.guess();
         // Asked for twice, which the compiler sees and the borrow checker does not.
         if self.at(index, slot, key).is_some() {
@@ -101,7 +101,7 @@ impl Table {
 
     /// The node of a key, if it stands in this slot of this segment.
     #[inline(always)]
-    fn at(&self, index: usize, slot: usize, key: &[u8]) -> Option<&Node> {
+    fn at(&self, index: usize, slot: usize, key: &[u8]) -> Option<&KeyRecord> {
         self.segments.get(index)?.node_if_any(slot).filter(|node| node.has_key(key))
     }
 
@@ -112,7 +112,7 @@ impl Table {
     }
 
     /// Adds a node whose key is not here yet. `mark_of_key` makes the mark of another node's key anew, for a split.
-    pub(crate) fn insert(&mut self, mark: u32, node: Node, mark_of_key: impl Fn(&[u8]) -> u32) {
+    pub(crate) fn insert(&mut self, mark: u32, node: KeyRecord, mark_of_key: impl Fn(&[u8]) -> u32) {
         loop {
             let index = self.index(mark);
             if self.segments[index].has_room() {
@@ -153,7 +153,7 @@ impl Table {
         }
     }
 
-    pub(crate) fn remove(&mut self, mark: u32, key: &[u8]) -> Option<Node> {
+    pub(crate) fn remove(&mut self, mark: u32, key: &[u8]) -> Option<KeyRecord> {
         let index = self.index(mark);
         let segment = &mut self.segments[index];
         let slot = segment.find(mark, key)?;
@@ -166,7 +166,7 @@ impl Table {
     }
 
     /// The nodes of the home that `position` falls into, and the position after that home.
-    pub(crate) fn home_at(&self, position: u64) -> (impl Iterator<Item = &Node>, u64) {
+    pub(crate) fn home_at(&self, position: u64) -> (impl Iterator<Item = &KeyRecord>, u64) {
         debug_assert!(position < POSITIONS);
         let mark = position as u32;
         let segment = self.segment(mark);
@@ -180,7 +180,11 @@ impl Table {
 
     /// Visits the nodes of the homes that these positions fall into, up to the end of a segment, or of the home in which `visit` has had
     /// enough. The position after that.
-    pub(crate) fn walk(&self, positions: Range<u64>, visit: impl FnMut(&Node) -> ControlFlow<()>) -> u64 {
+    pub(crate) fn walk(
+        &self,
+        positions: Range<u64>,
+        visit: impl FnMut(&KeyRecord) -> ControlFlow<()>,
+    ) -> u64 {
         debug_assert!(positions.start < POSITIONS);
         let segment = self.segment(positions.start as u32);
         let range = POSITIONS >> segment.depth();
@@ -196,19 +200,27 @@ impl Table {
     }
 
     /// The nodes whose mark may be this one, by the bits of it that the table keeps: one, as a rule.
-    pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &Node> {
+    pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &KeyRecord> {
         self.segment(mark).with_tag_of(mark)
     }
 
     /// A node whose mark may be this one and which is accepted.
-    pub(crate) fn find_where(&mut self, mark: u32, accept: impl Fn(&Node) -> bool) -> Option<&mut Node> {
+    pub(crate) fn find_where(
+        &mut self,
+        mark: u32,
+        accept: impl Fn(&KeyRecord) -> bool,
+    ) -> Option<&mut KeyRecord> {
         let index = self.index(mark);
         let slot = self.segments[index].find_where(mark, accept)?;
         self.segments[index].node_mut(slot)
     }
 
     /// A node that is accepted, each about equally likely; `None` if none is met in bounded time.
-    pub(crate) fn random(&self, random: &mut Random, accept: impl Fn(&Node) -> bool) -> Option<&Node> {
+    pub(crate) fn random(
+        &self,
+        random: &mut Random,
+        accept: impl Fn(&KeyRecord) -> bool,
+    ) -> Option<&KeyRecord> {
         // A place in the order of marks finds a segment as likely as it has nodes; any slot of it does then.
         for _ in 0..RANDOM_TRIES_MAX {
             let segment = self.segment(random.next_u64() as u32);
@@ -231,7 +243,7 @@ impl Table {
         left.take(RANDOM_WALK_MAX).find(|node| accept(node))
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &KeyRecord> {
         self.segments.iter().flat_map(Segment::iter)
     }
 
@@ -308,8 +320,8 @@ mod tests {
     use crate::value::StringRef;
     use stdx::hash::hash64;
 
-    fn node(key: &[u8]) -> Node {
-        Node::new(key, StringRef::of(b"1"), None, Access::new(0))
+    fn node(key: &[u8]) -> KeyRecord {
+        KeyRecord::new(key, StringRef::of(b"1"), None, Access::new(0))
     }
 
     fn key(i: u32) -> [u8; 4] {
@@ -369,23 +381,24 @@ mod tests {
     #[test]
     #[cfg_attr(miri, ignore)]
     fn warming_up_finds_nearly_every_key_and_misleads_about_none() {
-        let warm = |table: &Table, i: u32| table.prefetch_node(table.prefetch_home(hash64(3, &key(i))));
+        let prefetch_key =
+            |table: &Table, i: u32| table.prefetch_node(table.prefetch_home(hash64(3, &key(i))));
         let mut table = filled(20_000);
         let seen = |i: &u32| {
-            let (index, slot) = warm(&table, *i).guess();
+            let (index, slot) = prefetch_key(&table, *i).guess();
             let node = table.segments.get(index).and_then(|segment| segment.node_if_any(slot));
             node.is_some_and(|node| node.has_key(&key(*i)))
         };
         let count = (0..20_000).filter(seen).count();
         assert!(count > 19_800, "{count}");
-        let warmed: Vec<Locator> = (0..20_000).map(|i| warm(&table, i)).collect();
+        let prefetched: Vec<Locator> = (0..20_000).map(|i| prefetch_key(&table, i)).collect();
         (20_000..40_000).for_each(|i| table.insert(mark(i), node(&key(i)), mark_of_key));
         assert!((0..20_000).step_by(2).all(|i| table.remove(mark(i), &key(i)).is_some()));
-        for (i, at) in (0..).zip(warmed) {
-            let found = table.find(at, &key(i)).map(Node::key);
+        for (i, at) in (0..).zip(prefetched) {
+            let found = table.find(at, &key(i)).map(KeyRecord::key);
             assert_eq!(found, (i % 2 == 1).then_some(&key(i)[..]));
         }
-        assert!(table.find(warm(&table, 40_000), &key(40_000)).is_none());
+        assert!(table.find(prefetch_key(&table, 40_000), &key(40_000)).is_none());
     }
 
     #[test]

@@ -24,7 +24,7 @@ use crate::collection::CollectionUndo;
 use crate::database::Database;
 use crate::filter::FilterUndo;
 use crate::garbage::{Garbage, Remains};
-use crate::node::{Node, SpliceUndo};
+use crate::node::{KeyRecord, SpliceUndo};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use stdx::Wall;
@@ -58,7 +58,7 @@ pub(crate) enum Inverse {
     /// The whole database.
     Database(Option<Box<Database>>),
     /// The whole value with its deadline, or no key.
-    Key(Option<Node>),
+    Key(Option<KeyRecord>),
     Deadline(Option<Wall>),
     Splice(SpliceUndo),
     Collection(CollectionUndo),
@@ -91,7 +91,9 @@ impl Undo {
         for entry in self.entries {
             match entry.inverse {
                 Inverse::Database(database) => databases.extend(database.map(|database| *database)),
-                Inverse::Key(node) => remains.extend(node.filter(Node::is_large).map(Remains::Node)),
+                Inverse::Key(node) => {
+                    remains.extend(node.filter(KeyRecord::is_large).map(Remains::KeyRecord))
+                }
                 Inverse::Deadline(_) | Inverse::Splice(_) => {}
                 Inverse::Collection(undo) => undo.discard(remains),
                 Inverse::Filter(undo) => undo.discard(remains),

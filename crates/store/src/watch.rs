@@ -3,11 +3,11 @@
 use crate::Partition;
 use crate::access::{Counting, Moment, Use, seconds_of};
 use crate::deadlines::TICKET_BYTES;
-use crate::eviction::{Facts, Note, Pulse, Scope, Token};
+use crate::eviction::{AccessClock, Facts, Note, Scope, Token};
+use crate::hash_range::{PLACE_END, place, place_of};
 use crate::locator::Locator;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::segment::SLOT_BYTES;
-use crate::stretch::{PLACE_END, place, place_of};
 use crate::table::POSITIONS;
 use effect::Effect;
 use std::cell::Cell;
@@ -22,7 +22,7 @@ const SAMPLE_KEYS_MAX: usize = 8;
 /// The pulse that a partition has to do with.
 #[derive(Debug)]
 pub(crate) struct Watch {
-    pulse: Arc<Pulse>,
+    access_clock: Arc<AccessClock>,
     /// The partition's own.
     id: PartitionId,
     /// Uses that were not told yet.
@@ -34,31 +34,31 @@ pub(crate) struct Watch {
 impl Watch {
     #[inline]
     pub(crate) fn is_sampled(&self, hash: u64) -> bool {
-        self.pulse.is_sampled(hash)
+        self.access_clock.is_sampled(hash)
     }
 
     /// What a use notes; counts it.
     #[inline]
     pub(crate) fn use_at(&self, seconds: u32) -> Moment {
         self.uses.set(self.uses.get() + 1);
-        if self.uses.get() >= self.pulse.spill() {
-            self.pulse.count(self.uses.take());
+        if self.uses.get() >= self.access_clock.spill() {
+            self.access_clock.count(self.uses.take());
         }
-        self.pulse.moment(seconds)
+        self.access_clock.moment(seconds)
     }
 
     /// The same of a read; tells of it if the key is a sampled one.
     #[inline(never)]
     pub(crate) fn read_at(&self, db: u8, hash: u64, exists: bool, seconds: u32) -> Moment {
         if self.is_sampled(hash) {
-            self.pulse.note(Note::Read(self.token(db, hash), exists));
+            self.access_clock.note(Note::Read(self.token(db, hash), exists));
         }
         self.use_at(seconds)
     }
 
-    fn inserted(&self, db: u8, hash: u64, node: &Node) {
+    fn inserted(&self, db: u8, hash: u64, node: &KeyRecord) {
         let token = self.token(db, hash).with_tick(node.access().uses() >> 2);
-        self.pulse.note(Note::Inserted(token, bytes_of(node)));
+        self.access_clock.note(Note::Inserted(token, bytes_of(node)));
     }
 
     fn token(&self, db: u8, hash: u64) -> Token {
@@ -74,12 +74,12 @@ impl Partition {
     ///
     /// Keys that are there already are told by [`Partition::enrol`]. Do it when the policy is set and when the partition becomes one whose keys
     /// may be evicted here, or ceases to be.
-    pub fn watch(&mut self, pulse: Option<(Arc<Pulse>, PartitionId)>) {
+    pub fn watch(&mut self, access_clock: Option<(Arc<AccessClock>, PartitionId)>) {
         (0..DATABASES).for_each(|db| self.note_flush(db));
-        let pulse = pulse.filter(|(pulse, _)| pulse.tracked().is_some());
+        let access_clock = access_clock.filter(|(access_clock, _)| access_clock.tracked().is_some());
         let enrolled = if self.is_empty() { PLACE_END } else { 0 };
-        self.set_watch(pulse.map(|(pulse, id)| Watch {
-            pulse,
+        self.set_watch(access_clock.map(|(access_clock, id)| Watch {
+            access_clock,
             id,
             uses: Cell::new(0),
             enrolled: Cell::new(enrolled),
@@ -94,7 +94,8 @@ impl Partition {
     /// Tells the evictor of the next keys that it does not know yet, about `keys_max` at most. To be called until the partition
     /// [is enrolled](Partition::is_enrolled); it may change in any way in between.
     pub fn enrol(&mut self, keys_max: usize) {
-        let Some((watch, scope)) = self.watched().and_then(|watch| Some((watch, watch.pulse.tracked()?)))
+        let Some((watch, scope)) =
+            self.watched().and_then(|watch| Some((watch, watch.access_clock.tracked()?)))
         else {
             return;
         };
@@ -140,7 +141,8 @@ impl Partition {
 
     /// Sets how a key is said to have been used before it came here.
     pub fn set_use(&mut self, db: u8, key: &[u8], at: Locator, used: Use, now: Wall) {
-        let counting = self.watched().map_or(Counting::Logarithmic, |watch| watch.pulse.moment(0).counting);
+        let counting =
+            self.watched().map_or(Counting::Logarithmic, |watch| watch.access_clock.moment(0).counting);
         let database = self.database_mut_if_any(db);
         let Some(node) = database.and_then(|database| database.find_mut(at, key)) else { return };
         node.set_access(match used {
@@ -168,12 +170,14 @@ impl Partition {
         mut visit: impl FnMut(Token, Facts),
     ) {
         let mut at = random.below(self.len_all());
-        let drawn = self.lens().find(|&(_, len, _)| {
+        let sampled = self.lens().find(|&(_, len, _)| {
             let is_here = at < len;
             at -= at.min(len);
             is_here
         });
-        let Some((db, database)) = drawn.and_then(|(db, ..)| Some((db, self.database(db)?))) else { return };
+        let Some((db, database)) = sampled.and_then(|(db, ..)| Some((db, self.database(db)?))) else {
+            return;
+        };
         // All are asked for before the first is read, so that their cache misses overlap.
         let mut nodes = [None; SAMPLE_KEYS_MAX];
         for node in nodes.iter_mut().take(count) {
@@ -196,7 +200,7 @@ impl Partition {
     /// Keys of a database that the evictor has tokens of: by a change of it, one was added or taken away.
     #[inline]
     pub(crate) fn watched_len(&self, db: u8) -> u64 {
-        match self.watched().and_then(|watch| watch.pulse.tracked()) {
+        match self.watched().and_then(|watch| watch.access_clock.tracked()) {
             None => 0,
             Some(Scope::All) => self.len(db),
             Some(Scope::Volatile) => self.expires_len(db),
@@ -215,7 +219,7 @@ impl Partition {
         let after = self.watched_len(db);
         let token = watch.token(db, at.hash());
         if after < before {
-            watch.pulse.note(Note::Removed(token));
+            watch.access_clock.note(Note::Removed(token));
         } else if after > before {
             let node = self.database(db).and_then(|database| database.table().find(at, key));
             let Some(node) = node else { return };
@@ -223,14 +227,15 @@ impl Partition {
         } else if watch.is_sampled(at.hash())
             && !matches!(effect, Effect::ExpireAt { .. } | Effect::Remove { .. })
         {
-            watch.pulse.note(Note::Written(token));
+            watch.access_clock.note(Note::Written(token));
         }
     }
 
     /// Tells that a database has got all its keys back.
     pub(crate) fn note_restored(&self, db: u8) {
         self.note_flush(db);
-        let Some((watch, scope)) = self.watched().and_then(|watch| Some((watch, watch.pulse.tracked()?)))
+        let Some((watch, scope)) =
+            self.watched().and_then(|watch| Some((watch, watch.access_clock.tracked()?)))
         else {
             return;
         };
@@ -246,16 +251,16 @@ impl Partition {
     /// Tells that a database is empty.
     pub(crate) fn note_flush(&self, db: u8) {
         if let Some(watch) = self.watched() {
-            watch.pulse.note(Note::Flushed(watch.token(db, 0)));
+            watch.access_clock.note(Note::Flushed(watch.token(db, 0)));
         }
     }
 }
 
-fn is_in(scope: Scope, node: &Node) -> bool {
+fn is_in(scope: Scope, node: &KeyRecord) -> bool {
     scope == Scope::All || node.expire_at().is_some()
 }
 
-fn facts_of(node: &Node, now: Wall) -> Facts {
+fn facts_of(node: &KeyRecord, now: Wall) -> Facts {
     let access = node.access();
     Facts {
         bits: access.uses(),
@@ -266,7 +271,7 @@ fn facts_of(node: &Node, now: Wall) -> Facts {
     }
 }
 
-fn bytes_of(node: &Node) -> u32 {
+fn bytes_of(node: &KeyRecord) -> u32 {
     let ticket_bytes = if node.expire_at().is_some() { TICKET_BYTES } else { 0 };
     u32::try_from(node.bytes() + SLOT_BYTES + ticket_bytes).unwrap_or(u32::MAX)
 }
@@ -301,7 +306,7 @@ mod tests {
     fn tokens_lead_to_keys_and_back() {
         let mut partition = Partition::new(3);
         let evictor = Evictor::new(Policy::parse("allkeys-lru").expect("a policy"), 1);
-        partition.watch(Some((Arc::clone(evictor.pulse()), PartitionId(5))));
+        partition.watch(Some((Arc::clone(evictor.access_clock()), PartitionId(5))));
         let keys: Vec<String> = (0..if cfg!(miri) { 40 } else { 500 }).map(|i| format!("key:{i}")).collect();
         for (db, key) in keys.iter().enumerate().map(|(i, key)| ((i % 3) as u8, key.as_bytes())) {
             let hash = set(&mut partition, db, key, None);
@@ -327,7 +332,7 @@ mod tests {
     fn frequencies_are_untouched_without_a_policy() {
         let mut partition = Partition::new(3);
         let evictor = Evictor::new(Policy::default(), 1);
-        partition.watch(Some((Arc::clone(evictor.pulse()), PartitionId(0))));
+        partition.watch(Some((Arc::clone(evictor.access_clock()), PartitionId(0))));
         let hash = set(&mut partition, 0, b"a", None);
         assert_eq!(partition.get(0, b"a", hash, NOW).map(|entry| entry.frequency()), Some(6));
     }

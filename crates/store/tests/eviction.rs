@@ -242,7 +242,7 @@ fn a_partition_that_is_watched_late_is_known_whole() {
     (0..1_000).for_each(|key| cache.set(key, 1, None));
     let other = Evictor::new(policy("allkeys-lru"), 1);
     for (id, partition) in cache.partitions.0.iter_mut().enumerate() {
-        partition.watch(Some((Arc::clone(other.pulse()), PartitionId(id as u16))));
+        partition.watch(Some((Arc::clone(other.access_clock()), PartitionId(id as u16))));
         partition.enrol(usize::MAX);
     }
     cache.evictor = other;

@@ -58,7 +58,7 @@ fn every_key_is_enrolled_once_while_the_table_grows_and_shrinks() {
         let (mut random, deadline) = (Random::seeded(4), Some(Wall(START.0 + 1)));
         (0..2_000).for_each(|key| cache.set(key, 1, deadline));
         cache.evictor = Evictor::new(Policy::parse(name).expect("a policy"), 1);
-        cache.partitions.0[0].watch(Some((Arc::clone(cache.evictor.pulse()), PartitionId(0))));
+        cache.partitions.0[0].watch(Some((Arc::clone(cache.evictor.access_clock()), PartitionId(0))));
         let mut steps = 0;
         while !cache.partitions.0[0].is_enrolled() {
             cache.partitions.0[0].enrol(8);

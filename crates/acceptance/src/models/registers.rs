@@ -27,7 +27,7 @@ const VERIFY_PATIENCE: Duration = Duration::from_secs(15);
 
 /// The state of a lane's present key.
 #[derive(Clone)]
-struct Lane {
+struct Register {
     key: String,
     acknowledged: u64,
     issued: u64,
@@ -47,7 +47,7 @@ pub(crate) struct Registers {
     tags: Vec<String>,
     /// Lanes that a writer pipelines in one step.
     batch: usize,
-    lanes: Vec<Mutex<Lane>>,
+    registers: Vec<Mutex<Register>>,
     closed: Mutex<Vec<Closed>>,
     /// Writes that were acknowledged.
     pub(crate) acknowledged: AtomicU64,
@@ -70,18 +70,18 @@ pub(crate) struct Registers {
 }
 
 impl Registers {
-    /// `lanes` empty registers whose keys begin with `prefix`.
-    pub(crate) fn new(prefix: &str, lanes: usize) -> Registers {
-        Registers::tagged(prefix, lanes, Vec::new(), 1)
+    /// `count` empty registers whose keys begin with `prefix`.
+    pub(crate) fn new(prefix: &str, count: usize) -> Registers {
+        Registers::tagged(prefix, count, Vec::new(), 1)
     }
 
     /// The same with keys in the slots of `tags`. Writers pipeline `batch` of their lanes in one step, and have no fewer.
-    pub(crate) fn tagged(prefix: &str, lanes: usize, tags: Vec<String>, batch: usize) -> Registers {
+    pub(crate) fn tagged(prefix: &str, count: usize, tags: Vec<String>, batch: usize) -> Registers {
         let registers = Registers {
             prefix: prefix.to_owned(),
             tags,
             batch,
-            lanes: Vec::new(),
+            registers: Vec::new(),
             closed: Mutex::default(),
             acknowledged: AtomicU64::new(0),
             refused: AtomicU64::new(0),
@@ -94,8 +94,8 @@ impl Registers {
             serial: AtomicU64::new(0),
             samples: Mutex::default(),
         };
-        let fresh = (0..lanes).map(|index| Mutex::new(registers.fresh_lane(index))).collect();
-        Registers { lanes: fresh, ..registers }
+        let fresh = (0..count).map(|index| Mutex::new(registers.fresh_register(index))).collect();
+        Registers { registers: fresh, ..registers }
     }
 
     /// The first few violations, for the report.
@@ -116,7 +116,7 @@ impl Registers {
         while !stop.load(Relaxed) {
             let first = random.below(own.len() as u64) as usize;
             let chosen: Vec<usize> =
-                (first..first + self.batch).map(|lane| own.start + lane % own.len()).collect();
+                (first..first + self.batch).map(|register| own.start + register % own.len()).collect();
             let node = random.below(nodes.len() as u64) as usize;
             self.step(&chosen, &mut clients, node);
             sleep(pace);
@@ -132,7 +132,7 @@ impl Registers {
         random: &mut Random,
         play: impl FnOnce(&mut Random) -> T,
     ) -> T {
-        let (stop, share) = (AtomicBool::new(false), self.lanes.len() / writers);
+        let (stop, share) = (AtomicBool::new(false), self.registers.len() / writers);
         std::thread::scope(|scope| {
             for writer in 0..writers {
                 let own = writer * share..(writer + 1) * share;
@@ -158,14 +158,14 @@ impl Registers {
         let nodes = [node.clone()];
         let mut clients = Clients::new(&nodes, READ_TIMEOUT);
         while !stop.load(Relaxed) {
-            let index = random.below(self.lanes.len() as u64) as usize;
-            let lane = lock(&self.lanes[index]).clone();
-            let reply = clients.command(0, &["GET", &lane.key]);
+            let index = random.below(self.registers.len() as u64) as usize;
+            let register = lock(&self.registers[index]).clone();
+            let reply = clients.command(0, &["GET", &register.key]);
             if let Some(value) = number(&reply) {
                 self.reads.fetch_add(1, Relaxed);
                 self.answered.fetch_add(1, Relaxed);
-                if value < lane.acknowledged {
-                    self.violation(&self.stale, &lane.key, value, lane.acknowledged, &node.name);
+                if value < register.acknowledged {
+                    self.violation(&self.stale, &register.key, value, register.acknowledged, &node.name);
                 }
             }
             sleep(pace);
@@ -175,10 +175,10 @@ impl Registers {
     /// Reads every key ever used through every one of `nodes`. No writer may run meanwhile.
     pub(crate) fn verify_all(&self, nodes: &[NodeAddress]) {
         let active: Vec<(String, u64, u64)> = self
-            .lanes
+            .registers
             .iter()
-            .map(|lane| lock(lane).clone())
-            .map(|lane| (lane.key, lane.acknowledged, lane.acknowledged))
+            .map(|register| lock(register).clone())
+            .map(|register| (register.key, register.acknowledged, register.acknowledged))
             .collect();
         self.verify(nodes, &active);
         self.verify_closed(nodes);
@@ -188,7 +188,7 @@ impl Registers {
     pub(crate) fn verify_closed(&self, nodes: &[NodeAddress]) {
         let closed: Vec<(String, u64, u64)> = lock(&self.closed)
             .iter()
-            .map(|lane| (lane.key.clone(), lane.acknowledged, lane.in_doubt))
+            .map(|register| (register.key.clone(), register.acknowledged, register.in_doubt))
             .collect();
         self.verify(nodes, &closed);
     }
@@ -218,13 +218,16 @@ impl Registers {
         };
         let mut request = Vec::new();
         let issue = |index: &usize| {
-            let mut lane = lock(&self.lanes[*index]);
-            lane.issued += 1;
-            encode(&["GET", &lane.key], &mut request);
-            encode(&["SET", &lane.key, &lane.issued.to_string(), "EX", LIFETIME_SECONDS], &mut request);
-            lane.clone()
+            let mut register = lock(&self.registers[*index]);
+            register.issued += 1;
+            encode(&["GET", &register.key], &mut request);
+            encode(
+                &["SET", &register.key, &register.issued.to_string(), "EX", LIFETIME_SECONDS],
+                &mut request,
+            );
+            register.clone()
         };
-        let lanes: Vec<Lane> = chosen.iter().map(issue).collect();
+        let registers: Vec<Register> = chosen.iter().map(issue).collect();
         let mut broken = client.send(&request).err().map(|error| error.to_string());
         let mut receive = || match &broken {
             // What was sent may have been executed, whatever has become of its reply.
@@ -232,13 +235,13 @@ impl Registers {
             None => client.receive().inspect_err(|error| broken = Some(error.to_string())),
         };
         let (mut all_acknowledged, mut in_doubt) = (true, false);
-        for (index, lane) in chosen.iter().zip(&lanes) {
+        for (index, register) in chosen.iter().zip(&registers) {
             if let Some(value) = number(&receive()) {
                 self.reads.fetch_add(1, Relaxed);
-                self.compare(&lane.key, value, &[lane.acknowledged], name);
+                self.compare(&register.key, value, &[register.acknowledged], name);
             }
             let outcome = outcome_of(receive());
-            self.settle(*index, lane, lane.issued, &outcome);
+            self.settle(*index, register, register.issued, &outcome);
             all_acknowledged &= outcome == Outcome::Acknowledged;
             in_doubt |= matches!(outcome, Outcome::InDoubt(_));
         }
@@ -250,10 +253,10 @@ impl Registers {
         }
     }
 
-    fn settle(&self, index: usize, lane: &Lane, value: u64, outcome: &Outcome) {
+    fn settle(&self, index: usize, register: &Register, value: u64, outcome: &Outcome) {
         match outcome {
             Outcome::Acknowledged => {
-                lock(&self.lanes[index]).acknowledged = value;
+                lock(&self.registers[index]).acknowledged = value;
                 self.acknowledged.fetch_add(1, Relaxed);
             }
             Outcome::Refused(_) => {
@@ -261,8 +264,8 @@ impl Registers {
             }
             Outcome::InDoubt(_) => {
                 self.in_doubt.fetch_add(1, Relaxed);
-                *lock(&self.lanes[index]) = self.fresh_lane(index);
-                let Lane { key, acknowledged, .. } = lane.clone();
+                *lock(&self.registers[index]) = self.fresh_register(index);
+                let Register { key, acknowledged, .. } = register.clone();
                 lock(&self.closed).push(Closed { key, acknowledged, in_doubt: value });
             }
         }
@@ -285,11 +288,11 @@ impl Registers {
         }
     }
 
-    fn fresh_lane(&self, index: usize) -> Lane {
+    fn fresh_register(&self, index: usize) -> Register {
         let serial = self.serial.fetch_add(1, Relaxed);
         let tag = self.tags.get(index % self.tags.len().max(1)).map(|tag| format!("{{{tag}}}"));
         let tag = tag.unwrap_or_default();
-        Lane { key: format!("{}:{serial}{tag}", self.prefix), acknowledged: 0, issued: 0 }
+        Register { key: format!("{}:{serial}{tag}", self.prefix), acknowledged: 0, issued: 0 }
     }
 }
 
@@ -372,12 +375,12 @@ mod tests {
     #[test]
     fn an_unknown_outcome_closes_the_key() {
         let registers = Registers::new("test", 1);
-        let lane = lock(&registers.lanes[0]).clone();
-        registers.settle(0, &lane, 1, &Outcome::Acknowledged);
-        let lane = lock(&registers.lanes[0]).clone();
-        assert_eq!(lane.acknowledged, 1);
-        registers.settle(0, &lane, 2, &Outcome::InDoubt("timed out".into()));
-        assert_ne!(lock(&registers.lanes[0]).key, lane.key);
+        let register = lock(&registers.registers[0]).clone();
+        registers.settle(0, &register, 1, &Outcome::Acknowledged);
+        let register = lock(&registers.registers[0]).clone();
+        assert_eq!(register.acknowledged, 1);
+        registers.settle(0, &register, 2, &Outcome::InDoubt("timed out".into()));
+        assert_ne!(lock(&registers.registers[0]).key, register.key);
         let closed = lock(&registers.closed);
         assert_eq!((closed[0].acknowledged, closed[0].in_doubt), (1, 2));
     }

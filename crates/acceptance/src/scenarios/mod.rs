@@ -36,7 +36,7 @@ use harness::context::Context;
 use harness::report::Report;
 
 /// One acceptance line.
-pub(crate) struct Line {
+pub(crate) struct Scenario {
     /// Its name on the command line.
     pub(crate) name: &'static str,
     /// What it shows.
@@ -46,106 +46,110 @@ pub(crate) struct Line {
 }
 
 /// All runs, in the order of `all`.
-pub(crate) const LINES: &[Line] = &[
-    Line { name: "form", what: "three processes started together form a cluster", run: form::run },
-    Line { name: "demo", what: "hypercache demo --once", run: demo::run },
-    Line {
+pub(crate) const SCENARIOS: &[Scenario] = &[
+    Scenario { name: "form", what: "three processes started together form a cluster", run: form::run },
+    Scenario { name: "demo", what: "hypercache demo --once", run: demo::run },
+    Scenario {
         name: "cross-node",
         what: "random operations through random nodes, each read back through another",
         run: cross_node::run,
     },
-    Line {
+    Scenario {
         name: "transactions",
         what: "commands over several primaries behave as on one Redis",
         run: transactions::run,
     },
-    Line { name: "kill", what: "kill -9 of a random node under write load", run: kill::run },
-    Line {
+    Scenario { name: "kill", what: "kill -9 of a random node under write load", run: kill::run },
+    Scenario {
         name: "restart",
         what: "kill -9 of all nodes under write load with an append-only log",
         run: restart::run,
     },
-    Line {
+    Scenario {
         name: "events",
         what: "invalidations and keyspace events at one node of changes through the others",
         run: events::run,
     },
-    Line { name: "slow", what: "kill -9 of one node while another runs a long command", run: slow::run },
-    Line {
+    Scenario { name: "slow", what: "kill -9 of one node while another runs a long command", run: slow::run },
+    Scenario {
         name: "messages",
         what: "published messages while a node restarts, dies or pauses",
         run: messages::run,
     },
-    Line { name: "pause", what: "a stopped primary goes on after others took over", run: pause::run },
-    Line {
+    Scenario { name: "pause", what: "a stopped primary goes on after others took over", run: pause::run },
+    Scenario {
         name: "isolated",
         what: "a primary that reaches no other node stops serving before others take over",
         run: isolated::run,
     },
-    Line {
+    Scenario {
         name: "severed",
         what: "two nodes that do not reach each other serve each other's keys by the third",
         run: severed::run,
     },
-    Line {
+    Scenario {
         name: "nemesis",
         what: "faults of all kinds between hosts in network namespaces, one or two at a time",
         run: nemesis::run,
     },
-    Line { name: "join-leave", what: "a fourth node joins and leaves under load", run: join_leave::run },
-    Line {
+    Scenario { name: "join-leave", what: "a fourth node joins and leaves under load", run: join_leave::run },
+    Scenario {
         name: "upgrade",
         what: "a rolling upgrade from the released server under load",
         run: upgrade::run,
     },
-    Line {
+    Scenario {
         name: "migration",
         what: "kill -9 of a random node while the partitions that are written move",
         run: migration::run,
     },
-    Line {
+    Scenario {
         name: "false-failovers",
         what: "nobody is failed over while processors are busy and packets are lost",
         run: false_failovers::run,
     },
-    Line { name: "latency", what: "cross-node GET beside local GET", run: latency::run },
-    Line { name: "lua", what: "hostile scripts, and the GETs of others meanwhile", run: lua::run },
-    Line { name: "full", what: "a cluster at maxmemory loses a node", run: full::run },
-    Line { name: "memory", what: "large and unread requests and replies evict no key", run: memory::run },
-    Line {
+    Scenario { name: "latency", what: "cross-node GET beside local GET", run: latency::run },
+    Scenario { name: "lua", what: "hostile scripts, and the GETs of others meanwhile", run: lua::run },
+    Scenario { name: "full", what: "a cluster at maxmemory loses a node", run: full::run },
+    Scenario { name: "memory", what: "large and unread requests and replies evict no key", run: memory::run },
+    Scenario {
         name: "memory-mixed",
         what: "all of those clients at once, on three nodes",
         run: memory::mixed::run,
     },
-    Line { name: "idle-memory", what: "resident memory of idle nodes", run: idle_memory::run },
-    Line { name: "http", what: "HTTP GET beside RESP GET on one processor", run: http::run },
-    Line {
+    Scenario { name: "idle-memory", what: "resident memory of idle nodes", run: idle_memory::run },
+    Scenario { name: "http", what: "HTTP GET beside RESP GET on one processor", run: http::run },
+    Scenario {
         name: "malformed",
         what: "malformed input gets the right error or is closed",
         run: malformed::run,
     },
-    Line {
+    Scenario {
         name: "differential",
         what: "random programs, every reply compared with redis-server",
         run: differential::run,
     },
-    Line {
+    Scenario {
         name: "command-table",
         what: "every command of redis-server has the same row and answers",
         run: crate::command_table::run,
     },
-    Line {
+    Scenario {
         name: "import",
         what: "hypercache import from a Redis and a Valkey that are written to",
         run: import::run,
     },
-    Line { name: "redis-tests", what: "Redis's own tests, through a node of three", run: redis_tests::run },
-    Line { name: "redis-benchmark", what: "redis-benchmark runs clean", run: redis_benchmark::run },
-    Line { name: "clients", what: "client libraries through each of three nodes", run: clients::run },
-    Line {
+    Scenario {
+        name: "redis-tests",
+        what: "Redis's own tests, through a node of three",
+        run: redis_tests::run,
+    },
+    Scenario { name: "redis-benchmark", what: "redis-benchmark runs clean", run: redis_benchmark::run },
+    Scenario { name: "clients", what: "client libraries through each of three nodes", run: clients::run },
+    Scenario {
         name: "frameworks",
         what: "frameworks that use Redis, through plain clients",
         run: frameworks::run,
     },
-    Line { name: "dashboard", what: "the dashboard in headless Chromium", run: dashboard::run },
+    Scenario { name: "dashboard", what: "the dashboard in headless Chromium", run: dashboard::run },
 ];

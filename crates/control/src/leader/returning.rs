@@ -79,7 +79,7 @@ impl Returning {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::leader::reign::tests::member;
+    use crate::leader::leader_term::tests::member;
     use cluster::MapCommand;
 
     #[test]

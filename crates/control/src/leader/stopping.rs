@@ -40,7 +40,7 @@ impl Stopping {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::leader::reign::tests::member;
+    use crate::leader::leader_term::tests::member;
     use cluster::MapCommand;
 
     #[test]

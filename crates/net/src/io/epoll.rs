@@ -240,7 +240,7 @@ impl Loop {
         self.core.tick();
         self.flush();
         self.core.want_links();
-        self.core.worker.run_aside();
+        self.core.worker.run_background_script();
         if self.accept_at.is_some_and(|at| at <= self.core.clock.mono()) {
             self.accept_at = None;
             self.accept();

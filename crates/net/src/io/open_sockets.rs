@@ -93,7 +93,8 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let mut client = TcpStream::connect(listener.local_addr().expect("bound")).expect("it listens");
         let stream = Arc::new(listener.accept().expect("a client").0);
-        let (sockets, place) = (OpenSockets::default(), Place::Link(node::Key { index: 1, generation: 1 }));
+        let (sockets, place) =
+            (OpenSockets::default(), Place::Link(node::SlabId { index: 1, generation: 1 }));
         let socket = Arc::clone(&stream) as Socket;
         sockets.add(3, place, Shown { socket, is_encrypted: false });
         let seen = || {

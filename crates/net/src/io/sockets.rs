@@ -5,8 +5,8 @@ use super::open_sockets::Shown;
 use super::standby::Standby;
 use super::{Arrival, Connection, Handle, LinkRequest, Settings, Waker};
 use crate::tls::Session;
-use node::{Flush, Key, Worker};
-use process::logging::Seldom;
+use node::{Flush, SlabId, Worker};
+use process::logging::RateLimit;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd};
@@ -27,8 +27,8 @@ const PATIENCE_MAX: Duration = Duration::from_millis(100);
 /// What a socket is to the worker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Place {
-    Client(Key),
-    Link(Key),
+    Client(SlabId),
+    Link(SlabId),
 }
 
 /// Bytes on their way out.
@@ -70,8 +70,8 @@ impl Outgoing {
 /// From places to the loop's own numbers of sockets.
 #[derive(Debug, Default)]
 pub(super) struct Places {
-    clients: Vec<Option<(Key, usize)>>,
-    links: Vec<Option<(Key, usize)>>,
+    clients: Vec<Option<(SlabId, usize)>>,
+    links: Vec<Option<(SlabId, usize)>>,
 }
 
 impl Places {
@@ -105,7 +105,7 @@ impl Places {
         }
     }
 
-    fn table(&mut self, place: Place) -> (&mut Vec<Option<(Key, usize)>>, Key) {
+    fn table(&mut self, place: Place) -> (&mut Vec<Option<(SlabId, usize)>>, SlabId) {
         match place {
             Place::Client(key) => (&mut self.clients, key),
             Place::Link(key) => (&mut self.links, key),
@@ -125,11 +125,11 @@ pub(super) struct Core {
     /// For clients that come while the thread that accepts is busy.
     standby: Option<Standby>,
     /// Clients that are run next, in this order.
-    coming: VecDeque<Key>,
+    coming: VecDeque<SlabId>,
     /// How many of them, from the first on, the worker has looked at.
     prepared: usize,
     /// Of clients that cannot be accepted.
-    complaints: Seldom,
+    complaints: RateLimit,
 }
 
 impl Core {
@@ -154,7 +154,7 @@ impl Core {
             standby,
             coming: VecDeque::new(),
             prepared: 0,
-            complaints: Seldom::default(),
+            complaints: RateLimit::default(),
         }
     }
 
@@ -213,7 +213,7 @@ impl Core {
     /// Accepting has failed, as it does while the process is out of file descriptors; when to try again.
     pub(super) fn cannot_accept(&mut self, error: &std::io::Error) -> Mono {
         let now = self.clock.mono();
-        if self.complaints.tells(now) {
+        if self.complaints.allows(now) {
             tracing::warn!(%error, "cannot accept a client");
         }
         now + ACCEPT_PAUSE
@@ -299,7 +299,7 @@ impl Core {
     }
 
     /// Lets the worker look at the next clients if `key` is the first that it has not seen.
-    fn prepare(&mut self, key: Key) {
+    fn prepare(&mut self, key: SlabId) {
         if self.coming.front() != Some(&key) {
             return;
         }

@@ -15,7 +15,7 @@ mod sizing;
 mod sys;
 
 pub use probe::probe;
-pub use sys::{Completion, Gather, Haste, Ring, Token};
+pub use sys::{Completion, Gather, Ring, SendMode, Token};
 
 use super::open_sockets::{Shown, Socket as AnySocket};
 use super::sockets::{Arrived, Core, Outgoing, Place, Places, STOP_MAX, say, set_nodelay, take_in};
@@ -221,9 +221,9 @@ impl Loop {
         self.core.tick();
         self.flush()?;
         self.core.want_links();
-        if self.core.worker.has_asides() {
+        if self.core.worker.has_background_scripts() {
             self.ring.submit()?;
-            self.core.worker.run_aside();
+            self.core.worker.run_background_script();
         }
         Ok(())
     }
@@ -435,13 +435,13 @@ impl Loop {
         });
         let last = ended || self.core.is_closing(place);
         let prompt = !last && outgoing.unsent().len() <= PROMPT_BYTES_MAX;
-        let haste = if prompt { Haste::Prompt } else { Haste::Patient };
+        let send_mode = if prompt { SendMode::Prompt } else { SendMode::Patient };
         // The end of a prompt send wakes nobody.
         self.hurry |= prompt && self.core.awaits_send(place);
         if !prompt {
             self.core.still_sends(place, outgoing.unsent().len());
         }
-        let id = self.ring.send(&socket.stream, socket.token(index), outgoing, haste)?;
+        let id = self.ring.send(&socket.stream, socket.token(index), outgoing, send_mode)?;
         socket.sending = if prompt { Sending::Prompt } else { Sending::Patient { id, last } };
         self.steer(index)
     }
@@ -470,7 +470,7 @@ impl Loop {
             if let Place::Client(key) = place {
                 self.core.worker.has_sent(key);
             }
-            let id = self.ring.send(&socket.stream, token, outgoing, Haste::Patient)?;
+            let id = self.ring.send(&socket.stream, token, outgoing, SendMode::Patient)?;
             socket.sending = Sending::Patient { id, last };
             return Ok(());
         }

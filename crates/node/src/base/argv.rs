@@ -7,16 +7,16 @@ const WORDS_INLINE_BYTES: usize = 120;
 
 /// Owned words of a command, together: `length u32, bytes` each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Words {
+pub struct Argv {
     pub(crate) count: u32,
     pub(crate) bytes: SmallVec<[u8; WORDS_INLINE_BYTES]>,
 }
 
-impl Words {
+impl Argv {
     /// Copies `words`.
-    pub fn copy_of(words: &[&[u8]]) -> Words {
+    pub fn copy_of(words: &[&[u8]]) -> Argv {
         let bytes = SmallVec::with_capacity(words.iter().map(|word| word.len() + 4).sum());
-        let mut copy = Words { count: 0, bytes };
+        let mut copy = Argv { count: 0, bytes };
         for word in words {
             copy.push(word);
         }
@@ -32,14 +32,14 @@ impl Words {
     }
 
     /// Appends those of another.
-    pub(crate) fn append(&mut self, other: &Words) {
+    pub(crate) fn append(&mut self, other: &Argv) {
         self.bytes.extend_from_slice(&other.bytes);
         self.count += other.count;
     }
 
     /// The words, borrowed.
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        WordIter { bytes: &self.bytes }
+        ArgvIter { bytes: &self.bytes }
     }
 
     /// Bytes held.
@@ -48,11 +48,11 @@ impl Words {
     }
 }
 
-pub(crate) struct WordIter<'a> {
+pub(crate) struct ArgvIter<'a> {
     pub(crate) bytes: &'a [u8],
 }
 
-impl<'a> Iterator for WordIter<'a> {
+impl<'a> Iterator for ArgvIter<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {

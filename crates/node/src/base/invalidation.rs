@@ -1,6 +1,6 @@
 //! Changes of keys as client-side caching sees them, and its statistics.
 
-use super::reply_to::Target;
+use super::reply_to::ReplyTo;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,7 +10,7 @@ pub(crate) struct Change {
     /// The key; `None` if it may be any.
     pub(crate) key: Option<Box<[u8]>>,
     /// Whose command it was, if that is known.
-    pub(crate) by: Option<Target>,
+    pub(crate) by: Option<ReplyTo>,
 }
 
 impl Change {
@@ -18,13 +18,13 @@ impl Change {
         self.key.as_deref()
     }
 
-    pub(crate) fn by(&self) -> Option<Target> {
+    pub(crate) fn by(&self) -> Option<ReplyTo> {
         self.by
     }
 }
 
 /// Keys that a client may no longer trust its copies of, or `None`: any.
-pub(crate) type Outdated = Option<Arc<[Vec<u8>]>>;
+pub(crate) type Invalidation = Option<Arc<[Vec<u8>]>>;
 
 /// What INFO says of a worker's tracking clients.
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@ use store::Locator;
 
 /// A key's database, partition, hash, and, once it was warmed up, where it was seen.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Spot {
+pub(crate) struct KeyLocation {
     pub(crate) db: u8,
     pub(crate) partition: PartitionId,
     pub(crate) locator: Locator,

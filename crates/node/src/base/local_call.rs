@@ -1,6 +1,6 @@
 //! Requests from outside the workers: HTTP handlers and embedded users.
 
-use super::argv::Words;
+use super::argv::Argv;
 use commands::acl::User;
 use protocol::Version;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub struct Call {
     /// Protocol version of the reply.
     pub version: Version,
     /// The words.
-    pub words: Words,
+    pub words: Argv,
     /// Who asks has reserved room for a large reply, so the node does not wait for more.
     pub has_room: bool,
     /// Gets the encoded reply, exactly once, on the worker's thread: it must not block.

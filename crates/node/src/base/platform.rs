@@ -4,7 +4,7 @@
 //! and the operating system; the simulator and tests give a small one of their own.
 
 use super::proposal::ProposalAnswer;
-use super::slab::Key;
+use super::slab::SlabId;
 use cluster::map::{LastCopyPolicy, MapCommand};
 use commands::acl::Users;
 use commands::events::Events;
@@ -99,7 +99,7 @@ pub struct Unread<'a> {
     /// The worker that will read it.
     pub worker: usize,
     /// The client's connection there; `None` for another node.
-    pub connection: Option<Key>,
+    pub connection: Option<SlabId>,
     /// The first bytes.
     pub bytes: &'a [u8],
 }

@@ -1,33 +1,33 @@
 //! Where a reply goes when it cannot be written at once.
 
-use super::slab::Key;
+use super::slab::SlabId;
 
 /// Who waits for a reply.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Owner {
     /// A client connection; the slot is its place in the connection's order of replies.
-    Connection(Key),
+    Connection(SlabId),
     /// A link; the slot is the request's id.
-    Link(Key),
+    Link(SlabId),
     /// A command split over nodes; the slot is the part.
-    Gathering(Key),
+    MultiNodeOp(SlabId),
     /// A caller outside the workers (HTTP, embedded); the slot is unused.
-    Call(Key),
+    Call(SlabId),
     /// A client whose command waits for data; the slot is the round of its attempts.
-    Blocked(Key),
+    Blocked(SlabId),
 }
 
 /// The worker, the owner and its slot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Target {
+pub(crate) struct ReplyTo {
     pub(crate) worker: u16,
     pub(crate) owner: Owner,
     pub(crate) slot: u64,
 }
 
-impl Target {
+impl ReplyTo {
     /// Whether both are of one client. Over a link, each request is of another.
-    pub(crate) fn is_same_client(self, other: Target) -> bool {
+    pub(crate) fn is_same_client(self, other: ReplyTo) -> bool {
         self.owner == other.owner && (self.slot == other.slot || !matches!(self.owner, Owner::Link(_)))
     }
 }
@@ -47,6 +47,6 @@ pub(crate) enum Delivery {
 }
 
 /// What a client that waits for data gets when there may be some: nothing, so that it tries again.
-pub(crate) fn wakes(target: Target) -> (Target, Delivery) {
-    (target, Delivery::Bytes(Vec::new()))
+pub(crate) fn wakes(reply_to: ReplyTo) -> (ReplyTo, Delivery) {
+    (reply_to, Delivery::Bytes(Vec::new()))
 }

@@ -4,7 +4,7 @@ use std::hash::Hasher;
 
 /// A place in a slab, with the generation that tells a reused place from the one meant.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Key {
+pub struct SlabId {
     /// Index in the slab.
     pub index: u32,
     /// Running number of the occupant.
@@ -33,43 +33,43 @@ impl Hasher for IdHasher {
 
 /// Keyed slab with generations.
 #[derive(Debug)]
-pub(crate) struct Keyed<T> {
+pub(crate) struct Slab<T> {
     slab: slab::Slab<(u32, T)>,
     generation: u32,
 }
 
-impl<T> Keyed<T> {
-    pub(crate) fn new() -> Keyed<T> {
-        Keyed { slab: slab::Slab::new(), generation: 0 }
+impl<T> Slab<T> {
+    pub(crate) fn new() -> Slab<T> {
+        Slab { slab: slab::Slab::new(), generation: 0 }
     }
 
-    pub(crate) fn insert(&mut self, value: T) -> Key {
+    pub(crate) fn insert(&mut self, value: T) -> SlabId {
         self.generation = self.generation.wrapping_add(1);
         let index = self.slab.insert((self.generation, value));
-        Key { index: u32::try_from(index).expect("fewer than 2^32 entries"), generation: self.generation }
+        SlabId { index: u32::try_from(index).expect("fewer than 2^32 entries"), generation: self.generation }
     }
 
     /// The key of what is inserted next.
-    pub(crate) fn next_key(&self) -> Key {
+    pub(crate) fn next_key(&self) -> SlabId {
         let index = u32::try_from(self.slab.vacant_key()).expect("fewer than 2^32 entries");
-        Key { index, generation: self.generation.wrapping_add(1) }
+        SlabId { index, generation: self.generation.wrapping_add(1) }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.slab.is_empty()
     }
 
-    pub(crate) fn get_mut(&mut self, key: Key) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, key: SlabId) -> Option<&mut T> {
         let (generation, value) = self.slab.get_mut(key.index as usize)?;
         (*generation == key.generation).then_some(value)
     }
 
-    pub(crate) fn get(&self, key: Key) -> Option<&T> {
+    pub(crate) fn get(&self, key: SlabId) -> Option<&T> {
         let (generation, value) = self.slab.get(key.index as usize)?;
         (*generation == key.generation).then_some(value)
     }
 
-    pub(crate) fn remove(&mut self, key: Key) -> Option<T> {
+    pub(crate) fn remove(&mut self, key: SlabId) -> Option<T> {
         self.get(key)?;
         Some(self.slab.remove(key.index as usize).1)
     }
@@ -78,10 +78,10 @@ impl<T> Keyed<T> {
         self.slab.len()
     }
 
-    pub(crate) fn keys(&self) -> Vec<Key> {
+    pub(crate) fn keys(&self) -> Vec<SlabId> {
         self.slab
             .iter()
-            .map(|(index, (generation, _))| Key {
+            .map(|(index, (generation, _))| SlabId {
                 index: u32::try_from(index).expect("fewer than 2^32 entries"),
                 generation: *generation,
             })

@@ -3,8 +3,8 @@
 //! One registry for all workers: a publisher looks up the subscribers and hands each worker its share. A worker
 //! renders the message for its own subscribers, since only it knows their protocol versions.
 
-use super::argv::Words;
-use super::slab::Key;
+use super::argv::Argv;
+use super::slab::SlabId;
 use commands::glob;
 use commands::session::ChannelKind;
 use parking_lot::RwLock;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Subscriber {
     pub(crate) worker: u16,
-    pub(crate) connection: Key,
+    pub(crate) connection: SlabId,
 }
 
 /// One message for one subscriber.
@@ -32,8 +32,8 @@ pub(crate) struct Outgoing {
 /// Messages for subscribers on other nodes: channels and messages in turns.
 #[derive(Debug, Default)]
 pub(crate) struct Published {
-    pub(crate) channels: Words,
-    pub(crate) shards: Words,
+    pub(crate) channels: Argv,
+    pub(crate) shards: Argv,
 }
 
 impl Published {

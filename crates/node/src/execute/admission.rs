@@ -3,8 +3,8 @@
 use super::{Executor, Refusal};
 use crate::base::transaction_id::Mode;
 use crate::partition::key_locks::ALL_KEYS;
-use crate::partition::locks::Held;
-use crate::partition::{Door, Role, State};
+use crate::partition::locks::LockedState;
+use crate::partition::{AccessState, Role, State};
 use crate::wire::frame::Route;
 use commands::table::KeyFlags;
 use commands::{Args, Command, Flags};
@@ -12,22 +12,22 @@ use stdx::{PartitionId, planted};
 
 impl Executor<'_> {
     /// Whether the partitions of `routes` may run a command: right reign, primary, no hand-over, a lease.
-    pub(crate) fn admit(&self, routes: &[Route], states: &[Held<'_>]) -> Result<(), Refusal> {
+    pub(crate) fn admit(&self, routes: &[Route], states: &[LockedState<'_>]) -> Result<(), Refusal> {
         self.is_primary(routes, states)?;
         let is_handing_over = states.iter().any(|(_, state)| state.is_handing_over);
         if !is_handing_over && self.shared.may_serve(self.now) { Ok(()) } else { Err(Refusal::NotNow) }
     }
 
     /// Whether this node is the primary that the routes mean.
-    pub(crate) fn is_primary(&self, routes: &[Route], states: &[Held<'_>]) -> Result<(), Refusal> {
+    pub(crate) fn is_primary(&self, routes: &[Route], states: &[LockedState<'_>]) -> Result<(), Refusal> {
         if states.len() != routes.len() {
             return Err(Refusal::Behind);
         }
         for (route, (_, state)) in routes.iter().zip(states) {
-            if state.reign < route.reign {
+            if state.primary_epoch < route.primary_epoch {
                 return Err(Refusal::Behind);
             }
-            if state.reign > route.reign || !matches!(state.role, Role::Primary(_)) {
+            if state.primary_epoch > route.primary_epoch || !matches!(state.role, Role::Primary(_)) {
                 return Err(Refusal::Stale);
             }
         }
@@ -37,14 +37,14 @@ impl Executor<'_> {
     /// Whether no transaction has locked a key that a command needs among these partitions.
     pub(crate) fn check_locks(
         &self,
-        states: &mut [Held<'_>],
+        states: &mut [LockedState<'_>],
         (command, args): (&Command, Args<'_>),
         mode: Mode,
     ) -> Result<(), Refusal> {
         if self.refuses_write(states, command) {
             return Err(Refusal::NeedsTransaction);
         }
-        if states.iter().all(|(_, state)| state.door == Door::Open) {
+        if states.iter().all(|(_, state)| state.access_state == AccessState::Open) {
             return Ok(());
         }
         if command.run.is_everywhere()
@@ -64,7 +64,7 @@ impl Executor<'_> {
 
     /// Whether `min-replicas-to-write` forbids the command in one of these partitions.
     #[inline]
-    pub(crate) fn refuses_write(&self, states: &[Held<'_>], command: &Command) -> bool {
+    pub(crate) fn refuses_write(&self, states: &[LockedState<'_>], command: &Command) -> bool {
         self.limits.replicas_min > 0
             && command.flags.has(Flags::WRITE)
             && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now))
@@ -72,10 +72,10 @@ impl Executor<'_> {
 
     /// Whether no transaction has locked the key of this hash.
     pub(crate) fn check_lock(&self, state: &mut State, key: u64, mode: Mode) -> Result<(), Refusal> {
-        if state.door == Door::Open || planted("run-a-command-through-locks") {
+        if state.access_state == AccessState::Open || planted("run-a-command-through-locks") {
             return Ok(());
         }
-        state.branches.locks.check(key, mode, self.target.worker, self.now).map_err(Refusal::Locked)
+        state.branches.locks.check(key, mode, self.reply_to.worker, self.now).map_err(Refusal::Locked)
     }
 
     /// Whether a command may change keys of several partitions.

@@ -1,10 +1,10 @@
 //! Commands that wait for data, under the locks of their partitions: who stands in line, and whose turn it is.
 
 use super::{Executor, Refusal, access};
-use crate::base::reply_to::Target;
+use crate::base::reply_to::ReplyTo;
 use crate::partition::State;
 use crate::partition::blocked_clients::Client;
-use crate::partition::locks::Held;
+use crate::partition::locks::LockedState;
 use crate::wire::frame::{Route, Scope};
 use commands::table::Blocking;
 use commands::{Access, Args, Command, ReadCtx};
@@ -42,7 +42,7 @@ impl Executor<'_> {
         &self,
         (command, blocking): (&Command, &Blocking),
         args: Args<'_>,
-        states: &mut [Held<'_>],
+        states: &mut [LockedState<'_>],
     ) -> bool {
         if self.scope.is_attempt() && blocking.takes && !self.may_take(command, args, states) {
             return true;
@@ -56,17 +56,17 @@ impl Executor<'_> {
         &self,
         (command, blocking): (&Command, &Blocking),
         args: Args<'_>,
-        states: &mut [Held<'_>],
+        states: &mut [LockedState<'_>],
     ) {
         if let (true, Some(group)) = (self.scope.is_reattempt(), blocking.group) {
             let group = group(args);
             self.each_key(command, args, states, |state, place, _| {
-                state.blocked.has_come(place, group, self.target);
+                state.blocked.has_come(place, group, self.reply_to);
             });
         }
     }
 
-    fn is_ready(&self, blocking: &Blocking, args: Args<'_>, states: &mut [Held<'_>]) -> bool {
+    fn is_ready(&self, blocking: &Blocking, args: Args<'_>, states: &mut [LockedState<'_>]) -> bool {
         let mut accesses: Vec<Access<'_>> =
             states.iter_mut().map(|(id, state)| access(*id, state, self.encodes)).collect();
         let mut context = ReadCtx::new(self.db, self.wall, self.cells.len(), &mut accesses);
@@ -76,13 +76,13 @@ impl Executor<'_> {
 
     /// Whether an attempt finds something that nobody was woken for: who has come later waits, as he would have if the others had been
     /// served at once.
-    pub(crate) fn may_take(&self, command: &Command, args: Args<'_>, states: &mut [Held<'_>]) -> bool {
+    pub(crate) fn may_take(&self, command: &Command, args: Args<'_>, states: &mut [LockedState<'_>]) -> bool {
         if states.iter().all(|(_, state)| state.blocked.is_empty()) {
             return true;
         }
         let mut may_take = self.scope == Scope::LastAttempt;
         self.each_key(command, args, states, |state, place, _| {
-            may_take |= state.blocked.may_take(place, self.target);
+            may_take |= state.blocked.may_take(place, self.reply_to);
         });
         may_take
     }
@@ -93,11 +93,11 @@ impl Executor<'_> {
         command: &Command,
         args: Args<'_>,
         routes: &[Route],
-        target: Target,
+        reply_to: ReplyTo,
     ) -> Result<(), Refusal> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
-        self.each_key(command, args, &mut states, |state, place, _| state.blocked.remove(place, target));
+        self.each_key(command, args, &mut states, |state, place, _| state.blocked.remove(place, reply_to));
         Ok(())
     }
 
@@ -105,7 +105,7 @@ impl Executor<'_> {
         &self,
         command: &Command,
         args: Args<'_>,
-        states: &mut [Held<'_>],
+        states: &mut [LockedState<'_>],
         mut visit: impl FnMut(&mut State, (u8, u64), &[u8]),
     ) {
         for key in command.awaited().key_positions(args).filter_map(|index| args.get(index)) {

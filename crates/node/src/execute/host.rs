@@ -1,11 +1,11 @@
 //! The node as commands see it: implements [`Host`] over the shared state and the platform.
 
 use crate::base::platform::Ended;
-use crate::base::reply_to::{Delivery, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::base::stats::denied;
 use crate::base::subscriptions::{Outgoing, Subscriber};
-use crate::partition::locks::HeldStates;
+use crate::partition::locks::LockedStates;
 use crate::partition::{Role, State};
 use crate::shared::mail::Mail;
 use crate::shared::totals::Figures;
@@ -31,15 +31,15 @@ pub(crate) struct NodeHost<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) worker: u16,
     /// The connection that asks; `None` for a request of another node or of HTTP.
-    pub(crate) connection: Option<Key>,
+    pub(crate) connection: Option<SlabId>,
     /// Messages published by the command, for the worker to hand on.
     pub(crate) outgoing: &'a mut Vec<Outgoing>,
     pub(crate) now: Mono,
     /// What another thread needs to answer the client later, and whether it will.
-    pub(crate) later: Option<(&'a Arc<Shared>, Target, Version)>,
+    pub(crate) later: Option<(&'a Arc<Shared>, ReplyTo, Version)>,
     pub(crate) is_late: bool,
     /// The partitions that a script holds which asks this.
-    pub(crate) held: Option<RefCell<&'a mut dyn HeldStates>>,
+    pub(crate) held: Option<RefCell<&'a mut dyn LockedStates>>,
     /// The time at which a script stands that asks.
     pub(crate) script_time_us: Option<u64>,
     /// The libraries as earlier commands of a MULTI will leave them, in place of those that the cluster has.
@@ -128,7 +128,7 @@ impl NodeHost<'_> {
 
     /// Answers the command in its turn once it is known how something has ended.
     fn answer_later(&self) -> Option<Ended> {
-        let (shared, target, version) = self.later?;
+        let (shared, reply_to, version) = self.later?;
         let shared = Arc::clone(shared);
         Some(Box::new(move |outcome| {
             let mut bytes = Vec::new();
@@ -138,7 +138,8 @@ impl NodeHost<'_> {
                 Err(reason) if reason.is_empty() => {}
                 Err(reason) => reply.error(&format!("ERR {reason}")),
             }
-            shared.post(usize::from(target.worker), Mail::Deliver(vec![(target, Delivery::Bytes(bytes))]));
+            shared
+                .post(usize::from(reply_to.worker), Mail::Deliver(vec![(reply_to, Delivery::Bytes(bytes))]));
         }))
     }
 }

@@ -6,13 +6,13 @@
 mod ending;
 
 use super::{Executor, Refusal, access};
-use crate::base::argv::WordIter;
-use crate::base::reply_to::Target;
-use crate::base::slab::Key;
+use crate::base::argv::ArgvIter;
+use crate::base::reply_to::ReplyTo;
+use crate::base::slab::SlabId;
 use crate::base::transaction_id::Mode;
 use crate::partition::State;
 use crate::partition::key_locks::{ALL_KEYS, Blocker, Denial, Requester};
-use crate::partition::locks::Held;
+use crate::partition::locks::LockedState;
 use crate::transaction::message::{Action, Conflict, End, Header, Kind, Operation, Refused, Response};
 use crate::transaction::multi::token_from;
 use crate::transaction::operands::{self, Scratch};
@@ -42,9 +42,9 @@ pub(crate) struct Step {
     pub(crate) header: Header,
     pub(crate) routes: SmallVec<[Route; 1]>,
     /// The worker and the link that it came over.
-    pub(crate) link: Option<(u16, Key)>,
+    pub(crate) link: Option<(u16, SlabId)>,
     /// Who asks, by member, as the queues of blocked clients know them; the last one stands for all further members.
-    pub(crate) clients: SmallVec<[Target; 1]>,
+    pub(crate) clients: SmallVec<[ReplyTo; 1]>,
     /// Bytes of its operations that have been run.
     done_bytes: usize,
     /// What it has read without locks, with the database.
@@ -59,8 +59,8 @@ impl Step {
     pub(crate) fn new(
         header: Header,
         routes: SmallVec<[Route; 1]>,
-        link: Option<(u16, Key)>,
-        clients: SmallVec<[Target; 1]>,
+        link: Option<(u16, SlabId)>,
+        clients: SmallVec<[ReplyTo; 1]>,
     ) -> Step {
         Step {
             header,
@@ -91,19 +91,19 @@ impl Executor<'_> {
             // This node has no map yet.
             return Err(Stop::Wait(None));
         }
-        let mut words = WordIter { bytes: body };
+        let mut words = ArgvIter { bytes: body };
         let participants = words.next().ok_or(UNAVAILABLE)?;
-        let (operations, target) = (words.bytes, self.target);
+        let (operations, reply_to) = (words.bytes, self.reply_to);
         while let Some(rest) = operations.get(step.done_bytes..).filter(|rest| !rest.is_empty()) {
-            let mut words = WordIter { bytes: rest };
+            let mut words = ArgvIter { bytes: rest };
             let (operation, arguments) = Operation::decode(&mut words).ok_or(UNAVAILABLE)?;
             let start = step.out.len();
             step.out.extend_from_slice(&[0; 4]);
             let client = step.clients.get(usize::from(operation.member)).or(step.clients.last());
-            self.target = client.copied().unwrap_or(target);
+            self.reply_to = client.copied().unwrap_or(reply_to);
             self.counts_lookups = !operation.is_uncounted;
             let ran = self.operation(step, operation, &arguments);
-            (self.target, self.counts_lookups) = (target, true);
+            (self.reply_to, self.counts_lookups) = (reply_to, true);
             if let Err(stop) = ran {
                 step.out.truncate(start);
                 return Err(stop);
@@ -191,7 +191,8 @@ impl Executor<'_> {
     ) -> Result<(), Stop> {
         let (Some(token), [key]) = (token_from(token), rest) else { return Err(UNAVAILABLE) };
         self.with_locks(step, &[self.lock_of(key)], mode, |executor, states, out| {
-            let is_intact = |(_, state): &Held<'_>| state.unchanged(executor.db, key, &token, executor.wall);
+            let is_intact =
+                |(_, state): &LockedState<'_>| state.unchanged(executor.db, key, &token, executor.wall);
             if states.iter().all(is_intact) || planted("skip-the-watch") {
                 out.push(1);
             }
@@ -202,7 +203,7 @@ impl Executor<'_> {
         &mut self,
         (command, run, args, version): (&Command, &Run, Args<'_>, protocol::Version),
         (copies, foreign): (&[u8], &[PartitionId]),
-        states: &mut [Held<'_>],
+        states: &mut [LockedState<'_>],
         out: &mut Vec<u8>,
     ) -> Option<()> {
         let place = (self.cells.len(), self.shared.hash_seed(), self.wall);
@@ -257,7 +258,7 @@ impl Executor<'_> {
         step: &mut Step,
         locks: &[Lock],
         mode: Mode,
-        body: impl FnOnce(&mut Self, &mut [Held<'_>], &mut Vec<u8>),
+        body: impl FnOnce(&mut Self, &mut [LockedState<'_>], &mut Vec<u8>),
     ) -> Result<(), Stop> {
         let routes: Option<SmallVec<[Route; 2]>> = locks.iter().map(|(id, _)| step.route(*id)).collect();
         let mut routes = routes.ok_or(UNAVAILABLE)?;
@@ -297,7 +298,7 @@ impl Executor<'_> {
                 branch.events.push(event);
             }
         }
-        let is_too_large = |(_, state): &mut Held<'_>| {
+        let is_too_large = |(_, state): &mut LockedState<'_>| {
             state.is_logged()
                 && state.branches.get_mut(id).is_some_and(|it| it.effects_len() > COPIED_BYTES_MAX)
         };
@@ -305,7 +306,7 @@ impl Executor<'_> {
     }
 
     fn take_lock(&mut self, step: &mut Step, state: &mut State, lock: Lock, mode: Mode) -> Result<(), Stop> {
-        let (Header { id, age_us, holds_locks, elapsed, .. }, worker) = (step.header, self.target.worker);
+        let (Header { id, age_us, holds_locks, elapsed, .. }, worker) = (step.header, self.reply_to.worker);
         if step.is_unlocked() {
             step.unlocked.push((lock, self.db));
             let checked = state.branches.locks.check(lock.1, Mode::Shared, worker, self.now);
@@ -332,7 +333,7 @@ impl Executor<'_> {
 
     /// Whether a transaction may work in these partitions now. One that has a branch may go on while the partition is drained for
     /// a hand-over; others make way unless they have much to lose.
-    fn admit_step(&self, header: &Header, routes: &[Route], states: &[Held<'_>]) -> Result<(), Stop> {
+    fn admit_step(&self, header: &Header, routes: &[Route], states: &[LockedState<'_>]) -> Result<(), Stop> {
         match self.is_primary(routes, states) {
             Ok(()) => {}
             Err(Refusal::Behind) => return Err(Stop::Wait(None)),

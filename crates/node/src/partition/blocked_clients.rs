@@ -6,8 +6,8 @@
 //! themselves. What only reads is woken by every change but those of consumers. The queues live under the partition's lock and do not
 //! move with it: when this node is the primary no longer, all are woken and look for the next one.
 
-use crate::base::reply_to::{Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use commands::Args;
 use commands::context::{TOUCHED_ALL, Touched};
 use commands::table::Blocking;
@@ -34,14 +34,14 @@ pub(crate) struct BlockedClients {
 
 /// An element of a key that is there for somebody who is on his way: others who would wait for it do so behind him.
 struct Promise {
-    who: Target,
+    who: ReplyTo,
     /// It was there at the last sweep already; at the next one he has not come.
     is_old: bool,
 }
 
 impl Promise {
     /// A client that was woken asks anew, so only who asks is the same.
-    fn is_to(&self, who: Target) -> bool {
+    fn is_to(&self, who: ReplyTo) -> bool {
         (self.who.worker, self.who.owner) == (who.worker, who.owner)
     }
 }
@@ -58,7 +58,7 @@ pub(crate) struct Client {
     /// When it began to wait, in nanoseconds of the wall clock of the node that it is connected to.
     since: u64,
     /// Who is told.
-    target: Target,
+    reply_to: ReplyTo,
     /// Whether it takes what it finds.
     takes: bool,
     /// The consumer group that it reads for.
@@ -69,9 +69,9 @@ pub(crate) struct Client {
 
 impl Client {
     /// One that waits with this command.
-    pub(crate) fn new(blocking: &Blocking, args: Args<'_>, since: u64, target: Target) -> Client {
+    pub(crate) fn new(blocking: &Blocking, args: Args<'_>, since: u64, reply_to: ReplyTo) -> Client {
         let group = blocking.group.map(|group| group(args).into());
-        Client { since, target, takes: blocking.takes, group, kind: blocking.kind }
+        Client { since, reply_to, takes: blocking.takes, group, kind: blocking.kind }
     }
 }
 
@@ -81,7 +81,7 @@ impl BlockedClients {
     }
 
     /// Whether `who` may take what this key has: because it was woken for that, or nobody was who has not come yet.
-    pub(crate) fn may_take(&mut self, place: Place, who: Target) -> bool {
+    pub(crate) fn may_take(&mut self, place: Place, who: ReplyTo) -> bool {
         let line = (place, None);
         let Some(promises) = self.promises.get_mut(&line) else { return true };
         let before = promises.len();
@@ -94,7 +94,7 @@ impl BlockedClients {
     }
 
     /// A consumer that was woken has come. Others of its group may ask over the same link, and are still on their way.
-    pub(crate) fn has_come(&mut self, place: Place, group: &[u8], who: Target) {
+    pub(crate) fn has_come(&mut self, place: Place, group: &[u8], who: ReplyTo) {
         let line = (place, Some(group.into()));
         let Some(promises) = self.promises.get_mut(&line) else { return };
         if let Some(at) = promises.iter().position(|promise| promise.is_to(who)) {
@@ -120,9 +120,9 @@ impl BlockedClients {
     }
 
     /// A client waits for a key no longer.
-    pub(crate) fn remove(&mut self, place: Place, target: Target) {
+    pub(crate) fn remove(&mut self, place: Place, reply_to: ReplyTo) {
         if let Some(queue) = self.queues.get_mut(&place) {
-            queue.clients.retain(|client| client.target != target);
+            queue.clients.retain(|client| client.reply_to != reply_to);
             if queue.clients.is_empty() {
                 self.queues.remove(&place);
             }
@@ -130,12 +130,12 @@ impl BlockedClients {
     }
 
     /// Those who were told over a link that is gone wait no longer.
-    pub(crate) fn forget_link(&mut self, worker: u16, link: Key) {
+    pub(crate) fn forget_link(&mut self, worker: u16, link: SlabId) {
         self.keep_promises(|Promise { who, .. }| (who.worker, who.owner) != (worker, Owner::Link(link)));
         self.queues.retain(|_, queue| {
-            queue
-                .clients
-                .retain(|Client { target, .. }| (target.worker, target.owner) != (worker, Owner::Link(link)));
+            queue.clients.retain(|Client { reply_to, .. }| {
+                (reply_to.worker, reply_to.owner) != (worker, Owner::Link(link))
+            });
             !queue.clients.is_empty()
         });
     }
@@ -152,7 +152,7 @@ impl BlockedClients {
     }
 
     /// Takes those out of the queues of changed keys who may find something now.
-    pub(crate) fn wake(&mut self, store: &Partition, now: Wall, woken: &mut Vec<Target>) {
+    pub(crate) fn wake(&mut self, store: &Partition, now: Wall, woken: &mut Vec<ReplyTo>) {
         let mut changed = std::mem::take(&mut self.changed);
         for place in changed.drain(..) {
             self.wake_for(place, store, now, true, woken);
@@ -161,7 +161,7 @@ impl BlockedClients {
     }
 
     /// Takes those out of the queues who take something that is there: whoever was woken for it has not come.
-    pub(crate) fn sweep(&mut self, store: &Partition, now: Wall, woken: &mut Vec<Target>) {
+    pub(crate) fn sweep(&mut self, store: &Partition, now: Wall, woken: &mut Vec<ReplyTo>) {
         self.keep_promises(|promise| !std::mem::replace(&mut promise.is_old, true));
         // Who was woken a moment ago is still on his way.
         let promised: HashSet<Place> = self.promises.keys().map(|(place, _)| *place).collect();
@@ -173,10 +173,10 @@ impl BlockedClients {
     }
 
     /// Takes all of them out.
-    pub(crate) fn wake_all(&mut self, woken: &mut Vec<Target>) {
+    pub(crate) fn wake_all(&mut self, woken: &mut Vec<ReplyTo>) {
         self.changed.clear();
         self.promises.clear();
-        woken.extend(self.queues.drain().flat_map(|(_, queue)| queue.clients).map(|client| client.target));
+        woken.extend(self.queues.drain().flat_map(|(_, queue)| queue.clients).map(|client| client.reply_to));
     }
 
     fn keep_promises(&mut self, mut keeps: impl FnMut(&mut Promise) -> bool) {
@@ -192,7 +192,7 @@ impl BlockedClients {
         store: &Partition,
         now: Wall,
         has_changed: bool,
-        woken: &mut Vec<Target>,
+        woken: &mut Vec<ReplyTo>,
     ) {
         let Some(queue) = self.queues.get_mut(&place) else { return };
         let (db, hash) = place;
@@ -218,12 +218,12 @@ impl BlockedClients {
             };
             available -= usize::from(client.takes && wakes);
             if wakes {
-                woken.push(client.target);
+                woken.push(client.reply_to);
                 if client.takes || consumes.is_some() {
                     self.promises
                         .entry(line())
                         .or_default()
-                        .push(Promise { who: client.target, is_old: false });
+                        .push(Promise { who: client.reply_to, is_old: false });
                 }
             }
             !wakes
@@ -257,10 +257,10 @@ mod tests {
     const NOW: Wall = Wall(1);
 
     fn client(number: u32, takes: bool) -> Client {
-        let owner = Owner::Blocked(Key { index: number, generation: 0 });
+        let owner = Owner::Blocked(SlabId { index: number, generation: 0 });
         Client {
             since: u64::from(number),
-            target: Target { worker: 0, owner, slot: u64::from(number) },
+            reply_to: ReplyTo { worker: 0, owner, slot: u64::from(number) },
             takes,
             group: None,
             kind: takes.then_some(Kind::SortedSet),
@@ -275,8 +275,8 @@ mod tests {
         (0, hash)
     }
 
-    fn slots(woken: &mut Vec<Target>) -> Vec<u64> {
-        woken.drain(..).map(|target| target.slot).collect()
+    fn slots(woken: &mut Vec<ReplyTo>) -> Vec<u64> {
+        woken.drain(..).map(|reply_to| reply_to.slot).collect()
     }
 
     #[test]
@@ -297,7 +297,7 @@ mod tests {
         }));
         blocked.wake(&store, NOW, &mut woken);
         assert_eq!(slots(&mut woken), [1, 9]);
-        blocked.remove(place, client(3, true).target);
+        blocked.remove(place, client(3, true).reply_to);
         for next in [2, 4] {
             blocked.sweep(&store, NOW, &mut woken);
             assert!(woken.is_empty(), "the one before may come yet");
@@ -305,7 +305,7 @@ mod tests {
             assert_eq!(slots(&mut woken), [next]);
         }
         let may_take = |blocked: &mut BlockedClients, number| {
-            blocked.may_take(place, Target { slot: 99, ..client(number, true).target })
+            blocked.may_take(place, ReplyTo { slot: 99, ..client(number, true).reply_to })
         };
         assert_eq!([5, 2, 4].map(|number| may_take(&mut blocked, number)), [false, false, true]);
         assert!(blocked.is_empty() && may_take(&mut blocked, 5));
@@ -336,7 +336,7 @@ mod tests {
             }
         }
         assert_eq!(change(&mut store, &mut blocked, append(1)), [1, 11]);
-        blocked.has_come(place, b"a", client(1, false).target);
+        blocked.has_come(place, b"a", client(1, false).reply_to);
         assert!(change(&mut store, &mut blocked, read(b"a", 1)).is_empty(), "11 is still on its way");
         assert_eq!(change(&mut store, &mut blocked, append(2)), [2, 12]);
         // 2 never comes.
@@ -354,9 +354,11 @@ mod tests {
         let place = put(&mut store, &[b"a"]);
         let waits_for_list = Client { kind: Some(Kind::List), ..client(1, true) };
         let wants_all = Client { kind: None, ..client(2, false) };
-        let link = Key { index: 7, generation: 1 };
-        let over_link =
-            Client { target: Target { owner: Owner::Link(link), ..wants_all.target }, ..wants_all.clone() };
+        let link = SlabId { index: 7, generation: 1 };
+        let over_link = Client {
+            reply_to: ReplyTo { owner: Owner::Link(link), ..wants_all.reply_to },
+            ..wants_all.clone()
+        };
         for client in [waits_for_list, wants_all.clone(), over_link] {
             blocked.add(place, b"key", client);
         }
@@ -367,7 +369,7 @@ mod tests {
         assert!(woken.is_empty(), "consumers are nothing to wait for");
         blocked.note(&[Touched { place, ends_watches: true, wakes_clients: true }]);
         blocked.wake(&store, NOW, &mut woken);
-        assert_eq!(woken, [wants_all.target]);
+        assert_eq!(woken, [wants_all.reply_to]);
         blocked.sweep(&store, NOW, &mut woken);
         assert_eq!((woken.len(), blocked.is_empty()), (1, false));
     }

@@ -9,7 +9,7 @@
 use super::State;
 use super::key_locks::{ALL_KEYS, LockTable};
 use super::replica_data::apply_all;
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::base::transaction_id::{Mode, TransactionId};
 use commands::context::Touched;
 use commands::events::Event;
@@ -30,7 +30,7 @@ pub(crate) struct Branch {
     /// When its coordinator was heard last; `None` once that is known to be out of reach.
     pub(crate) heard_at: Option<Mono>,
     /// The worker and the link over which its coordinator was heard.
-    pub(crate) link: Option<(u16, Key)>,
+    pub(crate) link: Option<(u16, SlabId)>,
     /// Time stands still for a transaction: a key does not expire between two of its operations.
     wall: Wall,
     /// `None` while its effects are not in the store.
@@ -132,10 +132,16 @@ impl Branches {
 
 impl State {
     /// A transaction has been granted a lock here.
-    pub(crate) fn open_branch(&mut self, id: TransactionId, link: Option<(u16, Key)>, now: Mono, wall: Wall) {
+    pub(crate) fn open_branch(
+        &mut self,
+        id: TransactionId,
+        link: Option<(u16, SlabId)>,
+        now: Mono,
+        wall: Wall,
+    ) {
         if !self.branches.has(id) {
             self.branches.open.push(Branch::new(id, now, wall));
-            self.refresh_door();
+            self.refresh_access_state();
         }
         if let Some(branch) = self.branches.get_mut(id) {
             (branch.heard_at, branch.link) = (Some(now), link);
@@ -202,7 +208,7 @@ impl State {
             self.set_record(id, &record);
             self.branches.outcomes.push_back((id, now));
         }
-        self.refresh_door();
+        self.refresh_access_state();
         branch.events
     }
 
@@ -216,7 +222,7 @@ impl State {
             self.set_record(id, &[]);
             self.log(now);
         }
-        self.refresh_door();
+        self.refresh_access_state();
     }
 
     /// The same for one that is not prepared and whose coordinator does not know of it: it must not go on as if nothing were lost.
@@ -256,7 +262,7 @@ impl State {
     pub(crate) fn drop_branches(&mut self) {
         self.hide_branches();
         *self.branches = Branches::default();
-        self.refresh_door();
+        self.refresh_access_state();
     }
 
     /// This node has become the primary: takes over the transactions that have records.
@@ -295,7 +301,7 @@ impl State {
                 self.branches.locks.prepared(id, true);
             }
         }
-        self.refresh_door();
+        self.refresh_access_state();
     }
 
     fn set_record(&mut self, id: TransactionId, record: &[u8]) {

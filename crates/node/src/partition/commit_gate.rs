@@ -1,7 +1,7 @@
 //! The commit gate: a reply waits until all that its command wrote, or saw, is with the in-sync replicas and, where that is promised, on the disk.
 
 use super::{Role, State, WRITES_LOOKED_AT_MAX, Waiter};
-use crate::base::reply_to::Target;
+use crate::base::reply_to::ReplyTo;
 use replication::Message;
 use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Mono, NodeId, planted};
@@ -43,13 +43,13 @@ impl State {
         }
     }
 
-    /// Registers `target` for `counter`; false if that is committed already.
-    pub(crate) fn wait_for(&mut self, counter: u64, target: Target, wrote: bool) -> bool {
+    /// Registers `reply_to` for `counter`; false if that is committed already.
+    pub(crate) fn wait_for(&mut self, counter: u64, reply_to: ReplyTo, wrote: bool) -> bool {
         let Role::Primary(primary) = &self.role else { return false };
         if counter <= primary.committed() {
             return false;
         }
-        let waiter = Waiter { counter, target, wrote };
+        let waiter = Waiter { counter, reply_to, wrote };
         if self.waiters.back().is_none_or(|newest| newest.counter <= counter) {
             self.waiters.push_back(waiter);
         } else {
@@ -66,7 +66,7 @@ impl State {
         from: NodeId,
         message: Message<'_>,
         now: Mono,
-        released: &mut Vec<Target>,
+        released: &mut Vec<ReplyTo>,
     ) {
         if let Role::Primary(primary) = &mut self.role {
             primary.step(from, message, now);
@@ -75,7 +75,7 @@ impl State {
     }
 
     /// Stops requiring a learner whose promotion was given up; the replies that releases go to `released`.
-    pub(crate) fn unrequire(&mut self, node: NodeId, released: &mut Vec<Target>) {
+    pub(crate) fn unrequire(&mut self, node: NodeId, released: &mut Vec<ReplyTo>) {
         if let Role::Primary(primary) = &mut self.role {
             primary.unrequire(node);
             self.settle(released);
@@ -83,7 +83,7 @@ impl State {
     }
 
     /// The journal is durable up to `position`; the replies that releases go to `released`.
-    pub(crate) fn durable(&mut self, position: u64, released: &mut Vec<Target>) {
+    pub(crate) fn durable(&mut self, position: u64, released: &mut Vec<ReplyTo>) {
         let mut reached = None;
         while let Some((_, counter)) = self.awaited.front().filter(|(awaited, _)| *awaited <= position) {
             reached = Some(*counter);
@@ -99,16 +99,16 @@ impl State {
     }
 
     /// Gives up every reply that waits for a commit: whose it is, and whether its command wrote.
-    pub(crate) fn give_up_replies(&mut self) -> impl Iterator<Item = (Target, bool)> {
-        self.waiters.drain(..).map(|waiter| (waiter.target, waiter.wrote))
+    pub(crate) fn give_up_replies(&mut self) -> impl Iterator<Item = (ReplyTo, bool)> {
+        self.waiters.drain(..).map(|waiter| (waiter.reply_to, waiter.wrote))
     }
 
     /// Releases what has been committed.
-    pub(crate) fn settle(&mut self, released: &mut Vec<Target>) {
+    pub(crate) fn settle(&mut self, released: &mut Vec<ReplyTo>) {
         let Role::Primary(primary) = &self.role else { return };
         let committed = primary.committed();
         while self.waiters.front().is_some_and(|waiter| waiter.counter <= committed) {
-            released.extend(self.waiters.pop_front().map(|waiter| waiter.target));
+            released.extend(self.waiters.pop_front().map(|waiter| waiter.reply_to));
         }
         while self.uncommitted.front().is_some_and(|(counter, ..)| *counter <= committed) {
             self.uncommitted.pop_front();

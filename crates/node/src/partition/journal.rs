@@ -3,7 +3,7 @@
 //! Every change of a partition goes to the journal under the partition's lock, so the journal has them in their order. What
 //! a restart finds of a partition is what came since it was last emptied or copied. A node without a journal keeps nothing.
 
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use parking_lot::Mutex;
 use replication::Message;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub trait Journal: Send + Sync {
 pub(crate) struct HeldAnswer {
     pub(crate) position: u64,
     pub(crate) worker: usize,
-    pub(crate) link: Key,
+    pub(crate) link: SlabId,
     pub(crate) partition: PartitionId,
     pub(crate) answer: Message<'static>,
 }

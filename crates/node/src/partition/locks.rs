@@ -5,7 +5,7 @@
 //! worker keeps it for a whole batch of commands instead of paying for an atomic exchange per command and stage.
 //!
 //! Nobody waits for a lock while holding another, but for one: the script that has the node's turn may take partitions as it
-//! comes to need them ([`Cells::lock_more`]). So no two threads ever wait for each other.
+//! comes to need them ([`PartitionLocks::lock_more`]). So no two threads ever wait for each other.
 
 use super::State;
 use crate::wire::frame::Route;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use stdx::PartitionId;
 
 /// All partitions, in order.
-pub(crate) struct Cells {
+pub(crate) struct PartitionLocks {
     groups: Box<[Mutex<Box<[State]>>]>,
     /// Partitions of a group, as a power of two.
     group_bits: u32,
@@ -37,7 +37,7 @@ pub(crate) struct StateLock<'a> {
 }
 
 impl<'a> StateLock<'a> {
-    /// Waits for the state. Whoever holds one partition's must not ask for another's: see [`Cells::lock`].
+    /// Waits for the state. Whoever holds one partition's must not ask for another's: see [`PartitionLocks::lock`].
     pub(crate) fn lock(self) -> MappedMutexGuard<'a, State> {
         MutexGuard::map(self.group.lock(), |states| &mut states[self.index])
     }
@@ -57,9 +57,9 @@ impl<'a> StateLock<'a> {
     }
 }
 
-impl Cells {
+impl PartitionLocks {
     /// `len` empty partitions (a power of two, or none) for so many workers.
-    pub(crate) fn new(len: u16, hash_seed: u64, workers: usize) -> Cells {
+    pub(crate) fn new(len: u16, hash_seed: u64, workers: usize) -> PartitionLocks {
         let group_len = if workers == 1 { usize::from(len).max(1) } else { 1 };
         let mut states = (0..len).map(|number| {
             let mut state = State::new(hash_seed);
@@ -69,7 +69,7 @@ impl Cells {
         let groups = (0..usize::from(len) / group_len)
             .map(|_| Mutex::new(states.by_ref().take(group_len).collect()))
             .collect();
-        Cells { groups, group_bits: group_len.trailing_zeros(), len }
+        PartitionLocks { groups, group_bits: group_len.trailing_zeros(), len }
     }
 
     pub(crate) fn len(&self) -> u16 {
@@ -167,7 +167,7 @@ pub(crate) type Group<'a> = MutexGuard<'a, Box<[State]>>;
 /// The locks of several partitions.
 pub(crate) struct Locked<'a> {
     groups: SmallVec<[(usize, Group<'a>); 1]>,
-    cells: &'a Cells,
+    cells: &'a PartitionLocks,
 }
 
 /// The locks of partitions that were named one by one.
@@ -186,7 +186,7 @@ impl LockedEach<'_> {
 }
 
 /// A locked partition.
-pub(crate) type Held<'s> = (PartitionId, &'s mut State);
+pub(crate) type LockedState<'s> = (PartitionId, &'s mut State);
 
 impl Locked<'_> {
     /// The state of one partition among those that were locked.
@@ -197,7 +197,7 @@ impl Locked<'_> {
     }
 
     /// The states of the partitions that were locked, given by the same `routes`.
-    pub(crate) fn states<'s>(&'s mut self, routes: &[Route]) -> SmallVec<[Held<'s>; 1]> {
+    pub(crate) fn states<'s>(&'s mut self, routes: &[Route]) -> SmallVec<[LockedState<'s>; 1]> {
         let mut states = SmallVec::with_capacity(routes.len());
         let mut routes = routes.iter().peekable();
         for (group, guard) in &mut self.groups {
@@ -219,12 +219,12 @@ impl Locked<'_> {
 }
 
 /// Partitions that somebody has locked, for whoever looks at all of them meanwhile.
-pub(crate) trait HeldStates {
+pub(crate) trait LockedStates {
     /// The state of a partition, if it is among them.
     fn held(&mut self, id: PartitionId) -> Option<&mut State>;
 }
 
-impl HeldStates for Locked<'_> {
+impl LockedStates for Locked<'_> {
     fn held(&mut self, id: PartitionId) -> Option<&mut State> {
         self.state(id)
     }
@@ -232,14 +232,14 @@ impl HeldStates for Locked<'_> {
 
 /// A lock that stays with whoever goes from partition to partition, as long as the group is the same.
 #[derive(Default)]
-pub(crate) struct Wandering<'a> {
+pub(crate) struct CachedGuard<'a> {
     held: Option<(usize, Group<'a>)>,
 }
 
-impl<'a> Wandering<'a> {
+impl<'a> CachedGuard<'a> {
     /// The state of a partition; waits for its lock if that is another than before, which is given up first.
     #[inline]
-    pub(crate) fn go(&mut self, cells: &'a Cells, id: PartitionId) -> Option<&mut State> {
+    pub(crate) fn go(&mut self, cells: &'a PartitionLocks, id: PartitionId) -> Option<&mut State> {
         let (group, index) = cells.place(id);
         if self.held.as_ref().is_none_or(|(held, _)| *held != group) {
             self.held = None;
@@ -250,15 +250,15 @@ impl<'a> Wandering<'a> {
 
     /// All states, if they are one group; waits for its lock.
     #[inline]
-    pub(crate) fn all(&mut self, cells: &'a Cells) -> Option<&mut [State]> {
+    pub(crate) fn all(&mut self, cells: &'a PartitionLocks) -> Option<&mut [State]> {
         let [all] = &*cells.groups else { return None };
         let held = self.held.get_or_insert_with(|| (0, all.lock()));
         Some(&mut held.1)
     }
 
-    /// As [`Wandering::go`], but does not wait: `None` if somebody else has the lock.
+    /// As [`CachedGuard::go`], but does not wait: `None` if somebody else has the lock.
     #[inline]
-    pub(crate) fn try_go(&mut self, cells: &'a Cells, id: PartitionId) -> Option<&mut State> {
+    pub(crate) fn try_go(&mut self, cells: &'a PartitionLocks, id: PartitionId) -> Option<&mut State> {
         let (group, index) = cells.place(id);
         if self.held.as_ref().is_none_or(|(held, _)| *held != group) {
             self.held = None;
@@ -274,13 +274,13 @@ mod tests {
     use stdx::Epoch;
 
     fn routes(ids: &[u16]) -> Vec<Route> {
-        ids.iter().map(|&id| Route { partition: PartitionId(id), reign: Epoch(1) }).collect()
+        ids.iter().map(|&id| Route { partition: PartitionId(id), primary_epoch: Epoch(1) }).collect()
     }
 
     #[test]
     fn the_states_that_were_asked_for_in_their_order() {
         for workers in [1, 2] {
-            let cells = Cells::new(16, 7, workers);
+            let cells = PartitionLocks::new(16, 7, workers);
             for id in 0..16 {
                 cells.get(PartitionId(id)).expect("there").state.lock().epoch = Epoch(u64::from(id));
             }
@@ -300,7 +300,7 @@ mod tests {
                 locked.states(&routes(&[2, 5, 9])).iter().map(|(_, state)| state.epoch.0 as u16).collect();
             assert_eq!(found, [2, 5, 9]);
             drop(locked);
-            let mut lock = Wandering::default();
+            let mut lock = CachedGuard::default();
             for id in [4, 4, 12, 0] {
                 let state = lock.go(&cells, PartitionId(id)).expect("there");
                 assert_eq!(state.epoch, Epoch(u64::from(id)));
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn partitions_in_any_order_are_locked_unless_one_is_taken() {
-        let (cells, ids) = (Cells::new(8, 7, 2), [5, 1, 5, 7, 1].map(PartitionId));
+        let (cells, ids) = (PartitionLocks::new(8, 7, 2), [5, 1, 5, 7, 1].map(PartitionId));
         cells.iter().for_each(|cell| cell.state.lock().epoch = Epoch(u64::from(cell.id.0)));
         let taken = cells.lock(&routes(&[7]));
         assert!(cells.try_lock_each(ids.into_iter()).is_none());
@@ -322,7 +322,7 @@ mod tests {
 
     #[test]
     fn nobody_waits_for_whoever_waits() {
-        let cells = Cells::new(8, 7, 2);
+        let cells = PartitionLocks::new(8, 7, 2);
         let turn = Mutex::new(());
         std::thread::scope(|scope| {
             for thread in 0..4 {
@@ -350,7 +350,7 @@ mod tests {
 
     #[test]
     fn no_partitions_before_the_first_map() {
-        let cells = Cells::new(0, 7, 1);
+        let cells = PartitionLocks::new(0, 7, 1);
         assert_eq!((cells.len(), cells.iter().count()), (0, 0));
         assert!(cells.get(PartitionId(0)).is_none());
     }

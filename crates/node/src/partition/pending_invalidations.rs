@@ -1,17 +1,17 @@
 //! The keys that a partition has changed, until they are sent to the clients that cache them.
 
 use crate::base::invalidation::Change;
-use crate::base::reply_to::Target;
+use crate::base::reply_to::ReplyTo;
 
 /// Changes of one partition that nobody has been told of.
 #[derive(Debug, Default)]
-pub(crate) struct Unheard {
+pub(crate) struct PendingInvalidations {
     changes: Vec<Change>,
     /// Where those of the last record begin.
     last: usize,
 }
 
-impl Unheard {
+impl PendingInvalidations {
     /// Notes the keys of a record's effects.
     pub(crate) fn note(&mut self, effects: &[u8]) {
         self.last = self.changes.len();
@@ -25,8 +25,8 @@ impl Unheard {
     }
 
     /// Says whose command the last record was of.
-    pub(crate) fn made_by(&mut self, target: Target) {
-        self.changes[self.last..].iter_mut().for_each(|change| change.by = Some(target));
+    pub(crate) fn made_by(&mut self, reply_to: ReplyTo) {
+        self.changes[self.last..].iter_mut().for_each(|change| change.by = Some(reply_to));
     }
 
     /// Moves all of them behind others.
@@ -40,36 +40,36 @@ impl Unheard {
 mod tests {
     use super::*;
     use crate::base::reply_to::Owner;
-    use crate::base::slab::Key;
+    use crate::base::slab::SlabId;
     use crate::wire::changes::{Message, UNSENT_BYTES_MAX, decode, encode};
     use crate::wire::frame::{self, Frame};
     use effect::{Cause, Effect, RecordBuilder};
 
-    fn unheard() -> Unheard {
-        let mut unheard = Unheard::default();
+    fn invalidations() -> PendingInvalidations {
+        let mut invalidations = PendingInvalidations::default();
         let mut record = RecordBuilder::new();
         for key in [b"a", b"a", b"b"] {
             record.push(&Effect::Remove { db: 0, key, cause: Cause::Deleted });
         }
-        unheard.note(record.bytes());
+        invalidations.note(record.bytes());
         record.clear();
         record.push(&Effect::Transaction { id: [1; 16], record: b"no change of keys" });
-        unheard.note(record.bytes());
+        invalidations.note(record.bytes());
         record.clear();
         record.push(&Effect::Flush { db: 1 });
         record.push(&Effect::Flush { db: 2 });
-        unheard.note(record.bytes());
-        unheard
+        invalidations.note(record.bytes());
+        invalidations
     }
 
     #[test]
     fn a_key_once_for_each_record_and_whose_it_was() {
-        let (link, other) = (Key { index: 3, generation: 9 }, Key { index: 4, generation: 9 });
-        let mut unheard = unheard();
-        unheard.made_by(Target { worker: 0, owner: Owner::Link(link), slot: 77 });
+        let (link, other) = (SlabId { index: 3, generation: 9 }, SlabId { index: 4, generation: 9 });
+        let mut invalidations = invalidations();
+        invalidations.made_by(ReplyTo { worker: 0, owner: Owner::Link(link), slot: 77 });
         let mut changes = Vec::new();
-        unheard.take(&mut changes);
-        unheard.made_by(Target { worker: 0, owner: Owner::Link(link), slot: 78 });
+        invalidations.take(&mut changes);
+        invalidations.made_by(ReplyTo { worker: 0, owner: Owner::Link(link), slot: 78 });
         for (to, id) in [((0, link), 77), ((0, other), 0), ((1, link), 0)] {
             let mut out = Vec::new();
             encode(&mut out, to, &changes);
@@ -91,9 +91,9 @@ mod tests {
     #[test]
     fn who_does_not_read_hears_only_that_something_changed() {
         let mut changes = Vec::new();
-        unheard().take(&mut changes);
+        invalidations().take(&mut changes);
         let mut out = vec![0; UNSENT_BYTES_MAX + 1];
-        encode(&mut out, (0, Key { index: 0, generation: 1 }), &changes);
+        encode(&mut out, (0, SlabId { index: 0, generation: 1 }), &changes);
         let Ok(Some((Frame::Changes(Message::Happened(body)), _))) =
             frame::decode(&out[UNSENT_BYTES_MAX + 1..])
         else {

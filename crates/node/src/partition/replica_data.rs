@@ -67,14 +67,14 @@ impl Applier for Copy<'_> {
         let (mut differing, mut equal): (Vec<Span>, _) = (Vec::new(), RecordBuilder::new());
         let (mut at, mut keys_left) = (from, ANSWER_KEYS_MAX);
         for SpanDigest { to, digest } in spans {
-            let here = self.store.stretch(at, *to, (keys_left, usize::MAX), salt);
+            let here = self.store.hash_range(at, *to, (keys_left, usize::MAX), salt);
             let is_cut = here.to < *to;
             if is_cut && at > from {
                 break;
             }
             if !is_cut && here.digest == *digest && !here.has_large {
                 if self.kept.is_some() {
-                    self.store.snapshot_stretch(at, *to, &mut equal);
+                    self.store.snapshot_range(at, *to, &mut equal);
                 }
             } else if let Some(last) = differing.last_mut().filter(|last| last.to == at) {
                 last.to = here.to;
@@ -95,7 +95,7 @@ impl Applier for Copy<'_> {
 
     fn chunk(&mut self, replaces: Option<Span>, effects: &[u8], is_last: bool) -> bool {
         if let Some(span) = replaces.filter(|_| !planted("forget-the-deleted")) {
-            self.store.clear_stretch(span.from, span.to, self.now);
+            self.store.clear_range(span.from, span.to, self.now);
         }
         let applied = apply_all(self.store, effects, self.now);
         if let Some(Kept { journal, partition, .. }) = self.kept.filter(|_| applied) {
@@ -152,10 +152,11 @@ impl ChunkSource for Chunks<'_> {
     fn digests(&mut self, from: u64, salt: u64) -> Vec<(SpanDigest, u64)> {
         let (mut spans, mut at, mut bytes) = (Vec::new(), from, 0);
         while at < PLACE_END && spans.len() < QUESTION_SPANS_MAX && bytes < QUESTION_BYTES_MAX {
-            let stretch = self.store.stretch(at, PLACE_END, (SPAN_KEYS, SPAN_BYTES), salt);
-            spans.push((SpanDigest { to: stretch.to, digest: stretch.digest }, stretch.bytes as u64));
-            at = stretch.to;
-            bytes += stretch.bytes;
+            let hash_range = self.store.hash_range(at, PLACE_END, (SPAN_KEYS, SPAN_BYTES), salt);
+            spans
+                .push((SpanDigest { to: hash_range.to, digest: hash_range.digest }, hash_range.bytes as u64));
+            at = hash_range.to;
+            bytes += hash_range.bytes;
         }
         spans
     }

@@ -20,14 +20,14 @@ impl State {
     ) -> Aftermath {
         let mut aftermath = Aftermath::default();
         let role = assignment.role_of(me);
-        let new_reign = assignment.reign != self.reign;
+        let new_primary_epoch = assignment.reign != self.primary_epoch;
         let had_data = self.is_whole().is_some();
         let begins = assignment.born != self.born;
-        let void = begins && (self.reign != Epoch(0) || self.unowned.is_some());
+        let void = begins && (self.primary_epoch != Epoch(0) || self.unowned.is_some());
         self.epoch = assignment.epoch;
-        self.reign = assignment.reign;
+        self.primary_epoch = assignment.reign;
         self.born = assignment.born;
-        if new_reign || role != self.map_role() {
+        if new_primary_epoch || role != self.map_role() {
             self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut aftermath);
             if role == MapRole::Primary {
                 self.change_times.note(commands::context::TOUCHED_ALL);
@@ -52,7 +52,7 @@ impl State {
             let backlog_bytes = self.kept.as_ref().map_or(0, |kept| kept.backlog_bytes);
             primary.keep_backlog(if is_alone { 0 } else { backlog_bytes });
             primary.set_peers(assignment.epoch, &others, &assignment.learners, now);
-            aftermath.pump = primary.has_peers();
+            aftermath.to_replicate = primary.has_peers();
             self.settle(&mut aftermath.released);
         }
         self.set_handing_over(false);
@@ -70,7 +70,7 @@ impl State {
 
     fn leave_role(&mut self, next: MapRole, void: bool, to: &Assignment, aftermath: &mut Aftermath) {
         if let (Role::Follower { follower, primary }, MapRole::InSync | MapRole::Learner) = (&self.role, next)
-            && follower.reign() == to.reign
+            && follower.primary_epoch() == to.reign
             && Some(*primary) == to.primary
         {
             return;
@@ -85,7 +85,7 @@ impl State {
             Role::Primary(primary) => (primary.into_log(), FollowerStage::Usable),
             Role::Follower { follower, .. } => follower.into_parts(),
         };
-        aftermath.unconfirmed.extend(self.waiters.drain(..).map(|waiter| (waiter.target, waiter.wrote)));
+        aftermath.unconfirmed.extend(self.waiters.drain(..).map(|waiter| (waiter.reply_to, waiter.wrote)));
         self.blocked.wake_all(&mut aftermath.woken);
         self.uncommitted.clear();
         self.awaited.clear();
@@ -94,7 +94,7 @@ impl State {
         let partial = next == MapRole::Primary && stage == FollowerStage::Syncing;
         if partial && !void {
             // The map never gives a partition to a copy that it does not know to be whole.
-            tracing::error!(reign = %to.reign, "became primary with a partial copy, which is dropped");
+            tracing::error!(primary_epoch = %to.reign, "became primary with a partial copy, which is dropped");
         }
         if void || partial || (next == MapRole::None && stage == FollowerStage::Syncing) {
             self.store.clear();

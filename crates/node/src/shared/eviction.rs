@@ -5,7 +5,7 @@
 //! those copies from crowding out its own keys is [`crate::shared::memory_budget`].
 
 use super::Shared;
-use crate::partition::locks::Cells;
+use crate::partition::locks::PartitionLocks;
 use crate::partition::{Role, State};
 use commands::context::Touched;
 use commands::events::Event;
@@ -76,7 +76,7 @@ impl Eviction {
 }
 
 /// The partitions of a node in which keys may be evicted.
-struct Evictable<'a>(&'a Cells);
+struct Evictable<'a>(&'a PartitionLocks);
 
 impl Partitions for Evictable<'_> {
     fn len(&self) -> u16 {
@@ -133,7 +133,7 @@ impl State {
     fn tell(&mut self, id: PartitionId, evictor: &Evictor, eviction: &Eviction) {
         let watched = evictor.policy() != Policy::NoEviction && matches!(self.role, Role::Primary(_));
         if watched || self.watched {
-            self.store.watch(watched.then(|| (Arc::clone(evictor.pulse()), id)));
+            self.store.watch(watched.then(|| (Arc::clone(evictor.access_clock()), id)));
         }
         self.watched = watched;
         if !self.store.is_enrolled() {
@@ -246,9 +246,9 @@ impl Shared {
             for _ in 0..EVICTIONS_MAX {
                 match self.evict_one(limit, now) {
                     Attempt::Needless(room) => return room,
-                    Attempt::Evicted(pump) => {
+                    Attempt::Evicted(to_replicate) => {
                         count += 1;
-                        evicted(pump);
+                        evicted(to_replicate);
                     }
                     // While a transaction has all keys locked, trying on would only make the oldest keys the newest.
                     Attempt::GivenBack if is_near() => return Room::Enough,
@@ -297,7 +297,7 @@ impl Shared {
             evictor.give_back(victim);
             return Attempt::GivenBack;
         }
-        let queue = state.has_peers() && !std::mem::replace(&mut state.pump_queued, true);
+        let queue = state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true);
         let garbage = state.store.take_garbage();
         drop((state, events));
         // The next to evict has to find it counted as good as free.

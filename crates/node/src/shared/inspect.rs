@@ -12,7 +12,7 @@ impl Shared {
         let cells = self.cells();
         let serving = cells.iter().filter_map(|cell| {
             let state = cell.state.lock();
-            state.serves(state.reign).then_some((cell.id, state.reign))
+            state.serves(state.primary_epoch).then_some((cell.id, state.primary_epoch))
         });
         serving.collect()
     }

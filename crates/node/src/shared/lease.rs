@@ -2,7 +2,7 @@
 
 use super::Shared;
 use super::mail::Mail;
-use crate::base::reply_to::{Delivery, Target};
+use crate::base::reply_to::{Delivery, ReplyTo};
 use std::sync::atomic::Ordering;
 
 impl Shared {
@@ -18,10 +18,10 @@ impl Shared {
 
     /// Tells clients whose replies wait for replicas or the disk that they wait in vain.
     pub(crate) fn give_up_replies(&self) {
-        let mut mail: Vec<Vec<(Target, Delivery)>> = (0..self.config.workers).map(|_| Vec::new()).collect();
+        let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = (0..self.config.workers).map(|_| Vec::new()).collect();
         for cell in self.cells().iter() {
-            for (target, wrote) in cell.state.lock().give_up_replies() {
-                mail[usize::from(target.worker)].push((target, Delivery::Unconfirmed { wrote }));
+            for (reply_to, wrote) in cell.state.lock().give_up_replies() {
+                mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Unconfirmed { wrote }));
             }
         }
         for (worker, deliveries) in mail.into_iter().enumerate() {

@@ -2,9 +2,9 @@
 
 use super::Shared;
 use crate::base::invalidation::Figures;
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::partition::locks::Cell;
-use crate::partition::pending_invalidations::Unheard;
+use crate::partition::pending_invalidations::PendingInvalidations;
 use parking_lot::RwLock;
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Listener {
     pub(crate) worker: u16,
-    pub(crate) link: Option<Key>,
+    pub(crate) link: Option<SlabId>,
 }
 
 /// All listeners of a node.
@@ -43,7 +43,7 @@ impl Listeners {
     }
 
     /// What a new partition begins with.
-    pub(crate) fn unheard(&self) -> Option<Box<Unheard>> {
+    pub(crate) fn invalidations(&self) -> Option<Box<PendingInvalidations>> {
         self.has_any.load(Ordering::SeqCst).then(Box::default)
     }
 }
@@ -62,7 +62,7 @@ impl Shared {
         }
         // First this, then the partitions: those that are made meanwhile look at it.
         self.listeners.has_any.store(on, Ordering::SeqCst);
-        let set = |cell: Cell<'_>| cell.state.lock().unheard = on.then(Box::default);
+        let set = |cell: Cell<'_>| cell.state.lock().invalidations = on.then(Box::default);
         self.cells().iter().for_each(set);
     }
 }

@@ -1,8 +1,8 @@
 //! What one thread sends to a worker.
 
 use crate::base::proposal::ProposalOutcome;
-use crate::base::reply_to::{Delivery, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::wire::frame::Request;
 use commands::agree::Subject;
 use stdx::NodeId;
@@ -10,9 +10,9 @@ use stdx::NodeId;
 /// Mail between workers, and from the control plane to workers.
 pub(crate) enum Mail {
     /// Something happened to waiting replies.
-    Deliver(Vec<(Target, Delivery)>),
+    Deliver(Vec<(ReplyTo, Delivery)>),
     /// The partition has something to send to its peers.
-    Pump(stdx::PartitionId),
+    Replicate(stdx::PartitionId),
     /// Locks that requests of this worker wait for were released in the partition.
     Unlocked(stdx::PartitionId),
     /// The map, the lease or a pause changed: look at what is held.
@@ -20,19 +20,19 @@ pub(crate) enum Mail {
     /// Messages for subscribers on this worker.
     Publish(Vec<crate::base::subscriptions::Outgoing>),
     /// Changes of keys, for this worker's clients or for the other end of one of its links.
-    Changes(Option<Key>, std::sync::Arc<[crate::base::invalidation::Change]>),
+    Changes(Option<SlabId>, std::sync::Arc<[crate::base::invalidation::Change]>),
     /// What a client of another connection may no longer trust, for the one that is told in its place.
-    Outdated(Key, crate::base::invalidation::Outdated),
+    Invalidation(SlabId, crate::base::invalidation::Invalidation),
     /// A command for a client that listens to commands.
-    Monitor(Key, std::sync::Arc<[u8]>),
+    Monitor(SlabId, std::sync::Arc<[u8]>),
     /// A connection has got the room that it has waited for.
-    Resume(Key),
+    Resume(SlabId),
     /// A held request has.
-    RetryHeld,
+    RetryDeferred,
     /// A long request on a link has.
-    Admit(Key),
+    Admit(SlabId),
     /// Close a connection.
-    Kill(Key),
+    Kill(SlabId),
     /// Tell the other nodes which keyspace events are wanted.
     WantEvents,
     /// Tell them that this node wants to stop, and waits for them to take its last copies.
@@ -40,7 +40,7 @@ pub(crate) enum Mail {
     /// Another node has said so.
     TakeCopies,
     /// End the waiting of a connection's command.
-    Unblock(Key, commands::host::Unblock),
+    Unblock(SlabId, commands::host::Unblock),
     /// A proposal to change users or libraries was answered.
     Agreed(Box<self::Answered>),
     /// Run a request for somebody outside.
@@ -50,7 +50,7 @@ pub(crate) enum Mail {
     /// An answer to a primary may leave.
     Answer {
         /// Over which link.
-        link: Key,
+        link: SlabId,
         /// About which partition.
         partition: stdx::PartitionId,
         /// The answer.
@@ -65,7 +65,7 @@ pub(crate) struct Answered {
     pub(crate) agreed: (Subject, u64),
     /// The command, to be planned anew.
     pub(crate) request: Request,
-    pub(crate) target: Target,
+    pub(crate) reply_to: ReplyTo,
     pub(crate) deadline: stdx::Mono,
     /// The reply when all has been done.
     pub(crate) reply: Vec<u8>,

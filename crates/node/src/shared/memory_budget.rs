@@ -21,7 +21,7 @@ const LOCK_PATIENCE: Duration = Duration::from_millis(1);
 
 impl Shared {
     /// As a replica: what a primary may use that `uses` so much. `None` if that cannot be said now.
-    pub(crate) fn allowance(&self, uses: u64, limits: &Limits) -> Option<u64> {
+    pub(crate) fn memory_budget(&self, uses: u64, limits: &Limits) -> Option<u64> {
         let limit = limits.memory_bytes_max;
         if limit == 0 {
             return Some(u64::MAX);

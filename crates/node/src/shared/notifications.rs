@@ -2,7 +2,7 @@
 
 use super::mail::Mail;
 use super::{Paused, Shared};
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use commands::events::{Event, Events};
 use commands::host::Pause;
 use std::collections::HashSet;
@@ -72,7 +72,7 @@ impl Shared {
     }
 
     /// Clients whose commands wait: for data, for replicas, or for the end of a `CLIENT PAUSE`.
-    pub(crate) fn waiting_clients(&self) -> HashSet<(u16, Key)> {
+    pub(crate) fn waiting_clients(&self) -> HashSet<(u16, SlabId)> {
         let mut waiting = self.blocked.lock().clone();
         if let Some(paused) = &*self.paused.lock() {
             waiting.extend(&paused.clients);

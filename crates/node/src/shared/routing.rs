@@ -33,7 +33,7 @@ pub(crate) struct Routing {
     /// Some member is down.
     pub(crate) has_absent: bool,
     primaries: Vec<Option<NodeId>>,
-    reigns: Vec<Epoch>,
+    primary_epochs: Vec<Epoch>,
     /// The reign, where this node is primary.
     own: Vec<Option<Epoch>>,
 }
@@ -53,7 +53,7 @@ impl Routing {
             has_absent: map.members.values().any(|member| !member.is_alive()),
             own: map.assignments.iter().map(own).collect(),
             primaries: map.assignments.iter().map(|a| a.primary.filter(alive)).collect(),
-            reigns: map.assignments.iter().map(|a| a.reign).collect(),
+            primary_epochs: map.assignments.iter().map(|a| a.reign).collect(),
             map,
             me,
         }
@@ -78,12 +78,15 @@ impl Routing {
     }
 
     pub(crate) fn route(&self, partition: PartitionId) -> Route {
-        Route { partition, reign: self.reigns.get(usize::from(partition.0)).copied().unwrap_or_default() }
+        Route {
+            partition,
+            primary_epoch: self.primary_epochs.get(usize::from(partition.0)).copied().unwrap_or_default(),
+        }
     }
 
     /// The reign of a partition that this node is primary of.
     #[inline]
-    pub(crate) fn own_reign(&self, partition: PartitionId) -> Option<Epoch> {
+    pub(crate) fn own_primary_epoch(&self, partition: PartitionId) -> Option<Epoch> {
         self.own.get(usize::from(partition.0)).copied().flatten()
     }
 

@@ -5,7 +5,7 @@
 
 use super::Shared;
 use crate::partition::journal::Copying;
-use crate::partition::locks::Cells;
+use crate::partition::locks::PartitionLocks;
 use std::sync::Arc;
 use stdx::{Cursor, Epoch, PartitionId};
 
@@ -23,7 +23,7 @@ pub enum NoCopy {
 
 /// A copy under way; dropping it gives it up. Of one partition there may be one at a time.
 pub struct LiveCopy {
-    cells: Arc<Cells>,
+    cells: Arc<PartitionLocks>,
     partition: PartitionId,
     born: Epoch,
     /// Where the next piece begins, if there is one.

@@ -3,7 +3,7 @@
 use super::Shared;
 use super::mail::Mail;
 use super::routing::Routing;
-use crate::base::reply_to::{Delivery, Target};
+use crate::base::reply_to::{Delivery, ReplyTo};
 use crate::base::stats::Counter;
 use crate::partition::Aftermath;
 use cluster::FeatureLevel;
@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use stdx::{Epoch, NodeId, PartitionId, Seq};
 
 /// What is to be told to the clients of each worker.
-type Letters = [Vec<(Target, Delivery)>];
+type Letters = [Vec<(ReplyTo, Delivery)>];
 
 impl Shared {
     /// Applies a newer map: every partition whose epoch changed takes its new role, then routing follows.
@@ -28,7 +28,7 @@ impl Shared {
         self.libraries.follow(&map.libraries);
         self.make_cells(map.cluster_id, map.partitions);
         let before = self.map();
-        let mut mail: Vec<Vec<(Target, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
+        let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
         // From the first moment on in which there is somebody who could take over, a lease is needed.
         let is_sole = map.is_sole_member(self.me());
         if !is_sole {
@@ -103,12 +103,13 @@ impl Shared {
             if state.store.transactions().next().is_some() {
                 self.note_transactions(cell.id);
             }
-            let pump = aftermath.pump && !std::mem::replace(&mut state.pump_queued, true);
+            let to_replicate =
+                aftermath.to_replicate && !std::mem::replace(&mut state.is_replication_queued, true);
             drop(state);
             self.watch_by_role(cell.id);
             self.settle(aftermath, mail);
-            if pump {
-                self.post(self.owner_of(cell.id), Mail::Pump(cell.id));
+            if to_replicate {
+                self.post(self.owner_of(cell.id), Mail::Replicate(cell.id));
             }
         }
     }
@@ -126,14 +127,14 @@ impl Shared {
     }
 
     fn settle(&self, aftermath: Aftermath, mail: &mut Letters) {
-        for (target, wrote) in aftermath.unconfirmed {
-            mail[usize::from(target.worker)].push((target, Delivery::Unconfirmed { wrote }));
+        for (reply_to, wrote) in aftermath.unconfirmed {
+            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Unconfirmed { wrote }));
         }
-        for target in aftermath.released {
-            mail[usize::from(target.worker)].push((target, Delivery::Released));
+        for reply_to in aftermath.released {
+            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released));
         }
-        for target in aftermath.woken {
-            mail[usize::from(target.worker)].push((target, Delivery::Bytes(Vec::new())));
+        for reply_to in aftermath.woken {
+            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Bytes(Vec::new())));
         }
         aftermath.garbage.into_iter().for_each(|garbage| self.free(garbage));
     }

@@ -10,7 +10,7 @@
 //!
 //! The routes of the frame name the partitions that a message is about. A reply that begins with `-` is an error of the link.
 
-use crate::base::argv::{WordIter, Words};
+use crate::base::argv::{Argv, ArgvIter};
 use crate::base::transaction_id::{Mode, TransactionId};
 use crate::partition::branch::Votes;
 use crate::partition::key_locks::Blocker;
@@ -105,7 +105,7 @@ impl Header {
     }
 
     /// A message that has nothing more yet.
-    pub(crate) fn message(&self) -> Words {
+    pub(crate) fn message(&self) -> Argv {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0] = place_in(&KINDS, self.kind);
         bytes[1..17].copy_from_slice(&self.id.to_bytes());
@@ -114,7 +114,7 @@ impl Header {
         let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).to_le_bytes();
         bytes[26..30].copy_from_slice(&millis(self.patience));
         bytes[30..].copy_from_slice(&millis(self.elapsed));
-        Words::copy_of(&[&bytes])
+        Argv::copy_of(&[&bytes])
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Header> {
@@ -198,7 +198,7 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    pub(crate) fn encode(&self, arguments: &[&[u8]], out: &mut Words) {
+    pub(crate) fn encode(&self, arguments: &[&[u8]], out: &mut Argv) {
         let flags = bits([
             self.mode == Mode::Exclusive,
             self.version == Version::Resp3,
@@ -214,7 +214,7 @@ impl Operation {
     }
 
     /// Takes the next one with its arguments, of which it has at least one.
-    pub(crate) fn decode<'a>(words: &mut WordIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
+    pub(crate) fn decode<'a>(words: &mut ArgvIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
         let ([action, db, flags, low, high], count) = words.next()?.split_first_chunk()?;
         let [is_exclusive, is_resp3, touch, is_uncounted] = flags_of(*flags);
         let operation = Operation {
@@ -289,7 +289,7 @@ pub(crate) enum Response<'a> {
 }
 
 impl Response<'_> {
-    /// The reply to a step, to which its results are added as to [`Words`].
+    /// The reply to a step, to which its results are added as to [`Argv`].
     pub(crate) fn begin() -> Vec<u8> {
         let mut bytes = Vec::with_capacity(64);
         bytes.extend_from_slice(&[b'D'; DONE_BYTES]);
@@ -391,7 +391,7 @@ mod tests {
                 Operation { action, db: 15, mode, version, touch: false, is_uncounted: true, member: 300 };
             let mut words = header.message();
             operation.encode(&[b"GET", b""], &mut words);
-            let mut read = WordIter { bytes: &words.bytes };
+            let mut read = ArgvIter { bytes: &words.bytes };
             assert_eq!(read.next().and_then(Header::decode), Some(header));
             assert_eq!(Operation::decode(&mut read), Some((operation, [&b"GET"[..], b""][..].into())));
             assert_eq!(Operation::decode(&mut read), None);

@@ -3,7 +3,7 @@
 use crate::base::script_caller;
 use crate::base::transaction_id::Mode;
 use crate::partition::WatchToken;
-use crate::wire::frame::Words;
+use crate::wire::frame::Argv;
 use commands::{Args, Command, FindError, Flags, Run};
 use stdx::Epoch;
 
@@ -41,8 +41,8 @@ impl<'a> WireCommand<'a> {
     }
 }
 
-pub(crate) fn encode_watches(watches: &[Watched]) -> Words {
-    let mut words = Words::copy_of(&[&(watches.len() as u64).to_le_bytes()]);
+pub(crate) fn encode_watches(watches: &[Watched]) -> Argv {
+    let mut words = Argv::copy_of(&[&(watches.len() as u64).to_le_bytes()]);
     for watched in watches {
         let mut token = vec![watched.db];
         token.extend_from_slice(&encode_token(&watched.token));
@@ -107,7 +107,7 @@ pub(crate) fn decode_transaction(args: Args<'_>) -> Option<WirePlan<'_>> {
 
 pub(crate) fn encode_token(token: &WatchToken) -> [u8; TOKEN_BYTES] {
     let mut bytes = [0; TOKEN_BYTES];
-    bytes[..8].copy_from_slice(&token.reign.0.to_le_bytes());
+    bytes[..8].copy_from_slice(&token.primary_epoch.0.to_le_bytes());
     bytes[8..16].copy_from_slice(&token.counter.to_le_bytes());
     bytes[16] = u8::from(token.content.is_some());
     bytes[17..].copy_from_slice(&token.content.unwrap_or_default().to_le_bytes());
@@ -115,12 +115,12 @@ pub(crate) fn encode_token(token: &WatchToken) -> [u8; TOKEN_BYTES] {
 }
 
 pub(crate) fn token_from(bytes: &[u8]) -> Option<WatchToken> {
-    let (reign, rest) = bytes.split_first_chunk::<8>()?;
+    let (primary_epoch, rest) = bytes.split_first_chunk::<8>()?;
     let (counter, rest) = rest.split_first_chunk::<8>()?;
     let (&has_content, content) = rest.split_first()?;
     let content = u64::from_le_bytes(content.try_into().ok()?);
     Some(WatchToken {
-        reign: Epoch(u64::from_le_bytes(*reign)),
+        primary_epoch: Epoch(u64::from_le_bytes(*primary_epoch)),
         counter: u64::from_le_bytes(*counter),
         content: (has_content != 0).then_some(content),
     })

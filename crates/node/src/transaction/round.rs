@@ -4,7 +4,7 @@
 //! which ends with the prepare.
 
 use super::message::{End, Header, Kind, Operation, encode_partitions};
-use crate::base::argv::{WordIter, Words};
+use crate::base::argv::{Argv, ArgvIter};
 use crate::shared::routing::Routing;
 use crate::wire::frame::Route;
 use smallvec::SmallVec;
@@ -20,7 +20,7 @@ pub(crate) struct Participant {
     /// Ascending, each under the reign in which it was first used.
     pub(crate) routes: SmallVec<[Route; 1]>,
     /// Those of the next round, or of the one under way.
-    operations: Words,
+    operations: Argv,
     slots: SmallVec<[Option<Slot>; 4]>,
     has_room: bool,
 }
@@ -117,7 +117,7 @@ impl Rounds {
     }
 
     /// The step of one participant.
-    pub(crate) fn step(&mut self, participant: usize, header: Header) -> Words {
+    pub(crate) fn step(&mut self, participant: usize, header: Header) -> Argv {
         let is_last = matches!(header.kind, Kind::Step(End::Prepare | End::Decide));
         let partitions = if is_last { encode_partitions(self.partitions()) } else { SmallVec::new() };
         let participant = &mut self.participants[participant];
@@ -135,7 +135,7 @@ impl Rounds {
 
     /// Takes the results of a participant's step; false if some are missing.
     pub(crate) fn take_results(&mut self, participant: usize, results: &[u8]) -> bool {
-        let mut results = WordIter { bytes: results };
+        let mut results = ArgvIter { bytes: results };
         for slot in std::mem::take(&mut self.participants[participant].slots) {
             let Some(result) = results.next() else { return false };
             if let Some(slot) = slot {

@@ -6,8 +6,8 @@
 
 use super::frame::Malformed;
 use crate::base::invalidation::Change;
-use crate::base::reply_to::{Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::wire::frame;
 
 /// Kinds of frames, beside those of [`crate::wire::frame`].
@@ -45,13 +45,13 @@ pub(crate) fn encode_listen(out: &mut Vec<u8>, on: bool) {
 
 /// Appends a frame of changes to what is sent over the link `key` of a worker: of each the id of the request over that link that
 /// made it, or 0, and the key.
-pub(crate) fn encode(out: &mut Vec<u8>, (worker, key): (u16, Key), changes: &[Change]) {
+pub(crate) fn encode(out: &mut Vec<u8>, (worker, key): (u16, SlabId), changes: &[Change]) {
     let anything = [Change { key: None, by: None }];
     let changes = if out.len() > UNSENT_BYTES_MAX { &anything[..] } else { changes };
     let start = frame::begin(out, CHANGES);
     for change in changes {
         // Each worker numbers its links for itself.
-        let is_from_there = |by: &Target| by.worker == worker && by.owner == Owner::Link(key);
+        let is_from_there = |by: &ReplyTo| by.worker == worker && by.owner == Owner::Link(key);
         let id = change.by.filter(is_from_there).map_or(0, |by| by.slot);
         out.extend_from_slice(&id.to_le_bytes());
         let len = change

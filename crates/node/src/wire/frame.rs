@@ -23,11 +23,11 @@
 mod decode;
 mod scope;
 
-pub(crate) use self::decode::{decode, decode_brief};
+pub(crate) use self::decode::{decode, decode_single_key};
 pub(crate) use self::scope::Scope;
 use super::changes;
-use crate::base::argv::WordIter;
-pub(crate) use crate::base::argv::Words;
+pub(crate) use crate::base::argv::Argv;
+use crate::base::argv::ArgvIter;
 use crate::wire::memory_budget;
 use protocol::Version;
 use smallvec::SmallVec;
@@ -45,7 +45,7 @@ const PIECE: u8 = 9;
 /// The scope of commands on keys, in a request frame.
 const KEYS: u8 = 0;
 /// Bytes of a request frame of one route before its words.
-const BRIEF_HEADER_BYTES: usize = 4 + 1 + 8 + 8 + 3 + 4 + 10 + 4;
+const SINGLE_KEY_HEADER_BYTES: usize = 4 + 1 + 8 + 8 + 3 + 4 + 10 + 4;
 /// What is answered in place of a reply that is longer than a frame.
 const TOO_LONG: &[u8] = b"-ERR the reply is too long to be sent from node to node\r\n";
 /// Bytes of a response frame before its reply.
@@ -75,7 +75,7 @@ pub(crate) struct Route {
     /// The partition.
     pub partition: PartitionId,
     /// Reign of its primary as the sender knew it.
-    pub reign: Epoch,
+    pub primary_epoch: Epoch,
 }
 
 /// What became of a request.
@@ -118,7 +118,7 @@ pub(crate) struct Request {
     /// Partitions, when scope is `Partitions` (keys are routed from the arguments).
     pub partitions: Vec<PartitionId>,
     /// The words.
-    pub words: Words,
+    pub words: Argv,
 }
 
 /// A request as it stands in its frame.
@@ -139,7 +139,7 @@ pub(crate) struct RequestRef<'a> {
 impl<'a> RequestRef<'a> {
     /// The words.
     pub(crate) fn words(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        WordIter { bytes: self.words }
+        ArgvIter { bytes: self.words }
     }
 
     /// The words as they are encoded.
@@ -159,7 +159,7 @@ impl<'a> RequestRef<'a> {
             version: self.version,
             touch: self.touch,
             partitions,
-            words: Words { count: self.count, bytes: SmallVec::from_slice(self.words) },
+            words: Argv { count: self.count, bytes: SmallVec::from_slice(self.words) },
         }
     }
 }
@@ -180,7 +180,7 @@ impl Request {
 
 /// The request of a command with one route and a key as its second word, as it stands in its frame: what nearly all of them are.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Brief<'a> {
+pub(crate) struct SingleKeyRequest<'a> {
     /// Chosen by the sender, echoed in the response.
     pub id: u64,
     /// Refusals that the sender had received on this link.
@@ -205,11 +205,11 @@ pub(crate) struct Brief<'a> {
     words: &'a [u8],
 }
 
-impl<'a> Brief<'a> {
+impl<'a> SingleKeyRequest<'a> {
     /// The third word, if there is one.
     #[inline]
     pub(crate) fn third(&self) -> Option<&'a [u8]> {
-        WordIter { bytes: self.rest }.next()
+        ArgvIter { bytes: self.rest }.next()
     }
 
     /// Bytes of its words.
@@ -219,7 +219,7 @@ impl<'a> Brief<'a> {
 
     /// The same as any other request.
     pub(crate) fn request(&self) -> RequestRef<'a> {
-        let Brief { db, version, touch, count, words, .. } = *self;
+        let SingleKeyRequest { db, version, touch, count, words, .. } = *self;
         RequestRef { scope: Scope::Keys, db, version, touch, count, words }
     }
 }
@@ -264,7 +264,7 @@ pub(crate) enum Frame<'a> {
     /// About keys that have changed.
     Changes(changes::Message<'a>),
     /// About the room that a replica has.
-    Allowance(memory_budget::Message),
+    MemoryBudget(memory_budget::Message),
 }
 
 /// The bytes are not a frame of this version: the link is closed.
@@ -299,9 +299,9 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         Scope::ShardMessage => 15,
         Scope::Refused => 16,
         Scope::Copy => 19,
-        Scope::PassOn => 21,
-        Scope::Patient => 22,
-        Scope::PatientLimited => 23,
+        Scope::Relay => 21,
+        Scope::LongRunning => 22,
+        Scope::LongRunningLimited => 23,
         Scope::Reattempt => 24,
         Scope::LastAttempt => 26,
         Scope::Transact => 25,
@@ -314,7 +314,7 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
     put_u32(out, routes.len());
     for route in routes {
         out.extend_from_slice(&route.partition.0.to_le_bytes());
-        out.extend_from_slice(&route.reign.0.to_le_bytes());
+        out.extend_from_slice(&route.primary_epoch.0.to_le_bytes());
     }
 
     out.extend_from_slice(&request.words.count.to_le_bytes());
@@ -337,7 +337,7 @@ pub(crate) fn encode_piece(out: &mut Vec<u8>, left: u32, bytes: &[u8]) {
 
 /// Appends the request frame of a command on one key, and returns it as a request that outlives the frame.
 #[inline]
-pub(crate) fn encode_brief(
+pub(crate) fn encode_single_key(
     out: &mut Vec<u8>,
     (id, era): (u64, u64),
     route: Route,
@@ -346,8 +346,8 @@ pub(crate) fn encode_brief(
 ) -> Request {
     let words_len: usize = words.iter().map(|word| word.len() + 4).sum();
     let count = u32::try_from(words.len()).expect("words are few");
-    let len = u32::try_from(BRIEF_HEADER_BYTES - 4 + words_len).expect("a frame is shorter than 4 GiB");
-    let mut header = [0; BRIEF_HEADER_BYTES];
+    let len = u32::try_from(SINGLE_KEY_HEADER_BYTES - 4 + words_len).expect("a frame is shorter than 4 GiB");
+    let mut header = [0; SINGLE_KEY_HEADER_BYTES];
     header[0..4].copy_from_slice(&len.to_le_bytes());
     header[4] = REQUEST;
     header[5..13].copy_from_slice(&id.to_le_bytes());
@@ -355,7 +355,7 @@ pub(crate) fn encode_brief(
     (header[21], header[22], header[23]) = (KEYS, db, bits_of(version, touch));
     header[24..28].copy_from_slice(&1u32.to_le_bytes());
     header[28..30].copy_from_slice(&route.partition.0.to_le_bytes());
-    header[30..38].copy_from_slice(&route.reign.0.to_le_bytes());
+    header[30..38].copy_from_slice(&route.primary_epoch.0.to_le_bytes());
     header[38..42].copy_from_slice(&count.to_le_bytes());
     out.reserve(header.len() + words_len);
     out.extend_from_slice(&header);
@@ -365,7 +365,7 @@ pub(crate) fn encode_brief(
         out.extend_from_slice(&len.to_le_bytes());
         out.extend_from_slice(word);
     }
-    let words = Words { count, bytes: SmallVec::from_slice(&out[start..]) };
+    let words = Argv { count, bytes: SmallVec::from_slice(&out[start..]) };
     Request { scope: Scope::Keys, db, version, touch, partitions: Vec::new(), words }
 }
 

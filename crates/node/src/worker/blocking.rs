@@ -21,13 +21,13 @@ use super::Worker;
 use super::multi_node::scatter_gather::meta_of;
 use super::route::dispatch::{Meta, Outcome, Routes};
 use crate::base::errors::unconfirmed;
-use crate::base::reply_to::{Delivery, Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::execute::Refusal;
 use crate::partition::blocked_clients::Client;
 use crate::shared::routing::Destination;
 use crate::transaction::plan::parts_by_primary;
-use crate::wire::frame::{Request, Scope, Words};
+use crate::wire::frame::{Argv, Request, Scope};
 use commands::table::{Blocking, Wait};
 use commands::{Args, Command};
 use protocol::Reply;
@@ -49,7 +49,7 @@ pub(super) struct Blocked {
     blocking: &'static Blocking,
     request: Request,
     /// Who gets the reply.
-    target: Target,
+    reply_to: ReplyTo,
     /// When it has waited long enough, if ever.
     until: Option<Mono>,
     /// Its place in every line.
@@ -59,9 +59,9 @@ pub(super) struct Blocked {
     /// Which attempt is under way, or has been made: what belongs to another is out of date.
     round: u64,
     /// The same command on the keys of one primary each, in the order of the keys: what is awaited.
-    parts: Vec<Words>,
+    parts: Vec<Argv>,
     /// What has to be known beforehand: the positions of keys, and the command that asks for one of them, the last one first.
-    questions: Vec<(usize, Words)>,
+    questions: Vec<(usize, Argv)>,
     /// What is known of it, by position.
     answers: Vec<(usize, Vec<u8>)>,
     state: State,
@@ -77,7 +77,7 @@ enum State {
     /// What was found waits for so many commits.
     Gated { reply: Vec<u8>, gates: u32, by: By },
     /// Waiting for data: requests to other nodes, and parts here.
-    Awaiting { forwards: Vec<Key>, here: Vec<usize> },
+    Awaiting { forwards: Vec<SlabId>, here: Vec<usize> },
 }
 
 /// What has found something: an attempt, or a question of [`State::FindingOut`].
@@ -101,7 +101,7 @@ impl Worker {
         blocking: &'static Blocking,
         args: Args<'_>,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         let until = match (blocking.wait)(args) {
@@ -109,7 +109,7 @@ impl Worker {
                 Reply::new(out, meta.version).error(&text);
                 return Some(Outcome::Ready);
             }
-            Ok(Wait::No) => return self.attempt_routed(command, args, meta, target, out),
+            Ok(Wait::No) => return self.attempt_routed(command, args, meta, reply_to, out),
             Ok(Wait::For(time)) => Some(self.now + time),
             Ok(Wait::Forever) => None,
         };
@@ -120,7 +120,7 @@ impl Worker {
                 let mark = out.len();
                 let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
                 let meta = Meta { scope: Scope::Attempt, ..*meta };
-                match self.run_one_step(command, args, &meta, &routes, target, out) {
+                match self.run_one_step(command, args, &meta, &routes, reply_to, out) {
                     Ok(outcome) if out.len() > mark => return Some(outcome),
                     Ok(_) | Err(Refusal::Locked(_) | Refusal::NeedsTransaction) => {}
                     Err(_) => return None,
@@ -128,7 +128,7 @@ impl Worker {
             }
             Destination::Here | Destination::There(_) | Destination::Split => {}
         }
-        Some(self.block(command, blocking, args, meta, until, target))
+        Some(self.block(command, blocking, args, meta, until, reply_to))
     }
 
     /// Begins the first round; after `until` nothing is waited for.
@@ -139,13 +139,13 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         until: Option<Mono>,
-        target: Target,
+        reply_to: ReplyTo,
     ) -> Outcome {
         let blocked = Blocked {
             command,
             blocking,
             request: Request { scope: Scope::Attempt, ..meta.request(args) },
-            target,
+            reply_to,
             until,
             since: self.shared.wall_origin.wrapping_add(self.shared.clock.mono().0),
             began: self.now,
@@ -161,12 +161,12 @@ impl Worker {
             self.blocked_until.push(Reverse((until, key.index, key.generation)));
             self.forget_answered();
         }
-        if let Owner::Connection(connection) = target.owner {
+        if let Owner::Connection(connection) = reply_to.owner {
             self.blocked_connections.insert(connection, key);
         }
-        self.note_blocked(target, true);
+        self.note_blocked(reply_to, true);
         self.find_out(key);
-        Outcome::Held
+        Outcome::Deferred
     }
 
     /// Takes the deadlines of commands that were answered out, once they are the most.
@@ -174,18 +174,18 @@ impl Worker {
         if self.blocked_until.len() > DEADLINES_MIN.max(self.blocked.len() * 2) {
             let mut deadlines = std::mem::take(&mut self.blocked_until).into_vec();
             deadlines.retain(|Reverse((_, index, generation))| {
-                self.blocked.get(Key { index: *index, generation: *generation }).is_some()
+                self.blocked.get(SlabId { index: *index, generation: *generation }).is_some()
             });
             self.blocked_until = deadlines.into();
         }
     }
 
     /// Routes the keys anew and makes an attempt.
-    fn begin_round(&mut self, key: Key) {
+    fn begin_round(&mut self, key: SlabId) {
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         (blocked.round, blocked.began) = (blocked.round + 1, self.now);
         blocked.parts.clear();
-        let (command, blocking, blocked_for) = (blocked.command, blocked.blocking, blocked.target);
+        let (command, blocking, blocked_for) = (blocked.command, blocked.blocking, blocked.reply_to);
         let request = blocked.request.clone();
         let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
         let args = Args::new(&words);
@@ -205,31 +205,32 @@ impl Worker {
     }
 
     /// Runs a request of a blocked client here or elsewhere; the answer is delivered to it.
-    fn send_part(&mut self, key: Key, round: u64, request: &Request, deadline: Mono) {
-        let target = self.target(Owner::Blocked(key), round);
+    fn send_part(&mut self, key: SlabId, round: u64, request: &Request, deadline: Mono) {
+        let reply_to = self.reply_to(Owner::Blocked(key), round);
         let list: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
         let meta = meta_of(request, deadline);
         let mut out = Vec::new();
         let Some(command) = super::peer::rows::find(request.scope, Args::new(&list)) else {
             Reply::new(&mut out, request.version)
                 .error("ERR the command cannot be run on a part of its keys");
-            return self.deliveries.push_back((target, Delivery::Bytes(out)));
+            return self.deliveries.push_back((reply_to, Delivery::Bytes(out)));
         };
-        match self.submit(command, Args::new(&list), &meta, target, &mut out) {
-            Outcome::Ready => self.deliveries.push_back((target, Delivery::Bytes(out))),
+        match self.submit(command, Args::new(&list), &meta, reply_to, &mut out) {
+            Outcome::Ready => self.deliveries.push_back((reply_to, Delivery::Bytes(out))),
             Outcome::Gated(gates) => self.gate_blocked(key, out, gates),
-            Outcome::Elsewhere | Outcome::Held => {}
+            Outcome::Elsewhere | Outcome::Deferred => {}
         }
     }
 
     /// Whether nothing has been taken for a waiting client, nor can be at this moment.
-    pub(super) fn has_nothing(&self, key: Key) -> bool {
+    pub(super) fn has_nothing(&self, key: SlabId) -> bool {
         self.blocked.get(key).is_none_or(|blocked| matches!(blocked.state, State::Awaiting { .. }))
     }
 
     /// The attempt has found nothing.
-    fn await_data(&mut self, key: Key) {
-        if let Some(Owner::Connection(connection)) = self.blocked.get(key).map(|blocked| blocked.target.owner)
+    fn await_data(&mut self, key: SlabId) {
+        if let Some(Owner::Connection(connection)) =
+            self.blocked.get(key).map(|blocked| blocked.reply_to.owner)
         {
             // Its client may have gone meanwhile.
             self.flush_now(connection);
@@ -243,7 +244,7 @@ impl Worker {
         let (command, blocking, round) = (blocked.command, blocked.blocking, blocked.round);
         let (parts, request, since) = (blocked.parts.clone(), blocked.request.clone(), blocked.since);
         blocked.state = State::Awaiting { forwards: Vec::new(), here: Vec::new() };
-        let target = self.target(Owner::Blocked(key), round);
+        let reply_to = self.reply_to(Owner::Blocked(key), round);
         for (part, words) in parts.into_iter().enumerate() {
             let mut request = Request { scope: Scope::Await, words, ..request.clone() };
             let list: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
@@ -253,17 +254,17 @@ impl Worker {
                 Args::new(&list),
                 &Meta { scope: Scope::Keys, ..meta },
             );
-            let Some(partitions) = partitions else { return self.wake_later(target) };
+            let Some(partitions) = partitions else { return self.wake_later(reply_to) };
             let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
             match self.routing.destination(&partitions) {
                 Destination::Here => {
                     let args = Args::new(&list);
-                    let client = Client::new(blocking, args, since, target);
-                    let awaited = self.executor(&meta, target, |executor| {
+                    let client = Client::new(blocking, args, since, reply_to);
+                    let awaited = self.executor(&meta, reply_to, |executor| {
                         executor.await_data(command, blocking, args, &routes, &client)
                     });
                     if awaited != Ok(false) {
-                        return self.wake_later(target);
+                        return self.wake_later(reply_to);
                     }
                     if let Some(State::Awaiting { here, .. }) =
                         self.blocked.get_mut(key).map(|it| &mut it.state)
@@ -272,35 +273,35 @@ impl Worker {
                     }
                 }
                 Destination::There(node) => {
-                    let Some(link) = self.link_to(node) else { return self.wake_later(target) };
+                    let Some(link) = self.link_to(node) else { return self.wake_later(reply_to) };
                     drop(list);
                     request.words.push(&since.to_le_bytes());
                     let forward = self.forwards.next_key();
-                    self.forward(link, routes, request, target, self.now + AWAIT_MAX);
+                    self.forward(link, routes, request, reply_to, self.now + AWAIT_MAX);
                     if let Some(State::Awaiting { forwards, .. }) =
                         self.blocked.get_mut(key).map(|it| &mut it.state)
                     {
                         forwards.push(forward);
                     }
                 }
-                Destination::Nowhere | Destination::Split => return self.wake_later(target),
+                Destination::Nowhere | Destination::Split => return self.wake_later(reply_to),
             }
         }
     }
 
     /// Attempts again soon: the map, a lease or a link is about to change.
-    fn wake_later(&mut self, target: Target) {
-        self.blocked_retries.push(target);
+    fn wake_later(&mut self, reply_to: ReplyTo) {
+        self.blocked_retries.push(reply_to);
     }
 
     /// Attempts what was put off.
     pub(super) fn retry_blocked(&mut self) {
-        for target in std::mem::take(&mut self.blocked_retries) {
-            self.deliveries.push_back((target, Delivery::Bytes(Vec::new())));
+        for reply_to in std::mem::take(&mut self.blocked_retries) {
+            self.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
         }
     }
 
-    pub(super) fn deliver_to_blocked(&mut self, key: Key, round: u64, delivery: Delivery) {
+    pub(super) fn deliver_to_blocked(&mut self, key: SlabId, round: u64, delivery: Delivery) {
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         if blocked.round != round {
             return;
@@ -337,13 +338,13 @@ impl Worker {
     }
 
     /// Notes for INFO, CLIENT LIST and CLIENT UNBLOCK that a client is blocked, or no longer.
-    pub(super) fn note_blocked(&mut self, target: Target, is_blocked: bool) {
-        let Owner::Connection(key) = target.owner else { return };
+    pub(super) fn note_blocked(&mut self, reply_to: ReplyTo, is_blocked: bool) {
+        let Owner::Connection(key) = reply_to.owner else { return };
         let mut all = self.shared.blocked.lock();
         if is_blocked {
-            all.insert((target.worker, key));
+            all.insert((reply_to.worker, key));
         } else {
-            all.remove(&(target.worker, key));
+            all.remove(&(reply_to.worker, key));
         }
         drop(all);
         // While its command is being run, the connection is not here; see `run_routed`.

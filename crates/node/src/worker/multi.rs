@@ -12,14 +12,14 @@ mod watch;
 use super::Worker;
 use super::client::connection::{Connection, Queued};
 use super::client::order::Path;
-use super::multi_node::scatter_gather::{Gathering, Kind, meta_of};
+use super::multi_node::scatter_gather::{Kind, MultiNodeOp, meta_of};
 use super::notify::tracking;
 use super::route::dispatch::{Meta, Outcome};
 use super::transaction::Hints;
-use crate::base::reply_to::{Delivery, Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::transaction::multi::{command_header, encode_watches, split_array};
-use crate::wire::frame::{Request, Scope, Words};
+use crate::wire::frame::{Argv, Request, Scope};
 use commands::acl::{LogContext, check_command};
 use commands::session::ReplyMode;
 use commands::table::lookup;
@@ -31,7 +31,7 @@ use stdx::PartitionId;
 
 /// What EXEC still has to do when its keyed commands have been run.
 pub(crate) struct ExecPlan {
-    connection: Key,
+    connection: SlabId,
     /// The queue in order: keyed ones, which run first and together, and those to be run here.
     entries: Vec<Entry>,
     /// Their replies, once there are any.
@@ -43,7 +43,7 @@ pub(crate) struct ExecPlan {
 
 /// What is done for a queued command.
 pub(crate) enum Entry {
-    Keyed {
+    Slab {
         is_function: bool,
     },
     /// No longer allowed: the error.
@@ -51,15 +51,15 @@ pub(crate) enum Entry {
     Here {
         command: &'static Command,
         db: u8,
-        words: Words,
+        words: Argv,
     },
 }
 
 impl ExecPlan {
     /// The next command to be run here, with its database and words.
-    fn next(&mut self) -> Option<(&'static Command, u8, Words)> {
-        let ahead = self.entries.get_mut(self.looked_at..)?;
-        ahead.iter_mut().find_map(|entry| {
+    fn next(&mut self) -> Option<(&'static Command, u8, Argv)> {
+        let batch = self.entries.get_mut(self.looked_at..)?;
+        batch.iter_mut().find_map(|entry| {
             self.looked_at += 1;
             match entry {
                 Entry::Here { command, db, words } => Some((*command, *db, std::mem::take(words))),
@@ -76,7 +76,7 @@ impl ExecPlan {
         let (mut keyed, mut rest) = (self.keyed.into_iter().flatten(), self.rest.into_iter());
         for entry in &self.entries {
             let part = match entry {
-                Entry::Keyed { .. } => keyed.next(),
+                Entry::Slab { .. } => keyed.next(),
                 Entry::Here { .. } => rest.next(),
                 Entry::Refused(text) => {
                     reply.error(text);
@@ -93,7 +93,7 @@ impl Worker {
     /// Runs a command of `Run::Connection`; `None` if it has to wait, else whether it answered with an error.
     pub(super) fn run_connection(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &mut Connection,
         command: &'static Command,
         args: Args<'_>,
@@ -127,13 +127,13 @@ impl Worker {
             "watch" if connection.transaction.is_some() => {
                 self.answer(connection, Err(texts::WATCH_INSIDE_MULTI), mode)
             }
-            "watch" => self.watch(key, connection, args, mode),
-            "exec" => self.exec(key, connection, mode),
-            "wait" | "waitaof" => self.wait(key, connection, command, args, mode),
+            "watch" => self.watch(conn_id, connection, args, mode),
+            "exec" => self.exec(conn_id, connection, mode),
+            "wait" | "waitaof" => self.wait(conn_id, connection, command, args, mode),
             // Whoever listens already hears nothing of a second MONITOR.
             "monitor" if connection.session.monitoring => Some(false),
             "monitor" => {
-                self.begin_monitoring(key, connection);
+                self.begin_monitoring(conn_id, connection);
                 self.answer(connection, Ok(()), mode)
             }
             _ => self.answer(connection, Err("ERR this command is not available here"), mode),
@@ -162,7 +162,7 @@ impl Worker {
     }
 
     pub(super) fn in_flight_version(&self, connection: &Connection) -> u64 {
-        if connection.in_flight == 0 { self.way_version() } else { connection.in_flight_version }
+        if connection.in_flight == 0 { self.hop_version() } else { connection.in_flight_version }
     }
 
     /// Shows the commands of a transaction to clients that listen to commands.
@@ -177,7 +177,7 @@ impl Worker {
         }
     }
 
-    fn exec(&mut self, key: Key, connection: &mut Connection, mode: ReplyMode) -> Option<bool> {
+    fn exec(&mut self, conn_id: SlabId, connection: &mut Connection, mode: ReplyMode) -> Option<bool> {
         if connection.transaction.is_none() {
             return self.answer(connection, Err(texts::EXEC_WITHOUT_MULTI), mode);
         }
@@ -214,17 +214,17 @@ impl Worker {
         };
         let entries = entries_of(transaction.queue, count, keyed, has_callers, refusal);
         // A command that names no keys after all runs anywhere.
-        if partitions.is_empty() && entries.iter().any(|entry| matches!(entry, Entry::Keyed { .. })) {
+        if partitions.is_empty() && entries.iter().any(|entry| matches!(entry, Entry::Slab { .. })) {
             partitions.push(self.any_partition());
         }
         partitions.sort_unstable();
         partitions.dedup();
-        if !partitions.is_empty() && entries.iter().all(|entry| matches!(entry, Entry::Keyed { .. })) {
-            return Some(self.exec_keyed(key, connection, (&words, has_scripts), &partitions, mode));
+        if !partitions.is_empty() && entries.iter().all(|entry| matches!(entry, Entry::Slab { .. })) {
+            return Some(self.exec_keyed(conn_id, connection, (&words, has_scripts), &partitions, mode));
         }
-        self.exec_in_parts(key, connection, entries, (words, partitions), mode);
+        self.exec_in_parts(conn_id, connection, entries, (words, partitions), mode);
         if !unremembered.is_empty() {
-            connection.outdated.push((connection.next_slot(), Some(unremembered.into())));
+            connection.invalidated.push((connection.next_slot(), Some(unremembered.into())));
         }
         Some(false)
     }
@@ -232,44 +232,44 @@ impl Worker {
     /// Runs a transaction whose commands all have keys: what their primary answers is the whole reply, and may be an error.
     fn exec_keyed(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &mut Connection,
-        (words, has_scripts): (&Words, bool),
+        (words, has_scripts): (&Argv, bool),
         partitions: &[PartitionId],
         mode: ReplyMode,
     ) -> bool {
         let words: Vec<&[u8]> = words.iter().collect();
-        let target = self.target(Owner::Connection(key), connection.next_slot());
+        let reply_to = self.reply_to(Owner::Connection(conn_id), connection.next_slot());
         let meta = Meta {
             scope: Scope::Transaction,
             db: connection.session.db,
             version: connection.session.version,
             touch: !connection.session.no_touch,
             partitions,
-            spots: &[],
+            locations: &[],
             deadline: self.deadline(),
         };
         let (mut out, mark, direct) = Self::room_for_reply(connection);
         let command = lookup(b"exec").expect("EXEC is in the table");
-        let outcome = self.submit(command, Args::new(&words), &meta, target, &mut out);
+        let outcome = self.submit(command, Args::new(&words), &meta, reply_to, &mut out);
         if outcome == Outcome::Elsewhere {
             connection.note_sent(self.path_to(partitions), has_scripts);
         }
-        self.take_outcome(key, connection, outcome, (out, mark, direct), mode)
+        self.take_outcome(conn_id, connection, outcome, (out, mark, direct), mode)
     }
 
     /// Runs the commands that have keys, and behind them the others one by one.
     fn exec_in_parts(
         &mut self,
-        key: Key,
+        key: SlabId,
         connection: &mut Connection,
         entries: Vec<Entry>,
-        (words, partitions): (Words, Vec<PartitionId>),
+        (words, partitions): (Argv, Vec<PartitionId>),
         mode: ReplyMode,
     ) {
-        let target = self.target(Owner::Connection(key), connection.next_slot());
+        let reply_to = self.reply_to(Owner::Connection(key), connection.next_slot());
         let command = lookup(b"exec").expect("EXEC is in the table");
-        connection.in_flight_version = self.way_version();
+        connection.in_flight_version = self.hop_version();
         let discard = connection.discards(mode);
         // What follows must find the database that the transaction chooses, the users that it makes, and what runs behind its
         // keyed commands done.
@@ -279,9 +279,9 @@ impl Worker {
         let libraries = self.libraries_of(&entries);
         let version = connection.session.version;
         let plan = ExecPlan { connection: key, entries, keyed: None, rest: Vec::new(), looked_at: 0 };
-        let gathering = self.gatherings.insert(Gathering::new(target, version, Kind::Exec(plan), 1));
+        let op = self.multi_node_ops.insert(MultiNodeOp::new(reply_to, version, Kind::Exec(plan), 1));
         if partitions.is_empty() {
-            let part = self.target(Owner::Gathering(gathering), 0);
+            let part = self.reply_to(Owner::MultiNodeOp(op), 0);
             self.deliveries.push_back((part, Delivery::Bytes(b"*0\r\n".to_vec())));
             return;
         }
@@ -296,7 +296,7 @@ impl Worker {
         if !libraries.is_empty() {
             // Only this node knows them.
             let (part, words) =
-                (self.target(Owner::Gathering(gathering), 0), request.words.iter().collect::<Vec<_>>());
+                (self.reply_to(Owner::MultiNodeOp(op), 0), request.words.iter().collect::<Vec<_>>());
             let (meta, hints, mut out) =
                 (meta_of(&request, self.deadline()), Hints { libraries, refusal: None }, Vec::new());
             if self.begin_transaction((command, Args::new(&words)), &meta, hints, part, &mut out)
@@ -304,8 +304,8 @@ impl Worker {
             {
                 self.deliveries.push_back((part, Delivery::Bytes(out)));
             }
-        } else if self.start_part(gathering, 0, command, request, self.deadline()) {
-            connection.set_held(target.slot, true);
+        } else if self.start_part(op, 0, command, request, self.deadline()) {
+            connection.set_deferred(reply_to.slot, true);
         }
     }
 
@@ -313,7 +313,7 @@ impl Worker {
     pub(super) fn finish_exec(
         &mut self,
         mut plan: ExecPlan,
-        target: Target,
+        reply_to: ReplyTo,
         version: Version,
         parts: Vec<Vec<u8>>,
     ) {
@@ -324,14 +324,14 @@ impl Worker {
             plan.keyed = Some(keyed);
         } else {
             // Aborted, or an error: that is the whole reply.
-            self.deliveries.push_back((target, Delivery::Bytes(answer)));
+            self.deliveries.push_back((reply_to, Delivery::Bytes(answer)));
             return;
         }
-        self.run_rest(plan, target, version);
+        self.run_rest(plan, reply_to, version);
     }
 
     /// Runs what has no keys, until something has to be waited for; puts the reply together when all is done.
-    fn run_rest(&mut self, mut plan: ExecPlan, target: Target, version: Version) {
+    fn run_rest(&mut self, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
         while let Some((command, db, words)) = plan.next() {
             let (connection, started) = (plan.connection, self.shared.clock.mono());
             if matches!(command.run, Run::Session(_) | Run::Connection | Run::Container) {
@@ -343,23 +343,23 @@ impl Worker {
                 plan.rest.push(reply);
                 continue;
             }
-            let gathering = self.gatherings.insert(Gathering::new(target, version, Kind::Exec(plan), 1));
+            let op = self.multi_node_ops.insert(MultiNodeOp::new(reply_to, version, Kind::Exec(plan), 1));
             let request =
                 Request { scope: Scope::Keys, db, version, touch: true, partitions: Vec::new(), words };
-            let held = self.start_part(gathering, 0, command, request, self.deadline());
-            if held && let Some(Some(connection)) = self.connections.get_mut(connection) {
-                connection.set_held(target.slot, true);
+            let deferred = self.start_part(op, 0, command, request, self.deadline());
+            if deferred && let Some(Some(connection)) = self.connections.get_mut(connection) {
+                connection.set_deferred(reply_to.slot, true);
             }
             let nanos = self.shared.clock.mono().0 - started.0;
             self.shared.stats.of(self.index).ran(command.index(), 1, nanos, 0);
             return;
         }
-        self.deliveries.push_back((target, Delivery::Bytes(plan.reply(version))));
+        self.deliveries.push_back((reply_to, Delivery::Bytes(plan.reply(version))));
     }
 
     /// Runs a session command of a transaction when its turn has come.
-    fn run_late(&mut self, key: Key, command: &'static Command, words: &Words) -> Vec<u8> {
-        let Some(mut connection) = self.connections.get_mut(key).and_then(Option::take) else {
+    fn run_late(&mut self, conn_id: SlabId, command: &'static Command, words: &Argv) -> Vec<u8> {
+        let Some(mut connection) = self.connections.get_mut(conn_id).and_then(Option::take) else {
             return Vec::new();
         };
         let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
@@ -367,7 +367,7 @@ impl Worker {
         let mut reply = Reply::new(&mut bytes, connection.session.version);
         match command.run {
             Run::Session(run) => {
-                let mut host = self.host(Some(key));
+                let mut host = self.host(Some(conn_id));
                 let mut ctx =
                     commands::session::SessionCtx { session: &mut connection.session, host: &mut host };
                 run(&mut ctx, Args::new(&list), &mut reply);
@@ -381,8 +381,8 @@ impl Worker {
             },
         }
         connection.closing |= connection.session.close_after_reply;
-        self.follow_tracking(key, &connection);
-        if let Some(place) = self.connections.get_mut(key) {
+        self.follow_tracking(conn_id, &connection);
+        if let Some(place) = self.connections.get_mut(conn_id) {
             *place = Some(connection);
         }
         bytes
@@ -401,7 +401,7 @@ pub(super) fn end_transaction(connection: &mut Connection) {
 fn entries_of(
     queue: Vec<Queued>,
     count: u16,
-    (partitions, words): (&mut Vec<PartitionId>, &mut Words),
+    (partitions, words): (&mut Vec<PartitionId>, &mut Argv),
     has_callers: bool,
     refusal: impl Fn(&Command, Args<'_>) -> Option<String>,
 ) -> Vec<Entry> {
@@ -424,8 +424,7 @@ fn entries_of(
         let has_caller = has_callers && matches!(command.run, Run::Script(_));
         words.push(&command_header(db, has_caller, list.len()));
         list.iter().for_each(|word| words.push(word));
-        entries
-            .push(Entry::Keyed { is_function: matches!(command.run, Run::Script(it) if it.is_function()) });
+        entries.push(Entry::Slab { is_function: matches!(command.run, Run::Script(it) if it.is_function()) });
     }
     entries
 }

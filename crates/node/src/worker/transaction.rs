@@ -15,7 +15,7 @@ pub(super) use self::scheduling::Hints;
 use self::group::Group;
 use self::participant::WaitingStep;
 use super::Worker;
-use crate::base::slab::{IdHasher, Key, Keyed};
+use crate::base::slab::{IdHasher, Slab, SlabId};
 use crate::base::transaction_id::TransactionId;
 use crate::execute::script::Interpreters;
 use crate::partition::key_locks::Blocker;
@@ -30,15 +30,15 @@ pub(super) struct Transactions {
     /// Of the last attempt that it has coordinated.
     last_id: TransactionId,
     /// Those that it coordinates; `None` while one is being run.
-    groups: Keyed<Option<Box<Group>>>,
+    groups: Slab<Option<Box<Group>>>,
     /// Those that start at the end of this turn.
-    ready: VecDeque<Key>,
+    ready: VecDeque<SlabId>,
     /// Those whose scripts wait for a time slice.
-    yielded: VecDeque<Key>,
+    yielded: VecDeque<SlabId>,
     /// The newest one that names a key, by the key's hash.
-    by_key: HashMap<u64, Key, BuildHasherDefault<IdHasher>>,
+    by_key: HashMap<u64, SlabId, BuildHasherDefault<IdHasher>>,
     /// The one that the next requests of a connection's pipeline may join, and how many have.
-    by_connection: HashMap<Key, (Key, u32)>,
+    by_connection: HashMap<SlabId, (SlabId, u32)>,
     interpreters: Interpreters,
     /// Outcome records that no participant needs any more.
     forgettable: Vec<(PartitionId, TransactionId)>,
@@ -60,7 +60,7 @@ impl Transactions {
         let coordinator = mix64(mix64(mix64(shared.me().0) ^ worker as u64) ^ started);
         Transactions {
             last_id: TransactionId { coordinator, sequence: 0 },
-            groups: Keyed::new(),
+            groups: Slab::new(),
             ready: VecDeque::new(),
             yielded: VecDeque::new(),
             by_key: HashMap::default(),
@@ -117,13 +117,13 @@ impl Worker {
         if self.transactions.unlocked.is_empty() && !std::mem::take(&mut self.transactions.should_retry) {
             return false;
         }
-        let (me, mut followers) = (self.nobody().worker, Vec::new());
+        let (me, mut followers) = (self.discarded_reply().worker, Vec::new());
         for partition in std::mem::take(&mut self.transactions.unlocked) {
             if let Some(cell) = self.cells.get(partition) {
                 cell.state.lock().branches.locks.unmark(me, |worker| followers.push((worker, partition)));
             }
         }
-        self.retry_held();
+        self.retry_deferred();
         self.retry_steps();
         self.wake_workers(followers);
         true

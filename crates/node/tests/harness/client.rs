@@ -1,7 +1,7 @@
 //! Clients: connections that write commands and read replies.
 
 use super::{Cluster, PATIENCE};
-use node::{Key, Worker};
+use node::{SlabId, Worker};
 use protocol::Value;
 use std::collections::VecDeque;
 use stdx::Random;
@@ -14,7 +14,7 @@ pub(crate) struct ClientId(usize);
 pub(crate) struct Client {
     node: usize,
     worker: usize,
-    pub(crate) key: Key,
+    pub(crate) key: SlabId,
     /// Written and not yet read by the node.
     outgoing: Vec<u8>,
     /// Received and not yet a whole reply.

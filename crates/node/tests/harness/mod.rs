@@ -261,7 +261,7 @@ impl Cluster {
         if now >= running.next_tick() {
             running.tick();
         }
-        running.run_aside();
+        running.run_background_script();
         let mut flushes = Vec::new();
         running.take_flush(&mut flushes);
         for flush in flushes {

@@ -4,7 +4,7 @@
 //! was on its way, to an end that has not noticed, after its successor has delivered newer bytes. Frames are cut into
 //! arbitrary pieces.
 
-use node::{Key, Worker};
+use node::{SlabId, Worker};
 use std::collections::VecDeque;
 use std::time::Duration;
 use stdx::{Mono, Random};
@@ -14,7 +14,7 @@ pub(crate) type Place = (usize, usize);
 
 struct End {
     place: Place,
-    key: Key,
+    key: SlabId,
     inbox: VecDeque<(Mono, Vec<u8>)>,
     last_arrival: Mono,
     /// When this end notices that the link is gone.
@@ -126,7 +126,7 @@ impl Net {
     }
 
     /// A new link between two ends, the opener first.
-    pub(crate) fn join(&mut self, opener: (Place, Key), other: (Place, Key)) {
+    pub(crate) fn join(&mut self, opener: (Place, SlabId), other: (Place, SlabId)) {
         let end = |(place, key)| End {
             place,
             key,
@@ -159,7 +159,7 @@ impl Net {
         &mut self,
         worker: &mut Worker,
         place: Place,
-        key: Key,
+        key: SlabId,
         now: Mono,
         random: &mut Random,
     ) {

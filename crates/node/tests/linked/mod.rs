@@ -4,7 +4,7 @@
 use super::platform;
 use cluster::map::{ClusterMap, MapCommand, Member, MemberState, PartitionChange, PartitionOp};
 use cluster::planner::{PlanLimits, is_settled, plan};
-use node::{Flush, Key, LinkPeer, NodeConfig, Shared, Worker};
+use node::{Flush, LinkPeer, NodeConfig, Shared, SlabId, Worker};
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Clock, Mono, NodeId};
@@ -14,9 +14,9 @@ pub(crate) struct Linked {
     pub(crate) workers: Vec<Worker>,
     shared: Vec<Arc<Shared>>,
     /// For each node, its ends of links: what it calls them, and where the other end is.
-    ends: Vec<Vec<(Key, (usize, Key))>>,
+    ends: Vec<Vec<(SlabId, (usize, SlabId))>>,
     /// Bytes under way, by node and its end.
-    arriving: Vec<Vec<(Key, Vec<u8>)>>,
+    arriving: Vec<Vec<(SlabId, Vec<u8>)>>,
     /// Buffers to be used again, as the event loops do.
     room: Vec<Vec<u8>>,
     flush: Vec<Flush>,

@@ -16,20 +16,21 @@ impl Primary {
     /// Sends what can be sent. `attach` allows to attach peers again that could not be attached or were lost; new ones
     /// are attached at once. An Attach is sent once: its answer comes, or the link is lost and [`Primary::detach`] called.
     /// `send` is false for records that a peer cannot be sent now: they come again with the next call, as long as they are kept.
-    pub fn pump(
+    pub fn send_to_peers(
         &mut self,
         source: &mut dyn ChunkSource,
         attach: bool,
         send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
     ) {
-        let (reign, epoch, committed, last) = (self.reign, self.epoch, self.committed, self.log.last());
+        let (primary_epoch, epoch, committed, last) =
+            (self.primary_epoch, self.epoch, self.committed, self.log.last());
         let (syncs, part_bytes) = (&mut self.syncs, self.part_bytes);
         for peer in &mut self.peers {
             match peer.stage {
                 Stage::Detached if attach || !peer.awaits_retry => {
                     self.streams += 1;
                     (peer.stage, peer.stream) = (Stage::Attaching, self.streams);
-                    send(peer.node, Message::Attach { reign, stream: peer.stream, epoch });
+                    send(peer.node, Message::Attach { primary_epoch, stream: peer.stream, epoch });
                 }
                 Stage::Detached | Stage::Attaching | Stage::Diverged => {}
                 Stage::Streaming
@@ -38,16 +39,18 @@ impl Primary {
                         && peer.awaits_commit(committed) =>
                 {
                     let (stream, records) = (peer.stream, Records::default());
-                    if send(peer.node, Message::Records { reign, stream, committed, records }) {
+                    if send(peer.node, Message::Records { primary_epoch, stream, committed, records }) {
                         peer.kept_bytes = 0;
                     }
                 }
-                Stage::Streaming => send_records(&self.log, peer, (reign, committed), part_bytes, send),
+                Stage::Streaming => {
+                    send_records(&self.log, peer, (primary_epoch, committed), part_bytes, send)
+                }
                 Stage::Syncing { begun: true, .. } => {
-                    send_records(&self.log, peer, (reign, committed), part_bytes, send);
+                    send_records(&self.log, peer, (primary_epoch, committed), part_bytes, send);
                     // A piece is taken of what there is after all records, so it may not overtake any.
                     if peer.sent == last.counter {
-                        send_copy(peer, reign, source, syncs, send);
+                        send_copy(peer, primary_epoch, source, syncs, send);
                     }
                 }
                 Stage::Syncing { begun: false, .. } => {
@@ -62,8 +65,11 @@ impl Primary {
                     let keep = peer.order != 0 && peer.order == source.order();
                     peer.difference = keep.then(Box::default);
                     *(if keep { &mut syncs.by_difference } else { &mut syncs.whole }) += 1;
-                    send(peer.node, Message::SyncBegin { reign, stream: peer.stream, at: last, keep });
-                    send_copy(peer, reign, source, syncs, send);
+                    send(
+                        peer.node,
+                        Message::SyncBegin { primary_epoch, stream: peer.stream, at: last, keep },
+                    );
+                    send_copy(peer, primary_epoch, source, syncs, send);
                 }
             }
         }
@@ -73,7 +79,7 @@ impl Primary {
 fn send_records(
     log: &Log,
     peer: &mut Peer,
-    (reign, committed): (Epoch, u64),
+    (primary_epoch, committed): (Epoch, u64),
     part_bytes: Option<usize>,
     send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
 ) {
@@ -88,8 +94,12 @@ fn send_records(
         };
         let bytes = records.len_bytes();
         let is_sent = match part_bytes.filter(|part_bytes| bytes > *part_bytes) {
-            Some(part_bytes) => send_parts(records.as_bytes(), peer, (reign, committed), part_bytes, send),
-            None => send(peer.node, Message::Records { reign, stream: peer.stream, committed, records }),
+            Some(part_bytes) => {
+                send_parts(records.as_bytes(), peer, (primary_epoch, committed), part_bytes, send)
+            }
+            None => {
+                send(peer.node, Message::Records { primary_epoch, stream: peer.stream, committed, records })
+            }
         };
         if !is_sent {
             return;
@@ -106,18 +116,22 @@ fn send_records(
 fn send_parts(
     record: &[u8],
     peer: &mut Peer,
-    (reign, committed): (Epoch, u64),
+    (primary_epoch, committed): (Epoch, u64),
     part_bytes: usize,
     send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
 ) -> bool {
     // Parts do not say what is committed, and the peer keeps all records until it knows.
-    let notice = Message::Records { reign, stream: peer.stream, committed, records: Records::default() };
+    let notice =
+        Message::Records { primary_epoch, stream: peer.stream, committed, records: Records::default() };
     if committed > peer.told_committed && send(peer.node, notice) {
         peer.told_committed = committed;
     }
     for part in record[peer.part_sent..].chunks(part_bytes) {
         let left = (record.len() - peer.part_sent - part.len()) as u64;
-        if !send(peer.node, Message::RecordPart { reign, stream: peer.stream, left, bytes: part.into() }) {
+        if !send(
+            peer.node,
+            Message::RecordPart { primary_epoch, stream: peer.stream, left, bytes: part.into() },
+        ) {
             return false;
         }
         peer.part_sent += part.len();
@@ -129,7 +143,7 @@ fn send_parts(
 /// Sends what the peer can take of a copy: pieces of everything, or questions and pieces of what differs.
 fn send_copy(
     peer: &mut Peer,
-    reign: Epoch,
+    primary_epoch: Epoch,
     source: &mut dyn ChunkSource,
     syncs: &mut Syncs,
     send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
@@ -145,11 +159,11 @@ fn send_copy(
                 *cursor = next.unwrap_or_default();
                 (None, effects, next.is_none())
             }
-            Some(difference) => match difference.next(source, salt(reign, stream)) {
+            Some(difference) => match difference.next(source, salt(primary_epoch, stream)) {
                 Next::Wait => return,
                 Next::Ask { from, spans } => {
                     syncs.bytes_sent += size_of_val(spans.as_slice()) as u64;
-                    send(node, Message::Compare { reign, stream, from, spans });
+                    send(node, Message::Compare { primary_epoch, stream, from, spans });
                     continue;
                 }
                 Next::Replace { span, effects } => (Some(span), effects, false),
@@ -164,6 +178,6 @@ fn send_copy(
         peer.owed_bytes = peer.owed_bytes.saturating_sub(effects.len());
         *sent_all = done;
         syncs.bytes_sent += effects.len() as u64;
-        send(node, Message::Chunk { reign, stream, replaces, effects: effects.into(), done });
+        send(node, Message::Chunk { primary_epoch, stream, replaces, effects: effects.into(), done });
     }
 }

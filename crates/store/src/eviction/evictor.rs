@@ -1,12 +1,12 @@
 //! What a node asks for keys to evict.
 
+use crate::eviction::access_clock::{AccessClock, Note};
 use crate::eviction::census::Soonest;
 use crate::eviction::dead::Dead;
-use crate::eviction::drawn::Drawn;
 use crate::eviction::entries::Entries;
 use crate::eviction::policy::{Policy, Rule, Scope};
-use crate::eviction::pulse::{Note, Pulse};
 use crate::eviction::queues::Queues;
+use crate::eviction::sampled::Sampled;
 use crate::eviction::sized::Sized;
 use crate::eviction::token::Token;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const SWEEPS_PER_NOTE: u32 = 2;
 #[derive(Debug)]
 pub struct Evictor {
     policy: Policy,
-    pulse: Arc<Pulse>,
+    access_clock: Arc<AccessClock>,
     order: Order,
     dead: Dead,
     random: Random,
@@ -44,8 +44,8 @@ enum Order {
     Soonest(Soonest),
     Queues(Box<Queues>),
     Sized(Sized),
-    Any(Drawn),
-    LeastFrequent(Drawn),
+    Any(Sampled),
+    LeastFrequent(Sampled),
 }
 
 impl Evictor {
@@ -57,14 +57,14 @@ impl Evictor {
                 Order::Queues(Box::new(Queues::new(rule)))
             }
             Policy::Evict(_, Rule::Gdsf) => Order::Sized(Sized::default()),
-            Policy::Evict(scope, Rule::Lfu) => Order::LeastFrequent(Drawn::new(scope)),
-            Policy::Evict(scope, Rule::Random) => Order::Any(Drawn::new(scope)),
+            Policy::Evict(scope, Rule::Lfu) => Order::LeastFrequent(Sampled::new(scope)),
+            Policy::Evict(scope, Rule::Random) => Order::Any(Sampled::new(scope)),
             // Without a deadline there is no order of them, whatever the name.
             Policy::Evict(Scope::All | Scope::Volatile, Rule::Ttl) => Order::Soonest(Soonest::default()),
         };
         Evictor {
             policy,
-            pulse: Arc::new(Pulse::new(policy)),
+            access_clock: Arc::new(AccessClock::new(policy)),
             order,
             dead: Dead::default(),
             random: Random::seeded(seed),
@@ -80,15 +80,15 @@ impl Evictor {
     }
 
     /// What partitions have to watch.
-    pub fn pulse(&self) -> &Arc<Pulse> {
-        &self.pulse
+    pub fn access_clock(&self) -> &Arc<AccessClock> {
+        &self.access_clock
     }
 
     /// Takes in what partitions have noted since. Call it now and then also while nothing is evicted, once per turn of
     /// an event loop for example: notes take memory.
     pub fn digest(&mut self) {
         let mut notes = std::mem::take(&mut self.notes);
-        self.pulse.take_notes(&mut notes);
+        self.access_clock.take_notes(&mut notes);
         for note in notes.drain(..) {
             self.take(note);
         }
@@ -106,10 +106,10 @@ impl Evictor {
         let victim = match &mut self.order {
             Order::None => None,
             Order::Soonest(soonest) => soonest.victim(entries),
-            Order::Queues(queues) => queues.victim(entries, dead, &self.pulse),
+            Order::Queues(queues) => queues.victim(entries, dead, &self.access_clock),
             Order::Sized(sized) => sized.victim(entries, dead),
-            Order::Any(drawn) => drawn.any(entries, dead, random),
-            Order::LeastFrequent(drawn) => drawn.least_frequent(entries, dead, random),
+            Order::Any(sampled) => sampled.any(entries, dead, random),
+            Order::LeastFrequent(sampled) => sampled.least_frequent(entries, dead, random),
         }?;
         if self.has_token_left_out() {
             self.dead.give_out(victim);
@@ -134,7 +134,7 @@ impl Evictor {
             Order::None | Order::Soonest(_) => 0,
             Order::Queues(queues) => queues.len(),
             Order::Sized(sized) => sized.len(),
-            Order::Any(drawn) | Order::LeastFrequent(drawn) => drawn.len(),
+            Order::Any(sampled) | Order::LeastFrequent(sampled) => sampled.len(),
         }
     }
 
@@ -155,7 +155,7 @@ impl Evictor {
             Order::Soonest(soonest) => soonest.bytes(),
             Order::Queues(queues) => queues.bytes(),
             Order::Sized(sized) => sized.bytes(),
-            Order::Any(drawn) | Order::LeastFrequent(drawn) => drawn.bytes(),
+            Order::Any(sampled) | Order::LeastFrequent(sampled) => sampled.bytes(),
         };
         (order + self.dead.bytes() + self.notes.capacity() * size_of::<Note>()) as u64
     }
@@ -170,7 +170,7 @@ impl Evictor {
         match &self.order {
             Order::None | Order::Soonest(_) | Order::LeastFrequent(_) => false,
             Order::Queues(_) | Order::Sized(_) => true,
-            Order::Any(drawn) => drawn.has_list(),
+            Order::Any(sampled) => sampled.has_list(),
         }
     }
 
@@ -184,12 +184,12 @@ impl Evictor {
             }
             Note::Written(token) => {
                 if let Order::Queues(queues) = &mut self.order {
-                    queues.written(token, &self.pulse);
+                    queues.written(token, &self.access_clock);
                 }
             }
             Note::Read(token, exists) => {
                 if let Order::Queues(queues) = &mut self.order {
-                    queues.read(token, exists, &self.pulse);
+                    queues.read(token, exists, &self.access_clock);
                 }
             }
         }
@@ -204,9 +204,9 @@ impl Evictor {
     fn insert(&mut self, token: Token, bytes: u32) {
         match &mut self.order {
             Order::None | Order::Soonest(_) => {}
-            Order::Queues(queues) => queues.insert(token, &self.pulse),
+            Order::Queues(queues) => queues.insert(token, &self.access_clock),
             Order::Sized(sized) => sized.insert(token, u64::from(bytes)),
-            Order::Any(drawn) | Order::LeastFrequent(drawn) => drawn.insert(token),
+            Order::Any(sampled) | Order::LeastFrequent(sampled) => sampled.insert(token),
         }
     }
 
@@ -215,7 +215,7 @@ impl Evictor {
             return;
         }
         if let Order::Queues(queues) = &mut self.order
-            && self.pulse.is_sampled_token(token)
+            && self.access_clock.is_sampled_token(token)
         {
             queues.removed(token);
         }
@@ -232,7 +232,7 @@ impl Evictor {
             Order::None | Order::Soonest(_) => 0,
             Order::Queues(queues) => queues.sweep(dead),
             Order::Sized(sized) => sized.sweep(dead),
-            Order::Any(drawn) | Order::LeastFrequent(drawn) => drawn.sweep(dead),
+            Order::Any(sampled) | Order::LeastFrequent(sampled) => sampled.sweep(dead),
         };
         looked as u64
     }
@@ -247,7 +247,7 @@ mod tests {
         fn is_send<T: Send>() {}
         fn is_sync<T: Sync>() {}
         is_send::<Evictor>();
-        is_sync::<Pulse>();
+        is_sync::<AccessClock>();
     }
 
     #[test]
@@ -256,7 +256,7 @@ mod tests {
             let mut evictor = Evictor::new(Policy::parse(name).expect("a policy"), 1);
             evictor.digest();
             assert_eq!((evictor.len(), evictor.is_empty(), evictor.dead_len()), (0, true, 0));
-            assert!(evictor.pulse().tracked().is_none() && !evictor.follows_recency());
+            assert!(evictor.access_clock().tracked().is_none() && !evictor.follows_recency());
             assert!(evictor.memory_bytes() < 10_000, "{}", evictor.memory_bytes());
         }
     }

@@ -14,12 +14,12 @@
 //! A key has one token, of eight bytes. All steps of one eviction are bounded; when the bound is reached, the key of
 //! those looked at which was used longest ago goes.
 
+use crate::eviction::access_clock::AccessClock;
 use crate::eviction::chunks::{Chunks, Queue, Region};
 use crate::eviction::dead::Dead;
 use crate::eviction::entries::Entries;
 use crate::eviction::ghost::Ghost;
 use crate::eviction::policy::Rule;
-use crate::eviction::pulse::Pulse;
 use crate::eviction::ring::Ring;
 use crate::eviction::shadow::{Shadows, shift_for};
 use crate::eviction::token::Token;
@@ -86,8 +86,8 @@ impl Queues {
         self.by_recency
     }
 
-    pub(crate) fn insert(&mut self, token: Token, pulse: &Pulse) {
-        self.ring.catch_up(pulse, &mut self.chunks);
+    pub(crate) fn insert(&mut self, token: Token, access_clock: &AccessClock) {
+        self.ring.catch_up(access_clock, &mut self.chunks);
         if !self.by_recency && self.has_evicted && self.ghost.take(token.key()) {
             self.chunks.push(&mut self.main, token);
         } else {
@@ -99,26 +99,26 @@ impl Queues {
             let oldest = self.ring.pop(&mut self.chunks);
             oldest.into_iter().for_each(|token| self.chunks.push(&mut self.main, token));
         }
-        if self.shadows.is_some() && pulse.is_sampled_token(token) {
-            self.written(token, pulse);
+        if self.shadows.is_some() && access_clock.is_sampled_token(token) {
+            self.written(token, access_clock);
         }
     }
 
     /// A sampled key was set.
-    pub(crate) fn written(&mut self, token: Token, pulse: &Pulse) {
-        self.judge(pulse);
-        if let Some(shadows) = self.shadows.as_mut().filter(|_| pulse.is_sampled_token(token)) {
+    pub(crate) fn written(&mut self, token: Token, access_clock: &AccessClock) {
+        self.judge(access_clock);
+        if let Some(shadows) = self.shadows.as_mut().filter(|_| access_clock.is_sampled_token(token)) {
             shadows.write(token.key());
         }
     }
 
     /// A sampled key was asked for.
-    pub(crate) fn read(&mut self, token: Token, exists: bool, pulse: &Pulse) {
+    pub(crate) fn read(&mut self, token: Token, exists: bool, access_clock: &AccessClock) {
         // The sample may have become smaller since this was noted.
-        if let Some(shadows) = self.shadows.as_mut().filter(|_| pulse.is_sampled_token(token)) {
+        if let Some(shadows) = self.shadows.as_mut().filter(|_| access_clock.is_sampled_token(token)) {
             shadows.read(token.key(), exists);
         }
-        self.judge(pulse);
+        self.judge(access_clock);
     }
 
     /// A sampled key is gone, and not for want of room.
@@ -138,25 +138,30 @@ impl Queues {
         &mut self,
         entries: &mut impl Entries,
         dead: &mut Dead,
-        pulse: &Pulse,
+        access_clock: &AccessClock,
     ) -> Option<Token> {
         self.has_evicted = true;
-        self.ring.catch_up(pulse, &mut self.chunks);
+        self.ring.catch_up(access_clock, &mut self.chunks);
         let keys = self.len();
         if !self.is_lru {
             self.ghost.set_keys_max(keys * GHOST_TENTHS / 10);
         }
         if self.by_recency {
-            self.ring.regulate(pulse, keys);
+            self.ring.regulate(access_clock, keys);
             self.drain_main(entries, dead);
-            return self.least_recent(entries, dead, pulse);
+            return self.least_recent(entries, dead, access_clock);
         }
-        pulse.set_uses_per_tick(u32::try_from(keys / TICKS_PER_TURN).unwrap_or(u32::MAX));
+        access_clock.set_uses_per_tick(u32::try_from(keys / TICKS_PER_TURN).unwrap_or(u32::MAX));
         self.least_used(entries, dead)
     }
 
     /// LRU.
-    fn least_recent(&mut self, entries: &mut impl Entries, dead: &mut Dead, pulse: &Pulse) -> Option<Token> {
+    fn least_recent(
+        &mut self,
+        entries: &mut impl Entries,
+        dead: &mut Dead,
+        access_clock: &AccessClock,
+    ) -> Option<Token> {
         let mut held: Option<Token> = None;
         let (mut looks, mut drops) = (0, 0);
         while looks < LOOKS_MAX && drops < DROPS_MAX {
@@ -167,7 +172,7 @@ impl Queues {
             };
             looks += 1;
             // Another thread may have moved the clock on: ages are counted from what the entry can have seen.
-            self.ring.catch_up(pulse, &mut self.chunks);
+            self.ring.catch_up(access_clock, &mut self.chunks);
             let used = token.with_tick(facts.bits >> USES_MASK.count_ones());
             if used == token {
                 self.put_back(held.replace(token));
@@ -232,11 +237,11 @@ impl Queues {
     }
 
     /// Follows what the shadows find.
-    fn judge(&mut self, pulse: &Pulse) {
+    fn judge(&mut self, access_clock: &AccessClock) {
         let Some(shadows) = &mut self.shadows else { return };
         let keys = self.chunks.len(Region::Small) + self.chunks.len(Region::Main);
         let shift = shift_for(keys);
-        pulse.sample(shift);
+        access_clock.sample(shift);
         // As long as there is room, the shadows have room as well: what they would have to evict nobody has to.
         let keys_max = if self.has_evicted { keys >> shift } else { u64::MAX };
         shadows.set_keys_max(keys_max, (1 << shift) - 1);
@@ -254,16 +259,16 @@ mod tests {
     #[test]
     #[cfg_attr(miri, ignore)]
     fn shadows_follow_the_sample_whenever_notes_are_taken_in() {
-        let pulse = Pulse::new(Policy::Evict(Scope::All, Rule::Adaptive));
+        let access_clock = AccessClock::new(Policy::Evict(Scope::All, Rule::Adaptive));
         let mut queues = Queues::new(Rule::Adaptive);
         let token = |number: u64| Token::new(PartitionId(0), 0, mix64(number));
         // All were noted while every key was sampled, and are taken in one after the other, as after a long pause.
         (0..20_000).for_each(|number| {
-            queues.insert(token(number), &pulse);
-            queues.read(token(number / 2), true, &pulse);
-            queues.written(token(number / 3), &pulse);
+            queues.insert(token(number), &access_clock);
+            queues.read(token(number / 2), true, &access_clock);
+            queues.written(token(number / 3), &access_clock);
         });
-        let sampled = (0..20_000).filter(|number| pulse.is_sampled_token(token(*number))).count();
+        let sampled = (0..20_000).filter(|number| access_clock.is_sampled_token(token(*number))).count();
         assert!((1_024..2_048).contains(&sampled), "{sampled}");
         let shadows = queues.shadows.as_ref().expect("adaptive has them");
         assert_eq!(shadows.lens(), (sampled, sampled));

@@ -7,8 +7,8 @@
 //! The clock is made faster or slower so that the tokens span a few dozen ticks. Where that does not suffice, the two
 //! oldest queues become one, and a tick of that age may pass for one that is [`TICKS`] younger.
 
+use crate::eviction::access_clock::AccessClock;
 use crate::eviction::chunks::{Chunks, Queue, Region};
-use crate::eviction::pulse::Pulse;
 use crate::eviction::token::{TICKS, Token};
 
 /// Ticks that the tokens may span before the clock is made slower, and below which it is made faster.
@@ -45,8 +45,8 @@ impl Ring {
     }
 
     /// Follows the clock; makes room for the ticks to come.
-    pub(crate) fn catch_up(&mut self, pulse: &Pulse, chunks: &mut Chunks) {
-        let tick = pulse.tick();
+    pub(crate) fn catch_up(&mut self, access_clock: &AccessClock, chunks: &mut Chunks) {
+        let tick = access_clock.tick();
         if tick == self.now {
             return;
         }
@@ -59,19 +59,19 @@ impl Ring {
             chunks.append(&mut self.queues[slot(self.oldest)], next);
             if self.may_change() {
                 (self.changed, self.evictions) = (self.now, 0);
-                pulse.set_uses_per_tick(pulse.uses_per_tick().saturating_mul(2));
+                access_clock.set_uses_per_tick(access_clock.uses_per_tick().saturating_mul(2));
             }
         }
-        pulse.set_tick_max(self.oldest.wrapping_add(REACH));
+        access_clock.set_tick_max(self.oldest.wrapping_add(REACH));
     }
 
     /// Makes the clock faster if that is called for. To be called at every eviction by recency, from so many keys.
-    pub(crate) fn regulate(&mut self, pulse: &Pulse, keys: u64) {
+    pub(crate) fn regulate(&mut self, access_clock: &AccessClock, keys: u64) {
         self.evictions += 1;
         let is_settled = self.now.wrapping_sub(self.changed) >= 2 * PATIENCE || self.evictions > keys;
         if self.span() < SPAN_MIN && is_settled {
             (self.changed, self.evictions) = (self.now, 0);
-            pulse.set_uses_per_tick(pulse.uses_per_tick() / 2);
+            access_clock.set_uses_per_tick(access_clock.uses_per_tick() / 2);
         }
     }
 
@@ -133,18 +133,18 @@ mod tests {
 
     #[test]
     fn tokens_come_in_the_order_of_their_ticks() {
-        let pulse = Pulse::new(Policy::Evict(Scope::All, Rule::Lru));
+        let access_clock = AccessClock::new(Policy::Evict(Scope::All, Rule::Lru));
         let (mut ring, mut chunks) = (Ring::new(), Chunks::default());
-        pulse.set_uses_per_tick(10);
-        pulse.count(300);
-        ring.catch_up(&pulse, &mut chunks);
+        access_clock.set_uses_per_tick(10);
+        access_clock.count(300);
+        ring.catch_up(&access_clock, &mut chunks);
         let ages = [3, 30, 0, 17, 3];
         for (number, age) in ages.into_iter().enumerate() {
-            ring.push(token(number as u64).with_tick((pulse.tick() - age) as u8), &mut chunks);
+            ring.push(token(number as u64).with_tick((access_clock.tick() - age) as u8), &mut chunks);
         }
         // What is older than the ring may span is taken for as old as that.
-        ring.push(token(9).with_tick((pulse.tick().wrapping_sub(60)) as u8), &mut chunks);
-        ring.push(token(8).with_tick((pulse.tick().wrapping_sub(48)) as u8), &mut chunks);
+        ring.push(token(9).with_tick((access_clock.tick().wrapping_sub(60)) as u8), &mut chunks);
+        ring.push(token(8).with_tick((access_clock.tick().wrapping_sub(48)) as u8), &mut chunks);
         let order: Vec<u64> =
             std::iter::from_fn(|| ring.pop(&mut chunks)).map(|token| u64::from(token.mark())).collect();
         assert_eq!(order, [9, 8, 1, 3, 0, 4, 2]);
@@ -153,15 +153,15 @@ mod tests {
     #[test]
     #[cfg_attr(miri, ignore)]
     fn the_clock_slows_down_while_tokens_become_more() {
-        let pulse = Pulse::new(Policy::Evict(Scope::All, Rule::Lru));
+        let access_clock = AccessClock::new(Policy::Evict(Scope::All, Rule::Lru));
         let (mut ring, mut chunks) = (Ring::new(), Chunks::default());
         for number in 0..100_000 {
-            pulse.count(1);
-            ring.catch_up(&pulse, &mut chunks);
-            ring.push(token(number).with_tick((pulse.tick() % TICKS) as u8), &mut chunks);
+            access_clock.count(1);
+            ring.catch_up(&access_clock, &mut chunks);
+            ring.push(token(number).with_tick((access_clock.tick() % TICKS) as u8), &mut chunks);
             assert!(ring.span() <= REACH);
         }
-        assert!((1_000..20_000).contains(&pulse.uses_per_tick()), "{}", pulse.uses_per_tick());
+        assert!((1_000..20_000).contains(&access_clock.uses_per_tick()), "{}", access_clock.uses_per_tick());
         // First in, first out, whatever was put together on the way.
         (0..100_000).for_each(|number| assert_eq!(ring.pop(&mut chunks).map(Token::mark), Some(number)));
         assert!(ring.pop(&mut chunks).is_none());
@@ -170,18 +170,18 @@ mod tests {
     #[test]
     #[cfg_attr(miri, ignore)]
     fn the_clock_becomes_faster_when_few_are_left() {
-        let pulse = Pulse::new(Policy::Evict(Scope::All, Rule::Lru));
+        let access_clock = AccessClock::new(Policy::Evict(Scope::All, Rule::Lru));
         let (mut ring, mut chunks) = (Ring::new(), Chunks::default());
-        pulse.set_uses_per_tick(1 << 16);
+        access_clock.set_uses_per_tick(1 << 16);
         for number in 0..2_000_000u64 {
-            pulse.count(1);
-            ring.catch_up(&pulse, &mut chunks);
-            ring.push(token(number % 1_000).with_tick((pulse.tick() % TICKS) as u8), &mut chunks);
+            access_clock.count(1);
+            ring.catch_up(&access_clock, &mut chunks);
+            ring.push(token(number % 1_000).with_tick((access_clock.tick() % TICKS) as u8), &mut chunks);
             if number >= 1_000 {
-                ring.regulate(&pulse, 1_000);
+                ring.regulate(&access_clock, 1_000);
                 assert!(ring.pop(&mut chunks).is_some());
             }
         }
-        assert!((16..128).contains(&pulse.uses_per_tick()), "{}", pulse.uses_per_tick());
+        assert!((16..128).contains(&access_clock.uses_per_tick()), "{}", access_clock.uses_per_tick());
     }
 }

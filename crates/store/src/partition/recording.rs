@@ -4,7 +4,7 @@ use super::Partition;
 use crate::collection::Change;
 use crate::garbage::Remains;
 use crate::locator::Locator;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::undo::{Entry, Inverse, Undo};
 use effect::Effect;
 use stdx::Wall;
@@ -111,13 +111,13 @@ impl Partition {
             return replace(self);
         }
         let node = self.database(db).and_then(|database| database.table().find(at, key));
-        let is_large = node.is_some_and(Node::is_large);
-        let mut former = node.filter(|_| !is_large).map(Node::copy_packed);
+        let is_large = node.is_some_and(KeyRecord::is_large);
+        let mut former = node.filter(|_| !is_large).map(KeyRecord::copy_packed);
         if !replace(self) {
             return false;
         }
         if is_large {
-            let Some(Remains::Node(node)) = self.garbage.remains.pop() else {
+            let Some(Remains::KeyRecord(node)) = self.garbage.remains.pop() else {
                 unreachable!("a large node that is replaced or removed is the newest garbage");
             };
             former = Some(node);
@@ -166,7 +166,7 @@ impl Partition {
         db: u8,
         key: &[u8],
         at: Locator,
-        change: impl FnOnce(&mut Node, &mut Vec<Remains>) -> T,
+        change: impl FnOnce(&mut KeyRecord, &mut Vec<Remains>) -> T,
     ) -> T {
         let remains = &mut self.garbage.remains;
         let database = self.databases[usize::from(db)].as_mut();

@@ -86,8 +86,8 @@ fn check(set: &Both, model: &Model, random: &mut Random) {
         }
     }
     assert_eq!(scanned, bits.iter().cloned().collect());
-    let drawn = set_ref.random(random).map(owned);
-    assert!(drawn.map_or(bits.is_empty(), |drawn| bits.contains(&drawn)));
+    let sampled = set_ref.random(random).map(owned);
+    assert!(sampled.map_or(bits.is_empty(), |sampled| bits.contains(&sampled)));
     if let Both::Large(set) = set {
         set.order.check();
     }

@@ -115,7 +115,7 @@ fn a_roll_back_leaves_no_trace() {
         let policy =
             Policy::parse(if is_volatile { "volatile-lru" } else { "allkeys-lru" }).expect("a policy");
         let mut evictor = Evictor::new(policy, 1);
-        undone.watch(Some((Arc::clone(evictor.pulse()), PartitionId(0))));
+        undone.watch(Some((Arc::clone(evictor.access_clock()), PartitionId(0))));
         let mut cursor = Cursor::default();
         for _ in 0..rounds {
             let [first, _, mut lasting] = interleave(&mut undone, random);

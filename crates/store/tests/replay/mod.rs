@@ -61,7 +61,7 @@ impl Cache {
         let evictor = Evictor::new(policy, 5);
         let mut partitions: Vec<Partition> = (0..partitions).map(|_| Partition::new(seed)).collect();
         for (id, partition) in partitions.iter_mut().enumerate() {
-            partition.watch(Some((Arc::clone(evictor.pulse()), PartitionId(id as u16))));
+            partition.watch(Some((Arc::clone(evictor.access_clock()), PartitionId(id as u16))));
         }
         let partitions = Held(partitions);
         Cache { partitions, evictor, used: 0, limit, evicted: 0, unit, now: START, value: Vec::new() }

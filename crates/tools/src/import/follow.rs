@@ -14,7 +14,7 @@ use super::deadlines::{Delay, Walk};
 use super::link::{Link, SILENCE_MAX, words_of};
 use super::primary::{Primary, offset_of};
 use super::progress::{Progress, bytes};
-use super::target::{Failed, Lane, Refusals};
+use super::target::{Failed, Refusals, TargetConnection};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub(super) struct Follower<'a> {
     primary: Primary,
     /// Asks the source how far it is.
     asker: Link,
-    lane: Lane,
+    connection: TargetConnection,
     stage: Stage,
     target: &'a Address,
     databases: usize,
@@ -76,7 +76,7 @@ impl<'a> Follower<'a> {
         let mut follower = Follower {
             primary,
             asker: Link::connect(source)?,
-            lane: Lane::connect(target)?,
+            connection: TargetConnection::connect(target)?,
             stage: Stage::Behind(delay),
             target,
             databases,
@@ -186,11 +186,11 @@ impl<'a> Follower<'a> {
                 Stage::Level => Delay::MARGIN,
             };
             match delay.of_command(&words) {
-                Some(changed) => self.lane.push(&changed),
-                None => self.lane.push(command),
+                Some(changed) => self.connection.push(&changed),
+                None => self.connection.push(command),
             }
             self.commands += 1;
-            if self.lane.is_full() {
+            if self.connection.is_full() {
                 self.execute()?;
             }
         }
@@ -199,8 +199,8 @@ impl<'a> Follower<'a> {
 
     /// Has the batch executed.
     fn execute(&mut self) -> Result<(), String> {
-        self.lane.send()?;
-        for failed in self.lane.collect()? {
+        self.connection.send()?;
+        for failed in self.connection.collect()? {
             self.note(&failed)?;
         }
         if !self.in_transaction {
@@ -213,7 +213,7 @@ impl<'a> Follower<'a> {
     }
 
     fn note(&mut self, failed: &Failed) -> Result<(), String> {
-        let target = self.lane.link.name();
+        let target = self.connection.link.name();
         if failed.is_for_now() {
             return Err(format!("{target} could not execute a command of the source: {}", failed.error));
         }

@@ -91,7 +91,7 @@ impl Failed {
 }
 
 /// A connection with a batch of commands.
-pub(super) struct Lane {
+pub(super) struct TargetConnection {
     /// The connection.
     pub(super) link: Link,
     batch: Vec<u8>,
@@ -99,13 +99,13 @@ pub(super) struct Lane {
     db: usize,
 }
 
-impl Lane {
+impl TargetConnection {
     /// A new connection.
     ///
     /// # Errors
     /// For a person, as everywhere here.
-    pub(super) fn connect(address: &Address) -> Result<Lane, String> {
-        Ok(Lane { link: Link::connect(address)?, batch: Vec::new(), commands: 0, db: 0 })
+    pub(super) fn connect(address: &Address) -> Result<TargetConnection, String> {
+        Ok(TargetConnection { link: Link::connect(address)?, batch: Vec::new(), commands: 0, db: 0 })
     }
 
     /// Adds an encoded command.
@@ -196,7 +196,7 @@ pub(super) struct Target {
     pub(super) bytes: u64,
     /// What could not be brought over.
     pub(super) refusals: Refusals,
-    lanes: Vec<Lane>,
+    connections: Vec<TargetConnection>,
     /// The lane that is filled; nothing of it is under way.
     current: usize,
 }
@@ -207,9 +207,9 @@ impl Target {
     /// # Errors
     /// For a person, as everywhere here.
     pub(super) fn connect(address: &Address, connections: usize) -> Result<Target, String> {
-        let mut lanes: Vec<Lane> =
-            (0..connections).map(|_| Lane::connect(address)).collect::<Result<_, _>>()?;
-        let first = lanes.first_mut().ok_or("there is no connection to the target")?;
+        let mut connections: Vec<TargetConnection> =
+            (0..connections).map(|_| TargetConnection::connect(address)).collect::<Result<_, _>>()?;
+        let first = connections.first_mut().ok_or("there is no connection to the target")?;
         let sizes = sizes(&mut first.link)?;
         Ok(Target {
             databases: sizes.len(),
@@ -217,7 +217,7 @@ impl Target {
             keys: 0,
             bytes: 0,
             refusals: Refusals::default(),
-            lanes,
+            connections,
             current: 0,
         })
     }
@@ -246,9 +246,10 @@ impl Target {
     }
 
     fn ask(&mut self, words: &[&[u8]]) -> Result<Value, String> {
-        let lane = self.lanes.get_mut(self.current).ok_or("there is no connection to the target")?;
-        lane.finish(&mut self.refusals)?;
-        lane.link.ask(words)
+        let connection =
+            self.connections.get_mut(self.current).ok_or("there is no connection to the target")?;
+        connection.finish(&mut self.refusals)?;
+        connection.link.ask(words)
     }
 
     /// Loads a library of functions, in place of one with its name.
@@ -277,12 +278,13 @@ impl Target {
         }
         self.keys += 1;
         self.bytes += value.len() as u64;
-        let lane = self.lanes.get_mut(self.current).ok_or("there is no connection to the target")?;
-        lane.select(db, &mut self.refusals)?;
+        let connection =
+            self.connections.get_mut(self.current).ok_or("there is no connection to the target")?;
+        connection.select(db, &mut self.refusals)?;
         let (head, tail) = payload_of(code, value);
         let (deadline, length) = (deadline.to_string(), head.len() + value.len() + tail.len());
         let mut before =
-            if value.len() > COPIED_BYTES_MAX { Vec::new() } else { std::mem::take(&mut lane.batch) };
+            if value.len() > COPIED_BYTES_MAX { Vec::new() } else { std::mem::take(&mut connection.batch) };
         // Writing to memory does not fail.
         let _ = write!(before, "*6\r\n$7\r\nRESTORE\r\n${}\r\n", key.len());
         before.extend_from_slice(key);
@@ -294,39 +296,40 @@ impl Target {
         }
         before.extend_from_slice(value);
         before.extend_from_slice(&after);
-        lane.batch = before;
-        lane.commands += 1;
-        if lane.is_full() { self.next_lane() } else { Ok(()) }
+        connection.batch = before;
+        connection.commands += 1;
+        if connection.is_full() { self.next_connection() } else { Ok(()) }
     }
 
     /// Sends a command that is in pieces, and waits for its reply.
     fn restore_large(&mut self, key: &[u8], pieces: [&[u8]; 3]) -> Result<(), String> {
-        let lane = self.lanes.get_mut(self.current).ok_or("there is no connection to the target")?;
-        lane.finish(&mut self.refusals)?;
+        let connection =
+            self.connections.get_mut(self.current).ok_or("there is no connection to the target")?;
+        connection.finish(&mut self.refusals)?;
         let clock = Clock::system();
         let began = clock.mono();
         loop {
-            pieces.iter().try_for_each(|piece| lane.link.send(piece))?;
-            let Some(error) = error_in(lane.link.frame()?) else { return Ok(()) };
+            pieces.iter().try_for_each(|piece| connection.link.send(piece))?;
+            let Some(error) = error_in(connection.link.frame()?) else { return Ok(()) };
             let mut command = Vec::new();
             protocol::encode_command(&mut command, &[b"RESTORE", key]);
             let failed = Failed { command, error };
             if !failed.is_for_now() || clock.mono().since(began) > UNABLE_MAX {
-                return failed.note(lane.link.name(), &mut self.refusals);
+                return failed.note(connection.link.name(), &mut self.refusals);
             }
             sleep(PAUSE);
         }
     }
 
     /// Sends what the lane has, and goes on with the one whose batch was sent first.
-    fn next_lane(&mut self) -> Result<(), String> {
-        let count = self.lanes.len();
-        if let Some(lane) = self.lanes.get_mut(self.current) {
-            lane.send()?;
+    fn next_connection(&mut self) -> Result<(), String> {
+        let count = self.connections.len();
+        if let Some(connection) = self.connections.get_mut(self.current) {
+            connection.send()?;
         }
         self.current = (self.current + 1) % count;
-        match self.lanes.get_mut(self.current) {
-            Some(lane) => lane.settle(&mut self.refusals),
+        match self.connections.get_mut(self.current) {
+            Some(connection) => connection.settle(&mut self.refusals),
             None => Ok(()),
         }
     }
@@ -336,8 +339,8 @@ impl Target {
     /// # Errors
     /// As for [`Target::restore`].
     pub(super) fn finish(&mut self) -> Result<(), String> {
-        for _ in 0..self.lanes.len() {
-            self.next_lane()?;
+        for _ in 0..self.connections.len() {
+            self.next_connection()?;
         }
         Ok(())
     }

@@ -11,7 +11,7 @@
 //! In the open loop (a rate is given) the thread never sleeps when a request is due within the wait's resolution of a
 //! millisecond: it would be late by that much, and its own lateness would be measured as the server's.
 
-use super::book::Book;
+use super::in_flight::InFlight;
 use super::tally::{Plan, Tally};
 use super::wire::{Poller, RingWire, Wire};
 use config::IoBackend;
@@ -28,7 +28,7 @@ const SENDS_TOGETHER_MAX: usize = 4;
 
 /// One thread of load, with its connections.
 pub(super) struct Driver<'a> {
-    book: Book<'a>,
+    in_flight: InFlight<'a>,
     backend: IoBackend,
     streams: Vec<TcpStream>,
     clock: Clock,
@@ -46,9 +46,9 @@ impl<'a> Driver<'a> {
         streams: &[&TcpStream],
         clock: Clock,
     ) -> io::Result<Driver<'a>> {
-        let book = Book::new(plan, thread, threads, streams.len());
+        let in_flight = InFlight::new(plan, thread, threads, streams.len());
         let streams = streams.iter().map(|stream| stream.try_clone()).collect::<io::Result<_>>()?;
-        Ok(Driver { book, backend: plan.options.backend, streams, clock })
+        Ok(Driver { in_flight, backend: plan.options.backend, streams, clock })
     }
 
     /// Sends and receives until the limit, then waits for what is in flight.
@@ -66,47 +66,47 @@ impl<'a> Driver<'a> {
         match ring {
             Some(ring) => {
                 let wire = RingWire::new(ring, self.streams).map_err(unusable)?;
-                drive(self.book, wire, &self.clock)
+                drive(self.in_flight, wire, &self.clock)
             }
-            None => drive(self.book, Poller::new(self.streams).map_err(unusable)?, &self.clock),
+            None => drive(self.in_flight, Poller::new(self.streams).map_err(unusable)?, &self.clock),
         }
     }
 }
 
-fn drive<W: Wire>(mut book: Book<'_>, mut wire: W, clock: &Clock) -> Result<Tally, String> {
+fn drive<W: Wire>(mut in_flight: InFlight<'_>, mut wire: W, clock: &Clock) -> Result<Tally, String> {
     let cpu_before = thread_time();
-    book.begin(clock.mono());
+    in_flight.begin(clock.mono());
     let mut due = Vec::new();
     loop {
         let now = clock.mono();
-        let patience = book.release(now);
-        send_due(&mut book, &mut wire, clock, &mut due)?;
-        if book.is_over(now) {
+        let patience = in_flight.release(now);
+        send_due(&mut in_flight, &mut wire, clock, &mut due)?;
+        if in_flight.is_over(now) {
             break;
         }
-        if book.in_flight() > 0 && book.silence(now) > STALL_MAX {
-            return Err(format!("{} requests without a reply for {STALL_MAX:?}", book.in_flight()));
+        if in_flight.in_flight() > 0 && in_flight.silence(now) > STALL_MAX {
+            return Err(format!("{} requests without a reply for {STALL_MAX:?}", in_flight.in_flight()));
         }
-        wire.wait(patience, &mut book, clock)?;
+        wire.wait(patience, &mut in_flight, clock)?;
     }
-    Ok(book.finish(thread_time().saturating_sub(cpu_before)))
+    Ok(in_flight.finish(thread_time().saturating_sub(cpu_before)))
 }
 
 fn send_due<W: Wire>(
-    book: &mut Book<'_>,
+    in_flight: &mut InFlight<'_>,
     wire: &mut W,
     clock: &Clock,
     due: &mut Vec<usize>,
 ) -> Result<(), String> {
-    book.take_due(due);
+    in_flight.take_due(due);
     let mut now = clock.mono();
     for (nth, index) in due.drain(..).enumerate() {
         if nth > 0 && nth % SENDS_TOGETHER_MAX == 0 {
             wire.push()?;
             now = clock.mono();
         }
-        book.refill(index, now);
-        wire.send(index, book)?;
+        in_flight.refill(index, now);
+        wire.send(index, in_flight)?;
     }
     Ok(())
 }

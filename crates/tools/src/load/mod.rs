@@ -12,9 +12,9 @@
 //!
 //! Left out: TLS, RESP3, replies with attributes, and clients that follow redirects (any node answers any key).
 
-mod book;
 pub mod command;
 mod drive;
+mod in_flight;
 mod report;
 mod request;
 mod scan;

@@ -6,7 +6,7 @@ mod uring;
 pub(super) use epoll::Poller;
 pub(super) use uring::RingWire;
 
-use super::book::Book;
+use super::in_flight::InFlight;
 use std::io;
 use std::time::Duration;
 use stdx::Clock;
@@ -17,7 +17,7 @@ pub(super) trait Wire {
     ///
     /// # Errors
     /// When the connection is broken; for a person.
-    fn send(&mut self, index: usize, book: &mut Book<'_>) -> Result<(), String>;
+    fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), String>;
 
     /// Lets go of what `send` has kept back.
     ///
@@ -29,7 +29,8 @@ pub(super) trait Wire {
     ///
     /// # Errors
     /// When a connection breaks or answers nonsense; for a person.
-    fn wait(&mut self, patience: Duration, book: &mut Book<'_>, clock: &Clock) -> Result<(), String>;
+    fn wait(&mut self, patience: Duration, in_flight: &mut InFlight<'_>, clock: &Clock)
+    -> Result<(), String>;
 }
 
 fn broken(error: io::Error) -> String {

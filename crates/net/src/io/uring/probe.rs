@@ -4,7 +4,7 @@
 //! receive last, in Linux 6.0). Trying every operation once on a pair of sockets covers all of them.
 
 use super::super::sockets::Outgoing;
-use super::sys::{Completion, Haste, Ring, Token};
+use super::sys::{Completion, Ring, SendMode, Token};
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -21,8 +21,8 @@ pub fn probe() -> io::Result<()> {
     ring.enable().map_err(refused("enabling a ring"))?;
     let (near, far) = UnixStream::pair()?;
     ring.receive(&near, TOKEN)?;
-    for haste in [Haste::Patient, Haste::Prompt] {
-        ring.send(&far, TOKEN, Outgoing::new(b"?".to_vec()), haste)?;
+    for send_mode in [SendMode::Patient, SendMode::Prompt] {
+        ring.send(&far, TOKEN, Outgoing::new(b"?".to_vec()), send_mode)?;
         let seen = collect(&mut ring, 2).map_err(refused("waiting"))?;
         for completion in seen {
             match completion {

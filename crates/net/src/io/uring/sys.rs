@@ -69,7 +69,7 @@ pub struct SendId(u32);
 
 /// How a send treats a socket that is full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Haste {
+pub enum SendMode {
     /// Sends what fits.
     Prompt,
     /// Waits until everything is sent.
@@ -123,7 +123,7 @@ struct WaitArguments {
 struct Sending {
     token: Token,
     outgoing: Outgoing,
-    haste: Haste,
+    send_mode: SendMode,
 }
 
 /// An io_uring with its receive buffers. Used by one thread, the one that called [`Ring::enable`].
@@ -195,24 +195,25 @@ impl Ring {
         socket: &impl AsFd,
         token: Token,
         outgoing: Outgoing,
-        haste: Haste,
+        send_mode: SendMode,
     ) -> io::Result<SendId> {
         let rest = outgoing.unsent();
         let len = rest.len().min(SEND_BYTES_MAX);
         let mut flags = libc::MSG_NOSIGNAL | libc::MSG_WAITALL;
         let mut entry_flags = Flags::empty();
-        if haste == Haste::Prompt {
+        if send_mode == SendMode::Prompt {
             // With WAITALL less than everything is a failure, and failures are reported in spite of the flag.
             flags |= libc::MSG_DONTWAIT;
             entry_flags = Flags::SKIP_SUCCESS;
         }
         let fd = Fd(socket.as_fd().as_raw_fd());
         let send = opcode::Send::new(fd, rest.as_ptr(), u32::try_from(len).expect("at most SEND_BYTES_MAX"));
-        let id = u32::try_from(self.sends.insert(Sending { token, outgoing, haste })).expect("sends are few");
+        let id =
+            u32::try_from(self.sends.insert(Sending { token, outgoing, send_mode })).expect("sends are few");
         let entry =
             send.flags(flags).build().flags(entry_flags).user_data(SEND << KIND_SHIFT | u64::from(id));
         self.push(entry)?;
-        if haste == Haste::Prompt {
+        if send_mode == SendMode::Prompt {
             self.prompt.push(id);
         }
         Ok(SendId(id))
@@ -350,8 +351,8 @@ impl Ring {
             }
             SEND => {
                 let id = data as u32;
-                let Sending { token, mut outgoing, haste } = self.sends.remove(id as usize);
-                if haste == Haste::Prompt {
+                let Sending { token, mut outgoing, send_mode } = self.sends.remove(id as usize);
+                if send_mode == SendMode::Prompt {
                     self.prompt.retain(|prompt| *prompt != id);
                 }
                 outgoing.sent(result.unwrap_or(0));

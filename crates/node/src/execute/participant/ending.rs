@@ -8,7 +8,7 @@ use crate::execute::{Executed, Executor};
 use crate::partition::State;
 use crate::partition::branch::{Vote, Votes};
 use crate::partition::key_locks::ALL_KEYS;
-use crate::partition::locks::Held;
+use crate::partition::locks::LockedState;
 use crate::transaction::message::{End, Kind, Response, decode_partitions};
 use crate::wire::frame::Route;
 use std::time::Duration;
@@ -46,14 +46,14 @@ impl Executor<'_> {
     }
 
     /// Whether a transaction still holds all the locks that it was given here.
-    fn validate(&self, step: &Step, states: &[Held<'_>]) -> Result<(), Stop> {
+    fn validate(&self, step: &Step, states: &[LockedState<'_>]) -> Result<(), Stop> {
         self.admit_step(&step.header, &step.routes, states)?;
         let has_branches = states.iter().all(|(_, state)| state.branches.has(step.header.id));
         if step.is_unlocked() || has_branches { Ok(()) } else { Err(UNAVAILABLE) }
     }
 
     /// Whether the changes of a transaction could be torn apart by a failure, if each partition logged them now.
-    fn needs_prepare(&self, id: TransactionId, states: &mut [Held<'_>]) -> bool {
+    fn needs_prepare(&self, id: TransactionId, states: &mut [LockedState<'_>]) -> bool {
         let (mut written, mut is_kept) = (0, false);
         for (_, state) in states {
             if state.branches.get_mut(id).is_some_and(|branch| branch.effects_len() > 0) {
@@ -67,7 +67,7 @@ impl Executor<'_> {
     fn check_unchanged(
         &mut self,
         step: &Step,
-        states: &mut [Held<'_>],
+        states: &mut [LockedState<'_>],
         unchanged_for: &mut Duration,
     ) -> Executed {
         // Under the mutexes, so that it is later than every change.
@@ -87,12 +87,17 @@ impl Executor<'_> {
         self.close(states, seen)
     }
 
-    fn prepare(&mut self, step: &Step, participants: &[PartitionId], states: &mut [Held<'_>]) -> Executed {
+    fn prepare(
+        &mut self,
+        step: &Step,
+        participants: &[PartitionId],
+        states: &mut [LockedState<'_>],
+    ) -> Executed {
         let (id, mut executed) = (step.header.id, Executed::default());
         for (partition, state) in states {
             state.prepare(id, participants, self.now);
             state.branches.locks.prepared(id, step.header.has_all_locks);
-            self.queue_pump(*partition, state);
+            self.queue_replication(*partition, state);
             if !planted("acknowledge-an-unconfirmed-prepare") {
                 executed.gates += self.gate_last(state);
             }
@@ -104,7 +109,7 @@ impl Executor<'_> {
     }
 
     /// Commits the branches that a transaction has among these partitions, and unlocks its keys.
-    fn commit_branches(&mut self, id: TransactionId, states: &mut [Held<'_>]) -> Executed {
+    fn commit_branches(&mut self, id: TransactionId, states: &mut [LockedState<'_>]) -> Executed {
         for (partition, state) in states.iter_mut() {
             self.events.append(&mut state.commit(id, self.now));
             self.unlock(id, *partition, state);
@@ -175,7 +180,8 @@ impl Executor<'_> {
         let mut states = locked.states(routes);
         self.is_primary(routes, &states).ok()?;
         // A partition that has been drained for its hand-over logs nothing more.
-        let is_drained = |(_, state): &Held<'_>| state.is_handing_over && state.branches.open.is_empty();
+        let is_drained =
+            |(_, state): &LockedState<'_>| state.is_handing_over && state.branches.open.is_empty();
         if !self.shared.may_serve(self.now) || states.iter().any(is_drained) {
             return None;
         }
@@ -207,7 +213,7 @@ impl Executor<'_> {
 
     fn after_abort(&mut self, id: TransactionId, partition: PartitionId, state: &mut State) -> Executed {
         self.unlock(id, partition, state);
-        self.queue_pump(partition, state);
+        self.queue_replication(partition, state);
         state.count_data();
         let mut executed = Executed::default();
         executed.garbage.extend(Some(state.store.take_garbage()).filter(|garbage| !garbage.is_empty()));
@@ -222,7 +228,7 @@ impl Executor<'_> {
     ) -> bool {
         let Some(cell) = self.cells.get(route.partition) else { return false };
         let mut state = cell.state.lock();
-        if state.reign != route.reign || state.primary().is_none() {
+        if state.primary_epoch != route.primary_epoch || state.primary().is_none() {
             return false;
         }
         let executed = body(self, route.partition, &mut state);
@@ -235,13 +241,13 @@ impl Executor<'_> {
     fn log_records(&mut self, partition: PartitionId, state: &mut State) {
         if !state.record.is_empty() {
             state.log(self.now);
-            self.queue_pump(partition, state);
+            self.queue_replication(partition, state);
         }
     }
 
     /// Has the reply wait for all that a partition has logged; 1 if that is not confirmed yet.
     fn gate_last(&mut self, state: &mut State) -> u32 {
-        u32::from(state.wait_for(state.last().counter, self.target, true))
+        u32::from(state.wait_for(state.last().counter, self.reply_to, true))
     }
 
     fn unlock(&mut self, id: TransactionId, partition: PartitionId, state: &mut State) {

@@ -128,7 +128,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         } else if ids.is_empty() {
             // Any will do for a command without keys.
             let routing = self.routing();
-            ids.push((0..count).map(PartitionId).find(|id| routing.own_reign(*id).is_some())?);
+            ids.push((0..count).map(PartitionId).find(|id| routing.own_primary_epoch(*id).is_some())?);
         }
         ids.iter().try_for_each(|id| self.reach(*id))?;
         let mut states = self.reached.some(&ids);
@@ -153,16 +153,16 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             return Some(());
         }
         let routing = self.routing();
-        let route = routing.own_reign(id).map(|_| routing.route(id))?;
+        let route = routing.own_primary_epoch(id).map(|_| routing.route(id))?;
         self.executor.reach(self.reached, route).ok()
     }
 
     fn ask_node(&mut self, command: &Command, args: Args<'_>, reply: &mut Reply<'_>) {
-        let Executor { shared, target, outgoing, published, db, .. } = &mut *self.executor;
+        let Executor { shared, reply_to, outgoing, published, db, .. } = &mut *self.executor;
         let mut host = NodeHost {
             script_time_us: Some(*self.time_us.get_or_insert_with(|| shared.clock.wall_us())),
             held: Some(RefCell::new(&mut self.reached.locked)),
-            ..NodeHost::new(shared, target.worker, outgoing, shared.clock.mono())
+            ..NodeHost::new(shared, reply_to.worker, outgoing, shared.clock.mono())
         };
         self.rules.ask_node(&mut host, db, published, (command, args), reply);
         self.ran.databases |= 1 << *db;

@@ -3,7 +3,7 @@
 use crate::base::subscriptions::Published;
 use crate::execute::{Executor, Refusal};
 use crate::partition::State;
-use crate::partition::locks::{Held, Locked};
+use crate::partition::locks::{Locked, LockedState};
 use crate::wire::frame::Route;
 use smallvec::SmallVec;
 use stdx::PartitionId;
@@ -28,7 +28,7 @@ struct Untold {
 
 impl Reached<'_> {
     /// All of them.
-    pub(crate) fn all(&mut self) -> SmallVec<[Held<'_>; 1]> {
+    pub(crate) fn all(&mut self) -> SmallVec<[LockedState<'_>; 1]> {
         self.locked.states(&self.routes)
     }
 
@@ -43,7 +43,7 @@ impl Reached<'_> {
     }
 
     /// Those among `ids`.
-    pub(crate) fn some(&mut self, ids: &[PartitionId]) -> SmallVec<[Held<'_>; 1]> {
+    pub(crate) fn some(&mut self, ids: &[PartitionId]) -> SmallVec<[LockedState<'_>; 1]> {
         let mut ids: SmallVec<[PartitionId; 2]> = SmallVec::from_slice(ids);
         ids.sort_unstable();
         ids.dedup();

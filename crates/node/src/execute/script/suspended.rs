@@ -2,7 +2,7 @@
 
 use super::fiber::{Fiber, Stack, Step};
 use super::{Prepared, Rules, Runner};
-use crate::base::argv::Words;
+use crate::base::argv::Argv;
 use crate::shared::running_scripts::ScriptTurn;
 use crate::transaction::plan::Next;
 use commands::acl::{User, check_command};
@@ -23,7 +23,7 @@ const IDLE_CALLS: u32 = 100;
 
 /// A command that a script has called.
 pub(crate) struct Called {
-    pub(crate) words: Words,
+    pub(crate) words: Argv,
     pub(crate) version: Version,
 }
 
@@ -111,7 +111,7 @@ impl Suspended {
     ) -> io::Result<Suspended> {
         let Prepared { code, keys, arguments, is_read_only } = prepared;
         let name = (code.name().into(), code.is_function());
-        let (mut words, keys) = (Words::copy_of(keys), keys.len());
+        let (mut words, keys) = (Argv::copy_of(keys), keys.len());
         arguments.iter().for_each(|argument| words.push(argument));
         let user = rules.caller.as_ref().map(|caller| Arc::clone(&caller.user));
         let (stack, mut runner) = interpreters.take()?;
@@ -189,7 +189,7 @@ impl Asking<'_> {
 
 impl Host for Asking<'_> {
     fn call(&mut self, words: &[&[u8]], reply: &mut Reply<'_>) {
-        match self.ask(Question::Call(Called { words: Words::copy_of(words), version: reply.version() })) {
+        match self.ask(Question::Call(Called { words: Argv::copy_of(words), version: reply.version() })) {
             Some(Answer::Reply(answer)) => reply.raw(&answer),
             _ => reply.error(GIVEN_UP),
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use stdx::{Mono, NodeId, PartitionId};
 
 const NOW: Wall = Wall(1);
-const REIGN: Epoch = Epoch(1);
+const PRIMARY_EPOCH: Epoch = Epoch(1);
 const PEER: NodeId = NodeId(2);
 
 /// A journal of one partition: the effects that a restart would find.
@@ -63,20 +63,26 @@ fn check_equal(copy: &Partition, source: &Partition) {
 /// Syncs `store` from `source`; checks it, and what a restart would make of its journal.
 #[track_caller]
 fn check_sync(source: &Partition, mut store: Partition, is_by_difference: bool) {
-    let mut primary = Primary::new(REIGN, Log::starting_after(Seq { epoch: REIGN, counter: 9 }));
-    primary.set_peers(REIGN, &[], &[PEER], Mono(0));
-    let mut follower = Follower::new(REIGN, Log::default(), FollowerStage::Syncing);
+    let mut primary =
+        Primary::new(PRIMARY_EPOCH, Log::starting_after(Seq { epoch: PRIMARY_EPOCH, counter: 9 }));
+    primary.set_peers(PRIMARY_EPOCH, &[], &[PEER], Mono(0));
+    let mut follower = Follower::new(PRIMARY_EPOCH, Log::default(), FollowerStage::Syncing);
     let written = Arc::new(Written::default());
     let kept = Kept::new(&(Arc::clone(&written) as Arc<dyn Journal>), &Arc::default(), PartitionId(0), 1);
     while follower.stage() != FollowerStage::Usable {
         let mut sent: Vec<Message<'static>> = Vec::new();
-        primary.pump(&mut Chunks { store: source }, true, &mut |_, message| {
+        primary.send_to_peers(&mut Chunks { store: source }, true, &mut |_, message| {
             sent.push(message.into_owned());
             true
         });
         assert!(!sent.is_empty(), "the sync goes on");
-        let copy =
-            &mut Copy { store: &mut store, now: NOW, born: REIGN, kept: Some(&kept), copying: &mut None };
+        let copy = &mut Copy {
+            store: &mut store,
+            now: NOW,
+            born: PRIMARY_EPOCH,
+            kept: Some(&kept),
+            copying: &mut None,
+        };
         for answer in sent.into_iter().filter_map(|message| follower.step(message, copy)) {
             primary.step(PEER, answer, Mono(0));
         }

@@ -3,7 +3,7 @@
 //! They run on neighbouring keys of one primary at a time. The keys that were found empty stay locked.
 
 use super::{Answer, Next, Plan, Planner, is_error, partitions_of};
-use crate::base::argv::Words;
+use crate::base::argv::Argv;
 use crate::base::merge::append_elements;
 use crate::shared::routing::Routing;
 use crate::transaction::message::Action;
@@ -26,9 +26,9 @@ pub(crate) struct Each {
 
 enum Stage {
     /// What has to be known first, with the position that each answer takes among these arguments.
-    Asking(Words, Vec<(usize, Slot)>),
+    Asking(Argv, Vec<(usize, Slot)>),
     /// One part runs, and these are left.
-    Taking(Slot, VecDeque<Words>),
+    Taking(Slot, VecDeque<Argv>),
 }
 
 /// `None` if the command is none of them.
@@ -58,12 +58,8 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
         }
     }
     let is_ready = questions.is_empty();
-    let each = Each {
-        command,
-        blocking,
-        on_some: *on_some,
-        stage: Stage::Asking(Words::copy_of(&words), questions),
-    };
+    let each =
+        Each { command, blocking, on_some: *on_some, stage: Stage::Asking(Argv::copy_of(&words), questions) };
     Some(if is_ready { each.resume(planner) } else { Next::Wait(Plan::Each(each)) })
 }
 
@@ -102,7 +98,7 @@ impl Each {
         Next::Wait(Plan::Each(self))
     }
 
-    fn run(&self, planner: &mut Planner<'_>, part: &Words, action: Action) -> Slot {
+    fn run(&self, planner: &mut Planner<'_>, part: &Argv, action: Action) -> Slot {
         let words: SmallVec<[&[u8]; 16]> = part.iter().collect();
         let args = Args::new(&words);
         let partitions = partitions_of(planner.routing, self.command, args);
@@ -117,12 +113,12 @@ pub(crate) fn parts_by_primary(
     command: &Command,
     args: Args<'_>,
     on_some: OnSomeFn,
-) -> Vec<Words> {
+) -> Vec<Argv> {
     let primary_of =
         |at: &usize| routing.primary(PartitionId::of_key(args.at(*at), routing.partitions().max(1)));
     let positions: Vec<usize> = command.key_positions(args).collect();
     let part = |positions: &[usize]| {
-        Words::copy_of(&on_some(args, positions).iter().map(Vec::as_slice).collect::<Vec<_>>())
+        Argv::copy_of(&on_some(args, positions).iter().map(Vec::as_slice).collect::<Vec<_>>())
     };
     positions.chunk_by(|a, b| primary_of(a) == primary_of(b)).map(part).collect()
 }

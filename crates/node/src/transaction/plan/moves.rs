@@ -43,7 +43,7 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     let source =
         transfer.index.is_none().then(|| planner.read(from, Action::Run, &[transfer.len, args.at(1)]));
     if let (Some(index), Scope::Keys, Run::Write(_)) = (transfer.index, planner.scope, planner.command.run) {
-        look_ahead(planner, from, (transfer.look, index));
+        parse_batches(planner, from, (transfer.look, index));
     }
     Some(Next::Wait(Plan::Move(Box::new(Move {
         transfer,
@@ -54,9 +54,9 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
 }
 
 /// Many consumers of one queue send the same command. One round finds the elements of all that follow each other.
-fn look_ahead(planner: &mut Planner<'_>, from: usize, (look, index): (&[u8], &[u8])) {
-    for ahead in 1..=planner.repeats {
-        let index = if index == b"0" { ahead.to_string() } else { format!("-{}", ahead + 1) };
+fn parse_batches(planner: &mut Planner<'_>, from: usize, (look, index): (&[u8], &[u8])) {
+    for batch in 1..=planner.repeats {
+        let index = if index == b"0" { batch.to_string() } else { format!("-{}", batch + 1) };
         let slot = planner.read(from, Action::Run, &[look, planner.args.at(1), index.as_bytes()]);
         planner.rounds.next_elements.push_back(slot);
     }

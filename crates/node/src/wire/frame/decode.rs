@@ -1,10 +1,10 @@
 //! Frames are read in place, and nothing in them is trusted.
 
 use super::{
-    BRIEF_HEADER_BYTES, Brief, FRAME_BYTES_MAX, Frame, KEYS, Malformed, PIECE, REPLICATION, REQUEST,
-    RESPONSE, RequestRef, Route, Scope, Status,
+    FRAME_BYTES_MAX, Frame, KEYS, Malformed, PIECE, REPLICATION, REQUEST, RESPONSE, RequestRef, Route,
+    SINGLE_KEY_HEADER_BYTES, Scope, SingleKeyRequest, Status,
 };
-use crate::base::argv::WordIter;
+use crate::base::argv::ArgvIter;
 use crate::wire::changes;
 use crate::wire::memory_budget;
 use protocol::Version;
@@ -21,19 +21,20 @@ fn versions_of(bits: u8) -> (Version, bool) {
 /// Decodes the first frame of `bytes` if it is the whole request of a command with one route and two words or more. Also
 /// returns its length. Of everything else, [`decode`] says what it is.
 #[inline]
-pub(crate) fn decode_brief(bytes: &[u8]) -> Option<(Brief<'_>, usize)> {
-    let header: &[u8; BRIEF_HEADER_BYTES] = bytes.first_chunk()?;
+pub(crate) fn decode_single_key(bytes: &[u8]) -> Option<(SingleKeyRequest<'_>, usize)> {
+    let header: &[u8; SINGLE_KEY_HEADER_BYTES] = bytes.first_chunk()?;
     let len = u32::from_le_bytes(*header.first_chunk()?) as usize;
     if header[4] != REQUEST || header[21] != KEYS || header[24..28] != [1, 0, 0, 0] || len > FRAME_BYTES_MAX {
         return None;
     }
-    let words = bytes.get(BRIEF_HEADER_BYTES..len + 4)?;
+    let words = bytes.get(SINGLE_KEY_HEADER_BYTES..len + 4)?;
     let mut reader = Reader { bytes: header.get(5..)? };
     let (id, era, _scope) = (reader.u64().ok()?, reader.u64().ok()?, reader.u8().ok()?);
     let (db, bits, _routes) = (reader.u8().ok()?, reader.u8().ok()?, reader.u32().ok()?);
-    let route = Route { partition: PartitionId(reader.u16().ok()?), reign: Epoch(reader.u64().ok()?) };
+    let route =
+        Route { partition: PartitionId(reader.u16().ok()?), primary_epoch: Epoch(reader.u64().ok()?) };
     let count = reader.u32().ok()?;
-    let mut iter = WordIter { bytes: words };
+    let mut iter = ArgvIter { bytes: words };
     let (name, key) = (iter.next()?, iter.next()?);
     let rest = iter.bytes;
     let (mut left, mut seen) = (2u32, 0usize);
@@ -45,7 +46,7 @@ pub(crate) fn decode_brief(bytes: &[u8]) -> Option<(Brief<'_>, usize)> {
         return None;
     }
     let (version, touch) = versions_of(bits);
-    Some((Brief { id, era, route, db, version, touch, count, name, key, rest, words }, len + 4))
+    Some((SingleKeyRequest { id, era, route, db, version, touch, count, name, key, rest, words }, len + 4))
 }
 
 /// Decodes the first frame of `bytes`; `None` while it is incomplete. Also returns its length.
@@ -81,7 +82,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
         }
         PIECE => Frame::Piece { left: reader.u32()?, bytes: reader.bytes },
         kind @ memory_budget::USES..=memory_budget::WANTS_TO_STOP => {
-            Frame::Allowance(memory_budget::Message::decode(kind, reader.bytes)?)
+            Frame::MemoryBudget(memory_budget::Message::decode(kind, reader.bytes)?)
         }
         kind => Frame::Changes(changes::message(kind, reader.bytes)?),
     };
@@ -111,9 +112,9 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         15 => Scope::ShardMessage,
         16 => Scope::Refused,
         19 => Scope::Copy,
-        21 => Scope::PassOn,
-        22 => Scope::Patient,
-        23 => Scope::PatientLimited,
+        21 => Scope::Relay,
+        22 => Scope::LongRunning,
+        23 => Scope::LongRunningLimited,
         24 => Scope::Reattempt,
         26 => Scope::LastAttempt,
         25 => Scope::Transact,
@@ -130,7 +131,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     let count = reader.u32()? as usize;
     let mut routes: SmallVec<[Route; 1]> = SmallVec::with_capacity(count.min(reader.bytes.len() / 10));
     for _ in 0..count {
-        let route = Route { partition: PartitionId(reader.u16()?), reign: Epoch(reader.u64()?) };
+        let route = Route { partition: PartitionId(reader.u16()?), primary_epoch: Epoch(reader.u64()?) };
         // Partitions are locked in this order, each once.
         if routes.last().is_some_and(|last| last.partition >= route.partition) {
             return Err(Malformed);
@@ -143,7 +144,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     let count = reader.u32()?;
     let words = reader.bytes;
     let (mut left, mut seen) = (0u32, 0usize);
-    for word in (WordIter { bytes: words }) {
+    for word in (ArgvIter { bytes: words }) {
         left += 1;
         seen += word.len() + 4;
     }

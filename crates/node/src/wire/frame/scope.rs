@@ -8,9 +8,9 @@ pub(crate) enum Scope {
     /// A script that runs for a user with limited permissions: behind its words stand those of [`crate::base::script_caller`].
     Limited,
     /// As [`Scope::Keys`], a script that a release without transactions has found to take long: its client has nothing else under way until it is answered.
-    Patient,
+    LongRunning,
     /// The same for a user with limited permissions.
-    PatientLimited,
+    LongRunningLimited,
     /// A command over partitions, on exactly the routed ones.
     Partitions,
     /// This node's part of a command over all nodes.
@@ -49,7 +49,7 @@ pub(crate) enum Scope {
     /// A read of whatever copies the node has, while there is no quorum.
     Copy,
     /// A request for another node: its id, and the request as it would stand in its frame.
-    PassOn,
+    Relay,
     /// A message between the coordinator and the participants of a transaction: see [`crate::transaction::message`].
     Transact,
     /// A step by which a release without transactions runs a command over several nodes. It is refused.
@@ -75,17 +75,17 @@ impl Scope {
 
     /// Whether the words of [`crate::base::script_caller`] stand behind the script's own.
     pub(crate) fn has_caller(self) -> bool {
-        matches!(self, Scope::Limited | Scope::PatientLimited)
+        matches!(self, Scope::Limited | Scope::LongRunningLimited)
     }
 
     /// Whether it is a script whose client waits for it, however long it takes.
-    pub(crate) fn is_patient(self) -> bool {
-        matches!(self, Scope::Patient | Scope::PatientLimited)
+    pub(crate) fn is_long_running(self) -> bool {
+        matches!(self, Scope::LongRunning | Scope::LongRunningLimited)
     }
 
     /// The same for a script that is known to take long.
-    pub(crate) fn patient(self) -> Scope {
-        if self.has_caller() { Scope::PatientLimited } else { Scope::Patient }
+    pub(crate) fn long_running(self) -> Scope {
+        if self.has_caller() { Scope::LongRunningLimited } else { Scope::LongRunning }
     }
 
     /// Whether it tells a node something, and wants no answer.

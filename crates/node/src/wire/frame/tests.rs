@@ -10,9 +10,9 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
         version: Version::Resp3,
         touch: true,
         partitions: Vec::new(),
-        words: Words::copy_of(&[b"SET", b"", b"\0\r\n"]),
+        words: Argv::copy_of(&[b"SET", b"", b"\0\r\n"]),
     };
-    let routes = [Route { partition: PartitionId(7), reign: Epoch(9) }];
+    let routes = [Route { partition: PartitionId(7), primary_epoch: Epoch(9) }];
     let mut bytes = Vec::new();
     encode_request(&mut bytes, 42, 5, &routes, &request);
     let Ok(Some((Frame::Request { id, era: 5, routes: decoded, request: got }, len))) = decode(&bytes) else {
@@ -37,22 +37,31 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
 #[test]
 fn a_brief_request_is_what_decode_says_it_is() {
     let words: [&[u8]; 3] = [b"SET", b"key", b"\0\r\n"];
-    let route = Route { partition: PartitionId(7), reign: Epoch(9) };
+    let route = Route { partition: PartitionId(7), primary_epoch: Epoch(9) };
     let mut bytes = Vec::new();
-    let request = encode_brief(&mut bytes, (42, 5), route, (3, Version::Resp3, true), &words);
+    let request = encode_single_key(&mut bytes, (42, 5), route, (3, Version::Resp3, true), &words);
     let mut same = Vec::new();
     encode_request(&mut same, 42, 5, &[route], &request);
     assert_eq!(bytes, same, "one format");
     let check = |bytes: &[u8]| {
-        let Some((brief, len)) = decode_brief(bytes) else { return false };
+        let Some((is_single_key_fast, len)) = decode_single_key(bytes) else { return false };
         let Ok(Some((Frame::Request { id, era, routes, request }, whole))) = decode(bytes) else {
             panic!("a brief request is a request")
         };
-        assert_eq!((brief.id, brief.era, &[brief.route][..], len), (id, era, &routes[..], whole));
-        assert_eq!((brief.db, brief.version, brief.touch), (request.db, request.version, request.touch));
-        assert_eq!((request.scope, brief.count), (Scope::Keys, request.count));
+        assert_eq!(
+            (is_single_key_fast.id, is_single_key_fast.era, &[is_single_key_fast.route][..], len),
+            (id, era, &routes[..], whole)
+        );
+        assert_eq!(
+            (is_single_key_fast.db, is_single_key_fast.version, is_single_key_fast.touch),
+            (request.db, request.version, request.touch)
+        );
+        assert_eq!((request.scope, is_single_key_fast.count), (Scope::Keys, request.count));
         let words: Vec<&[u8]> = request.words().collect();
-        assert_eq!((brief.name, brief.key, brief.third()), (words[0], words[1], words.get(2).copied()));
+        assert_eq!(
+            (is_single_key_fast.name, is_single_key_fast.key, is_single_key_fast.third()),
+            (words[0], words[1], words.get(2).copied())
+        );
         true
     };
     assert!(check(&bytes));
@@ -67,6 +76,6 @@ fn a_brief_request_is_what_decode_says_it_is() {
         }
     }
     let mut one_word = Vec::new();
-    encode_brief(&mut one_word, (42, 5), route, (3, Version::Resp3, true), &words[..1]);
+    encode_single_key(&mut one_word, (42, 5), route, (3, Version::Resp3, true), &words[..1]);
     assert!(!check(&one_word) && matches!(decode(&one_word), Ok(Some(_))));
 }

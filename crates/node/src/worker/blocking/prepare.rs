@@ -1,8 +1,8 @@
 //! What a blocking command has to find out before its first attempt: where a stream ends, for `XREAD` with `$`.
 
 use super::{Blocked, State};
-use crate::base::slab::Key;
-use crate::wire::frame::{Request, Scope, Words};
+use crate::base::slab::SlabId;
+use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::Worker;
 use commands::table::Blocking;
 use commands::{Args, Command};
@@ -17,7 +17,7 @@ impl Blocked {
         let mut words: Vec<&[u8]> = self.request.words.iter().collect();
         let keys = self.command.key_positions(Args::new(&words)).count();
         self.answers.iter().for_each(|(position, id)| words[position + keys] = id);
-        let words = Words::copy_of(&words);
+        let words = Argv::copy_of(&words);
         self.request.words = words;
         self.answers.clear();
     }
@@ -25,7 +25,7 @@ impl Blocked {
 
 impl Worker {
     /// Asks the next question, the last one first; begins to attempt once there are no more.
-    pub(super) fn find_out(&mut self, key: Key) {
+    pub(super) fn find_out(&mut self, key: SlabId) {
         let deadline = self.deadline();
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         let Some((_, words)) = blocked.questions.last() else {
@@ -42,7 +42,7 @@ impl Worker {
     }
 
     /// The answer to the last question of [`Worker::find_out`].
-    pub(super) fn found_out(&mut self, key: Key, reply: Vec<u8>) {
+    pub(super) fn found_out(&mut self, key: SlabId, reply: Vec<u8>) {
         let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&reply) else {
             return self.answer_blocked(key, reply);
         };
@@ -54,7 +54,7 @@ impl Worker {
 }
 
 /// The questions: positions of keys, and the command that asks for one of them. Takes time in proportion to the words.
-pub(super) fn questions_of(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<(usize, Words)> {
+pub(super) fn questions_of(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<(usize, Argv)> {
     let positions = must_find_out(command, blocking, args);
     let (Some(on_some), Some(first)) = (blocking.on_some, positions.first()) else { return Vec::new() };
     let keys = command.key_positions(args).count();
@@ -63,7 +63,7 @@ pub(super) fn questions_of(command: &Command, blocking: &Blocking, args: Args<'_
     let common = one.iter().take(one.len().saturating_sub(2)).map(Vec::as_slice);
     let question = |position: usize| {
         let words = common.clone().chain([args.at(position), args.at(position + keys)]);
-        (position, Words::copy_of(&words.collect::<Vec<_>>()))
+        (position, Argv::copy_of(&words.collect::<Vec<_>>()))
     };
     positions.into_iter().map(question).collect()
 }

@@ -1,6 +1,6 @@
 //! Clients that wait for data of this node's partitions, whichever node they have asked: the primary's side of [`crate::worker::blocking`].
 
-use crate::base::reply_to::{Target, wakes};
+use crate::base::reply_to::{ReplyTo, wakes};
 use crate::execute::Refusal;
 use crate::partition::blocked_clients::Client;
 use crate::wire::frame::Route;
@@ -19,11 +19,11 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         routes: &[Route],
-        target: Target,
+        reply_to: ReplyTo,
     ) -> Result<Outcome, Refusal> {
         let Some((since, own)) = split_last(args) else { return Ok(Outcome::Ready) };
-        let client = Client::new(blocking, Args::new(own), since, target);
-        let is_ready = self.executor(meta, target, |executor| {
+        let client = Client::new(blocking, Args::new(own), since, reply_to);
+        let is_ready = self.executor(meta, reply_to, |executor| {
             executor.await_data(command, blocking, Args::new(own), routes, &client)
         })?;
         Ok(if is_ready { Outcome::Ready } else { Outcome::Elsewhere })
@@ -36,13 +36,13 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         routes: &[Route],
-        target: Target,
+        reply_to: ReplyTo,
     ) -> Result<Outcome, Refusal> {
         let Some((id, words)) = split_last(args) else { return Ok(Outcome::Ready) };
         // Behind the command's own words is when the client began to wait.
         let own = &words[..words.len().saturating_sub(1).max(1)];
-        let awaits = Target { slot: id, ..target };
-        self.executor(meta, target, |executor| {
+        let awaits = ReplyTo { slot: id, ..reply_to };
+        self.executor(meta, reply_to, |executor| {
             executor.cancel_await(command, Args::new(own), routes, awaits)
         })?;
         Ok(Outcome::Ready)

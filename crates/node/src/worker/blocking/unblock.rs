@@ -1,8 +1,8 @@
 //! How waiting ends: by a reply, a time-out, CLIENT UNBLOCK or the end of the connection. The client leaves all lines that it stands in.
 
 use super::{Blocked, By, End, State, UNBLOCKED};
-use crate::base::reply_to::{Delivery, Owner, Target, wakes};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, Owner, ReplyTo, wakes};
+use crate::base::slab::SlabId;
 use crate::execute::Refusal;
 use crate::wire::frame::{Request, Scope};
 use crate::worker::multi_node::scatter_gather::meta_of;
@@ -16,14 +16,14 @@ use std::cmp::Reverse;
 
 impl Worker {
     /// What an attempt has seen waits for commits.
-    pub(crate) fn gate_blocked(&mut self, key: Key, reply: Vec<u8>, gates: u32) {
+    pub(crate) fn gate_blocked(&mut self, key: SlabId, reply: Vec<u8>, gates: u32) {
         let is_last =
             self.blocked.get(key).is_some_and(|blocked| blocked.request.scope == Scope::LastAttempt);
         if reply.is_empty() && !is_last {
             // It has found nothing, and the client is not told so yet.
             let round = self.blocked.get(key).map_or(0, |blocked| blocked.round);
-            let target = self.target(Owner::Blocked(key), round);
-            return self.deliveries.push_back(wakes(target));
+            let reply_to = self.reply_to(Owner::Blocked(key), round);
+            return self.deliveries.push_back(wakes(reply_to));
         }
         if let Some(blocked) = self.blocked.get_mut(key) {
             let by = match &mut blocked.state {
@@ -35,18 +35,18 @@ impl Worker {
         }
     }
 
-    pub(super) fn answer_blocked(&mut self, key: Key, reply: Vec<u8>) {
+    pub(super) fn answer_blocked(&mut self, key: SlabId, reply: Vec<u8>) {
         let Some(blocked) = self.blocked.remove(key) else { return };
-        if let Owner::Connection(connection) = blocked.target.owner {
+        if let Owner::Connection(connection) = blocked.reply_to.owner {
             self.blocked_connections.remove(&connection);
             self.account_blocked(&blocked, connection, &reply);
         }
-        self.note_blocked(blocked.target, false);
-        self.deliveries.push_back((blocked.target, Delivery::Bytes(reply)));
+        self.note_blocked(blocked.reply_to, false);
+        self.deliveries.push_back((blocked.reply_to, Delivery::Bytes(reply)));
     }
 
     /// Statistics and slow log of a command that has waited for data and is answered.
-    fn account_blocked(&self, blocked: &Blocked, connection: Key, reply: &[u8]) {
+    fn account_blocked(&self, blocked: &Blocked, connection: SlabId, reply: &[u8]) {
         let nanos = match blocked.state {
             State::Awaiting { .. } => 0,
             _ => self.shared.clock.mono().0 - blocked.began.0,
@@ -55,7 +55,7 @@ impl Worker {
     }
 
     /// The waiting is to end: at once, or after the attempt that is under way, which may find something yet.
-    fn end_blocked(&mut self, key: Key, end: End) {
+    fn end_blocked(&mut self, key: SlabId, end: End) {
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         match blocked.state {
             State::Awaiting { .. } => self.stop_waiting(key, end),
@@ -68,7 +68,7 @@ impl Worker {
 
     /// Answers that there is nothing. After a time-out that is a read like any other, by a last attempt: the client may have stood back
     /// for another, or the write that has emptied its keys may not be confirmed yet.
-    pub(super) fn stop_waiting(&mut self, key: Key, end: End) {
+    pub(super) fn stop_waiting(&mut self, key: SlabId, end: End) {
         self.cancel_awaits(key);
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         if end == End::TimedOut && self.shared.has_transactions() {
@@ -85,13 +85,13 @@ impl Worker {
     }
 
     /// Leaves every line that the client stands in.
-    pub(super) fn cancel_awaits(&mut self, key: Key) {
+    pub(super) fn cancel_awaits(&mut self, key: SlabId) {
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         let State::Awaiting { forwards, here } = &mut blocked.state else { return };
         let (forwards, here) = (std::mem::take(forwards), std::mem::take(here));
         let (command, round, parts) = (blocked.command, blocked.round, blocked.parts.clone());
         let request = blocked.request.clone();
-        let target = self.target(Owner::Blocked(key), round);
+        let reply_to = self.reply_to(Owner::Blocked(key), round);
         for words in here.into_iter().filter_map(|part| parts.get(part)) {
             let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
             let args = Args::new(&list);
@@ -103,8 +103,9 @@ impl Worker {
             };
             let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
             // What is refused has been woken already, by the end of the reign.
-            let _: Result<(), Refusal> = self
-                .executor(&meta, target, |executor| executor.cancel_await(command, args, &routes, target));
+            let _: Result<(), Refusal> = self.executor(&meta, reply_to, |executor| {
+                executor.cancel_await(command, args, &routes, reply_to)
+            });
         }
         for id in forwards {
             if let Some(forward) = self.take_forward(id) {
@@ -114,15 +115,15 @@ impl Worker {
     }
 
     /// Tells the node that has a request that nobody waits for it any more.
-    pub(crate) fn cancel_forward(&mut self, id: Key, forward: &Forward) {
+    pub(crate) fn cancel_forward(&mut self, id: SlabId, forward: &Forward) {
         let mut request = Request { scope: Scope::Cancel, ..forward.request.clone() };
         request.words.push(&(u64::from(id.index) << 32 | u64::from(id.generation)).to_le_bytes());
         // It goes in the order of its client, who does not wait for the answer.
-        let nobody = match forward.target.owner {
-            Owner::Blocked(_) => Target { slot: 0, ..forward.target },
-            _ => self.nobody(),
+        let discarded_reply = match forward.reply_to.owner {
+            Owner::Blocked(_) => ReplyTo { slot: 0, ..forward.reply_to },
+            _ => self.discarded_reply(),
         };
-        self.forward(forward.link, forward.routes.clone(), request, nobody, self.deadline());
+        self.forward(forward.link, forward.routes.clone(), request, discarded_reply, self.deadline());
     }
 
     /// Ends the waiting of those whose time is over.
@@ -132,12 +133,12 @@ impl Worker {
                 return;
             }
             self.blocked_until.pop();
-            self.end_blocked(Key { index, generation }, End::TimedOut);
+            self.end_blocked(SlabId { index, generation }, End::TimedOut);
         }
     }
 
     /// The waiting of a connection's command is to end (CLIENT UNBLOCK).
-    pub(crate) fn unblock(&mut self, connection: Key, how: Unblock) {
+    pub(crate) fn unblock(&mut self, connection: SlabId, how: Unblock) {
         if let Some(key) = self.blocked_connections.get(&connection).copied() {
             self.end_blocked(
                 key,
@@ -151,18 +152,18 @@ impl Worker {
         }
     }
 
-    /// Who gets the reply in the end, if `target` is an attempt of a command that may wait.
-    pub(crate) fn client_of(&self, target: Target) -> Target {
-        let Owner::Blocked(key) = target.owner else { return target };
-        self.blocked.get(key).map_or(target, |blocked| blocked.target)
+    /// Who gets the reply in the end, if `reply_to` is an attempt of a command that may wait.
+    pub(crate) fn client_of(&self, reply_to: ReplyTo) -> ReplyTo {
+        let Owner::Blocked(key) = reply_to.owner else { return reply_to };
+        self.blocked.get(key).map_or(reply_to, |blocked| blocked.reply_to)
     }
 
     /// The connection is gone.
-    pub(crate) fn forget_blocked(&mut self, connection: Key) {
+    pub(crate) fn forget_blocked(&mut self, connection: SlabId) {
         if let Some(key) = self.blocked_connections.remove(&connection) {
             self.cancel_awaits(key);
             if let Some(blocked) = self.blocked.remove(key) {
-                self.note_blocked(blocked.target, false);
+                self.note_blocked(blocked.reply_to, false);
             }
         }
     }

@@ -8,9 +8,9 @@ mod flow;
 
 pub(crate) use self::flow::{CHOKE_BYTES, Flow, PRESSED_BYTES, transit_bytes};
 use super::order::Pending;
-use crate::base::invalidation::Outdated;
+use crate::base::invalidation::Invalidation;
 use crate::transaction::multi::Watched;
-use crate::wire::frame::Words;
+use crate::wire::frame::Argv;
 use commands::session::{ReplyMode, Session};
 use commands::{Command, Flags};
 use protocol::{Args as ParsedArgs, Parser};
@@ -32,21 +32,21 @@ const REPLIES_AVERAGED: usize = 8;
 pub(crate) const BUFFER_KEEP_BYTES: usize = 64 * 1024;
 
 /// A reply that is not written yet: most are short.
-pub(crate) type HeldReply = SmallVec<[u8; 24]>;
+pub(crate) type PendingReply = SmallVec<[u8; 24]>;
 
 /// One reply that could not be written at once, or stands behind such a one.
 #[derive(Debug)]
 pub(crate) enum Slot {
     /// Known; waits for the slots before it.
-    Ready(HeldReply),
+    Ready(PendingReply),
     /// Known; waits for so many commits.
-    Gated { reply: HeldReply, gates: u32 },
+    Gated { reply: PendingReply, gates: u32 },
     /// Not known yet: forwarded or gathered.
     Waiting,
     /// Not known yet: held back in the worker; nothing behind it may run.
-    Held,
-    /// As `Waiting` or `Held`, but the reply is to be thrown away (`CLIENT REPLY OFF`).
-    Discarded { held: bool },
+    Deferred,
+    /// As `Waiting` or `Deferred`, but the reply is to be thrown away (`CLIENT REPLY OFF`).
+    Discarded { deferred: bool },
 }
 
 /// A queued command of a transaction.
@@ -54,7 +54,7 @@ pub(crate) enum Slot {
 pub(crate) struct Queued {
     pub(crate) command: &'static Command,
     pub(crate) db: u8,
-    pub(crate) words: Words,
+    pub(crate) words: Argv,
 }
 
 /// MULTI's queue.
@@ -130,7 +130,7 @@ pub(crate) struct Connection {
     /// Map version under which those were routed.
     pub(crate) in_flight_version: u64,
     /// Commands held back.
-    pub(crate) held: u32,
+    pub(crate) deferred: u32,
     /// The slot of one that has come back and takes several steps now: those that have come back behind it wait for its reply.
     pub(crate) barrier: Option<u64>,
     /// WATCH commands whose tokens are still to come.
@@ -140,7 +140,7 @@ pub(crate) struct Connection {
     /// The slot behind the last reply of which the client keeps a copy.
     pub(crate) reads_until: u64,
     /// What it may no longer trust, to be told when all replies before the slot are out.
-    pub(crate) outdated: Vec<(u64, Outdated)>,
+    pub(crate) invalidated: Vec<(u64, Invalidation)>,
     /// Since when more is unsent than it may have for long.
     pub(crate) slow_since: Option<Mono>,
     /// Read no more; close once the output is sent.
@@ -179,13 +179,13 @@ impl Connection {
             in_flight: 0,
             sent: Pending::default(),
             in_flight_version: 0,
-            held: 0,
+            deferred: 0,
             barrier: None,
             watches_to_come: 0,
             transaction: None,
             watches: Vec::new(),
             reads_until: 0,
-            outdated: Vec::new(),
+            invalidated: Vec::new(),
             closing: false,
             killed: false,
             is_gone: false,
@@ -258,9 +258,12 @@ impl Connection {
     }
 
     /// What the client can be told now of the copies that it keeps.
-    pub(crate) fn take_due(&mut self) -> Vec<Outdated> {
+    pub(crate) fn take_due(&mut self) -> Vec<Invalidation> {
         let first = self.first_slot;
-        self.outdated.extract_if(.., |(slot, _)| *slot <= first).map(|(_, outdated)| outdated).collect()
+        self.invalidated
+            .extract_if(.., |(slot, _)| *slot <= first)
+            .map(|(_, invalidated)| invalidated)
+            .collect()
     }
 
     /// The slots of the replies that come next.
@@ -295,7 +298,7 @@ impl Connection {
         match self.slots.back_mut() {
             None => return self.output.extend_from_slice(reply),
             Some(Slot::Ready(bytes)) => bytes.extend_from_slice(reply),
-            Some(_) => self.slots.push_back(Slot::Ready(HeldReply::from_slice(reply))),
+            Some(_) => self.slots.push_back(Slot::Ready(PendingReply::from_slice(reply))),
         }
         self.slot_bytes += reply.len();
     }
@@ -315,19 +318,19 @@ impl Connection {
 
     /// Opens a slot for a reply that is known but has to wait.
     pub(crate) fn gate(&mut self, reply: &[u8], gates: u32) {
-        self.slots.push_back(Slot::Gated { reply: HeldReply::from_slice(reply), gates });
+        self.slots.push_back(Slot::Gated { reply: PendingReply::from_slice(reply), gates });
         self.slot_bytes += reply.len();
     }
 
     /// Opens a slot for a reply that is not known yet.
-    pub(crate) fn await_reply(&mut self, held: bool, discard: bool) {
-        self.slots.push_back(match (discard, held) {
-            (true, held) => Slot::Discarded { held },
-            (false, true) => Slot::Held,
+    pub(crate) fn await_reply(&mut self, deferred: bool, discard: bool) {
+        self.slots.push_back(match (discard, deferred) {
+            (true, deferred) => Slot::Discarded { deferred },
+            (false, true) => Slot::Deferred,
             (false, false) => Slot::Waiting,
         });
-        if held {
-            self.held += 1;
+        if deferred {
+            self.deferred += 1;
         } else {
             self.in_flight += 1;
         }
@@ -344,52 +347,52 @@ impl Connection {
     }
 
     /// A forwarded command comes back unexecuted and is held now, or a held one is under way again.
-    pub(crate) fn set_held(&mut self, number: u64, now_held: bool) {
+    pub(crate) fn set_deferred(&mut self, number: u64, now_held: bool) {
         let changed = match self.slot(number) {
             Some(slot @ Slot::Waiting) if now_held => {
-                *slot = Slot::Held;
+                *slot = Slot::Deferred;
                 true
             }
-            Some(slot @ Slot::Held) if !now_held => {
+            Some(slot @ Slot::Deferred) if !now_held => {
                 *slot = Slot::Waiting;
                 true
             }
-            Some(Slot::Discarded { held }) if *held != now_held => {
-                *held = now_held;
+            Some(Slot::Discarded { deferred }) if *deferred != now_held => {
+                *deferred = now_held;
                 true
             }
             _ => false,
         };
         if changed && now_held {
-            self.held += 1;
+            self.deferred += 1;
             self.in_flight -= 1;
         } else if changed {
-            self.held -= 1;
+            self.deferred -= 1;
             self.in_flight += 1;
         }
     }
 
     /// The reply of a slot has become known; with `gates`, it still waits for so many commits.
-    pub(crate) fn fill(&mut self, number: u64, reply: HeldReply, gates: u32) {
+    pub(crate) fn fill(&mut self, number: u64, reply: PendingReply, gates: u32) {
         self.note_reply(reply.len());
         let Some(slot) = self.slot(number) else { return };
-        let (was_held, discard) = match slot {
+        let (was_deferred, discard) = match slot {
             Slot::Waiting => (false, false),
-            Slot::Held => (true, false),
-            Slot::Discarded { held } => (*held, true),
+            Slot::Deferred => (true, false),
+            Slot::Discarded { deferred } => (*deferred, true),
             Slot::Ready(_) | Slot::Gated { .. } => return,
         };
         let kept = if discard { 0 } else { reply.len() };
         *slot = if discard {
-            Slot::Ready(HeldReply::new())
+            Slot::Ready(PendingReply::new())
         } else if gates > 0 {
             Slot::Gated { reply, gates }
         } else {
             Slot::Ready(reply)
         };
         self.slot_bytes += kept;
-        if was_held {
-            self.held -= 1;
+        if was_deferred {
+            self.deferred -= 1;
         } else {
             self.in_flight -= 1;
         }
@@ -406,7 +409,7 @@ impl Connection {
             self.output.extend_from_slice(reply);
             self.advance();
         } else {
-            self.fill(number, HeldReply::from_slice(reply), 0);
+            self.fill(number, PendingReply::from_slice(reply), 0);
         }
     }
 
@@ -429,7 +432,7 @@ impl Connection {
         {
             // Only a discarded reply is empty, and stays so (`CLIENT REPLY OFF`).
             let (dropped, error) = (reply.len(), if reply.is_empty() { &[] } else { error });
-            *slot = Slot::Ready(HeldReply::from_slice(error));
+            *slot = Slot::Ready(PendingReply::from_slice(error));
             self.slot_bytes = self.slot_bytes - dropped + error.len();
         }
         self.advance();

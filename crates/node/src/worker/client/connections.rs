@@ -4,10 +4,10 @@ mod flow;
 mod limits;
 
 pub(crate) use self::limits::limit_output;
-use super::connection::{Connection, HeldReply};
+use super::connection::{Connection, PendingReply};
 use crate::base::errors::unconfirmed;
 use crate::base::reply_to::Delivery;
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::base::subscriptions::{Outgoing, Subscriber};
 use crate::shared::ClientRecord;
@@ -29,7 +29,7 @@ pub(crate) const PROTECTED: &[u8] =
 
 impl Worker {
     /// Takes a new client, or says what it is told before it is closed.
-    pub fn accept(&mut self, addr: String, laddr: String, fd: i32) -> Result<Key, &'static [u8]> {
+    pub fn accept(&mut self, addr: String, laddr: String, fd: i32) -> Result<SlabId, &'static [u8]> {
         let peer = addr.parse::<SocketAddr>();
         let mut clients = self.shared.clients.lock();
         let refusal = match peer {
@@ -58,15 +58,15 @@ impl Worker {
     }
 
     /// Where the bytes received from a client are appended; `process` then looks at them.
-    pub fn input(&mut self, key: Key) -> Option<&mut Vec<u8>> {
-        let connection = self.connections.get_mut(key)?.as_mut()?;
+    pub fn input(&mut self, conn_id: SlabId) -> Option<&mut Vec<u8>> {
+        let connection = self.connections.get_mut(conn_id)?.as_mut()?;
         connection.is_streaming = !connection.is_direct();
         Some(connection.inlet())
     }
 
     /// The bytes to send to a client; the driver removes what it has sent. Nothing any more for a client that was killed.
-    pub fn output(&mut self, key: Key) -> Option<&mut Vec<u8>> {
-        let connection = self.connections.get_mut(key)?.as_mut()?;
+    pub fn output(&mut self, conn_id: SlabId) -> Option<&mut Vec<u8>> {
+        let connection = self.connections.get_mut(conn_id)?.as_mut()?;
         if connection.killed {
             connection.output.clear();
         }
@@ -74,34 +74,34 @@ impl Worker {
     }
 
     /// Tells how many bytes the driver has taken from the output and still has to send, where that takes longer than a moment.
-    pub fn still_sends(&mut self, key: Key, bytes: usize) {
-        if let Some(Some(connection)) = self.connections.get_mut(key) {
+    pub fn still_sends(&mut self, conn_id: SlabId, bytes: usize) {
+        if let Some(Some(connection)) = self.connections.get_mut(conn_id) {
             connection.leaving = bytes;
             connection.flow.taken_bytes = if bytes == 0 { 0 } else { bytes.max(connection.flow.taken_bytes) };
         }
-        self.note_active(key);
+        self.note_active(conn_id);
     }
 
     /// The driver has sent a part of a client's output.
-    pub fn has_sent(&mut self, key: Key) {
-        self.has_read(key);
+    pub fn has_sent(&mut self, conn_id: SlabId) {
+        self.has_read(conn_id);
     }
 
     /// Whether the connection is to be closed once its output is sent.
-    pub fn is_closing(&self, key: Key) -> bool {
-        let Some(Some(connection)) = self.connections.get(key) else { return true };
+    pub fn is_closing(&self, conn_id: SlabId) -> bool {
+        let Some(Some(connection)) = self.connections.get(conn_id) else { return true };
         // Replies that are still open (a forwarded command, a commit) come before the end of QUIT; a killed client
         // gets none.
         connection.killed || (connection.closing && connection.is_direct())
     }
 
     /// Whether every complete command of the client has been answered: after its end of file, it may be closed then.
-    pub fn is_answered(&self, key: Key) -> bool {
-        let Some(Some(connection)) = self.connections.get(key) else { return true };
+    pub fn is_answered(&self, conn_id: SlabId) -> bool {
+        let Some(Some(connection)) = self.connections.get(conn_id) else { return true };
         // A client that has gone while it was waiting for something gets no reply to that, but all before, and what was taken for it.
-        let has_nothing = |blocked: &Key| self.has_nothing(*blocked) && connection.open_replies() == 1;
-        self.blocked_connections.get(&key).is_some_and(has_nothing)
-            || self.waits.iter().any(|wait| wait.connection == key)
+        let has_nothing = |blocked: &SlabId| self.has_nothing(*blocked) && connection.open_replies() == 1;
+        self.blocked_connections.get(&conn_id).is_some_and(has_nothing)
+            || self.waits.iter().any(|wait| wait.connection == conn_id)
             || (!connection.stalled && connection.is_direct())
     }
 
@@ -118,22 +118,22 @@ impl Worker {
     }
 
     /// To be called when all output has been sent: gives back large buffers, and goes on with commands that have waited for that.
-    pub fn trim(&mut self, key: Key) {
-        if let Some(Some(connection)) = self.connections.get_mut(key) {
+    pub fn trim(&mut self, conn_id: SlabId) {
+        if let Some(Some(connection)) = self.connections.get_mut(conn_id) {
             connection.trim();
         }
-        self.has_read(key);
+        self.has_read(conn_id);
     }
 
     /// The socket of a connection is closed. Commands that have arrived whole are still executed, unless the client was killed.
-    pub fn closed(&mut self, key: Key) {
-        let is_over = self.is_closing(key) || self.is_answered(key);
-        let Some(Some(connection)) = self.connections.get_mut(key).filter(|_| !is_over) else {
-            return self.forget_connection(key);
+    pub fn closed(&mut self, conn_id: SlabId) {
+        let is_over = self.is_closing(conn_id) || self.is_answered(conn_id);
+        let Some(Some(connection)) = self.connections.get_mut(conn_id).filter(|_| !is_over) else {
+            return self.forget_connection(conn_id);
         };
         (connection.is_gone, connection.leaving, connection.flow.taken_bytes) = (true, 0, 0);
         self.shared.clients.lock().remove(&connection.session.id);
-        self.departed.push(key);
+        self.departed.push(conn_id);
     }
 
     /// Throws away the replies to clients that have gone, and forgets those whose commands have all been run.
@@ -146,38 +146,39 @@ impl Worker {
     }
 
     /// Forgets a connection and all it was subscribed to.
-    fn forget_connection(&mut self, key: Key) {
-        let Some(Some(connection)) = self.connections.remove(key) else { return };
+    fn forget_connection(&mut self, conn_id: SlabId) {
+        let Some(Some(connection)) = self.connections.remove(conn_id) else { return };
         self.shared.clients.lock().remove(&connection.session.id);
-        let who = Subscriber { worker: u16::try_from(self.index).expect("workers are few"), connection: key };
+        let who =
+            Subscriber { worker: u16::try_from(self.index).expect("workers are few"), connection: conn_id };
         for kind in [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard] {
             for name in connection.session.subscriptions.names(kind) {
                 self.shared.registry.unsubscribe(kind, name, who);
             }
         }
-        self.end_monitoring(key);
-        self.stop_tracking(key);
-        self.waits.retain(|wait| wait.connection != key);
-        self.shared.blocked.lock().remove(&(who.worker, key));
+        self.end_monitoring(conn_id);
+        self.stop_tracking(conn_id);
+        self.waits.retain(|wait| wait.connection != conn_id);
+        self.shared.blocked.lock().remove(&(who.worker, conn_id));
         if let Some(paused) = &mut *self.shared.paused.lock() {
-            paused.clients.remove(&(who.worker, key));
+            paused.clients.remove(&(who.worker, conn_id));
         }
-        self.forget_blocked(key);
+        self.forget_blocked(conn_id);
     }
 
-    pub(crate) fn kill(&mut self, key: Key) {
-        if let Some(Some(connection)) = self.connections.get_mut(key) {
+    pub(crate) fn kill(&mut self, conn_id: SlabId) {
+        if let Some(Some(connection)) = self.connections.get_mut(conn_id) {
             connection.closing = true;
             connection.killed = true;
         }
-        self.cancel_scripts_of(key);
-        self.queue_flush(key);
+        self.cancel_scripts_of(conn_id);
+        self.queue_flush(conn_id);
     }
 
     /// Has a connection written out at the end of the turn; or a little later, if replies of the same pipeline are still
     /// to come: those of several nodes become known one after the other, and each write costs more than the command.
-    pub(crate) fn queue_flush(&mut self, key: Key) {
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+    pub(crate) fn queue_flush(&mut self, conn_id: SlabId) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         if connection.flush_queued || connection.is_gone {
             return;
         }
@@ -193,22 +194,22 @@ impl Worker {
             // With nothing to send yet, the next reply comes by here again.
             if !connection.output.is_empty() && connection.corked.is_none_or(|corked| until < corked) {
                 connection.corked = Some(until);
-                self.corked[queue].push_back((until, key));
+                self.corked[queue].push_back((until, conn_id));
             }
             return;
         }
         connection.corked = None;
         connection.flush_queued = true;
-        self.flush.push(Flush::Connection(key));
+        self.flush.push(Flush::Connection(conn_id));
     }
 
     /// Has a connection written out at the end of the turn, whatever is still to come, or closed if its client has ended and there is
     /// nothing to write.
-    pub(crate) fn flush_now(&mut self, key: Key) {
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+    pub(crate) fn flush_now(&mut self, conn_id: SlabId) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         connection.corked = None;
         if !connection.is_gone && !std::mem::replace(&mut connection.flush_queued, true) {
-            self.flush.push(Flush::Connection(key));
+            self.flush.push(Flush::Connection(conn_id));
         }
     }
 
@@ -235,45 +236,45 @@ impl Worker {
         }
     }
 
-    pub(crate) fn deliver_to_connection(&mut self, key: Key, slot: u64, delivery: Delivery) {
+    pub(crate) fn deliver_to_connection(&mut self, conn_id: SlabId, slot: u64, delivery: Delivery) {
         if let Delivery::Bytes(bytes) = &delivery {
             self.note_late_error(bytes);
         }
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         match delivery {
-            Delivery::Bytes(bytes) => connection.fill(slot, HeldReply::from_vec(bytes), 0),
+            Delivery::Bytes(bytes) => connection.fill(slot, PendingReply::from_vec(bytes), 0),
             Delivery::Released => connection.release(slot),
             Delivery::Unconfirmed { wrote } => connection.fail(slot, unconfirmed(wrote)),
         }
-        self.after_late_reply(key);
+        self.after_late_reply(conn_id);
     }
 
     /// As a delivery of bytes, for a reply that stands in a link's input.
-    pub(crate) fn show_reply(&mut self, key: Key, slot: u64, reply: &[u8]) {
+    pub(crate) fn show_reply(&mut self, conn_id: SlabId, slot: u64, reply: &[u8]) {
         self.note_late_error(reply);
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         connection.fill_from(slot, reply);
-        self.after_late_reply(key);
+        self.after_late_reply(conn_id);
     }
 
     /// A reply that the connection has waited for is in its place.
     #[inline]
-    fn after_late_reply(&mut self, key: Key) {
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+    fn after_late_reply(&mut self, conn_id: SlabId) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         limit_output(connection, &self.limits, self.shared.stats.of(self.index));
         let goes_on = connection.stalled;
         connection.spend_room();
         if connection.flow.is_throttled {
-            connection.flow.is_throttled = connection.held > 0 || connection.in_flight > 0;
+            connection.flow.is_throttled = connection.deferred > 0 || connection.in_flight > 0;
             if connection.in_flight == 0 {
                 self.transactions.retry_soon();
             }
         }
-        if !connection.outdated.is_empty() {
-            self.tell_due(key);
+        if !connection.invalidated.is_empty() {
+            self.tell_due(conn_id);
         }
         // Going on ends with a flush, which may then wait for the next replies.
-        if goes_on { self.ready.push(key) } else { self.queue_flush(key) }
+        if goes_on { self.ready.push(conn_id) } else { self.queue_flush(conn_id) }
     }
 
     /// Writes a published message to its subscriber.
@@ -313,7 +314,7 @@ impl Worker {
     /// Puts a reply in its place, or leaves one for it; whether it is an error.
     pub(crate) fn take_outcome(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &mut Connection,
         outcome: Outcome,
         (mut out, mark, direct): (Vec<u8>, usize, bool),
@@ -334,12 +335,12 @@ impl Worker {
                 }
             }
             Outcome::Gated(gates) => connection.gate(if discard { &[] } else { &out[mark..] }, gates),
-            Outcome::Elsewhere | Outcome::Held => {
+            Outcome::Elsewhere | Outcome::Deferred => {
                 if connection.in_flight == 0 {
-                    connection.in_flight_version = self.way_version();
+                    connection.in_flight_version = self.hop_version();
                 }
-                connection.await_reply(matches!(outcome, Outcome::Held), discard);
-                connection.session.blocked = self.blocked_connections.contains_key(&key);
+                connection.await_reply(matches!(outcome, Outcome::Deferred), discard);
+                connection.session.blocked = self.blocked_connections.contains_key(&conn_id);
             }
         }
         if direct {
@@ -353,8 +354,8 @@ impl Worker {
 
     /// Writes to a client what it has not asked for just now: between replies, behind those that are already complete. It
     /// need not wait for open ones where it cannot be taken for one of them.
-    pub(crate) fn push(&mut self, key: Key, bytes: &[u8]) {
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+    pub(crate) fn push(&mut self, conn_id: SlabId, bytes: &[u8]) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         match connection.session.version {
             Version::Resp2 => connection.reply(bytes),
             Version::Resp3 => connection.output.extend_from_slice(bytes),
@@ -372,12 +373,12 @@ impl Worker {
             && !connection.killed
             && self.has_too_many_messages(unsent, bytes.len())
         {
-            self.evict_client(key, unsent);
+            self.evict_client(conn_id, unsent);
         }
         if unsent > CORK_BYTES_MAX {
-            self.note_active(key);
+            self.note_active(conn_id);
         }
-        self.queue_flush(key);
+        self.queue_flush(conn_id);
     }
 
     /// Brings the records for CLIENT LIST up to date, those of clients that have done something.
@@ -396,11 +397,11 @@ impl Worker {
     }
 
     /// The record of this connection is out of date.
-    pub(crate) fn note_active(&mut self, key: Key) {
-        if let Some(Some(connection)) = self.connections.get_mut(key)
+    pub(crate) fn note_active(&mut self, conn_id: SlabId) {
+        if let Some(Some(connection)) = self.connections.get_mut(conn_id)
             && !std::mem::replace(&mut connection.active, true)
         {
-            self.active.push(key);
+            self.active.push(conn_id);
         }
     }
 

@@ -6,7 +6,7 @@
 //! all that follows one waits for it in the same way.
 
 use super::connection::{Connection, Queued};
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::shared::routing::Destination;
 use crate::worker::Worker;
 use commands::{Args, Command, Flags, Run};
@@ -72,15 +72,15 @@ impl Worker {
     /// Whether a command has to wait for what its connection has sent before.
     pub(crate) fn would_overtake(
         &self,
-        key: Key,
+        conn_id: SlabId,
         connection: &Connection,
         command: &Command,
         args: Args<'_>,
     ) -> bool {
         let is_exec = command.name == "exec" && connection.transaction.is_some();
-        if connection.held > 0 {
+        if connection.deferred > 0 {
             // Those are part of a transaction that has not started yet.
-            return !(self.may_extend_group(key, connection) && may_join(connection, command, args));
+            return !(self.may_extend_group(conn_id, connection) && may_join(connection, command, args));
         }
         let is_routed =
             !matches!(command.run, Run::Session(_) | Run::Connection) && connection.transaction.is_none();
@@ -97,7 +97,7 @@ impl Worker {
     /// Whether a command that ends subscriptions has to wait for what its connection may have published before.
     pub(crate) fn awaits_own_messages(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &Connection,
         command: &Command,
     ) -> bool {
@@ -110,7 +110,7 @@ impl Worker {
         }
         if connection.in_flight == 0 {
             // Messages are shown before connections go on.
-            self.ready.push(key);
+            self.ready.push(conn_id);
         }
         true
     }
@@ -128,7 +128,7 @@ impl Worker {
 
     pub(crate) fn path_of(&self, command: &Command, args: Args<'_>) -> Path {
         match command.run {
-            Run::Nodes { .. } if self.detours.is_empty() => Path::Broadcast,
+            Run::Nodes { .. } if self.relays.is_empty() => Path::Broadcast,
             // It may be sent again and again.
             Run::Blocking(_) => Path::Other,
             _ => self.path_to(&self.partitions_named(command, args)),

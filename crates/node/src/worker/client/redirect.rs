@@ -2,7 +2,7 @@
 //! replicas. All others get the primary's answer through any node.
 
 use super::connection::Connection;
-use crate::base::reply_to::Target;
+use crate::base::reply_to::ReplyTo;
 use crate::shared::routing::Destination;
 use crate::wire::frame::Scope;
 use crate::worker::Worker;
@@ -23,7 +23,7 @@ impl Worker {
     pub(crate) fn partitions_for(&self, command: &Command) -> Vec<PartitionId> {
         let mut partitions = self.routing.all();
         if self.limits.redirects && command.flags.has(Flags::READONLY) {
-            partitions.retain(|id| self.routing.own_reign(*id).is_some());
+            partitions.retain(|id| self.routing.own_primary_epoch(*id).is_some());
         }
         partitions
     }
@@ -36,7 +36,7 @@ impl Worker {
         connection: &Connection,
         (command, args): (&'static Command, Args<'_>),
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> bool {
         if !self.knows_cluster(connection) || meta.scope != Scope::Keys {
@@ -56,7 +56,7 @@ impl Worker {
             && only_reads(command);
         if reads_copies
             && destination != Destination::Here
-            && self.read_copies(command, args, meta, &partitions, target, out)
+            && self.read_copies(command, args, meta, &partitions, reply_to, out)
         {
             return true;
         }

@@ -5,13 +5,13 @@ mod calls;
 
 use super::connection::Connection;
 use super::connections::{changes_record, limit_output};
-use crate::base::key_location::Spot;
+use crate::base::key_location::KeyLocation;
 use crate::base::reply_to::Owner;
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::memory::LARGE_BYTES;
 use crate::wire::frame::Scope;
-use crate::worker::fast_path::parsed_batch::{self, Ahead, Tail};
+use crate::worker::fast_path::parsed_batch::{self, ParsedBatch, Tail};
 use crate::worker::route::dispatch::{Meta, Outcome};
 use crate::worker::{Worker, multi};
 use commands::session::{ReplyMode, SessionCtx};
@@ -31,41 +31,42 @@ enum Next {
 
 impl Worker {
     /// Runs the commands that have arrived on a connection, as far as they can be run now.
-    pub fn process(&mut self, key: Key) {
-        let Some(mut connection) = self.connections.get_mut(key).and_then(Option::take) else { return };
+    pub fn process(&mut self, conn_id: SlabId) {
+        let Some(mut connection) = self.connections.get_mut(conn_id).and_then(Option::take) else { return };
         if connection.flow.has_overflow() {
             connection.refill_input();
         }
         let mut input = std::mem::take(&mut connection.input);
-        let mut ahead = self.ahead.take().unwrap_or_default();
+        let mut batch = self.batch.take().unwrap_or_default();
         (connection.stalled, self.has_woken) = (false, false);
         if !std::mem::replace(&mut connection.active, true) {
-            self.active.push(key);
+            self.active.push(conn_id);
         }
         let (mut at, mut missing) = (0, 0);
         while !connection.closing {
-            if self.must_wait(key, &mut connection) {
+            if self.must_wait(conn_id, &mut connection) {
                 connection.stalled = true;
                 break;
             }
-            let prepared = if at == 0 { ahead.take_seat(key) } else { None };
+            let prepared = if at == 0 { batch.take_client_range(conn_id) } else { None };
             let is_own = prepared.is_none();
-            let seat = match prepared {
-                Some(seat) => seat,
-                None => self.look_at(&mut ahead, key, &mut connection, &input, at),
+            let client_range = match prepared {
+                Some(client_range) => client_range,
+                None => self.look_at(&mut batch, conn_id, &mut connection, &input, at),
             };
-            at = seat.at;
-            let complete = self.run_steps(key, &mut connection, &ahead, &input, seat.steps, &mut at);
-            connection.took(at - seat.at);
+            at = client_range.at;
+            let complete =
+                self.run_steps(conn_id, &mut connection, &batch, &input, client_range.steps, &mut at);
+            connection.took(at - client_range.at);
             if !complete {
                 // What was parsed and not run is parsed again when its turn comes.
                 connection.parser.reset();
                 connection.parsed.clear();
                 break;
             }
-            match seat.tail {
+            match client_range.tail {
                 Tail::Open if at == input.len() => break,
-                Tail::Open if self.yields(key, &mut connection) => break,
+                Tail::Open if self.yields(conn_id, &mut connection) => break,
                 Tail::Open => {}
                 Tail::Incomplete { .. } if at == input.len() => break,
                 // Whoever only looked has kept nothing of a partial command.
@@ -83,27 +84,33 @@ impl Worker {
                 }
             }
         }
-        self.ahead = Some(ahead);
+        self.batch = Some(batch);
         input.drain(..at);
         connection.input = input;
-        self.settle_input(key, &mut connection, at, missing);
+        self.settle_input(conn_id, &mut connection, at, missing);
         limit_output(&mut connection, &self.limits, self.shared.stats.of(self.index));
-        if let Some(place) = self.connections.get_mut(key) {
+        if let Some(place) = self.connections.get_mut(conn_id) {
             *place = Some(connection);
         }
-        self.queue_flush(key);
+        self.queue_flush(conn_id);
     }
 
     /// After `taken` bytes of input have been run, with `missing` bytes of the next command still to come.
     #[inline]
-    fn settle_input(&mut self, key: Key, connection: &mut Connection, taken: usize, mut missing: usize) {
+    fn settle_input(
+        &mut self,
+        conn_id: SlabId,
+        connection: &mut Connection,
+        taken: usize,
+        mut missing: usize,
+    ) {
         if taken > 0 {
             connection.spend_room();
         } else if connection.stalled {
             // Nothing was parsed.
             missing = connection.flow.expected_bytes.saturating_sub(connection.input.len());
         }
-        self.expect_input(key, connection, missing);
+        self.expect_input(conn_id, connection, missing);
         if taken > LARGE_BYTES {
             // Not only before the next write, which may never come.
             self.make_room(Duration::ZERO);
@@ -113,36 +120,36 @@ impl Worker {
     /// Runs commands that were parsed ahead; false if it had to stop before the last. `at` moves behind what was run.
     fn run_steps(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &mut Connection,
-        ahead: &Ahead,
+        batch: &ParsedBatch,
         input: &[u8],
         steps: Range<usize>,
         at: &mut usize,
     ) -> bool {
         let mut next = steps.start;
-        while let Some(step) = ahead.step(next).filter(|_| next < steps.end && !connection.closing) {
-            if next > steps.start && self.must_wait(key, connection) {
+        while let Some(step) = batch.step(next).filter(|_| next < steps.end && !connection.closing) {
+            if next > steps.start && self.must_wait(conn_id, connection) {
                 connection.stalled = true;
                 return false;
             }
-            let ran = self.run_lane(key, connection, ahead, input, next..steps.end);
+            let ran = self.run_fast_path(conn_id, connection, batch, input, next..steps.end);
             if ran > 0 {
                 next += ran;
-                *at = ahead.step(next - 1).map_or(*at, |step| step.span.end);
-                if next < steps.end && self.is_woken_before(ahead, next) && self.yields(key, connection) {
+                *at = batch.step(next - 1).map_or(*at, |step| step.span.end);
+                if next < steps.end && self.is_woken_before(batch, next) && self.yields(conn_id, connection) {
                     return false;
                 }
                 continue;
             }
-            let mut words = parsed_batch::Words::new();
-            ahead.words(next, input, &mut words);
-            let spots = self.warm_spots(ahead, step);
-            match self.handle(key, connection, Args::new(&words), step.command, &spots) {
+            let mut words = parsed_batch::Argv::new();
+            batch.words(next, input, &mut words);
+            let locations = self.prefetched_locations(batch, step);
+            match self.handle(conn_id, connection, Args::new(&words), step.command, &locations) {
                 Next::Continue => {
                     (*at, next) = (step.span.end, next + 1);
-                    let is_over = || self.is_woken_before(ahead, next) || self.is_turn_over();
-                    if next < steps.end && is_over() && self.yields(key, connection) {
+                    let is_over = || self.is_woken_before(batch, next) || self.is_turn_over();
+                    if next < steps.end && is_over() && self.yields(conn_id, connection) {
                         return false;
                     }
                 }
@@ -157,19 +164,19 @@ impl Worker {
 
     /// Whether somebody was woken who has to come before the next step. Who reads a stream takes nothing from it, and may as well read
     /// several entries at once.
-    fn is_woken_before(&self, ahead: &Ahead, next: usize) -> bool {
-        let name = |step: usize| ahead.step(step).and_then(|step| step.command).map(|command| command.name);
+    fn is_woken_before(&self, batch: &ParsedBatch, next: usize) -> bool {
+        let name = |step: usize| batch.step(step).and_then(|step| step.command).map(|command| command.name);
         self.has_woken && (name(next), name(next - 1)) != (Some("xadd"), Some("xadd"))
     }
 
     /// Whether the next command has to wait for replies of earlier ones, or for its client to read them.
     #[inline]
-    fn must_wait(&mut self, key: Key, connection: &mut Connection) -> bool {
+    fn must_wait(&mut self, conn_id: SlabId, connection: &mut Connection) -> bool {
         connection.flow.is_backed_up = self.is_backed_up(connection);
         connection.flow.is_backed_up
-            || (connection.held > 0 && !self.may_extend_group(key, connection))
+            || (connection.deferred > 0 && !self.may_extend_group(conn_id, connection))
             || connection.is_saturated(self.is_pressed)
-            || (connection.in_flight > 0 && connection.in_flight_version != self.way_version())
+            || (connection.in_flight > 0 && connection.in_flight_version != self.hop_version())
     }
 
     pub(crate) fn parse_limits(&self, connection: &Connection) -> ParseLimits {
@@ -183,14 +190,14 @@ impl Worker {
     /// Runs one command of a connection, or queues it in its transaction.
     fn handle(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &mut Connection,
         args: Args<'_>,
         command: Option<&'static Command>,
-        spots: &[Spot],
+        locations: &[KeyLocation],
     ) -> Next {
         let mode = connection.session.reply_mode;
-        self.refresh_user(key, connection);
+        self.refresh_user(conn_id, connection);
         if connection.closing {
             return Next::Continue;
         }
@@ -225,10 +232,10 @@ impl Worker {
                 return Next::Continue;
             }
         };
-        if self.paused(command, args, Some((key, connection)))
+        if self.paused(command, args, Some((conn_id, connection)))
             || is_hasty(command, connection)
-            || self.would_overtake(key, connection, command, args)
-            || self.awaits_own_messages(key, connection, command)
+            || self.would_overtake(conn_id, connection, command, args)
+            || self.awaits_own_messages(conn_id, connection, command)
         {
             return Next::Wait;
         }
@@ -236,14 +243,14 @@ impl Worker {
             return self.queue(connection, command, args, mode);
         }
         self.show_script(&connection.session, connection.session.db, command, args);
-        let (started, reads) = (self.now, self.remember_reads(key, connection, command, args));
+        let (started, reads) = (self.now, self.remember_reads(conn_id, connection, command, args));
         let ran = match command.run {
-            Run::Session(run) => Some(self.run_session(key, connection, command, run, args, mode)),
-            Run::Connection => self.run_connection(key, connection, command, args, mode),
-            _ => self.run_routed(key, connection, command, (args, spots), mode),
+            Run::Session(run) => Some(self.run_session(conn_id, connection, command, run, args, mode)),
+            Run::Connection => self.run_connection(conn_id, connection, command, args, mode),
+            _ => self.run_routed(conn_id, connection, command, (args, locations), mode),
         };
         let Some(failed) = ran else { return Next::Wait };
-        self.await_reads(key, connection, (command, args), reads);
+        self.await_reads(conn_id, connection, (command, args), reads);
         self.show_command(&connection.session, connection.session.db, command, args);
         self.stat(Counter::Commands, 1);
         self.account(connection, command, args, started, failed);
@@ -253,7 +260,7 @@ impl Worker {
     /// Runs a command of the session; true if it answered with an error.
     pub(crate) fn run_session(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &mut Connection,
         command: &'static Command,
         run: SessionFn,
@@ -264,12 +271,12 @@ impl Worker {
             self.refresh_record(connection);
         }
         let mut bytes = Vec::new();
-        let target = self.target(Owner::Connection(key), connection.next_slot());
-        let mut host = self.host_answering(Some(key), Some((target, connection.session.version)));
+        let reply_to = self.reply_to(Owner::Connection(conn_id), connection.next_slot());
+        let mut host = self.host_answering(Some(conn_id), Some((reply_to, connection.session.version)));
         let mut reply = Reply::new(&mut bytes, connection.session.version);
         run(&mut SessionCtx { session: &mut connection.session, host: &mut host }, args, &mut reply);
         let is_late = host.is_late;
-        self.after_session(key, connection);
+        self.after_session(conn_id, connection);
         if command.name == "config|set" {
             // Here at once, elsewhere with the next tick.
             self.refresh_limits();
@@ -291,11 +298,11 @@ impl Worker {
     }
 
     /// Looks at what a session command has changed.
-    fn after_session(&mut self, key: Key, connection: &mut Connection) {
+    fn after_session(&mut self, conn_id: SlabId, connection: &mut Connection) {
         if !connection.session.monitoring {
-            self.end_monitoring(key);
+            self.end_monitoring(conn_id);
         }
-        self.follow_tracking(key, connection);
+        self.follow_tracking(conn_id, connection);
         if !connection.session.in_multi {
             connection.transaction = None;
         }
@@ -309,14 +316,14 @@ impl Worker {
     /// that has to wait for room for its reply.
     fn run_routed(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &mut Connection,
         command: &'static Command,
-        (args, spots): (Args<'_>, &[Spot]),
+        (args, locations): (Args<'_>, &[KeyLocation]),
         mode: ReplyMode,
     ) -> Option<bool> {
         let (mut out, mark, direct) = Self::room_for_reply(connection);
-        let target = self.target(Owner::Connection(key), connection.next_slot());
+        let reply_to = self.reply_to(Owner::Connection(conn_id), connection.next_slot());
         // What a script calls is checked where it runs.
         let caller = if matches!(command.run, Run::Script(_)) { self.caller_of(connection) } else { None };
         let words: Vec<&[u8]>;
@@ -334,12 +341,12 @@ impl Worker {
             version: session.version,
             touch: !session.no_touch,
             partitions: &[],
-            spots,
+            locations,
             deadline: self.deadline(),
         };
-        let outcome = match self.answer_in_place(connection, (command, args), &meta, target, &mut out) {
+        let outcome = match self.answer_in_place(connection, (command, args), &meta, reply_to, &mut out) {
             true => Outcome::Ready,
-            false => self.submit(command, args, &meta, target, &mut out),
+            false => self.submit(command, args, &meta, reply_to, &mut out),
         };
         if outcome == Outcome::Elsewhere {
             connection.note_sent(self.path_of(command, args), matches!(command.run, Run::Script(_)));
@@ -349,7 +356,7 @@ impl Worker {
             && crate::worker::route::stale_reads::only_reads(command);
         if may_wait
             && connection.session.tracking.is_none()
-            && !self.keeps_reply(key, connection, out.len() - mark)
+            && !self.keeps_reply(conn_id, connection, out.len() - mark)
         {
             if direct {
                 connection.output = out[..mark].to_vec();
@@ -360,7 +367,7 @@ impl Worker {
             }
             return None;
         }
-        Some(self.take_outcome(key, connection, outcome, (out, mark, direct), mode))
+        Some(self.take_outcome(conn_id, connection, outcome, (out, mark, direct), mode))
     }
 
     /// Statistics and slow log of a command that has just run.
@@ -381,7 +388,7 @@ impl Worker {
         // Whoever waits for data, or for a script that has become a transaction, has not run yet; see `account_late`.
         let waits = match command.run {
             Run::Blocking(_) => connection.session.blocked,
-            Run::Script(_) => connection.held > 0 && self.transactions.is_busy(),
+            Run::Script(_) => connection.deferred > 0 && self.transactions.is_busy(),
             _ => false,
         };
         if !waits {

@@ -1,12 +1,12 @@
 //! Connections whose users have changed, and commands that were refused to users.
 
 use super::connection::Connection;
-use crate::base::reply_to::{Owner, Target};
+use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::script_caller;
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::base::stats::denied;
 use crate::transaction::multi::decode_transaction;
-use crate::wire::frame::{Scope, Words};
+use crate::wire::frame::{Argv, Scope};
 use crate::worker::Worker;
 use commands::acl::{Denial, LogContext, Reason, Refused, User, outlives_subscriptions};
 use commands::{Args, Command};
@@ -34,7 +34,7 @@ impl Worker {
 
     /// Takes over what its user is now. A connection whose user is gone, or that listens to what its user may no longer
     /// hear, ends once it has what it was promised.
-    pub(crate) fn refresh_user(&self, key: Key, connection: &mut Connection) {
+    pub(crate) fn refresh_user(&self, conn_id: SlabId, connection: &mut Connection) {
         let generation = self.shared.users.generation();
         let session = &mut connection.session;
         if session.users_seen == generation {
@@ -60,7 +60,7 @@ impl Worker {
         }
         if is_over {
             connection.closing = true;
-            connection.killed |= self.blocked_connections.contains_key(&key);
+            connection.killed |= self.blocked_connections.contains_key(&conn_id);
         } else if Arc::ptr_eq(&session.user, users.default_user()) {
             // Connected while it had a password, which is wanted no longer.
             session.authenticated |= session.user.is_open();
@@ -78,11 +78,11 @@ impl Worker {
     /// The error of a command that has waited, for data or until it could run, if the user who waits may run it no longer.
     pub(crate) fn refusal_of_waiting(
         &self,
-        target: Target,
+        reply_to: ReplyTo,
         command: &Command,
         args: Args<'_>,
     ) -> Option<String> {
-        let Owner::Connection(key) = target.owner else { return None };
+        let Owner::Connection(key) = reply_to.owner else { return None };
         // While it is being served, it was checked a moment ago.
         let connection = self.connections.get(key)?.as_deref()?;
         let users = self.shared.users.users();
@@ -93,28 +93,28 @@ impl Worker {
     }
 
     /// The same of one that was held back, and of the commands of a transaction.
-    pub(crate) fn refusal_of_held(
+    pub(crate) fn refusal_of_deferred(
         &self,
-        target: Target,
+        reply_to: ReplyTo,
         scope: Scope,
         command: &Command,
         args: Args<'_>,
     ) -> Option<String> {
         if scope != Scope::Transaction {
-            return self.refusal_of_waiting(target, command, args);
+            return self.refusal_of_waiting(reply_to, command, args);
         }
         let queued = decode_transaction(args)?.commands;
         queued.iter().find_map(|queued| {
             let (words, _) = script_caller::split(queued.words, queued.has_caller);
-            self.refusal_of_waiting(target, queued.command.as_ref().ok()?, Args::new(words))
+            self.refusal_of_waiting(reply_to, queued.command.as_ref().ok()?, Args::new(words))
         })
     }
 
     /// The error of a command of a client that was held before the cluster's users were known, if that client has to give a
     /// password.
-    pub(crate) fn refusal_of_stranger(&mut self, target: Target) -> Option<&'static str> {
+    pub(crate) fn refusal_of_stranger(&mut self, reply_to: ReplyTo) -> Option<&'static str> {
         self.refresh_users();
-        let Owner::Connection(key) = self.root(target).owner else { return None };
+        let Owner::Connection(key) = self.root(reply_to).owner else { return None };
         let connection = self.connections.get(key)?.as_deref()?;
         (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
     }
@@ -135,8 +135,8 @@ impl Worker {
 
     /// Notes what a script was refused, in the log of the node that was asked to run it.
     #[cold]
-    pub(crate) fn note_refused_script(&mut self, target: Target, refused: Refused) {
-        let asked = match target.owner {
+    pub(crate) fn note_refused_script(&mut self, reply_to: ReplyTo, refused: Refused) {
+        let asked = match reply_to.owner {
             Owner::Link(link) => self.links.get(link).map(|link| link.peer.node),
             _ => None,
         };
@@ -144,7 +144,7 @@ impl Worker {
             Some(link) => {
                 let Refused { reason, object, user, client, .. } = &refused;
                 let words = [reason.name().as_bytes(), object, user, client.as_bytes()];
-                self.tell(link, Scope::Refused, Words::copy_of(&words));
+                self.tell(link, Scope::Refused, Argv::copy_of(&words));
             }
             None => self.refused(refused),
         }

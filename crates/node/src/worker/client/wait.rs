@@ -2,7 +2,7 @@
 
 use super::connection::Connection;
 use crate::base::reply_to::{Delivery, Owner};
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::worker::Worker;
 use commands::blocking::milliseconds;
 use commands::session::ReplyMode;
@@ -14,7 +14,7 @@ use stdx::Mono;
 
 /// A WAIT that has not been answered.
 pub(crate) struct Wait {
-    pub(crate) connection: Key,
+    pub(crate) connection: SlabId,
     slot: u64,
     version: Version,
     wanted: Wanted,
@@ -33,7 +33,7 @@ pub(crate) enum Wanted {
 impl Worker {
     pub(crate) fn wait(
         &mut self,
-        key: Key,
+        key: SlabId,
         connection: &mut Connection,
         command: &Command,
         args: Args<'_>,
@@ -56,7 +56,7 @@ impl Worker {
         let deadline = (timeout > 0).then(|| self.now + Duration::from_millis(timeout));
         let version = connection.session.version;
         self.waits.push(Wait { connection: key, slot, version, wanted, deadline });
-        self.note_blocked(self.target(Owner::Connection(key), slot), true);
+        self.note_blocked(self.reply_to(Owner::Connection(key), slot), true);
         self.check_waits();
         // The connection is not in its place while its command runs.
         connection.session.blocked = self.waits.iter().any(|wait| wait.connection == key);
@@ -64,7 +64,7 @@ impl Worker {
     }
 
     /// The waiting of a connection is to end (CLIENT UNBLOCK): with what is confirmed by now, or with an error.
-    pub(crate) fn unblock_wait(&mut self, connection: Key, error: Option<&str>) {
+    pub(crate) fn unblock_wait(&mut self, connection: SlabId, error: Option<&str>) {
         if let Some(at) = self.waits.iter().position(|wait| wait.connection == connection) {
             let wait = self.waits.swap_remove(at);
             self.end_wait(
@@ -81,9 +81,9 @@ impl Worker {
             Err(error) => reply.error(error),
             Ok(confirmed) => reply_confirmed(wait.wanted, confirmed, &mut reply),
         }
-        let target = self.target(Owner::Connection(wait.connection), wait.slot);
-        self.note_blocked(target, false);
-        self.deliveries.push_back((target, Delivery::Bytes(bytes)));
+        let reply_to = self.reply_to(Owner::Connection(wait.connection), wait.slot);
+        self.note_blocked(reply_to, false);
+        self.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
     }
 
     /// What the words of WAIT or WAITAOF ask for, and for how many milliseconds at most.

@@ -131,7 +131,7 @@ impl Worker {
         if removed == keys_max && state.store.next_deadline().is_some_and(is_long_ago) {
             self.shared.expiry_behind_until.store((self.now + LONG_ROUND).0, Ordering::Relaxed);
         }
-        let pump = state.has_peers() && !std::mem::replace(&mut state.pump_queued, true);
+        let to_replicate = state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true);
         let garbage = state.store.take_garbage();
         let mut woken = Vec::new();
         if !state.blocked.is_empty() {
@@ -143,8 +143,8 @@ impl Worker {
         self.deliveries.extend(woken.into_iter().map(wakes));
         self.shared.free(garbage);
         self.stat(Counter::Expired, removed as u64);
-        if pump {
-            self.pump.push(cell.id);
+        if to_replicate {
+            self.to_replicate.push(cell.id);
         }
         removed + fields
     }

@@ -1,6 +1,6 @@
 //! Keeping to `maxmemory`: before commands that need room, and between turns.
 
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::eviction::Room;
 use crate::shared::mail::Mail;
@@ -104,10 +104,10 @@ impl Worker {
         }
         // For the sake of a replica keys are evicted, but no command waits long or is refused.
         let patience = if used + bytes > limit { patience } else { Duration::ZERO };
-        let (mut count, pump) = (0, &mut self.pump);
+        let (mut count, to_replicate) = (0, &mut self.to_replicate);
         let room = self.shared.make_room(aim, (self.now, patience), &mut |evicted| {
             count += 1;
-            pump.extend(evicted);
+            to_replicate.extend(evicted);
         });
         self.stat(Counter::Evicted, count);
         self.is_evicting = count > 0 && self.shared.memory_kept() > aim;
@@ -115,12 +115,12 @@ impl Worker {
     }
 
     /// Asks the replicas how much memory this node may use. One worker is enough for that.
-    pub(crate) fn ask_for_allowance(&mut self) {
+    pub(crate) fn ask_for_memory_budget(&mut self) {
         if self.index != 0 {
             return;
         }
         let evicts = self.limits.memory_bytes_max > 0 && self.limits.eviction != Policy::NoEviction;
-        let peers: Vec<(NodeId, Key)> = self.peers.iter().map(|(node, key)| (*node, *key)).collect();
+        let peers: Vec<(NodeId, SlabId)> = self.peers.iter().map(|(node, key)| (*node, *key)).collect();
         for (node, key) in peers {
             let Some(link) = self.links.get_mut(key) else { continue };
             if !evicts || !self.routing.followers.contains(&node) {
@@ -131,12 +131,13 @@ impl Worker {
                 self.queue_link_flush(key);
             }
         }
-        self.keep_to_allowance();
+        self.keep_to_memory_budget();
     }
 
     /// Tells those who are to get copies from this node that it wants to stop.
     pub(crate) fn ask_for_copies(&mut self) {
-        let keys: Vec<Key> = self.routing.followers.iter().filter_map(|node| self.link_to(*node)).collect();
+        let keys: Vec<SlabId> =
+            self.routing.followers.iter().filter_map(|node| self.link_to(*node)).collect();
         for key in keys {
             if let Some(link) = self.links.get_mut(key) {
                 Message::WantsToStop.encode(&mut link.output);
@@ -146,11 +147,11 @@ impl Worker {
     }
 
     /// What another node says about memory.
-    pub(crate) fn take_allowance(&mut self, key: Key, message: Message) {
-        let Some(link) = self.links.get_mut(key) else { return };
+    pub(crate) fn take_memory_budget(&mut self, link_id: SlabId, message: Message) {
+        let Some(link) = self.links.get_mut(link_id) else { return };
         match message {
             Message::Uses(bytes) => {
-                if let Some(allowed) = self.shared.allowance(bytes, &self.limits) {
+                if let Some(allowed) = self.shared.memory_budget(bytes, &self.limits) {
                     Message::MayUse(allowed).encode(&mut link.output);
                 }
             }
@@ -159,12 +160,12 @@ impl Worker {
             }
             Message::MayUse(bytes) => {
                 link.allowed_bytes = bytes;
-                self.keep_to_allowance();
+                self.keep_to_memory_budget();
             }
         }
     }
 
-    fn keep_to_allowance(&self) {
+    fn keep_to_memory_budget(&self) {
         let links = self.peers.values().filter_map(|key| self.links.get(*key));
         let allowed = match links.map(|link| link.allowed_bytes).min() {
             Some(least) if least < self.limits.memory_bytes_max => {

@@ -56,10 +56,10 @@ impl CopyRoom {
         let is_overfull =
             !self.makes_room(assignment) && kept > self.limit.saturating_add(self.limit / LEEWAY_SHARE);
         match *answer? {
-            Message::Position { reign, stream, .. }
+            Message::Position { primary_epoch, stream, .. }
                 if state.store.is_empty() && !self.begins(assignment, state, kept) =>
             {
-                Some(Message::Behind { reign, stream })
+                Some(Message::Behind { primary_epoch, stream })
             }
             // Only a copy that adds to what the node holds: one that corrects an older one takes no more room.
             Message::Ack { .. } if is_overfull && state.is_whole() == Some(false) && state.is_new_copy => {

@@ -17,21 +17,21 @@ mod tally;
 pub(crate) use self::replies::Replies;
 use self::replies::publish;
 pub(crate) use self::tally::Tally;
-use super::forwarder::Away;
-use super::parsed_batch::{Ahead, FEW_WORDS, Step, Words};
-use crate::base::key_location::Spot;
-use crate::base::reply_to::{Owner, Target, wakes};
-use crate::base::slab::Key;
+use super::forwarder::Forwarder;
+use super::parsed_batch::{Argv, FEW_WORDS, ParsedBatch, Step};
+use crate::base::key_location::KeyLocation;
+use crate::base::reply_to::{Owner, ReplyTo, wakes};
+use crate::base::slab::SlabId;
 use crate::base::stats::{Counter, Stats};
 use crate::execute::access;
 use crate::partition::State;
-use crate::partition::locks::{Cells, Wandering};
+use crate::partition::locks::{CachedGuard, PartitionLocks};
 use crate::shared::routing::Routing;
 use crate::worker::Worker;
 use crate::worker::client::connection::{Connection, RepliesToCome};
 use crate::worker::client::order::{Path, Pending};
 use crate::worker::peer::outbox::PIECES_MIN;
-use commands::express::{self, Client, Express};
+use commands::fast_op::{self, Client, FastOp};
 use commands::{Args, Command, Placed, ReadCtx, Run, WriteCtx};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
@@ -40,59 +40,59 @@ use stdx::{Epoch, Mono, PartitionId, Wall};
 use store::Garbage;
 
 /// A longer command or reply is the last of its run, so that the clock tells how long it took.
-pub(crate) const BRIEF_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const BATCHED_BYTES_MAX: usize = 16 * 1024;
 
 /// What came of a command.
 #[derive(Clone, Copy)]
-pub(crate) struct Closed {
+pub(crate) struct CommandResult {
     /// Its reply waits for a commit.
     pub(crate) waits: bool,
     pub(crate) wrote: bool,
     /// It was sent to another node.
-    pub(crate) away: bool,
+    pub(crate) is_forwarded: bool,
 }
 
 /// What the commands of a run have in common.
-pub(crate) struct Lane<'w> {
-    pub(crate) cells: &'w Cells,
-    pub(crate) lock: Wandering<'w>,
+pub(crate) struct BatchRunner<'w> {
+    pub(crate) cells: &'w PartitionLocks,
+    pub(crate) lock: CachedGuard<'w>,
     pub(crate) client: Client,
     pub(crate) version: Version,
     pub(crate) lookups: (u64, u64),
     /// A write to a key whose time is over raises an event, and takes the ordinary way for that.
     pub(crate) tells_expiry: bool,
-    pub(crate) closing: Closing<'w>,
+    pub(crate) commit: CommitContext<'w>,
 }
 
 /// What it takes to close a command.
-pub(crate) struct Closing<'w> {
-    pub(crate) pump: &'w mut Vec<PartitionId>,
+pub(crate) struct CommitContext<'w> {
+    pub(crate) to_replicate: &'w mut Vec<PartitionId>,
     pub(crate) now: Mono,
     pub(crate) wait_for_in_sync: bool,
     /// Who waits for the next commit, if the reply needs one: the slot is that of the reply that comes next.
-    pub(crate) target: Target,
+    pub(crate) reply_to: ReplyTo,
     pub(crate) to_come: RepliesToCome,
     pub(crate) garbage: SmallVec<[Garbage; 1]>,
     pub(crate) wall: Wall,
     /// Clients who wait for data and may find some now.
-    pub(crate) woken: Vec<Target>,
+    pub(crate) woken: Vec<ReplyTo>,
 }
 
 impl Worker {
     /// Runs the first of `steps` that may go together, and says how many.
-    pub(crate) fn run_lane(
+    pub(crate) fn run_fast_path(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &mut Connection,
-        ahead: &Ahead,
+        batch: &ParsedBatch,
         input: &[u8],
         steps: Range<usize>,
     ) -> usize {
-        let steps = self.admitted(connection, ahead, input, steps);
-        match ahead.several(steps.clone()).first() {
+        let steps = self.admitted(connection, batch, input, steps);
+        match batch.several(steps.clone()).first() {
             None => return 0,
-            Some(step) if step.express == Express::Ping => {
-                return self.run_pings(connection, ahead, input, steps);
+            Some(step) if step.fast_op == FastOp::Ping => {
+                return self.run_pings(connection, batch, input, steps);
             }
             Some(_) => {}
         }
@@ -104,16 +104,16 @@ impl Worker {
         let mut replies = std::mem::take(&mut self.replies);
         replies.clear();
         connection.sent =
-            self.run_brief(key, connection, ahead, (input, steps.clone()), (&mut out, &mut replies));
+            self.run_batch(conn_id, connection, batch, (input, steps.clone()), (&mut out, &mut replies));
         let ran = replies.len;
         if ran > 0 && !self.shared.may_still_serve(self.now) {
-            self.withhold(key, to_come, base, &mut out, &mut replies);
+            self.withhold(conn_id, to_come, base, &mut out, &mut replies);
         }
-        publish(connection, direct, out, &replies, self.way_version());
+        publish(connection, direct, out, &replies, self.hop_version());
         self.replies = replies;
         if ran > 0 {
-            self.account_run(connection, ahead, input, steps.start + ran - 1, started);
-            self.sample_run(ahead, input, steps.start, ran);
+            self.account_run(connection, batch, input, steps.start + ran - 1, started);
+            self.sample_run(batch, input, steps.start, ran);
         }
         ran
     }
@@ -122,13 +122,13 @@ impl Worker {
     fn run_pings(
         &mut self,
         connection: &mut Connection,
-        ahead: &Ahead,
+        batch: &ParsedBatch,
         input: &[u8],
         steps: Range<usize>,
     ) -> usize {
         let stats = self.shared.stats.of(self.index);
         let (mut tally, mut ran) = (Tally::new(stats), 0);
-        for step in ahead.several(steps.clone()).iter().take_while(|step| step.express == Express::Ping) {
+        for step in batch.several(steps.clone()).iter().take_while(|step| step.fast_op == FastOp::Ping) {
             connection.reply(protocol::reply::PONG);
             tally.add(step.command, false);
             ran += 1;
@@ -136,27 +136,27 @@ impl Worker {
         let started = std::mem::replace(&mut self.now, self.shared.clock.mono());
         tally.close(self.now.0 - started.0, (0, 0), Stats::ran);
         stats.add(Counter::Commands, ran as u64);
-        self.account_run(connection, ahead, input, steps.start + ran - 1, started);
+        self.account_run(connection, batch, input, steps.start + ran - 1, started);
         ran
     }
 
     /// Runs brief commands as long as nothing is unusual, then reads the clock. Gives what the connection has under way then.
     // long function: one loop, with all that it borrows before it and what that has gathered behind it.
-    fn run_brief(
+    fn run_batch(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &Connection,
-        ahead: &Ahead,
+        batch: &ParsedBatch,
         (input, steps): (&[u8], Range<usize>),
         (out, replies): (&mut Vec<u8>, &mut Replies),
     ) -> Pending {
         let stats = self.shared.stats.of(self.index);
         let mut tally = Tally::new(stats);
-        let target = self.target(Owner::Connection(key), connection.next_slot());
+        let reply_to = self.reply_to(Owner::Connection(conn_id), connection.next_slot());
         let knows_cluster = self.knows_cluster(connection);
         let (mut pending, is_strict) = (connection.pending(), self.limits.has_strict_pipelines);
-        let mut away = Away {
-            tag: if self.peers.is_empty() { 0 } else { self.tag_of(target) },
+        let mut forwarder = Forwarder {
+            tag: if self.peers.is_empty() { 0 } else { self.tag_of(reply_to) },
             routing: &self.routing,
             peers: &self.peers,
             links: &mut self.links,
@@ -166,17 +166,17 @@ impl Worker {
             known: SmallVec::new(),
             sent: 0,
         };
-        let mut lane = Lane {
+        let mut runner = BatchRunner {
             cells: &self.cells,
-            lock: Wandering::default(),
+            lock: CachedGuard::default(),
             client: Client { db: connection.session.db, touch: !connection.session.no_touch, now: self.wall },
             version: connection.session.version,
             lookups: (0, 0),
             tells_expiry: self.shared.events().is_on(),
-            closing: Closing {
-                target,
+            commit: CommitContext {
+                reply_to,
                 to_come: connection.replies_to_come(),
-                pump: &mut self.pump,
+                to_replicate: &mut self.to_replicate,
                 now: self.now,
                 wait_for_in_sync: self.shared.config.wait_for_in_sync,
                 garbage: SmallVec::new(),
@@ -184,62 +184,62 @@ impl Worker {
                 woken: Vec::new(),
             },
         };
-        let mut steps = ahead.several(steps);
-        while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.brief) {
+        let mut steps = batch.several(steps);
+        while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.is_single_key_fast) {
             if !pending.is_empty() {
                 let is_ordered = is_strict
-                    || step.express == Express::GetMany
+                    || step.fast_op == FastOp::GetMany
                     || step.command.is_some_and(Command::notifies);
-                if !pending.admits(is_ordered, || path_of(&self.routing, ahead.spots(step))) {
+                if !pending.admits(is_ordered, || path_of(&self.routing, batch.locations(step))) {
                     break;
                 }
             }
             let start = out.len();
-            if step.express == Express::Get && replies.all_known() {
-                let ran = lane.get_run(&self.routing, ahead, steps, input, out);
+            if step.fast_op == FastOp::Get && replies.all_known() {
+                let ran = runner.get_run(&self.routing, batch, steps, input, out);
                 if ran > 0 {
                     replies.len += ran;
                     tally.add_several(step.command, ran as u64);
                     steps = steps.get(ran..).unwrap_or_default();
-                    if out.len() - start > BRIEF_BYTES_MAX {
+                    if out.len() - start > BATCHED_BYTES_MAX {
                         break;
                     }
                     continue;
                 }
             }
             steps = rest;
-            let closed = match ahead.spots(step) {
-                [spot]
-                    if !spot.here
+            let result = match batch.locations(step) {
+                [location]
+                    if !location.here
                         && (knows_cluster || step.span.len() > PIECES_MIN * self.limits.piece_bytes) =>
                 {
                     None
                 }
-                [spot] if !spot.here => {
-                    let sent = lane.send_on(&mut away, ahead, step, spot, input);
-                    sent.inspect(|_| pending.add(path_of(&self.routing, &[*spot]), false))
+                [location] if !location.here => {
+                    let sent = runner.forward(&mut forwarder, batch, step, location, input);
+                    sent.inspect(|_| pending.add(path_of(&self.routing, &[*location]), false))
                 }
-                _ => lane.step(&self.routing, ahead, step, input, out),
+                _ => runner.step(&self.routing, batch, step, input, out),
             };
-            let Some(closed) = closed else { break };
-            replies.push((start, out.len()), closed);
+            let Some(result) = result else { break };
+            replies.push((start, out.len()), result);
             let failed = out.get(start) == Some(&b'-');
             if failed {
                 stats.error(out.get(start + 1..).unwrap_or_default());
             }
             tally.add(step.command, failed);
             // Who was woken comes first.
-            if step.span.len().max(out.len() - start) > BRIEF_BYTES_MAX || !lane.closing.woken.is_empty() {
+            if step.span.len().max(out.len() - start) > BATCHED_BYTES_MAX || !runner.commit.woken.is_empty() {
                 break;
             }
         }
-        let Lane { closing, lookups, lock, .. } = lane;
+        let BatchRunner { commit, lookups, lock, .. } = runner;
         drop(lock);
-        closing.garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
-        self.has_woken |= !closing.woken.is_empty();
-        self.deliveries.extend(closing.woken.into_iter().map(wakes));
-        if away.sent > 0 {
-            stats.add(Counter::Forwarded, away.sent);
+        commit.garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
+        self.has_woken |= !commit.woken.is_empty();
+        self.deliveries.extend(commit.woken.into_iter().map(wakes));
+        if forwarder.sent > 0 {
+            stats.add(Counter::Forwarded, forwarder.sent);
         }
         if replies.len > 0 {
             let started = std::mem::replace(&mut self.now, self.shared.clock.mono());
@@ -253,18 +253,18 @@ impl Worker {
     fn account_run(
         &mut self,
         connection: &mut Connection,
-        ahead: &Ahead,
+        batch: &ParsedBatch,
         input: &[u8],
         last: usize,
         started: Mono,
     ) {
-        let Some(command) = ahead.step(last).and_then(|step| step.command) else { return };
+        let Some(command) = batch.step(last).and_then(|step| step.command) else { return };
         connection.session.last_command = command.name;
         connection.session.last_interaction = self.now;
         connection.session.asking = false;
         if self.is_slow(self.now.0 - started.0) {
-            let mut words = Words::new();
-            ahead.words(last, input, &mut words);
+            let mut words = Argv::new();
+            batch.words(last, input, &mut words);
             self.log_if_slow(connection, command, Args::new(&words), self.now.0 - started.0);
         }
     }
@@ -272,83 +272,86 @@ impl Worker {
 
 /// Where a command of the lane goes.
 #[inline(always)]
-fn path_of(routing: &Routing, spots: &[Spot]) -> Path {
-    match spots {
-        [spot] if !spot.here => routing.primary(spot.partition).map_or(Path::Other, Path::Link),
+fn path_of(routing: &Routing, locations: &[KeyLocation]) -> Path {
+    match locations {
+        [location] if !location.here => routing.primary(location.partition).map_or(Path::Other, Path::Link),
         _ => Path::Other,
     }
 }
 
-impl Lane<'_> {
+impl BatchRunner<'_> {
     /// Runs one command; `None` if it cannot run in the lane now, and nothing has happened.
     #[inline(always)]
     fn step(
         &mut self,
         routing: &Routing,
-        ahead: &Ahead,
+        batch: &ParsedBatch,
         step: &Step,
         input: &[u8],
         out: &mut Vec<u8>,
-    ) -> Option<Closed> {
-        match step.express {
-            Express::No => {
-                let (Some(command), [spot]) = (step.command, ahead.spots(step)) else { return None };
+    ) -> Option<CommandResult> {
+        match step.fast_op {
+            FastOp::No => {
+                let (Some(command), [location]) = (step.command, batch.locations(step)) else { return None };
                 let mut room = [&[][..]; FEW_WORDS];
-                let args = Args::new(ahead.few_words(step, input, &mut room)?);
-                let reign = routing.own_reign(spot.partition)?;
-                return self.by_context(command, args, (spot, reign), out);
+                let args = Args::new(batch.few_words(step, input, &mut room)?);
+                let primary_epoch = routing.own_primary_epoch(location.partition)?;
+                return self.by_context(command, args, (location, primary_epoch), out);
             }
-            Express::GetMany => return self.get_many(routing, ahead, step, input, out),
-            Express::Get | Express::Set => {}
-            Express::Ping => return None,
+            FastOp::GetMany => return self.get_many(routing, batch, step, input, out),
+            FastOp::Get | FastOp::Set => {}
+            FastOp::Ping => return None,
         }
-        let (key, spot) = ahead.key(step, input)?;
-        let reign = routing.own_reign(spot.partition)?;
-        self.express(step.express, (key, || ahead.value(step, input)), (spot, reign), out)
+        let (key, location) = batch.key(step, input)?;
+        let primary_epoch = routing.own_primary_epoch(location.partition)?;
+        self.fast_op(step.fast_op, (key, || batch.value(step, input)), (location, primary_epoch), out)
     }
 
-    /// Runs GET or SET on the key of `spot`, whose partition must be this node's under `reign`. SET asks for its value.
+    /// Runs GET or SET on the key of `location`, whose partition must be this node's under `primary_epoch`. SET asks for its value.
     #[inline(always)]
-    pub(crate) fn express<'a>(
+    pub(crate) fn fast_op<'a>(
         &mut self,
-        express: Express,
+        fast_op: FastOp,
         (key, value): (&[u8], impl FnOnce() -> Option<&'a [u8]>),
-        (spot, reign): (&Spot, Epoch),
+        (location, primary_epoch): (&KeyLocation, Epoch),
         out: &mut Vec<u8>,
-    ) -> Option<Closed> {
-        let state = self.lock.go(self.cells, spot.partition).filter(|state| state.serves(reign))?;
+    ) -> Option<CommandResult> {
+        let state =
+            self.lock.go(self.cells, location.partition).filter(|state| state.serves(primary_epoch))?;
         let mut reply = Reply::new(out, self.version);
-        if express == Express::Get {
-            let hit = express::get(&state.store, self.client, key, spot.locator, &mut reply);
+        if fast_op == FastOp::Get {
+            let hit = fast_op::get(&state.store, self.client, key, location.locator, &mut reply);
             self.lookups.0 += u64::from(hit);
             self.lookups.1 += u64::from(!hit);
         } else {
-            if self.tells_expiry && state.store.is_overdue(self.client.db, key, spot.locator, self.client.now)
+            if self.tells_expiry
+                && state.store.is_overdue(self.client.db, key, location.locator, self.client.now)
             {
                 return None;
             }
             let value = value()?;
-            let access = &mut access(spot.partition, state, false);
-            express::set(access, self.client, (key, value), spot.locator, &mut reply);
+            let access = &mut access(location.partition, state, false);
+            fast_op::set(access, self.client, (key, value), location.locator, &mut reply);
         }
-        Some(self.closing.conclude(state, self.client.db, spot))
+        Some(self.commit.conclude(state, self.client.db, location))
     }
 
-    /// Runs any brief command on the key of `spot`, as [`Lane::express`] does.
+    /// Runs any brief command on the key of `location`, as [`BatchRunner::fast_op`] does.
     pub(crate) fn by_context(
         &mut self,
         command: &Command,
         args: Args<'_>,
-        (spot, reign): (&Spot, Epoch),
+        (location, primary_epoch): (&KeyLocation, Epoch),
         out: &mut Vec<u8>,
-    ) -> Option<Closed> {
-        let state = self.lock.go(self.cells, spot.partition).filter(|state| state.serves(reign))?;
+    ) -> Option<CommandResult> {
+        let state =
+            self.lock.go(self.cells, location.partition).filter(|state| state.serves(primary_epoch))?;
         let (partitions, Client { db, touch, now }) = (self.cells.len(), self.client);
-        if self.tells_expiry && state.store.is_overdue(db, args.at(1), spot.locator, now) {
+        if self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now) {
             return None;
         }
-        let mut access = [access(spot.partition, state, false)];
-        let placed = [Placed { key: args.at(1), locator: spot.locator, access: 0 }];
+        let mut access = [access(location.partition, state, false)];
+        let placed = [Placed { key: args.at(1), locator: location.locator, access: 0 }];
         let mut reply = Reply::new(out, self.version);
         // With one key there is nothing to fan out.
         let run = if let Run::Fanout { local, .. } = command.run { *local } else { command.run };
@@ -370,64 +373,69 @@ impl Lane<'_> {
             }
             _ => unreachable!("brief commands read or write"),
         }
-        Some(self.closing.conclude(state, db, spot))
+        Some(self.commit.conclude(state, db, location))
     }
 
     /// Sends a command on one key to the node that has it.
     #[inline(always)]
-    fn send_on(
+    fn forward(
         &mut self,
-        away: &mut Away<'_>,
-        ahead: &Ahead,
+        forwarder: &mut Forwarder<'_>,
+        batch: &ParsedBatch,
         step: &Step,
-        spot: &Spot,
+        location: &KeyLocation,
         input: &[u8],
-    ) -> Option<Closed> {
+    ) -> Option<CommandResult> {
         let mut room = [&[][..]; FEW_WORDS];
-        let words = ahead.few_words(step, input, &mut room)?;
-        let target = Target { slot: self.closing.to_come.gated(), ..self.closing.target };
-        away.send((self.client.db, self.version, self.client.touch), spot.partition, words, target)?;
-        self.closing.to_come.answered(true);
-        Some(Closed { waits: false, wrote: false, away: true })
+        let words = batch.few_words(step, input, &mut room)?;
+        let reply_to = ReplyTo { slot: self.commit.to_come.gated(), ..self.commit.reply_to };
+        forwarder.send(
+            (self.client.db, self.version, self.client.touch),
+            location.partition,
+            words,
+            reply_to,
+        )?;
+        self.commit.to_come.answered(true);
+        Some(CommandResult { waits: false, wrote: false, is_forwarded: true })
     }
 }
 
-impl Closing<'_> {
+impl CommitContext<'_> {
     /// Logs what was written and registers the reply if it has to wait for a commit.
     #[inline(always)]
-    fn conclude(&mut self, state: &mut State, db: u8, spot: &Spot) -> Closed {
+    fn conclude(&mut self, state: &mut State, db: u8, location: &KeyLocation) -> CommandResult {
         let wrote = state.conclude(self.now);
         if wrote.is_some() {
-            self.tidy(state, spot);
+            self.tidy(state, location);
         }
         let mut waits = false;
         if self.wait_for_in_sync {
             // What was written last comes after everything that was seen.
-            let counter = wrote.unwrap_or_else(|| state.dirty_counter(db, spot.locator.hash()));
+            let counter = wrote.unwrap_or_else(|| state.dirty_counter(db, location.locator.hash()));
             waits = counter > 0 && self.waits_for(state, counter, wrote.is_some());
         }
         self.to_come.answered(waits);
-        Closed { waits, wrote: wrote.is_some(), away: false }
+        CommandResult { waits, wrote: wrote.is_some(), is_forwarded: false }
     }
 
     #[inline(always)]
-    fn tidy(&mut self, state: &mut State, spot: &Spot) {
+    fn tidy(&mut self, state: &mut State, location: &KeyLocation) {
         if state.store.has_garbage() {
             self.garbage.push(state.store.take_garbage());
         }
         if !state.blocked.is_empty() {
             state.blocked.wake(&state.store, self.wall, &mut self.woken);
         }
-        if let Some(unheard) = &mut state.unheard {
-            unheard.made_by(Target { slot: self.to_come.gated(), ..self.target });
+        if let Some(invalidations) = &mut state.invalidations {
+            invalidations.made_by(ReplyTo { slot: self.to_come.gated(), ..self.reply_to });
         }
-        if state.has_peers() && !std::mem::replace(&mut state.pump_queued, true) {
-            self.pump.push(spot.partition);
+        if state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true) {
+            self.to_replicate.push(location.partition);
         }
     }
 
     fn waits_for(&mut self, state: &mut State, counter: u64, wrote: bool) -> bool {
-        self.target.slot = self.to_come.gated();
-        state.wait_for(counter, self.target, wrote)
+        self.reply_to.slot = self.to_come.gated();
+        state.wait_for(counter, self.reply_to, wrote)
     }
 }

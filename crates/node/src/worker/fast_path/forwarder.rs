@@ -2,8 +2,8 @@
 //!
 //! What goes over the link and what is remembered of it is as for any other forwarded command; see `dispatch`.
 
-use crate::base::reply_to::Target;
-use crate::base::slab::{IdHasher, Key, Keyed};
+use crate::base::reply_to::ReplyTo;
+use crate::base::slab::{IdHasher, Slab, SlabId};
 use crate::shared::routing::Routing;
 use crate::wire::frame;
 use crate::worker::peer::links::Link;
@@ -15,26 +15,26 @@ use std::hash::BuildHasherDefault;
 use stdx::{Mono, NodeId, PartitionId};
 
 /// Links to other nodes, by node.
-pub(crate) type Peers = HashMap<NodeId, Key, BuildHasherDefault<IdHasher>>;
+pub(crate) type Peers = HashMap<NodeId, SlabId, BuildHasherDefault<IdHasher>>;
 
 /// What it takes to send commands to other nodes.
-pub(crate) struct Away<'w> {
+pub(crate) struct Forwarder<'w> {
     pub(crate) routing: &'w Routing,
     pub(crate) peers: &'w Peers,
-    pub(crate) links: &'w mut Keyed<Link>,
-    pub(crate) forwards: &'w mut Keyed<Forward>,
+    pub(crate) links: &'w mut Slab<Link>,
+    pub(crate) forwards: &'w mut Slab<Forward>,
     pub(crate) flush: &'w mut Vec<Flush>,
     pub(crate) deadline: Mono,
     /// What is added to the era of each request: see [`frame::tag_of`].
     pub(crate) tag: u64,
     /// Links that are up, of nodes that commands of this run were sent to.
-    pub(crate) known: SmallVec<[(NodeId, Key); 4]>,
+    pub(crate) known: SmallVec<[(NodeId, SlabId); 4]>,
     /// Commands sent.
     pub(crate) sent: u64,
 }
 
-impl Away<'_> {
-    /// Sends a command with a key in `partition` to its primary; the reply will be delivered to `target`. `None` if that
+impl Forwarder<'_> {
+    /// Sends a command with a key in `partition` to its primary; the reply will be delivered to `reply_to`. `None` if that
     /// cannot be done now, and nothing has happened.
     #[inline]
     pub(crate) fn send(
@@ -42,7 +42,7 @@ impl Away<'_> {
         (db, version, touch): (u8, Version, bool),
         partition: PartitionId,
         words: &[&[u8]],
-        target: Target,
+        reply_to: ReplyTo,
     ) -> Option<()> {
         let node = self.routing.primary(partition).filter(|node| *node != self.routing.me)?;
         let link_key = self.link_to(node)?;
@@ -51,7 +51,8 @@ impl Away<'_> {
         let (route, key) = (self.routing.route(partition), self.forwards.next_key());
         let id = u64::from(key.index) << 32 | u64::from(key.generation);
         let (era, deadline) = (link.era | self.tag, self.deadline);
-        let request = frame::encode_brief(&mut link.output, (id, era), route, (db, version, touch), words);
+        let request =
+            frame::encode_single_key(&mut link.output, (id, era), route, (db, version, touch), words);
         if !std::mem::replace(&mut link.flush_queued, true) {
             self.flush.push(Flush::Link(link_key));
         }
@@ -59,18 +60,18 @@ impl Away<'_> {
         self.forwards.insert(Forward {
             request,
             routes,
-            target,
+            reply_to,
             link: link_key,
             deadline,
             part_of: None,
-            detour: None,
+            relay: None,
         });
         self.sent += 1;
         Some(())
     }
 
     /// The link to a node, if it is up.
-    fn link_to(&mut self, node: NodeId) -> Option<Key> {
+    fn link_to(&mut self, node: NodeId) -> Option<SlabId> {
         if let Some((_, key)) = self.known.iter().find(|(known, _)| *known == node) {
             return Some(*key);
         }

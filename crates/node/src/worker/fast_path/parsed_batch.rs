@@ -6,13 +6,13 @@
 //! prefetched for all of them, then their entries; then each connection runs its steps. Nothing but time depends on
 //! it: a warmed key may be gone, or its partition elsewhere, when its command runs.
 
-use crate::base::key_location::Spot;
-use crate::base::slab::Key;
-use crate::partition::locks::Wandering;
+use crate::base::key_location::KeyLocation;
+use crate::base::slab::SlabId;
+use crate::partition::locks::CachedGuard;
 use crate::shared::routing::Routing;
 use crate::worker::Worker;
 use crate::worker::client::connection::Connection;
-use commands::{Command, Express, Run};
+use commands::{Command, FastOp, Run};
 use protocol::{Args as ParsedArgs, Limits as ParseLimits, Parsed, Parser, ProtocolError, Shape, ShapedArgs};
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -36,18 +36,18 @@ const SHAPES_MAX: usize = 4;
 pub(crate) const FEW_WORDS: usize = 6;
 
 /// Room for the words of one command.
-pub(crate) type Words<'a> = SmallVec<[&'a [u8]; 16]>;
+pub(crate) type Argv<'a> = SmallVec<[&'a [u8]; 16]>;
 
 /// Commands parsed and not yet run.
 #[derive(Default)]
-pub(crate) struct Ahead {
+pub(crate) struct ParsedBatch {
     steps: Vec<Step>,
-    spots: Vec<Spot>,
+    locations: Vec<KeyLocation>,
     /// Words of the commands that have no known shape, and how many of these vectors are in use.
     parsed: Vec<ParsedArgs>,
     parsed_len: usize,
     /// Connections whose commands these are, in the order in which they will be run.
-    seats: VecDeque<Seat>,
+    client_ranges: VecDeque<ClientRange>,
     shapes: Shapes,
     /// For connections that are only looked at.
     scratch: ParsedArgs,
@@ -57,22 +57,22 @@ pub(crate) struct Ahead {
 pub(crate) struct Step {
     /// Its row; `None` if there is none, and `commands::find` says why.
     pub(crate) command: Option<&'static Command>,
-    /// Whether the lane takes it: see [`Command::is_brief`] and [`Express`].
-    pub(crate) brief: bool,
-    /// See [`Command::express`].
-    pub(crate) express: Express,
+    /// Whether the lane takes it: see [`Command::is_single_key_fast`] and [`FastOp`].
+    pub(crate) is_single_key_fast: bool,
+    /// See [`Command::fast_op`].
+    pub(crate) fast_op: FastOp,
     /// Where it stands in the input.
     pub(crate) span: Range<usize>,
     words: StepWords,
     /// Its keys among the spots; fewer than it has if there was no room.
-    spots: Range<u32>,
+    locations: Range<u32>,
 }
 
 /// Where the words of a command are noted.
 #[derive(Clone, Copy)]
 enum StepWords {
     Shaped(ShapedArgs),
-    /// A vector of `Ahead::parsed`.
+    /// A vector of `ParsedBatch::parsed`.
     Parsed(usize),
 }
 
@@ -88,12 +88,12 @@ struct Shapes {
 struct Known {
     shape: Shape,
     command: &'static Command,
-    express: Express,
+    fast_op: FastOp,
 }
 
 /// The commands of one connection.
-pub(crate) struct Seat {
-    key: Key,
+pub(crate) struct ClientRange {
+    key: SlabId,
     pub(crate) steps: Range<usize>,
     pub(crate) tail: Tail,
     /// Where the input goes on if there are no steps: behind empty lines.
@@ -117,7 +117,7 @@ impl Step {
     /// Whether it has so many keys that their misses overlap while it runs, which is less work than warming them up before.
     #[inline]
     fn is_a_batch(&self) -> bool {
-        self.express == Express::GetMany && self.spots.len() >= BATCH_KEYS_MIN
+        self.fast_op == FastOp::GetMany && self.locations.len() >= BATCH_KEYS_MIN
     }
 }
 
@@ -137,7 +137,7 @@ impl Shapes {
         if self.known.iter().any(|known| known.shape == shape) {
             return;
         }
-        let known = Known { shape, command, express: command.express(shape.words()) };
+        let known = Known { shape, command, fast_op: command.fast_op(shape.words()) };
         if self.known.len() < SHAPES_MAX {
             self.known.push(known);
         } else if let Some(place) = self.known.get_mut(self.next) {
@@ -147,13 +147,13 @@ impl Shapes {
     }
 }
 
-impl Ahead {
+impl ParsedBatch {
     /// Forgets what was parsed and not run.
     fn clear(&mut self) {
         self.steps.clear();
-        self.spots.clear();
+        self.locations.clear();
         self.parsed_len = 0;
-        self.seats.clear();
+        self.client_ranges.clear();
     }
 
     /// Several steps.
@@ -162,14 +162,17 @@ impl Ahead {
         self.steps.get(range).unwrap_or_default()
     }
 
-    /// Key and place of a step that runs by [`Express::Get`] or [`Express::Set`].
+    /// Key and place of a step that runs by [`FastOp::Get`] or [`FastOp::Set`].
     #[inline(always)]
-    pub(crate) fn key<'a>(&'a self, step: &Step, input: &'a [u8]) -> Option<(&'a [u8], &'a Spot)> {
+    pub(crate) fn key<'a>(&'a self, step: &Step, input: &'a [u8]) -> Option<(&'a [u8], &'a KeyLocation)> {
         let StepWords::Shaped(words) = &step.words else { return None };
-        Some((words.second(input.get(step.span.start..)?)?, self.spots.get(step.spots.start as usize)?))
+        Some((
+            words.second(input.get(step.span.start..)?)?,
+            self.locations.get(step.locations.start as usize)?,
+        ))
     }
 
-    /// Value of a step that runs by [`Express::Set`].
+    /// Value of a step that runs by [`FastOp::Set`].
     #[inline(always)]
     pub(crate) fn value<'a>(&self, step: &Step, input: &'a [u8]) -> Option<&'a [u8]> {
         let StepWords::Shaped(words) = &step.words else { return None };
@@ -177,9 +180,9 @@ impl Ahead {
     }
 
     /// What was parsed for this connection.
-    pub(crate) fn take_seat(&mut self, key: Key) -> Option<Seat> {
-        let index = self.seats.iter().position(|seat| seat.key == key)?;
-        self.seats.remove(index)
+    pub(crate) fn take_client_range(&mut self, key: SlabId) -> Option<ClientRange> {
+        let index = self.client_ranges.iter().position(|client_range| client_range.key == key)?;
+        self.client_ranges.remove(index)
     }
 
     #[inline]
@@ -189,8 +192,8 @@ impl Ahead {
 
     /// The places of a step's keys, in their order.
     #[inline]
-    pub(crate) fn spots(&self, step: &Step) -> &[Spot] {
-        self.spots.get(step.spots.start as usize..step.spots.end as usize).unwrap_or_default()
+    pub(crate) fn locations(&self, step: &Step) -> &[KeyLocation] {
+        self.locations.get(step.locations.start as usize..step.locations.end as usize).unwrap_or_default()
     }
 
     /// The words of a step, if they are few.
@@ -219,7 +222,7 @@ impl Ahead {
         }
     }
 
-    /// The words of a step that runs by [`Express::GetMany`], and what they are to be read from.
+    /// The words of a step that runs by [`FastOp::GetMany`], and what they are to be read from.
     #[inline]
     pub(crate) fn parsed<'a>(&'a self, step: &Step, input: &'a [u8]) -> Option<(&'a ParsedArgs, &'a [u8])> {
         let StepWords::Parsed(parsed) = step.words else { return None };
@@ -227,7 +230,7 @@ impl Ahead {
     }
 
     /// Replaces the content of `words` by those of a step.
-    pub(crate) fn words<'a>(&'a self, index: usize, input: &'a [u8], words: &mut Words<'a>) {
+    pub(crate) fn words<'a>(&'a self, index: usize, input: &'a [u8], words: &mut Argv<'a>) {
         words.clear();
         let Some(step) = self.steps.get(index) else { return };
         let source = input.get(step.span.start..).unwrap_or_default();
@@ -249,7 +252,7 @@ impl Ahead {
     /// `partial` holds the words of a first command that has arrived in part, now or earlier.
     fn parse(
         &mut self,
-        key: Key,
+        key: SlabId,
         (parser, partial): (&mut Parser, &mut ParsedArgs),
         (input, mut at): (&[u8], usize),
         (limits, most): (&ParseLimits, usize),
@@ -259,20 +262,20 @@ impl Ahead {
         let end_max = first.saturating_add(most).min(COMMANDS_MAX);
         let (mut end, mut resumes) = (at, !parser.is_at_start());
         let mut tail = Tail::Open;
-        while self.steps.len() < end_max && self.spots.len() < KEYS_MAX {
+        while self.steps.len() < end_max && self.locations.len() < KEYS_MAX {
             let rest = input.get(end..).unwrap_or_default();
             if !resumes && let Some((known, words, consumed)) = self.shapes.find(rest, limits) {
-                let start = count(&self.spots);
-                if let Some(spot) = words.second(rest).and_then(|key| placing.place(key)) {
-                    self.spots.push(spot);
+                let start = count(&self.locations);
+                if let Some(location) = words.second(rest).and_then(|key| placing.place(key)) {
+                    self.locations.push(location);
                 }
                 self.steps.push(Step {
                     command: Some(known.command),
-                    brief: true,
-                    express: known.express,
+                    is_single_key_fast: true,
+                    fast_op: known.fast_op,
                     span: end..end + consumed,
                     words: StepWords::Shaped(words),
-                    spots: start..count(&self.spots),
+                    locations: start..count(&self.locations),
                 });
                 end += consumed;
                 continue;
@@ -315,47 +318,54 @@ impl Ahead {
                 }
             }
         }
-        self.seats.push_back(Seat { key, steps: first..self.steps.len(), tail, at });
+        self.client_ranges.push_back(ClientRange { key, steps: first..self.steps.len(), tail, at });
     }
 
     /// Adds the step of a command whose words are in the vector number `index`; false, and nothing is added, if there is no room for
     /// its keys beside those of others.
     fn plan(&mut self, index: usize, input: &[u8], span: Range<usize>, placing: &Placing<'_>) -> bool {
-        let Ahead { parsed, steps, spots, shapes, .. } = self;
+        let ParsedBatch { parsed, steps, locations, shapes, .. } = self;
         let source = input.get(span.start..).unwrap_or_default();
-        let (parsed, start, from) = (&parsed[index], spots.len(), count(spots));
+        let (parsed, start, from) = (&parsed[index], locations.len(), count(locations));
         let (word, words) = (|index| parsed.get(source, index), parsed.len());
         let command = word(0).and_then(|name| commands::find_row(name, word(1), words));
-        let mut brief = command.is_some_and(Command::is_brief);
-        let mut express = Express::No;
+        let mut is_single_key_fast = command.is_some_and(Command::is_single_key_fast);
+        let mut fast_op = FastOp::No;
         if let Some(command) = command {
-            if brief && let Some(shape) = Shape::of(parsed, source) {
+            if is_single_key_fast && let Some(shape) = Shape::of(parsed, source) {
                 shapes.learn(shape, command);
             }
             let room = if steps.is_empty() { KEYS_OF_ONE_MAX } else { KEYS_MAX.saturating_sub(start) };
-            let way = command.express(words);
-            if way == Express::GetMany {
-                spots.extend(parsed.from(source, 1).take(room + 1).map_while(|key| placing.place(key)));
+            let found = command.fast_op(words);
+            if found == FastOp::GetMany {
+                locations.extend(parsed.from(source, 1).take(room + 1).map_while(|key| placing.place(key)));
             } else if matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. }) {
                 let keys = command.key_positions_among(words, word).filter_map(word);
-                spots.extend(keys.take(room + 1).map_while(|key| placing.place(key)));
+                locations.extend(keys.take(room + 1).map_while(|key| placing.place(key)));
             }
-            let placed = spots.len() - start;
+            let placed = locations.len() - start;
             if placed > room && !steps.is_empty() {
-                spots.truncate(start);
+                locations.truncate(start);
                 return false;
             }
-            match way {
+            match found {
                 // One that was not placed as a whole is not the lane's.
-                Express::GetMany if placed == words - 1 => (brief, express) = (true, way),
-                Express::Ping => express = way,
+                FastOp::GetMany if placed == words - 1 => (is_single_key_fast, fast_op) = (true, found),
+                FastOp::Ping => fast_op = found,
                 _ => {}
             }
             // DEL, EXISTS and their like, of one key.
-            brief |= words == 2 && matches!(command.run, Run::Fanout { .. }) && placed == 1;
+            is_single_key_fast |= words == 2 && matches!(command.run, Run::Fanout { .. }) && placed == 1;
         }
         let words = StepWords::Parsed(index);
-        steps.push(Step { command, brief, express, span, words, spots: from..count(spots) });
+        steps.push(Step {
+            command,
+            is_single_key_fast,
+            fast_op,
+            span,
+            words,
+            locations: from..count(locations),
+        });
         true
     }
 }
@@ -371,32 +381,32 @@ struct Placing<'a> {
 impl Placing<'_> {
     /// Where a key is; `None` before there is a cluster.
     #[inline(always)]
-    fn place(&self, key: &[u8]) -> Option<Spot> {
+    fn place(&self, key: &[u8]) -> Option<KeyLocation> {
         if self.partitions == 0 {
             return None;
         }
         let (slot, hash) = stdx::key::slot_and_hash(self.seed, key);
         let partition = PartitionId::of_slot(slot, self.partitions);
-        let here = self.routing.own_reign(partition).is_some();
-        Some(Spot { db: self.db, partition, locator: Locator::from(hash), here })
+        let here = self.routing.own_primary_epoch(partition).is_some();
+        Some(KeyLocation { db: self.db, partition, locator: Locator::from(hash), here })
     }
 }
 
 /// How many there are: at most one more than [`KEYS_OF_ONE_MAX`].
 #[inline]
-fn count(spots: &[Spot]) -> u32 {
-    spots.len() as u32
+fn count(locations: &[KeyLocation]) -> u32 {
+    locations.len() as u32
 }
 
 impl Worker {
     /// Parses what has arrived on several connections and warms their keys up: for as many of them, from the first on,
     /// as there is room for. [`Worker::process`] is to be called for each of them next, in this order.
-    pub fn prepare(&mut self, keys: &[Key]) -> usize {
-        let mut ahead = self.ahead.take().unwrap_or_default();
-        ahead.clear();
-        let (mut prepared, mut scratch) = (0, std::mem::take(&mut ahead.scratch));
+    pub fn prepare(&mut self, keys: &[SlabId]) -> usize {
+        let mut batch = self.batch.take().unwrap_or_default();
+        batch.clear();
+        let (mut prepared, mut scratch) = (0, std::mem::take(&mut batch.scratch));
         for &key in keys {
-            if ahead.steps.len() >= COMMANDS_MAX || ahead.spots.len() >= KEYS_MAX {
+            if batch.steps.len() >= COMMANDS_MAX || batch.locations.len() >= KEYS_MAX {
                 break;
             }
             // A parser of its own: if the connection is not processed after all, nothing has happened to it.
@@ -404,46 +414,48 @@ impl Worker {
                 && connection.parser.is_at_start()
             {
                 let own = (&mut Parser::new(), &mut scratch);
-                self.look_ahead(&mut ahead, key, connection, own, (&connection.input, 0));
-                let is_left_out = |seat: &Seat| seat.steps.is_empty() && matches!(seat.tail, Tail::Open);
-                if ahead.seats.back().is_some_and(is_left_out) {
+                self.parse_batches(&mut batch, key, connection, own, (&connection.input, 0));
+                let is_left_out = |client_range: &ClientRange| {
+                    client_range.steps.is_empty() && matches!(client_range.tail, Tail::Open)
+                };
+                if batch.client_ranges.back().is_some_and(is_left_out) {
                     // No room for all keys of its first command.
-                    ahead.seats.pop_back();
+                    batch.client_ranges.pop_back();
                     break;
                 }
             }
             prepared += 1;
         }
-        ahead.scratch = scratch;
-        self.warm_ahead(&mut ahead);
-        self.ahead = Some(ahead);
+        batch.scratch = scratch;
+        self.prefetch_batch(&mut batch);
+        self.batch = Some(batch);
         prepared
     }
 
     /// Parses what has arrived on one connection and warms its keys up.
     pub(crate) fn look_at(
         &self,
-        ahead: &mut Ahead,
-        key: Key,
+        batch: &mut ParsedBatch,
+        conn_id: SlabId,
         connection: &mut Connection,
         input: &[u8],
         at: usize,
-    ) -> Seat {
-        ahead.clear();
+    ) -> ClientRange {
+        batch.clear();
         let (mut parser, mut partial) =
             (std::mem::take(&mut connection.parser), std::mem::take(&mut connection.parsed));
-        self.look_ahead(ahead, key, connection, (&mut parser, &mut partial), (input, at));
+        self.parse_batches(batch, conn_id, connection, (&mut parser, &mut partial), (input, at));
         (connection.parser, connection.parsed) = (parser, partial);
-        if ahead.spots.len() > 1 {
-            self.warm_ahead(ahead);
+        if batch.locations.len() > 1 {
+            self.prefetch_batch(batch);
         }
-        ahead.seats.pop_front().expect("one connection was looked at")
+        batch.client_ranges.pop_front().expect("one connection was looked at")
     }
 
-    fn look_ahead(
+    fn parse_batches(
         &self,
-        ahead: &mut Ahead,
-        key: Key,
+        batch: &mut ParsedBatch,
+        conn_id: SlabId,
         connection: &Connection,
         parser: (&mut Parser, &mut ParsedArgs),
         input: (&[u8], usize),
@@ -457,60 +469,64 @@ impl Worker {
             seed: self.shared.hash_seed(),
             db: connection.session.db,
         };
-        ahead.parse(key, parser, input, (&limits, most), &placing);
+        batch.parse(conn_id, parser, input, (&limits, most), &placing);
     }
 
     /// Warms up the keys of all steps but those that [see to it themselves](Step::is_a_batch).
-    fn warm_ahead(&self, Ahead { steps, spots, .. }: &mut Ahead) {
+    fn prefetch_batch(&self, ParsedBatch { steps, locations, .. }: &mut ParsedBatch) {
         let mut from = 0;
         for step in steps.iter().filter(|step| step.is_a_batch()) {
-            self.warm(&mut spots[from..step.spots.start as usize]);
-            from = step.spots.end as usize;
+            self.prefetch_key(&mut locations[from..step.locations.start as usize]);
+            from = step.locations.end as usize;
         }
-        self.warm(&mut spots[from..]);
+        self.prefetch_key(&mut locations[from..]);
     }
 
     /// The places of the keys of a step that the lane has not taken, warmed up.
-    pub(crate) fn warm_spots<'a>(&self, ahead: &'a Ahead, step: &Step) -> Cow<'a, [Spot]> {
-        let mut spots = Cow::from(ahead.spots(step));
+    pub(crate) fn prefetched_locations<'a>(
+        &self,
+        batch: &'a ParsedBatch,
+        step: &Step,
+    ) -> Cow<'a, [KeyLocation]> {
+        let mut locations = Cow::from(batch.locations(step));
         if step.is_a_batch() {
-            self.warm(spots.to_mut());
+            self.prefetch_key(locations.to_mut());
         }
-        spots
+        locations
     }
 
     /// Brings keys closer that this node is going to look up: their places in the tables, then their entries; and notes
     /// where they were seen.
-    pub(crate) fn warm(&self, spots: &mut [Spot]) {
-        if spots.is_empty() {
+    pub(crate) fn prefetch_key(&self, locations: &mut [KeyLocation]) {
+        if locations.is_empty() {
             return;
         }
         if let Some(states) = self.cells.try_lock_all() {
-            let store = |spot: &Spot| -> Option<&Partition> {
-                let state = states.get(usize::from(spot.partition.0)).filter(|_| spot.here)?;
+            let store = |location: &KeyLocation| -> Option<&Partition> {
+                let state = states.get(usize::from(location.partition.0)).filter(|_| location.here)?;
                 Some(&state.store)
             };
-            for spot in spots.iter_mut() {
-                if let Some(store) = store(spot) {
-                    spot.locator = store.prefetch_place(spot.db, spot.locator.hash());
+            for location in locations.iter_mut() {
+                if let Some(store) = store(location) {
+                    location.locator = store.prefetch_place(location.db, location.locator.hash());
                 }
             }
-            for spot in spots.iter_mut() {
-                if let Some(store) = store(spot) {
-                    spot.locator = store.prefetch_entry(spot.db, spot.locator);
+            for location in locations.iter_mut() {
+                if let Some(store) = store(location) {
+                    location.locator = store.prefetch_entry(location.db, location.locator);
                 }
             }
             return;
         }
-        let mut lock = Wandering::default();
-        for spot in spots.iter_mut().filter(|spot| spot.here) {
-            if let Some(state) = lock.try_go(&self.cells, spot.partition) {
-                spot.locator = state.store.prefetch_place(spot.db, spot.locator.hash());
+        let mut lock = CachedGuard::default();
+        for location in locations.iter_mut().filter(|location| location.here) {
+            if let Some(state) = lock.try_go(&self.cells, location.partition) {
+                location.locator = state.store.prefetch_place(location.db, location.locator.hash());
             }
         }
-        for spot in spots.iter_mut().filter(|spot| spot.here) {
-            if let Some(state) = lock.try_go(&self.cells, spot.partition) {
-                spot.locator = state.store.prefetch_entry(spot.db, spot.locator);
+        for location in locations.iter_mut().filter(|location| location.here) {
+            if let Some(state) = lock.try_go(&self.cells, location.partition) {
+                location.locator = state.store.prefetch_entry(location.db, location.locator);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! A transaction at the primary of its keys: all queued commands under the same locks.
 
 use crate::base::errors::OUT_OF_MEMORY;
-use crate::base::reply_to::{Owner, Target};
+use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::script_caller::{self, Caller};
 use crate::base::transaction_id::Mode;
 use crate::execute::script::{Reached, ScriptCall};
@@ -22,7 +22,7 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         routes: &[Route],
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
         let Some(plan) = decode_transaction(args) else {
@@ -30,7 +30,7 @@ impl Worker {
             return Ok(Executed::default());
         };
         // The node that was asked has looked at its own memory only.
-        if matches!(target.owner, Owner::Link(_)) && plan.needs_room() && self.is_out_of_memory() {
+        if matches!(reply_to.owner, Owner::Link(_)) && plan.needs_room() && self.is_out_of_memory() {
             Reply::new(out, meta.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
             return Ok(Executed::default());
         }
@@ -42,7 +42,7 @@ impl Worker {
         let has_scripts = plan.has_scripts();
         let is_full = has_scripts && self.is_out_of_memory();
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.shared.needs_prepare();
-        self.executor(meta, target, |executor| {
+        self.executor(meta, reply_to, |executor| {
             let _turn = has_scripts.then(|| executor.wait_for_turn());
             executor.together(routes, has_scripts, &mut |executor, reached| {
                 (is_atomic && is_unlocked(executor, reached, &plan)).then_some(())?;

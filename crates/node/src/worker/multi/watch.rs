@@ -1,16 +1,16 @@
 //! WATCH: the primaries of keys give tokens, by which EXEC finds out whether the keys have changed.
 
 use crate::base::reply_to::Owner;
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executed, Refusal};
 use crate::partition::WatchToken;
 use crate::transaction::multi::{Watched, encode_token};
-use crate::wire::frame::{Request, Route, Scope, Words};
+use crate::wire::frame::{Argv, Request, Route, Scope};
 use crate::worker::Worker;
 use crate::worker::client::connection::Connection;
 use crate::worker::client::order::Path;
-use crate::worker::multi_node::scatter_gather::{Gathering, Kind};
+use crate::worker::multi_node::scatter_gather::{Kind, MultiNodeOp};
 use crate::worker::route::dispatch::Meta;
 use commands::Args;
 use commands::session::ReplyMode;
@@ -21,7 +21,7 @@ use stdx::PartitionId;
 impl Worker {
     pub(super) fn watch(
         &mut self,
-        key: Key,
+        key: SlabId,
         connection: &mut Connection,
         args: Args<'_>,
         mode: ReplyMode,
@@ -34,17 +34,17 @@ impl Worker {
             connection.session.watching = connection.watches.len();
             return self.answer(connection, Ok(()), mode);
         }
-        let target = self.target(Owner::Connection(key), connection.next_slot());
+        let reply_to = self.reply_to(Owner::Connection(key), connection.next_slot());
         connection.in_flight_version = self.in_flight_version(connection);
         connection.watches_to_come += 1;
         let discard = connection.discards(mode);
         connection.note_sent(Path::Other, false);
         connection.await_reply(false, discard);
         let parts = keys.len();
-        let words: Vec<Words> = keys.iter().map(|(_, name)| Words::copy_of(&[b"watch", name])).collect();
+        let words: Vec<Argv> = keys.iter().map(|(_, name)| Argv::copy_of(&[b"watch", name])).collect();
         let kind = Kind::Watch { connection: key, keys };
-        let gathering = Gathering::new(target, connection.session.version, kind, parts);
-        let gathering = self.gatherings.insert(gathering);
+        let op = MultiNodeOp::new(reply_to, connection.session.version, kind, parts);
+        let op = self.multi_node_ops.insert(op);
         let command = lookup(b"watch").expect("WATCH is in the table");
         let deadline = self.deadline();
         for (part, words) in words.into_iter().enumerate() {
@@ -56,8 +56,8 @@ impl Worker {
                 partitions: Vec::new(),
                 words,
             };
-            if self.start_part(gathering, part, command, request, deadline) {
-                connection.set_held(target.slot, true);
+            if self.start_part(op, part, command, request, deadline) {
+                connection.set_deferred(reply_to.slot, true);
             }
         }
         Some(false)
@@ -68,7 +68,7 @@ impl Worker {
         let count = self.routing.partitions();
         let token = |(db, key): &(u8, Vec<u8>)| {
             let id = Some(count).filter(|count| *count > 0).map(|count| PartitionId::of_key(key, count))?;
-            self.routing.own_reign(id)?;
+            self.routing.own_primary_epoch(id)?;
             self.token_of(*db, key, &self.routing.route(id)).ok()
         };
         keys.iter().map(token).collect()
@@ -91,16 +91,16 @@ impl Worker {
     fn token_of(&self, db: u8, key: &[u8], route: &Route) -> Result<WatchToken, Refusal> {
         let cell = self.cells.get(route.partition).ok_or(Refusal::Behind)?;
         let mut state = cell.state.lock();
-        if state.reign < route.reign {
+        if state.primary_epoch < route.primary_epoch {
             return Err(Refusal::Behind);
         }
-        if state.reign > route.reign || state.primary().is_none() {
+        if state.primary_epoch > route.primary_epoch || state.primary().is_none() {
             return Err(Refusal::Stale);
         }
         if state.is_handing_over || !self.shared.may_serve(self.now) {
             return Err(Refusal::NotNow);
         }
-        let (hash, worker) = (state.store.hash(key), self.nobody().worker);
+        let (hash, worker) = (state.store.hash(key), self.discarded_reply().worker);
         state.branches.locks.check(hash, Mode::Shared, worker, self.now).map_err(Refusal::Locked)?;
         Ok(state.watch(db, key, self.wall))
     }

@@ -5,11 +5,11 @@
 //! reply. So what was taken from a user is taken everywhere, and `AUTH` as a new user, or FCALL of a new function, works on
 //! every node.
 
-use super::scatter_gather::{Gathering, Kind};
+use super::scatter_gather::{Kind, MultiNodeOp};
 use crate::base::proposal::{ProposalOutcome, command_of};
-use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::shared::mail::{Answered, Mail};
-use crate::wire::frame::{Request, Scope, Words};
+use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::Worker;
 use crate::worker::route::dispatch::{Meta, Outcome, Routes};
 use commands::Args;
@@ -26,7 +26,7 @@ impl Worker {
         plan: PlanFn,
         args: Args<'_>,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Outcome {
         // Before it is planned: what changes meanwhile makes the plan stale.
@@ -52,35 +52,35 @@ impl Worker {
         let (request, deadline) = (meta.request(args), meta.deadline);
         let answer = Box::new(move |outcome| {
             let agreed = (subject, expected + 1);
-            let answered = Answered { outcome, agreed, request, target, deadline, reply: bytes };
+            let answered = Answered { outcome, agreed, request, reply_to, deadline, reply: bytes };
             shared.post(worker, Mail::Agreed(Box::new(answered)));
         });
         self.shared.platform.propose(command_of(&plan.change, expected), answer);
-        Outcome::Held
+        Outcome::Deferred
     }
 
     /// A proposal was answered.
     pub(crate) fn answered(&mut self, answered: Answered) {
-        let Answered { outcome, agreed, request, target, deadline, reply } = answered;
+        let Answered { outcome, agreed, request, reply_to, deadline, reply } = answered;
         match outcome {
-            ProposalOutcome::Agreed => self.await_followers(agreed, target, reply),
-            ProposalOutcome::Stale => self.hold(request, target, deadline),
+            ProposalOutcome::Agreed => self.await_followers(agreed, reply_to, reply),
+            ProposalOutcome::Stale => self.defer(request, reply_to, deadline),
             ProposalOutcome::Failed(reason) => {
                 let mut bytes = Vec::new();
                 let text = format!("ERR the {} could not be changed: {reason}", name_of(agreed.0));
                 Reply::new(&mut bytes, request.version).error(&text);
-                self.deliveries.push_back((target, Delivery::Bytes(bytes)));
+                self.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
             }
         }
     }
 
     /// Asks every node that is alive to say when it follows this version. One that fails meanwhile follows when it is back.
-    fn await_followers(&mut self, (subject, version): (Subject, u64), target: Target, reply: Vec<u8>) {
+    fn await_followers(&mut self, (subject, version): (Subject, u64), reply_to: ReplyTo, reply: Vec<u8>) {
         let partners = self.routing.map.partners_of(self.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let kind = Kind::Followers { reply };
-        let gathering = Gathering::new(target, Version::Resp2, kind, others.len() + 1);
-        let gathering = self.gatherings.insert(gathering);
+        let op = MultiNodeOp::new(reply_to, Version::Resp2, kind, others.len() + 1);
+        let op = self.multi_node_ops.insert(op);
         let command = commands::table::lookup(b"acl|setuser").expect("ACL SETUSER is in the table");
         let request = Request {
             scope: Scope::Follow,
@@ -88,15 +88,15 @@ impl Worker {
             version: Version::Resp2,
             touch: false,
             partitions: Vec::new(),
-            words: Words::copy_of(&[version.to_string().as_bytes(), name_of(subject).as_bytes()]),
+            words: Argv::copy_of(&[version.to_string().as_bytes(), name_of(subject).as_bytes()]),
         };
         let deadline = self.deadline();
-        self.start_part(gathering, 0, command, request.clone(), deadline);
+        self.start_part(op, 0, command, request.clone(), deadline);
         for (part, node) in (1..).zip(others) {
-            let target = self.target(Owner::Gathering(gathering), part);
+            let reply_to = self.reply_to(Owner::MultiNodeOp(op), part);
             match self.link_to(node) {
-                Some(link) => self.forward(link, Routes::new(), request.clone(), target, deadline),
-                None => self.deliveries.push_back((target, Delivery::Bytes(Vec::new()))),
+                Some(link) => self.forward(link, Routes::new(), request.clone(), reply_to, deadline),
+                None => self.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new()))),
             }
         }
     }

@@ -5,9 +5,9 @@
 
 use super::scatter_gather::Kind;
 use crate::base::merge::ScanPlan;
-use crate::base::reply_to::{Owner, Target};
+use crate::base::reply_to::{Owner, ReplyTo};
 use crate::execute::{Executed, Refusal};
-use crate::partition::locks::Wandering;
+use crate::partition::locks::CachedGuard;
 use crate::shared::routing::Destination;
 use crate::wire::frame::{Route, Scope};
 use crate::worker::Worker;
@@ -28,7 +28,7 @@ impl Worker {
         command: &'static Command,
         args: Args<'_>,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         let request = match scan::parse_scan(args) {
@@ -39,7 +39,7 @@ impl Worker {
         if count == 0 {
             return None;
         }
-        if meta.scope == Scope::Partitions && matches!(target.owner, Owner::Gathering(_)) {
+        if meta.scope == Scope::Partitions && matches!(reply_to.owner, Owner::MultiNodeOp(_)) {
             // A share that came back, and may have several primaries by now: as much of it as the first of them has.
             let primary = meta.partitions.first().and_then(|id| self.routing.primary(*id))?;
             let is_theirs = |id: &PartitionId| self.routing.primary(*id) == Some(primary);
@@ -48,7 +48,7 @@ impl Worker {
                 command,
                 args,
                 &Meta { partitions: &partitions, ..*meta },
-                target,
+                reply_to,
                 out,
             );
         }
@@ -60,7 +60,7 @@ impl Worker {
         }
         let meta = Meta { scope: Scope::Partitions, partitions: &next, ..*meta };
         if self.routing.destination(&next) != Destination::Split {
-            return self.attempt_routed(command, args, &meta, target, out);
+            return self.attempt_routed(command, args, &meta, reply_to, out);
         }
         let shares = self.shares_of(&next)?;
         let end = |partitions: &Vec<PartitionId>| partitions.last().copied().unwrap_or_default();
@@ -69,7 +69,7 @@ impl Worker {
             next: scan::cursor_after(end(&next), 0, count),
             partitions: count,
         };
-        Some(self.start_shares(command, args, &meta, shares, Kind::Scan(plan), target))
+        Some(self.start_shares(command, args, &meta, shares, Kind::Scan(plan), reply_to))
     }
 
     /// The partitions from `first` on in which there are about `wanted` keys, as far as can be told from those of this node. A client that
@@ -77,10 +77,10 @@ impl Worker {
     fn next_partitions(&self, first: PartitionId, wanted: usize, db: u8) -> Vec<PartitionId> {
         let all = (first.0..self.routing.partitions()).map(PartitionId);
         if self.limits.redirects {
-            return all.filter(|id| self.routing.own_reign(*id).is_some()).collect();
+            return all.filter(|id| self.routing.own_primary_epoch(*id).is_some()).collect();
         }
-        let (mut lock, mut keys, mut looked_at) = (Wandering::default(), 0, 0);
-        let is_own = |id: &PartitionId| self.routing.own_reign(*id).is_some();
+        let (mut lock, mut keys, mut looked_at) = (CachedGuard::default(), 0, 0);
+        let is_own = |id: &PartitionId| self.routing.own_primary_epoch(*id).is_some();
         if is_own(&first)
             && lock
                 .try_go(&self.cells, first)
@@ -105,7 +105,7 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         routes: &[Route],
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
         let partitions = self.routing.partitions();
@@ -122,7 +122,7 @@ impl Worker {
         for route in routes {
             let budget = request.count.saturating_sub(looked_at).max(1);
             let mut inner = if route.partition == first { begin } else { 0 };
-            let done = match self.executor(meta, target, |executor| {
+            let done = match self.executor(meta, reply_to, |executor| {
                 executor.read_partition(*route, &mut |context| {
                     inner = scan::scan_partition(context, &request, inner, budget, &mut looked_at, &mut keys);
                 })

@@ -2,13 +2,13 @@
 
 use crate::base::errors::{IN_DOUBT, TRY_AGAIN, unconfirmed};
 use crate::base::merge::{ScanPlan, merge_parts};
-use crate::base::reply_to::{Delivery, Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::base::transaction_id::TransactionId;
 use crate::shared::routing::Destination;
 use crate::transaction::message::Response;
 use crate::transaction::multi::Watched;
-use crate::wire::frame::{Request, Scope, Words};
+use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::Worker;
 use crate::worker::multi::ExecPlan;
 use crate::worker::notify::tracking;
@@ -31,9 +31,9 @@ pub(crate) enum Kind {
     /// Parts are nodes that follow a change of users or libraries, which is answered so.
     Followers { reply: Vec<u8> },
     /// Tokens of watched keys, in the order of the parts.
-    Watch { connection: Key, keys: Vec<(u8, Vec<u8>)> },
+    Watch { connection: SlabId, keys: Vec<(u8, Vec<u8>)> },
     /// The steps of one round of a transaction. It ends with the first that fails.
-    Round(Key),
+    Round(SlabId),
     /// The participants of a transaction, in these partitions, commit it.
     Commit(TransactionId, Vec<PartitionId>),
     /// They are asked what has become of it.
@@ -45,8 +45,8 @@ pub(crate) enum Kind {
 }
 
 /// A command whose parts are under way.
-pub(crate) struct Gathering {
-    pub(crate) target: Target,
+pub(crate) struct MultiNodeOp {
+    pub(crate) reply_to: ReplyTo,
     pub(crate) version: Version,
     pub(crate) kind: Kind,
     pub(crate) parts: Vec<Part>,
@@ -60,10 +60,10 @@ pub(crate) enum Part {
     Done(Vec<u8>),
 }
 
-impl Gathering {
-    pub(crate) fn new(target: Target, version: Version, kind: Kind, parts: usize) -> Gathering {
+impl MultiNodeOp {
+    pub(crate) fn new(reply_to: ReplyTo, version: Version, kind: Kind, parts: usize) -> MultiNodeOp {
         let parts: Vec<Part> = (0..parts).map(|_| Part::Waiting).collect();
-        Gathering { target, version, kind, open: parts.len(), parts }
+        MultiNodeOp { reply_to, version, kind, open: parts.len(), parts }
     }
 }
 
@@ -75,21 +75,21 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         (group, merge): (usize, Merge),
-        target: Target,
+        reply_to: ReplyTo,
     ) -> Option<Outcome> {
         let count = self.routing.partitions();
-        let mut shares: BTreeMap<NodeId, (Words, Vec<usize>)> = BTreeMap::new();
+        let mut shares: BTreeMap<NodeId, (Argv, Vec<usize>)> = BTreeMap::new();
         for (place, words) in args.tail(1).chunks(group).enumerate() {
             let key = words.first().copied().unwrap_or_default();
             let primary = self.routing.primary(PartitionId::of_key(key, count))?;
             let (share, places) =
-                shares.entry(primary).or_insert_with(|| (Words::copy_of(&[args.name()]), Vec::new()));
+                shares.entry(primary).or_insert_with(|| (Argv::copy_of(&[args.name()]), Vec::new()));
             words.iter().for_each(|word| share.push(word));
             places.push(place);
         }
-        let (shares, places): (Vec<Words>, Vec<Vec<usize>>) = shares.into_values().unzip();
+        let (shares, places): (Vec<Argv>, Vec<Vec<usize>>) = shares.into_values().unzip();
         let kind = Kind::Keys { merge, places, writes: command.flags.has(Flags::WRITE) };
-        let key = self.gatherings.insert(Gathering::new(target, meta.version, kind, shares.len()));
+        let key = self.multi_node_ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, shares.len()));
         let shares = shares.into_iter().map(|words| Request { words, ..meta.request(args) });
         Some(self.start_parts(key, command, shares, meta.deadline))
     }
@@ -101,18 +101,18 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         merge: Merge,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         match self.routing.destination(meta.partitions) {
             Destination::Split => {}
             Destination::Here | Destination::There(_) | Destination::Nowhere => {
-                return self.attempt_routed(command, args, meta, target, out);
+                return self.attempt_routed(command, args, meta, reply_to, out);
             }
         }
         let shares = self.shares_of(meta.partitions)?;
         let kind = Kind::Partitions { merge, writes: command.flags.has(Flags::WRITE) };
-        Some(self.start_shares(command, args, meta, shares, kind, target))
+        Some(self.start_shares(command, args, meta, shares, kind, reply_to))
     }
 
     /// Partitions by their primaries, in their order; `None` if one has none.
@@ -132,9 +132,9 @@ impl Worker {
         meta: &Meta<'_>,
         shares: Vec<Vec<PartitionId>>,
         kind: Kind,
-        target: Target,
+        reply_to: ReplyTo,
     ) -> Outcome {
-        let key = self.gatherings.insert(Gathering::new(target, meta.version, kind, shares.len()));
+        let key = self.multi_node_ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, shares.len()));
         let shares = shares.into_iter().map(|partitions| Request { partitions, ..meta.request(args) });
         self.start_parts(key, command, shares, meta.deadline)
     }
@@ -146,7 +146,7 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         merge: Merge,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Outcome {
         let partners = self.routing.map.partners_of(self.routing.me);
@@ -156,7 +156,7 @@ impl Worker {
             self.note_missed_by_absent(Scope::Node, args.as_slice());
         }
         if others.is_empty() {
-            return self.run_here(command, args, &meta, &[], target, out).unwrap_or(Outcome::Ready);
+            return self.run_here(command, args, &meta, &[], reply_to, out).unwrap_or(Outcome::Ready);
         }
         let kind = Kind::Nodes {
             others: others.clone(),
@@ -165,25 +165,32 @@ impl Worker {
                 other => other,
             },
         };
-        let key = self.gatherings.insert(Gathering::new(target, meta.version, kind, others.len() + 1));
+        let key =
+            self.multi_node_ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, others.len() + 1));
         let mut own = Vec::new();
-        if self.run_here(command, args, &meta, &[], target, &mut own).is_err() {
+        if self.run_here(command, args, &meta, &[], reply_to, &mut own).is_err() {
             own = TRY_AGAIN.to_vec();
         }
-        self.deliveries.push_back((self.target(Owner::Gathering(key), 0), Delivery::Bytes(own)));
+        self.deliveries.push_back((self.reply_to(Owner::MultiNodeOp(key), 0), Delivery::Bytes(own)));
         for (part, node) in (1..).zip(others) {
-            self.send_to_one_node(node, args, &meta, self.target(Owner::Gathering(key), part));
+            self.send_to_one_node(node, args, &meta, self.reply_to(Owner::MultiNodeOp(key), part));
         }
         Outcome::Elsewhere
     }
 
     /// Sends a node its part of a command over all nodes.
-    pub(crate) fn send_to_one_node(&mut self, node: NodeId, args: Args<'_>, meta: &Meta<'_>, target: Target) {
-        match self.way_to(node, target).filter(|_| self.routing.map.is_alive(node)) {
-            Some(way) => self.forward(way, Routes::new(), meta.request(args), target, meta.deadline),
+    pub(crate) fn send_to_one_node(
+        &mut self,
+        node: NodeId,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        reply_to: ReplyTo,
+    ) {
+        match self.next_hop(node, reply_to).filter(|_| self.routing.map.is_alive(node)) {
+            Some(hop) => self.forward(hop, Routes::new(), meta.request(args), reply_to, meta.deadline),
             None => {
                 self.note_missed_words(node, Scope::Node, args.as_slice());
-                self.deliveries.push_back((target, Delivery::Bytes(TRY_AGAIN.to_vec())));
+                self.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
             }
         }
     }
@@ -191,52 +198,52 @@ impl Worker {
     /// Starts all parts of a gathering.
     pub(crate) fn start_parts(
         &mut self,
-        key: Key,
+        key: SlabId,
         command: &'static Command,
         requests: impl Iterator<Item = Request>,
         deadline: Mono,
     ) -> Outcome {
-        let mut held = false;
+        let mut deferred = false;
         for (part, request) in requests.enumerate() {
-            held |= self.start_part(key, part, command, request, deadline);
+            deferred |= self.start_part(key, part, command, request, deadline);
         }
-        if held { Outcome::Held } else { Outcome::Elsewhere }
+        if deferred { Outcome::Deferred } else { Outcome::Elsewhere }
     }
 
     /// Starts one part of a gathering; true if it is held.
     pub(crate) fn start_part(
         &mut self,
-        key: Key,
+        key: SlabId,
         part: usize,
         command: &'static Command,
         request: Request,
         deadline: Mono,
     ) -> bool {
-        let target = self.target(Owner::Gathering(key), part as u64);
-        self.note_part(tracking::Part::Gathering(key), target);
+        let reply_to = self.reply_to(Owner::MultiNodeOp(key), part as u64);
+        self.note_part(tracking::Part::MultiNodeOp(key), reply_to);
         let words: Vec<&[u8]> = request.words.iter().collect();
         let meta = meta_of(&request, deadline);
         let mut out = Vec::new();
-        let outcome = self.submit(command, Args::new(&words), &meta, target, &mut out);
+        let outcome = self.submit(command, Args::new(&words), &meta, reply_to, &mut out);
         match outcome {
-            Outcome::Ready => self.deliveries.push_back((target, Delivery::Bytes(out))),
-            Outcome::Gated(gates) => self.gate_part(key, target.slot, out, gates),
-            Outcome::Elsewhere | Outcome::Held => {}
+            Outcome::Ready => self.deliveries.push_back((reply_to, Delivery::Bytes(out))),
+            Outcome::Gated(gates) => self.gate_part(key, reply_to.slot, out, gates),
+            Outcome::Elsewhere | Outcome::Deferred => {}
         }
-        outcome == Outcome::Held
+        outcome == Outcome::Deferred
     }
 
-    pub(crate) fn gate_part(&mut self, key: Key, part: u64, reply: Vec<u8>, gates: u32) {
-        if let Some(gathering) = self.gatherings.get_mut(key)
-            && let Some(place) = gathering.parts.get_mut(part as usize)
+    pub(crate) fn gate_part(&mut self, key: SlabId, part: u64, reply: Vec<u8>, gates: u32) {
+        if let Some(op) = self.multi_node_ops.get_mut(key)
+            && let Some(place) = op.parts.get_mut(part as usize)
         {
             *place = Part::Gated { reply, gates };
         }
     }
 
-    pub(crate) fn deliver_to_gathering(&mut self, key: Key, part: u64, delivery: Delivery) {
-        let Some(gathering) = self.gatherings.get_mut(key) else { return };
-        let Some(place) = gathering.parts.get_mut(part as usize) else { return };
+    pub(crate) fn deliver_to_multi_node_op(&mut self, key: SlabId, part: u64, delivery: Delivery) {
+        let Some(op) = self.multi_node_ops.get_mut(key) else { return };
+        let Some(place) = op.parts.get_mut(part as usize) else { return };
         let done = match (delivery, &mut *place) {
             (_, Part::Done(_)) => return,
             (Delivery::Bytes(bytes), _) => bytes,
@@ -250,18 +257,18 @@ impl Worker {
             }
             (Delivery::Released, Part::Waiting) => return,
         };
-        let is_round = matches!(gathering.kind, Kind::Round(_));
+        let is_round = matches!(op.kind, Kind::Round(_));
         let has_failed = is_round && !matches!(Response::decode(&done), Response::Done { .. });
         *place = Part::Done(done);
-        gathering.open -= 1;
-        if gathering.open == 0 || has_failed {
-            self.finish_gathering(key);
+        op.open -= 1;
+        if op.open == 0 || has_failed {
+            self.finish_multi_node_op(key);
         }
     }
 
-    pub(crate) fn finish_gathering(&mut self, key: Key) {
-        let Some(gathering) = self.gatherings.remove(key) else { return };
-        let Gathering { target, version, kind, parts, .. } = gathering;
+    pub(crate) fn finish_multi_node_op(&mut self, key: SlabId) {
+        let Some(op) = self.multi_node_ops.remove(key) else { return };
+        let MultiNodeOp { reply_to, version, kind, parts, .. } = op;
         let mut parts: Vec<Vec<u8>> = parts
             .into_iter()
             .map(|part| match part {
@@ -289,16 +296,16 @@ impl Worker {
             Kind::Commit(id, partitions) => return self.commit_ended(id, &partitions, &parts),
             Kind::Recovery(recovery) => return self.recovery_ended(&recovery, &parts),
             Kind::Exec(plan) => {
-                self.finish_exec(plan, target, version, parts);
+                self.finish_exec(plan, reply_to, version, parts);
                 return;
             }
         }
-        self.deliveries.push_back((target, Delivery::Bytes(bytes)));
+        self.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
     }
 
     fn finish_watch(
         &mut self,
-        connection: Key,
+        connection: SlabId,
         keys: Vec<(u8, Vec<u8>)>,
         parts: &[Vec<u8>],
         reply: &mut Reply<'_>,
@@ -332,7 +339,7 @@ pub(crate) fn meta_of(request: &Request, deadline: Mono) -> Meta<'_> {
         version: request.version,
         touch: request.touch,
         partitions: &request.partitions,
-        spots: &[],
+        locations: &[],
         deadline,
     }
 }

@@ -2,10 +2,10 @@
 
 use super::tracking::{Part, Tracker};
 use super::tracking_table::Table;
-use crate::base::invalidation::{Change, Outdated};
-use crate::base::reply_to::{Owner, Target};
-use crate::base::slab::Key;
-use crate::partition::locks::{Cells, Wandering};
+use crate::base::invalidation::{Change, Invalidation};
+use crate::base::reply_to::{Owner, ReplyTo};
+use crate::base::slab::SlabId;
+use crate::partition::locks::{CachedGuard, PartitionLocks};
 use crate::shared::mail::Mail;
 use crate::shared::routing::Routing;
 use crate::wire::changes;
@@ -36,8 +36,8 @@ impl Worker {
                 }
             }
         }
-        for (key, outdated) in std::mem::take(&mut self.trackers.untold) {
-            self.tell_client(key, outdated);
+        for (key, invalidated) in std::mem::take(&mut self.trackers.untold) {
+            self.tell_client(key, invalidated);
         }
     }
 
@@ -45,23 +45,23 @@ impl Worker {
     /// of them before it goes on, not after it has read the key again. Whether replicas may still have to be told.
     pub(crate) fn has_more_to_tell<'c>(
         &mut self,
-        (cells, lock): (&'c Cells, &mut Wandering<'c>),
+        (cells, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
         partition: PartitionId,
     ) -> bool {
         if !self.shared.listeners.has_any() {
             return true;
         }
         let Some(state) = lock.go(cells, partition) else { return true };
-        if let Some(unheard) = &mut state.unheard {
-            unheard.take(&mut self.changes);
+        if let Some(invalidations) = &mut state.invalidations {
+            invalidations.take(&mut self.changes);
         }
         let has_replicas = state.primary().is_some_and(|primary| primary.has_peers());
-        state.pump_queued = has_replicas;
+        state.is_replication_queued = has_replicas;
         has_replicas
     }
 
     /// Changes on this node, for the clients of this worker or for those of another node.
-    pub(crate) fn take_changes(&mut self, link: Option<Key>, changes: &[Change]) {
+    pub(crate) fn take_changes(&mut self, link: Option<SlabId>, changes: &[Change]) {
         if let Some(key) = link {
             let place = (u16::try_from(self.index).expect("workers are few"), key);
             if let Some(link) = self.links.get_mut(key) {
@@ -71,10 +71,10 @@ impl Worker {
             return;
         }
         let whose = |change: &Change| match change.by()? {
-            Target { worker, .. } if usize::from(worker) != self.index => None,
-            Target { owner: Owner::Connection(key), .. } => Some(key),
-            Target { owner: Owner::Gathering(key), .. } => {
-                self.trackers.own.get(&Part::Gathering(key)).copied()
+            ReplyTo { worker, .. } if usize::from(worker) != self.index => None,
+            ReplyTo { owner: Owner::Connection(key), .. } => Some(key),
+            ReplyTo { owner: Owner::MultiNodeOp(key), .. } => {
+                self.trackers.own.get(&Part::MultiNodeOp(key)).copied()
             }
             _ => None,
         };
@@ -93,7 +93,7 @@ impl Worker {
     }
 
     /// Tells the clients of changes: of each whose command it was, if that client asked not to be told, and the key.
-    fn hear_changes(&mut self, changes: &[(Option<Key>, Option<&[u8]>)]) {
+    fn hear_changes(&mut self, changes: &[(Option<SlabId>, Option<&[u8]>)]) {
         let count = self.routing.partitions().max(1);
         for (by, key) in changes {
             let Some(key) = key else {
@@ -102,7 +102,7 @@ impl Worker {
             };
             let partition = PartitionId::of_key(key, count);
             let readers = self.trackers.table.forget(partition, key);
-            let outdated: Outdated = (!readers.is_empty()).then(|| Arc::from([key.to_vec()]));
+            let invalidated: Invalidation = (!readers.is_empty()).then(|| Arc::from([key.to_vec()]));
             for reader in readers {
                 match self.trackers.clients.get(&reader) {
                     // It knows the value that it has written, and wants to hear of the next.
@@ -110,7 +110,7 @@ impl Worker {
                         self.trackers.table.remember(partition, key, reader);
                     }
                     Some(Tracker { mode: Mode::Broadcast(_), .. }) | None => {}
-                    Some(_) => self.tell_client(reader, outdated.clone()),
+                    Some(_) => self.tell_client(reader, invalidated.clone()),
                 }
             }
         }
@@ -119,13 +119,13 @@ impl Worker {
     }
 
     /// Tells the clients with BCAST: of all keys of a prefix at once, each once and in their order.
-    fn broadcast(&mut self, changes: &[(Option<Key>, Option<&[u8]>)]) {
+    fn broadcast(&mut self, changes: &[(Option<SlabId>, Option<&[u8]>)]) {
         if self.trackers.prefixes.is_empty() {
             return;
         }
-        let keys: BTreeMap<&[u8], Option<Key>> =
+        let keys: BTreeMap<&[u8], Option<SlabId>> =
             changes.iter().filter_map(|(by, key)| key.map(|key| (key, *by))).collect();
-        let mut letters: Vec<(Key, Outdated)> = Vec::new();
+        let mut letters: Vec<(SlabId, Invalidation)> = Vec::new();
         for (prefix, clients) in &self.trackers.prefixes {
             let matching = || keys.range(&prefix[..]..).take_while(|(key, _)| key.starts_with(prefix));
             let all: Arc<[Vec<u8>]> = matching().map(|(key, _)| key.to_vec()).collect();
@@ -156,7 +156,7 @@ impl Worker {
         self.note_trackers();
     }
 
-    fn empty(&mut self, client: Key) {
+    fn empty(&mut self, client: SlabId) {
         let Some(tracker) = self.trackers.clients.get_mut(&client) else { return };
         if tracker.emptied_at.is_none_or(|at| self.now.since(at) > FLUSH_MAX) {
             tracker.emptied_at = Some(self.now);
@@ -166,7 +166,7 @@ impl Worker {
 
     /// Changes in these partitions may have been missed.
     fn distrust(&mut self, partitions: &[PartitionId]) {
-        let mut by_reader: HashMap<Key, Vec<Vec<u8>>> = HashMap::new();
+        let mut by_reader: HashMap<SlabId, Vec<Vec<u8>>> = HashMap::new();
         for partition in partitions {
             for (key, readers) in self.trackers.table.forget_all(*partition) {
                 readers.iter().for_each(|reader| by_reader.entry(*reader).or_default().push(key.to_vec()));
@@ -227,35 +227,37 @@ impl Worker {
     }
 
     /// Tells a client what is out of date, behind the replies that this may concern.
-    pub(crate) fn tell_client(&mut self, client: Key, outdated: Outdated) {
+    pub(crate) fn tell_client(&mut self, client: SlabId, invalidated: Invalidation) {
         match self.connections.get_mut(client) {
             None => {}
-            Some(None) => self.trackers.untold.push((client, outdated)),
+            Some(None) => self.trackers.untold.push((client, invalidated)),
             Some(Some(connection)) if connection.has_open_reads() => {
-                connection.outdated.push((connection.reads_until, outdated));
+                connection.invalidated.push((connection.reads_until, invalidated));
             }
-            Some(Some(_)) => self.tell_now(client, outdated),
+            Some(Some(_)) => self.tell_now(client, invalidated),
         }
     }
 
     /// Replies of a client are out: tells it what has waited for them.
-    pub(crate) fn tell_due(&mut self, client: Key) {
+    pub(crate) fn tell_due(&mut self, client: SlabId) {
         let Some(Some(connection)) = self.connections.get_mut(client) else { return };
-        for outdated in connection.take_due() {
-            self.tell_now(client, outdated);
+        for invalidated in connection.take_due() {
+            self.tell_now(client, invalidated);
         }
     }
 
-    fn tell_now(&mut self, client: Key, outdated: Outdated) {
+    fn tell_now(&mut self, client: SlabId, invalidated: Invalidation) {
         let Some(Some(connection)) = self.connections.get_mut(client) else { return };
         let Some(tracking) = &mut connection.session.tracking else { return };
-        let Some(id) = tracking.redirect else { return self.show_outdated(client, &outdated, false) };
+        let Some(id) = tracking.redirect else { return self.send_invalidation(client, &invalidated, false) };
         let place = self.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
         match place {
             Some((worker, other)) if usize::from(worker) == self.index => {
-                self.show_outdated(other, &outdated, true);
+                self.send_invalidation(other, &invalidated, true);
             }
-            Some((worker, other)) => self.shared.post(usize::from(worker), Mail::Outdated(other, outdated)),
+            Some((worker, other)) => {
+                self.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated))
+            }
             None => {
                 tracking.is_redirect_broken = true;
                 let mut bytes = Vec::new();
@@ -269,13 +271,13 @@ impl Worker {
     }
 
     /// Writes to a connection what is out of date: for its own copies, or for those of another that `redirects` to it.
-    pub(crate) fn show_outdated(&mut self, key: Key, outdated: &Outdated, redirects: bool) {
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+    pub(crate) fn send_invalidation(&mut self, conn_id: SlabId, invalidated: &Invalidation, redirects: bool) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         let is_subscriber = redirects && connection.session.subscriptions.total() > 0;
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, connection.session.version);
-        if messages::invalidation(&mut reply, outdated.as_deref(), is_subscriber) {
-            self.push(key, &bytes);
+        if messages::invalidation(&mut reply, invalidated.as_deref(), is_subscriber) {
+            self.push(conn_id, &bytes);
         }
     }
 }

@@ -4,10 +4,10 @@
 //! else wants them. One worker of the node publishes them all, so that they stay in order: what has happened by the end of a turn goes
 //! to each node in one request. What scripts have published goes in the same way, but from the worker that ran them.
 
-use crate::base::reply_to::{Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::shared::mail::Mail;
-use crate::wire::frame::{Request, Scope, Words};
+use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::Worker;
 use crate::worker::blocking::primary::split_last;
 use crate::worker::route::dispatch::Routes;
@@ -81,16 +81,16 @@ impl Worker {
         let asked_at = self.shared.events_asked_at.lock();
         // From the configuration itself: a worker that has read the former one may just have taken that over.
         let letters = self.shared.platform.limits().events.letters();
-        let words = Words::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
+        let words = Argv::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
         drop(asked_at);
         self.tell_nodes(Scope::Wanted, &words);
     }
 
     /// Tells a node that may have been started just now, and does not know what was asked of the others.
-    pub(crate) fn tell_wanted_events_to(&mut self, link: Key) {
+    pub(crate) fn tell_wanted_events_to(&mut self, link: SlabId) {
         let events = self.shared.events();
         if events.is_on() {
-            self.tell(link, Scope::Wanted, Words::copy_of(&[events.letters().as_bytes(), UNLESS_SET]));
+            self.tell(link, Scope::Wanted, Argv::copy_of(&[events.letters().as_bytes(), UNLESS_SET]));
         }
     }
 
@@ -113,7 +113,7 @@ impl Worker {
     }
 
     /// Sends a request to every other node that is alive and linked; nobody waits for the answers.
-    fn tell_nodes(&mut self, scope: Scope, words: &Words) {
+    fn tell_nodes(&mut self, scope: Scope, words: &Argv) {
         let partners = self.routing.map.partners_of(self.routing.me);
         let nodes: Vec<NodeId> = partners.map(|member| member.node).collect();
         for node in nodes {
@@ -128,16 +128,16 @@ impl Worker {
     }
 
     /// Sends a request for whose answer nobody waits.
-    pub(crate) fn tell(&mut self, link: Key, scope: Scope, words: Words) {
+    pub(crate) fn tell(&mut self, link: SlabId, scope: Scope, words: Argv) {
         let (version, partitions) = (Version::Resp2, Vec::new());
         let request = Request { scope, db: 0, version, touch: false, partitions, words };
-        let nobody = self.nobody();
-        self.forward(link, Routes::new(), request, nobody, self.deadline());
+        let discarded_reply = self.discarded_reply();
+        self.forward(link, Routes::new(), request, discarded_reply, self.deadline());
     }
 
     /// A target that nobody has.
-    pub(crate) fn nobody(&self) -> Target {
-        self.target(Owner::Call(Key { index: u32::MAX, generation: 0 }), 0)
+    pub(crate) fn discarded_reply(&self) -> ReplyTo {
+        self.reply_to(Owner::Call(SlabId { index: u32::MAX, generation: 0 }), 0)
     }
 
     /// Which events are published, if any.

@@ -3,7 +3,7 @@
 //! As in Redis a command is shown when it has run, before its reply needs to be known. While anybody listens, no command
 //! takes the fast lane. Commands that other nodes send here are not shown: they are shown where their client is.
 
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::base::subscriptions::Subscriber;
 use crate::worker::Worker;
@@ -14,22 +14,22 @@ use commands::{Args, Command, Run};
 use std::sync::atomic::Ordering;
 
 impl Worker {
-    fn subscriber(&self, connection: Key) -> Subscriber {
+    fn subscriber(&self, connection: SlabId) -> Subscriber {
         Subscriber { worker: u16::try_from(self.index).expect("workers are few"), connection }
     }
 
     /// The connection listens from now on.
-    pub(crate) fn begin_monitoring(&mut self, key: Key, connection: &mut Connection) {
+    pub(crate) fn begin_monitoring(&mut self, conn_id: SlabId, connection: &mut Connection) {
         if std::mem::replace(&mut connection.session.monitoring, true) {
             return;
         }
         let mut monitors = self.shared.monitors.lock();
-        monitors.push(self.subscriber(key));
+        monitors.push(self.subscriber(conn_id));
         self.shared.is_monitored.store(true, Ordering::Release);
     }
 
     /// The connection is gone, or listens no longer.
-    pub(crate) fn end_monitoring(&self, key: Key) {
+    pub(crate) fn end_monitoring(&self, key: SlabId) {
         if !self.shared.is_monitored.load(Ordering::Acquire) {
             return;
         }
@@ -54,8 +54,8 @@ impl Worker {
     }
 
     /// Writes the line about a command to a connection that listens.
-    pub(crate) fn show_line(&mut self, key: Key, line: &[u8]) {
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+    pub(crate) fn show_line(&mut self, conn_id: SlabId, line: &[u8]) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         if !connection.session.monitoring {
             return;
         }
@@ -65,6 +65,6 @@ impl Worker {
             (connection.closing, connection.killed) = (true, true);
             self.stat(Counter::OutputLimitCloses, 1);
         }
-        self.queue_flush(key);
+        self.queue_flush(conn_id);
     }
 }

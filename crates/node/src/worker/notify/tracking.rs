@@ -9,9 +9,9 @@
 //! that were under way when it became known: whatever the order in which both arrive here, the client drops a value that is old.
 
 use super::tracking_table::Table;
-use crate::base::invalidation::Outdated;
-use crate::base::reply_to::{Owner, Target};
-use crate::base::slab::Key;
+use crate::base::invalidation::Invalidation;
+use crate::base::reply_to::{Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::shared::listeners::Listener;
 use crate::wire::changes;
 use crate::worker::Worker;
@@ -28,16 +28,16 @@ const OWN_MAX: usize = 10_000;
 /// The tracking clients of a worker.
 #[derive(Default)]
 pub(crate) struct Trackers {
-    pub(crate) clients: HashMap<Key, Tracker>,
+    pub(crate) clients: HashMap<SlabId, Tracker>,
     pub(crate) table: Table,
     /// Clients with BCAST by prefix.
-    pub(crate) prefixes: BTreeMap<Vec<u8>, Vec<Key>>,
+    pub(crate) prefixes: BTreeMap<Vec<u8>, Vec<SlabId>>,
     /// How many clients have NOLOOP.
     no_loops: usize,
     /// Whose commands the requests to other nodes and the parts of split commands are, of clients with NOLOOP.
-    pub(crate) own: HashMap<Part, Key>,
+    pub(crate) own: HashMap<Part, SlabId>,
     /// What is to be told to clients whose connections are in use.
-    pub(crate) untold: Vec<(Key, Outdated)>,
+    pub(crate) untold: Vec<(SlabId, Invalidation)>,
     pub(crate) had_lease: bool,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct Tracker {
 
 impl Trackers {
     /// Forgets what a client has asked for, but not what it has read.
-    fn leave(&mut self, key: Key) -> bool {
+    fn leave(&mut self, key: SlabId) -> bool {
         let Some(tracker) = self.clients.remove(&key) else { return false };
         self.no_loops -= usize::from(tracker.no_loop);
         self.prefixes.retain(|_, clients| {
@@ -70,7 +70,7 @@ pub(crate) enum Part {
     /// The request of this id.
     Request(u64),
     /// Something of this gathering.
-    Gathering(Key),
+    MultiNodeOp(SlabId),
 }
 
 /// The keys that a MULTI reads behind a CLIENT TRACKING or CACHING of its own. That takes effect only after them, so its client is told at
@@ -90,27 +90,31 @@ pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
 
 impl Worker {
     /// Follows what a command has changed about the tracking of a connection.
-    pub(crate) fn follow_tracking(&mut self, key: Key, connection: &Connection) {
-        let Some(tracking) = connection.session.tracking.as_deref() else { return self.stop_tracking(key) };
+    pub(crate) fn follow_tracking(&mut self, conn_id: SlabId, connection: &Connection) {
+        let Some(tracking) = connection.session.tracking.as_deref() else {
+            return self.stop_tracking(conn_id);
+        };
         let is_same = |known: &Tracker| known.mode == tracking.mode && known.no_loop == tracking.no_loop;
-        if self.trackers.clients.get(&key).is_some_and(is_same) {
+        if self.trackers.clients.get(&conn_id).is_some_and(is_same) {
             return;
         }
         if self.trackers.clients.is_empty() {
             self.hear_of_changes(true);
         }
-        self.trackers.leave(key);
+        self.trackers.leave(conn_id);
         for prefix in tracking.prefixes().into_iter().flatten() {
-            self.trackers.prefixes.entry(prefix.clone()).or_default().push(key);
+            self.trackers.prefixes.entry(prefix.clone()).or_default().push(conn_id);
         }
         let (mode, no_loop) = (tracking.mode.clone(), tracking.no_loop);
         self.trackers.no_loops += usize::from(no_loop);
-        self.trackers.clients.insert(key, Tracker { mode, no_loop, emptied_at: None, follows_script: false });
+        self.trackers
+            .clients
+            .insert(conn_id, Tracker { mode, no_loop, emptied_at: None, follows_script: false });
         self.note_trackers();
     }
 
     /// The connection is gone, or keeps no copies any longer.
-    pub(crate) fn stop_tracking(&mut self, key: Key) {
+    pub(crate) fn stop_tracking(&mut self, key: SlabId) {
         if !self.trackers.leave(key) {
             return;
         }
@@ -130,21 +134,21 @@ impl Worker {
     }
 
     /// This worker, or the other end of one of its links, as one who is told of changes.
-    pub(crate) fn listener(&self, link: Option<Key>) -> Listener {
+    pub(crate) fn listener(&self, link: Option<SlabId>) -> Listener {
         Listener { worker: u16::try_from(self.index).expect("workers are few"), link }
     }
 
     /// A link to another node is new: what is read over it comes after this.
-    pub(crate) fn begin_to_hear(&mut self, link: Key) {
+    pub(crate) fn begin_to_hear(&mut self, link: SlabId) {
         if !self.trackers.clients.is_empty() {
             self.ask_for_changes(link, true);
         }
     }
 
-    fn ask_for_changes(&mut self, key: Key, on: bool) {
-        if let Some(link) = self.links.get_mut(key) {
+    fn ask_for_changes(&mut self, link_id: SlabId, on: bool) {
+        if let Some(link) = self.links.get_mut(link_id) {
             changes::encode_listen(&mut link.output, on);
-            self.queue_link_flush(key);
+            self.queue_link_flush(link_id);
         }
     }
 
@@ -158,17 +162,23 @@ impl Worker {
     #[inline]
     pub(crate) fn remember_reads(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         connection: &Connection,
         command: &Command,
         args: Args<'_>,
     ) -> bool {
-        connection.session.tracking.is_some() && self.remember(key, connection, command, args)
+        connection.session.tracking.is_some() && self.remember(conn_id, connection, command, args)
     }
 
-    fn remember(&mut self, key: Key, connection: &Connection, command: &Command, args: Args<'_>) -> bool {
+    fn remember(
+        &mut self,
+        conn_id: SlabId,
+        connection: &Connection,
+        command: &Command,
+        args: Args<'_>,
+    ) -> bool {
         let Some(tracking) = connection.session.tracking.as_deref() else { return false };
-        if let Some(tracker) = self.trackers.clients.get_mut(&key) {
+        if let Some(tracker) = self.trackers.clients.get_mut(&conn_id) {
             (tracker.emptied_at, tracker.follows_script) = (None, false);
         }
         let is_broadcast = tracking.prefixes().is_some();
@@ -187,7 +197,7 @@ impl Worker {
             for word in command.key_positions(args).filter_map(|at| args.get(at)) {
                 reads = true;
                 if !is_broadcast {
-                    table.remember(PartitionId::of_key(word, count), word, key);
+                    table.remember(PartitionId::of_key(word, count), word, conn_id);
                 }
             }
         };
@@ -200,7 +210,7 @@ impl Worker {
             }
             _ => note(command, args),
         }
-        if let Some(tracker) = self.trackers.clients.get_mut(&key) {
+        if let Some(tracker) = self.trackers.clients.get_mut(&conn_id) {
             tracker.follows_script = has_script && !is_broadcast;
         }
         self.note_trackers();
@@ -208,18 +218,19 @@ impl Worker {
         reads || has_script
     }
 
-    /// The connection that waits for `target`, if the reads of its script are to be remembered.
-    pub(crate) fn tracker_of_script(&self, target: Target) -> Option<Key> {
+    /// The connection that waits for `reply_to`, if the reads of its script are to be remembered.
+    pub(crate) fn tracker_of_script(&self, reply_to: ReplyTo) -> Option<SlabId> {
         if self.trackers.clients.is_empty() {
             return None;
         }
-        let Owner::Connection(key) = self.root(target).owner else { return None };
+        let Owner::Connection(key) = self.root(reply_to).owner else { return None };
         self.trackers.clients.get(&key).is_some_and(|tracker| tracker.follows_script).then_some(key)
     }
 
     /// Remembers the keys that a script is about to read, declared or not.
-    pub(crate) fn remember_call(&mut self, target: Target, command: &Command, args: Args<'_>) {
-        let Some(key) = self.tracker_of_script(target).filter(|_| command.flags.has(Flags::READONLY)) else {
+    pub(crate) fn remember_call(&mut self, reply_to: ReplyTo, command: &Command, args: Args<'_>) {
+        let Some(key) = self.tracker_of_script(reply_to).filter(|_| command.flags.has(Flags::READONLY))
+        else {
             return;
         };
         let count = self.routing.partitions().max(1);
@@ -237,8 +248,8 @@ impl Worker {
             && self.shared.tracking_info().keys > max
             && let Some((key, readers)) = self.trackers.table.forget_any()
         {
-            let outdated: Outdated = Some(Arc::new([key.into_vec()]));
-            readers.iter().for_each(|reader| self.tell_client(*reader, outdated.clone()));
+            let invalidated: Invalidation = Some(Arc::new([key.into_vec()]));
+            readers.iter().for_each(|reader| self.tell_client(*reader, invalidated.clone()));
             self.note_trackers();
         }
     }
@@ -246,7 +257,7 @@ impl Worker {
     /// A command of a client that keeps copies has run, or is under way: `reads` says whether it reads keys.
     pub(crate) fn await_reads(
         &self,
-        key: Key,
+        conn_id: SlabId,
         connection: &mut Connection,
         (command, args): (&Command, Args<'_>),
         reads: bool,
@@ -254,10 +265,10 @@ impl Worker {
         if connection.session.tracking.is_none() {
             return;
         }
-        if reads && self.blocked_connections.contains_key(&key) {
+        if reads && self.blocked_connections.contains_key(&conn_id) {
             // It may wait for long, and other keys change meanwhile: what it reads in the end is not to be kept.
             let words = command.key_positions(args).filter_map(|at| args.get(at));
-            connection.outdated.push((connection.next_slot(), Some(words.map(<[u8]>::to_vec).collect())));
+            connection.invalidated.push((connection.next_slot(), Some(words.map(<[u8]>::to_vec).collect())));
         } else if reads {
             connection.reads_until = connection.next_slot();
         }
@@ -266,12 +277,12 @@ impl Worker {
         }
     }
 
-    /// `part` is of a command for `target`: if that is of a client with NOLOOP, it is not told of what comes of it.
-    pub(crate) fn note_part(&mut self, part: Part, target: Target) {
+    /// `part` is of a command for `reply_to`: if that is of a client with NOLOOP, it is not told of what comes of it.
+    pub(crate) fn note_part(&mut self, part: Part, reply_to: ReplyTo) {
         if self.trackers.no_loops == 0 {
             return;
         }
-        if let Owner::Connection(client) = self.root(target).owner
+        if let Owner::Connection(client) = self.root(reply_to).owner
             && self.trackers.clients.get(&client).is_some_and(|tracker| tracker.no_loop)
         {
             if self.trackers.own.len() >= OWN_MAX {

@@ -1,12 +1,12 @@
 //! Which clients of a worker have read which keys, by partition: what is known of one can be given up as a whole.
 
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use smallvec::SmallVec;
 use std::collections::HashMap;
 use stdx::PartitionId;
 
 /// Clients that have read a key, by their places; some may be gone.
-pub(crate) type Readers = SmallVec<[Key; 2]>;
+pub(crate) type Readers = SmallVec<[SlabId; 2]>;
 type Keys = HashMap<Box<[u8]>, Readers>;
 
 /// The table of one worker.
@@ -26,7 +26,7 @@ impl Table {
     }
 
     /// `reader` has read a key, or is about to.
-    pub(crate) fn remember(&mut self, partition: PartitionId, key: &[u8], reader: Key) {
+    pub(crate) fn remember(&mut self, partition: PartitionId, key: &[u8], reader: SlabId) {
         let index = usize::from(partition.0);
         if index >= self.partitions.len() {
             self.partitions.resize_with(index + 1, Keys::default);
@@ -93,14 +93,14 @@ mod tests {
     #[test]
     fn readers_that_come_and_go_leave_no_trail() {
         let mut table = Table::default();
-        (0..100).for_each(|generation| table.remember(PartitionId(0), b"a", Key { index: 4, generation }));
-        assert_eq!(table.forget(PartitionId(0), b"a")[..], [Key { index: 4, generation: 99 }]);
+        (0..100).for_each(|generation| table.remember(PartitionId(0), b"a", SlabId { index: 4, generation }));
+        assert_eq!(table.forget(PartitionId(0), b"a")[..], [SlabId { index: 4, generation: 99 }]);
         assert_eq!(table.len(), (0, 0));
     }
 
     #[test]
     fn what_is_remembered_is_counted() {
-        let reader = |index| Key { index, generation: 1 };
+        let reader = |index| SlabId { index, generation: 1 };
         let mut table = Table::default();
         for (partition, key, index) in [(3, "a", 1), (3, "a", 1), (3, "a", 2), (3, "b", 1), (0, "c", 3)] {
             table.remember(PartitionId(partition), key.as_bytes(), reader(index));

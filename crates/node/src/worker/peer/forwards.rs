@@ -1,16 +1,16 @@
 //! Commands sent to other nodes: until their responses come, their links break or their time is over.
 
-use super::relay::Way;
+use super::relay::NextHop;
 use super::rows::find;
 use crate::base::errors::{IN_DOUBT, NO_QUORUM, TRY_AGAIN};
-use crate::base::reply_to::{Delivery, Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::wire::frame::{self, Request, Scope, Status};
 use crate::worker::notify::tracking;
 use crate::worker::route::dispatch::Routes;
 use crate::worker::route::scripts::may_write;
-use crate::worker::{Forward, Held, Worker};
+use crate::worker::{Deferred, Forward, Worker};
 use commands::{Args, Flags};
 use smallvec::SmallVec;
 use std::collections::HashMap;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use stdx::{Mono, NodeId, planted};
 
 /// Longest that a release without transactions runs a script that takes long.
-const PATIENT_MAX: Duration = Duration::from_secs(60);
+const LONG_RUNNING_MAX: Duration = Duration::from_secs(60);
 /// Primary and replica are silent while they copy a large value into their stores and logs: at least so fast.
 const COPIED_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 /// Numbers of clients that are no connections have these bits.
@@ -28,7 +28,7 @@ const OF_LINK: u32 = 3 << 22;
 impl Forward {
     /// Whether it is given up by now. `progress_at` is when a piece of a long frame moved on its link, which it may wait behind.
     fn is_over(&self, now: Mono, progress_at: Mono, timeout: Duration) -> bool {
-        let more = if self.request.scope.is_patient() { PATIENT_MAX } else { Duration::ZERO };
+        let more = if self.request.scope.is_long_running() { LONG_RUNNING_MAX } else { Duration::ZERO };
         let copying = Duration::from_secs(self.request.words.len_bytes() as u64 / COPIED_BYTES_PER_SECOND);
         self.deadline + more + copying <= now
             && (progress_at.0 == 0 || progress_at + timeout + copying <= now)
@@ -36,32 +36,32 @@ impl Forward {
 }
 
 impl Worker {
-    /// Sends a request on its way; its response will be delivered to `target`.
+    /// Sends a request on its way; its response will be delivered to `reply_to`.
     pub(crate) fn forward(
         &mut self,
-        way: impl Into<Way>,
+        hop: impl Into<NextHop>,
         routes: Routes,
         request: Request,
-        target: Target,
+        reply_to: ReplyTo,
         deadline: Mono,
     ) {
-        let (link, detour) = match way.into() {
-            Way::Link(link) => (link, None),
-            Way::Detour(link, node) => (link, Some(node)),
+        let (link, relay) = match hop.into() {
+            NextHop::Link(link) => (link, None),
+            NextHop::Relay(link, node) => (link, Some(node)),
         };
-        let part_of = match (target.owner, self.root(target).owner) {
+        let part_of = match (reply_to.owner, self.root(reply_to).owner) {
             _ if request.scope == Scope::Transact => None,
-            (Owner::Gathering(_), Owner::Connection(connection)) => Some(connection),
-            (Owner::Connection(connection), _) if request.scope.is_patient() => Some(connection),
+            (Owner::MultiNodeOp(_), Owner::Connection(connection)) => Some(connection),
+            (Owner::Connection(connection), _) if request.scope.is_long_running() => Some(connection),
             _ => None,
         };
         if let Some(connection) = part_of {
             *self.parts_sent.entry(connection).or_insert(0) += 1;
         }
-        let key = self.forwards.insert(Forward { request, routes, target, link, deadline, part_of, detour });
+        let key = self.forwards.insert(Forward { request, routes, reply_to, link, deadline, part_of, relay });
         let id = u64::from(key.index) << 32 | u64::from(key.generation);
-        self.note_part(tracking::Part::Request(id), target);
-        let tag = self.tag_of(target);
+        self.note_part(tracking::Part::Request(id), reply_to);
+        let tag = self.tag_of(reply_to);
         self.send_request(key, tag);
         self.stat(Counter::Forwarded, 1);
         self.queue_link_flush(link);
@@ -69,80 +69,83 @@ impl Worker {
 
     /// What tells another node whose request this is; nothing while some node would not understand.
     #[inline]
-    pub(crate) fn tag_of(&self, target: Target) -> u64 {
+    pub(crate) fn tag_of(&self, reply_to: ReplyTo) -> u64 {
         if !self.shared.has_transactions() {
             return 0;
         }
-        frame::tag_of(match self.root(self.client_of(self.root(target))).owner {
+        frame::tag_of(match self.root(self.client_of(self.root(reply_to))).owner {
             Owner::Connection(key) => key.index % (OF_CALL - 1) + 1,
             Owner::Link(key) => OF_LINK | (key.index % (1 << 22)),
-            Owner::Call(key) | Owner::Gathering(key) | Owner::Blocked(key) => {
+            Owner::Call(key) | Owner::MultiNodeOp(key) | Owner::Blocked(key) => {
                 OF_CALL | (key.index % (1 << 22))
             }
         })
     }
 
     /// The node that has a request still works on it, or has found room for it.
-    fn extend_forward(&mut self, key: Key, has_room: bool) {
+    fn extend_forward(&mut self, key: SlabId, has_room: bool) {
         let deadline = self.deadline();
         let Some(forward) = self.forwards.get_mut(key) else { return };
         forward.deadline = deadline;
-        let (link, target) = (forward.link, forward.target);
+        let (link, reply_to) = (forward.link, forward.reply_to);
         self.hear_of_room(link, key, has_room);
-        if let Target { owner: Owner::Link(link), slot, .. } = target {
+        if let ReplyTo { owner: Owner::Link(link), slot, .. } = reply_to {
             self.respond(link, slot, Status::Working, &[]);
         }
     }
 
     /// The response to a forwarded command.
     pub(crate) fn forwarded(&mut self, id: u64, status: Status, reply: &[u8]) {
-        let key = Key { index: (id >> 32) as u32, generation: id as u32 };
+        let key = SlabId { index: (id >> 32) as u32, generation: id as u32 };
         if matches!(status, Status::Working | Status::Proceed) {
             return self.extend_forward(key, status == Status::Proceed);
         }
         let Some(forward) = self.take_forward(key) else { return };
         match status {
             Status::Done | Status::Working | Status::Proceed => {
-                self.deliveries.push_back((forward.target, Delivery::Bytes(reply.to_vec())));
+                self.deliveries.push_back((forward.reply_to, Delivery::Bytes(reply.to_vec())));
             }
             Status::Stale => {
-                if let Some(node) = forward.detour {
-                    self.change_detour(node);
+                if let Some(node) = forward.relay {
+                    self.change_relay(node);
                 }
                 if forward.request.scope.is_message()
                     && let Some(link) = self.links.get(forward.link)
                 {
-                    self.note_missed(forward.detour.unwrap_or(link.peer.node), &forward.request);
+                    self.note_missed(forward.relay.unwrap_or(link.peer.node), &forward.request);
                 }
                 self.come_back(forward);
             }
             Status::Throttled => {
-                self.note_throttled(self.root(forward.target), reply.try_into().ok().map(u64::from_le_bytes));
+                self.note_throttled(
+                    self.root(forward.reply_to),
+                    reply.try_into().ok().map(u64::from_le_bytes),
+                );
                 let deadline = self.deadline();
                 self.come_back(Forward { deadline, ..forward });
             }
-            Status::Elsewhere => match forward.target {
-                Target { owner: Owner::Link(link), slot, .. } => self.respond(link, slot, status, &[]),
-                target => self
+            Status::Elsewhere => match forward.reply_to {
+                ReplyTo { owner: Owner::Link(link), slot, .. } => self.respond(link, slot, status, &[]),
+                reply_to => self
                     .deliveries
-                    .push_back((target, Delivery::Bytes(crate::base::errors::UPGRADING.to_vec()))),
+                    .push_back((reply_to, Delivery::Bytes(crate::base::errors::UPGRADING.to_vec()))),
             },
-            Status::TakesLong => self.be_patient(forward),
+            Status::TakesLong => self.resend_as_long_running(forward),
         }
     }
 
     /// A script takes long, and was given up so that it holds nobody up. It is sent again once its client has nothing else under way: then
     /// nothing can overtake it, whenever it ends.
-    fn be_patient(&mut self, mut forward: Forward) {
-        if let Owner::Link(link) = forward.target.owner {
-            return self.refuse_long_script(link, forward.target.slot);
+    fn resend_as_long_running(&mut self, mut forward: Forward) {
+        if let Owner::Link(link) = forward.reply_to.owner {
+            return self.refuse_long_script(link, forward.reply_to.slot);
         }
-        forward.request.scope = forward.request.scope.patient();
+        forward.request.scope = forward.request.scope.long_running();
         self.come_back(forward);
     }
 
     /// A forwarded command is under way no longer.
-    pub(crate) fn take_forward(&mut self, key: Key) -> Option<Forward> {
+    pub(crate) fn take_forward(&mut self, key: SlabId) -> Option<Forward> {
         let forward = self.forwards.remove(key)?;
         if let Some(connection) = forward.part_of
             && let Some(count) = self.parts_sent.get_mut(&connection)
@@ -157,48 +160,48 @@ impl Worker {
 
     /// A forwarded command was not executed: hold it and route it anew.
     pub(crate) fn come_back(&mut self, forward: Forward) {
-        let Forward { request, routes, target, mut deadline, .. } = forward;
+        let Forward { request, routes, reply_to, mut deadline, .. } = forward;
         if request.scope.is_fleeting() {
-            return self.deliveries.push_back((target, Delivery::Bytes(Vec::new())));
+            return self.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
         }
-        if let Owner::Link(link) = target.owner {
-            return self.refuse_for_link(link, target.slot, &routes, Status::Stale);
+        if let Owner::Link(link) = reply_to.owner {
+            return self.refuse_for_link(link, reply_to.slot, &routes, Status::Stale);
         }
         if request.scope == Scope::Transact {
             // Its coordinator starts again.
-            return self.deliveries.push_back((target, Delivery::Bytes(TRY_AGAIN.to_vec())));
+            return self.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
         }
-        if request.scope.is_patient() {
+        if request.scope.is_long_running() {
             // How long it has run does not count.
             deadline = self.deadline();
         }
         if self.is_hopeless(&request) {
-            self.note_missed_part(target, &request);
-            return self.deliveries.push_back((target, Delivery::Bytes(NO_QUORUM.to_vec())));
+            self.note_missed_part(reply_to, &request);
+            return self.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
         }
-        let root = self.root(target);
+        let root = self.root(reply_to);
         if let Owner::Connection(key) = root.owner
             && let Some(Some(connection)) = self.connections.get_mut(key)
         {
-            connection.set_held(root.slot, true);
+            connection.set_deferred(root.slot, true);
             self.has_come_back = true;
         }
         self.stat(Counter::HeldBack, 1);
-        self.held.push_back(Held { request, target, deadline, blocker: None });
+        self.deferred.push_back(Deferred { request, reply_to, deadline, blocker: None });
     }
 
     /// A link broke, and nobody knows what of the commands under way on it was executed.
     ///
     /// A read may be asked again, unless its client sent a write behind it: that may have been executed, and the read would see it.
-    pub(crate) fn lose_all(&mut self, link: Key, peer: NodeId) {
+    pub(crate) fn lose_all(&mut self, link: SlabId, peer: NodeId) {
         let mut keys = self.forwards.keys();
         keys.retain(|key| self.forwards.get(*key).is_some_and(|forward| forward.link == link));
         let lost: Vec<Forward> = keys.into_iter().filter_map(|key| self.take_forward(key)).collect();
-        let place = |worker: &Worker, forward: &Forward| match worker.root(forward.target) {
-            Target { owner: Owner::Connection(connection), slot, .. } => Some((connection, slot)),
+        let place = |worker: &Worker, forward: &Forward| match worker.root(forward.reply_to) {
+            ReplyTo { owner: Owner::Connection(connection), slot, .. } => Some((connection, slot)),
             _ => None,
         };
-        let mut last_writes: HashMap<Key, u64> = HashMap::new();
+        let mut last_writes: HashMap<SlabId, u64> = HashMap::new();
         for forward in lost.iter().filter(|forward| writes(&forward.request)) {
             if let Some((connection, slot)) = place(self, forward) {
                 let last = last_writes.entry(connection).or_default();
@@ -209,7 +212,7 @@ impl Worker {
             let is_overtaken = place(self, &forward).is_some_and(|(connection, slot)| {
                 last_writes.get(&connection).is_some_and(|last| slot < *last)
             });
-            self.note_missed(forward.detour.unwrap_or(peer), &forward.request);
+            self.note_missed(forward.relay.unwrap_or(peer), &forward.request);
             self.lost(forward, is_overtaken);
         }
     }
@@ -217,7 +220,7 @@ impl Worker {
     /// The link of a forwarded command broke, or its time is over, and nobody knows whether it was executed. `is_overtaken`: a later
     /// write of its client may have been.
     fn lost(&mut self, forward: Forward, is_overtaken: bool) {
-        let Forward { request, target, deadline, .. } = &forward;
+        let Forward { request, reply_to, deadline, .. } = &forward;
         if request.scope.is_fleeting() {
             return self.come_back(forward);
         }
@@ -228,12 +231,12 @@ impl Worker {
         } else if writes(request) && !planted("retry-what-is-in-doubt") {
             self.stat(Counter::InDoubt, 1);
             IN_DOUBT
-        } else if is_overtaken || self.now >= *deadline || matches!(target.owner, Owner::Link(_)) {
+        } else if is_overtaken || self.now >= *deadline || matches!(reply_to.owner, Owner::Link(_)) {
             TRY_AGAIN
         } else {
             return self.come_back(forward);
         };
-        self.deliveries.push_back((*target, Delivery::Bytes(reply.to_vec())));
+        self.deliveries.push_back((*reply_to, Delivery::Bytes(reply.to_vec())));
     }
 
     /// Gives up requests whose time is over.
@@ -258,7 +261,7 @@ impl Worker {
             if forward.request.scope == Scope::Await {
                 self.cancel_forward(key, &forward);
             }
-            if let Some(node) = forward.detour.or(link.map(|(peer, _)| peer)) {
+            if let Some(node) = forward.relay.or(link.map(|(peer, _)| peer)) {
                 self.note_missed(node, &forward.request);
             }
             self.lost(forward, false);

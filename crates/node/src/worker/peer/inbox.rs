@@ -4,8 +4,8 @@
 //! is kept until the replicas have the write. It is not kept while the request waits for a lock: whoever has that may need room too.
 
 use super::links::LinkPeer;
-use crate::base::reply_to::{Delivery, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::shared::mail::Mail;
 use crate::shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
 use crate::wire::frame::{self, Frame, RESPONSE_HEADER_BYTES, Status, WITHDRAWN};
@@ -62,12 +62,12 @@ impl Worker {
     /// Takes a piece, and handles its frame if that is whole now. False if it is malformed.
     pub(crate) fn take_piece(
         &mut self,
-        key: Key,
+        link_id: SlabId,
         peer: LinkPeer,
         (left, bytes): (u32, &[u8]),
-        released: &mut Vec<Target>,
+        released: &mut Vec<ReplyTo>,
     ) -> bool {
-        let Some(link) = self.links.get_mut(key) else { return true };
+        let Some(link) = self.links.get_mut(link_id) else { return true };
         link.outbox.progress_at = self.now;
         let inbox = &mut link.inbox;
         if left == WITHDRAWN {
@@ -79,24 +79,24 @@ impl Worker {
         inbox.pieces.reserve_exact(bytes.len() + if request.is_some() { 0 } else { left as usize });
         inbox.pieces.extend_from_slice(bytes);
         if left > 0 {
-            request.into_iter().for_each(|id| self.ask_for_room(key, id, left));
+            request.into_iter().for_each(|id| self.ask_for_room(link_id, id, left));
             return true;
         }
         let (mut whole, admission) = (std::mem::take(&mut inbox.pieces), inbox.admission.take());
         match frame::decode(&whole) {
             Ok(Some((Frame::Response { id, status: Status::Done, .. }, len))) if len == whole.len() => {
                 if let Some(forward) =
-                    self.take_forward(Key { index: (id >> 32) as u32, generation: id as u32 })
+                    self.take_forward(SlabId { index: (id >> 32) as u32, generation: id as u32 })
                 {
                     whole.drain(..RESPONSE_HEADER_BYTES);
-                    self.deliver(forward.target, Delivery::Bytes(whole));
+                    self.deliver(forward.reply_to, Delivery::Bytes(whole));
                 }
             }
             Ok(Some((frame @ Frame::Request { .. }, len))) if len == whole.len() => {
-                self.handle_frame(key, peer, frame, &mut FrameRun::default(), released);
+                self.handle_frame(link_id, peer, frame, &mut FrameRun::default(), released);
                 drop(whole);
                 if let (Some(link), Some(Admission { id, reservation, .. })) =
-                    (self.links.get_mut(key), admission)
+                    (self.links.get_mut(link_id), admission)
                     && link.gated.contains_key(&id)
                 {
                     link.inbox.unconfirmed.push((id, reservation));
@@ -108,34 +108,34 @@ impl Worker {
     }
 
     /// A request has begun, of which so many bytes are still to come.
-    fn ask_for_room(&mut self, key: Key, id: u64, bytes: u32) {
-        let waker = || self.waker(move || Mail::Admit(key));
+    fn ask_for_room(&mut self, link_id: SlabId, id: u64, bytes: u32) {
+        let waker = || self.waker(move || Mail::Admit(link_id));
         let is_large = bytes as usize > LARGE_BYTES && !planted("admit-without-room");
         let reservation =
             is_large.then(|| self.shared.reserve_for_peer(u64::from(bytes) * REQUEST_COPIES, waker));
-        match (reservation.flatten(), self.links.get_mut(key)) {
+        match (reservation.flatten(), self.links.get_mut(link_id)) {
             (Some(reservation), Some(link)) => {
                 link.inbox.admission = Some(Admission { id, reservation, granted_at: None });
-                self.admit_request(key);
+                self.admit_request(link_id);
             }
-            _ => self.respond(key, id, Status::Proceed, &[]),
+            _ => self.respond(link_id, id, Status::Proceed, &[]),
         }
     }
 
     /// Tells the sender of a long request to proceed, if there is room for it now.
-    pub(crate) fn admit_request(&mut self, key: Key) {
-        let admission = self.links.get_mut(key).and_then(|link| link.inbox.admission.as_mut());
+    pub(crate) fn admit_request(&mut self, link_id: SlabId) {
+        let admission = self.links.get_mut(link_id).and_then(|link| link.inbox.admission.as_mut());
         if let Some(admission) = admission.filter(|it| it.granted_at.is_none() && it.reservation.is_granted())
         {
             admission.granted_at = Some(self.now);
             let id = admission.id;
-            self.respond(key, id, Status::Proceed, &[]);
+            self.respond(link_id, id, Status::Proceed, &[]);
         }
     }
 
     /// A node that has stopped in the middle of a request does not keep others waiting.
-    pub(crate) fn release_stalled_request(&mut self, key: Key) {
-        let Some(link) = self.links.get_mut(key) else { return };
+    pub(crate) fn release_stalled_request(&mut self, link_id: SlabId) {
+        let Some(link) = self.links.get_mut(link_id) else { return };
         let is_stalled = |at: Mono| self.now.since(at.max(link.outbox.progress_at)) > STALL_MAX;
         link.inbox.admission.take_if(|it| it.granted_at.is_some_and(is_stalled));
     }

@@ -5,12 +5,12 @@
 
 use super::inbox::Inbox;
 use super::outbox::Outbox;
-use super::requests::{GatedReplies, HeldRoutes};
+use super::requests::{DeferredRoutes, GatedReplies};
 use super::waiting_clients::WaitingClients;
-use crate::base::reply_to::{Delivery, Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
-use crate::partition::locks::{Cells, Wandering};
+use crate::partition::locks::{CachedGuard, PartitionLocks};
 use crate::shared::mail::Mail;
 use crate::wire::changes;
 use crate::wire::frame::{self, Frame, Status};
@@ -27,7 +27,7 @@ use std::sync::atomic::Ordering;
 use stdx::{NodeId, PartitionId};
 
 /// What one worker tells another about waiting replies.
-type Letter = Vec<(Target, Delivery)>;
+type Letter = Vec<(ReplyTo, Delivery)>;
 
 /// Who is at the other end of a link, as proved in its handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,7 +63,7 @@ pub(crate) struct Link {
     /// Replies that wait for commits, by request id.
     pub(crate) gated: GatedReplies,
     /// Routes of held requests, by request id.
-    pub(crate) held_routes: HashMap<u64, HeldRoutes>,
+    pub(crate) deferred_routes: HashMap<u64, DeferredRoutes>,
     /// The clients whose requests are held, or part of a transaction.
     pub(crate) waiting: WaitingClients,
     /// Room for one reply, used again for each.
@@ -85,7 +85,7 @@ pub(crate) struct Link {
 impl Worker {
     /// Takes an authenticated link; `None` if the map no longer knows that peer, or if there is one to the same process: a second
     /// may have been asked for while the first was on its way here, and closing that would lose what was sent on it.
-    pub fn link_opened(&mut self, peer: LinkPeer) -> Option<Key> {
+    pub fn link_opened(&mut self, peer: LinkPeer) -> Option<SlabId> {
         self.begin_turn();
         let known = self.routing.map.member(peer.node);
         if peer.outbound && known.is_none_or(|member| member.incarnation != peer.incarnation) {
@@ -102,7 +102,7 @@ impl Worker {
             outbox: Outbox::default(),
             inbox: Inbox::default(),
             gated: GatedReplies::default(),
-            held_routes: HashMap::new(),
+            deferred_routes: HashMap::new(),
             scratch: Vec::new(),
             era: 0,
             refusals: 0,
@@ -119,13 +119,13 @@ impl Worker {
                 self.link_closed(old);
             }
             self.peers.insert(peer.node, key);
-            self.end_detour(peer.node);
+            self.end_relay(peer.node);
             self.begin_to_hear(key);
             self.tell_wanted_events_to(key);
             self.tell_scripts_to(key);
             self.tell_missed();
             self.attach_peers();
-            self.retry_held();
+            self.retry_deferred();
             self.end_turn();
         }
         Some(key)
@@ -141,18 +141,18 @@ impl Worker {
     }
 
     /// Where the bytes received on a link are appended; `process_link` then looks at them.
-    pub fn link_input(&mut self, key: Key) -> Option<&mut Vec<u8>> {
-        Some(&mut self.links.get_mut(key)?.input)
+    pub fn link_input(&mut self, link_id: SlabId) -> Option<&mut Vec<u8>> {
+        Some(&mut self.links.get_mut(link_id)?.input)
     }
 
     /// The bytes to send on a link; the driver removes what it has sent.
-    pub fn link_output(&mut self, key: Key) -> Option<&mut Vec<u8>> {
-        Some(&mut self.links.get_mut(key)?.output)
+    pub fn link_output(&mut self, link_id: SlabId) -> Option<&mut Vec<u8>> {
+        Some(&mut self.links.get_mut(link_id)?.output)
     }
 
     /// Whether a link is to be closed.
-    pub fn is_link_closing(&self, key: Key) -> bool {
-        self.links.get(key).is_none_or(|link| link.closing)
+    pub fn is_link_closing(&self, link_id: SlabId) -> bool {
+        self.links.get(link_id).is_none_or(|link| link.closing)
     }
 
     /// Counts what the driver has moved on links.
@@ -162,9 +162,9 @@ impl Worker {
     }
 
     /// To be called after each write to a link: gives back large buffers if it is quiet, and goes on with what has waited for room.
-    pub fn trim_link(&mut self, key: Key) {
-        self.link_has_sent(key);
-        if let Some(link) = self.links.get_mut(key) {
+    pub fn trim_link(&mut self, link_id: SlabId) {
+        self.link_has_sent(link_id);
+        if let Some(link) = self.links.get_mut(link_id) {
             for buffer in [&mut link.input, &mut link.output] {
                 if buffer.is_empty() && buffer.capacity() > 4 * BUFFER_KEEP_BYTES {
                     *buffer = Vec::new();
@@ -174,19 +174,19 @@ impl Worker {
     }
 
     /// Handles the frames that have arrived on a link.
-    pub fn process_link(&mut self, key: Key) {
-        let Some(link) = self.links.get_mut(key) else { return };
+    pub fn process_link(&mut self, link_id: SlabId) {
+        let Some(link) = self.links.get_mut(link_id) else { return };
         let peer = link.peer;
         let input = std::mem::take(&mut link.input);
         let mut released = std::mem::take(&mut self.released);
         let (mut run, mut at, began) = (FrameRun::default(), 0, self.shared.clock.mono());
         self.now = began;
         while let Some(bytes) = input.get(at..) {
-            if let Some((request, len)) = frame::decode_brief(bytes) {
+            if let Some((request, len)) = frame::decode_single_key(bytes) {
                 if !run.takes_request(&request) {
-                    self.handle_run(key, peer, &mut run, &mut released);
+                    self.handle_run(link_id, peer, &mut run, &mut released);
                     if self.shared.clock.mono().since(began) > TURN_TIME {
-                        self.go_on_next_turn(Flush::Link(key));
+                        self.go_on_next_turn(Flush::Link(link_id));
                         break;
                     }
                     run.takes_request(&request);
@@ -196,41 +196,41 @@ impl Worker {
             }
             match frame::decode(bytes) {
                 Ok(Some((frame, len))) => {
-                    self.handle_frame(key, peer, frame, &mut run, &mut released);
+                    self.handle_frame(link_id, peer, frame, &mut run, &mut released);
                     at += len;
                     if at < input.len() && self.shared.clock.mono().since(began) > TURN_TIME {
-                        self.go_on_next_turn(Flush::Link(key));
+                        self.go_on_next_turn(Flush::Link(link_id));
                         break;
                     }
                 }
                 Ok(None) => break,
                 Err(frame::Malformed) => {
-                    self.refuse(key, peer);
+                    self.refuse(link_id, peer);
                     break;
                 }
             }
         }
-        self.handle_run(key, peer, &mut run, &mut released);
+        self.handle_run(link_id, peer, &mut run, &mut released);
         self.release_all(&mut released);
         self.released = released;
-        if let Some(link) = self.links.get_mut(key) {
+        if let Some(link) = self.links.get_mut(link_id) {
             link.input = input;
             link.input.drain(..at);
         }
-        self.refill_link(key);
-        self.queue_link_flush(key);
+        self.refill_link(link_id);
+        self.queue_link_flush(link_id);
     }
 
     /// Whether the driver should stop reading from this link for now: more has arrived than can be run.
-    pub fn is_link_choked(&self, key: Key) -> bool {
-        let place = Flush::Link(key);
+    pub fn is_link_choked(&self, link_id: SlabId) -> bool {
+        let place = Flush::Link(link_id);
         (self.unfinished.contains(&place) || self.overdue.contains(&place))
-            && self.links.get(key).is_some_and(|link| link.input.len() > CHOKE_BYTES)
+            && self.links.get(link_id).is_some_and(|link| link.input.len() > CHOKE_BYTES)
     }
 
-    fn refuse(&mut self, key: Key, peer: LinkPeer) {
+    fn refuse(&mut self, link_id: SlabId, peer: LinkPeer) {
         tracing::error!(peer = %peer.node, "malformed frame, closing the link");
-        if let Some(link) = self.links.get_mut(key) {
+        if let Some(link) = self.links.get_mut(link_id) {
             link.closing = true;
         }
     }
@@ -241,17 +241,17 @@ impl Worker {
     }
 
     /// Tells everybody whose commit has happened: those of other workers by one letter each.
-    fn release_all(&mut self, released: &mut Vec<Target>) {
+    fn release_all(&mut self, released: &mut Vec<ReplyTo>) {
         let mut elsewhere: SmallVec<[(u16, Letter); 4]> = SmallVec::new();
-        for target in released.drain(..) {
-            if usize::from(target.worker) == self.index {
-                self.deliver(target, Delivery::Released);
+        for reply_to in released.drain(..) {
+            if usize::from(reply_to.worker) == self.index {
+                self.deliver(reply_to, Delivery::Released);
                 continue;
             }
-            let delivery = (target, Delivery::Released);
-            match elsewhere.iter_mut().find(|(worker, _)| *worker == target.worker) {
+            let delivery = (reply_to, Delivery::Released);
+            match elsewhere.iter_mut().find(|(worker, _)| *worker == reply_to.worker) {
                 Some((_, deliveries)) => deliveries.push(delivery),
-                None => elsewhere.push((target.worker, vec![delivery])),
+                None => elsewhere.push((reply_to.worker, vec![delivery])),
             }
         }
         for (worker, deliveries) in elsewhere {
@@ -260,12 +260,12 @@ impl Worker {
     }
 
     /// A link is gone: what was sent on it and not answered is lost or comes back.
-    pub fn link_closed(&mut self, key: Key) {
+    pub fn link_closed(&mut self, link_id: SlabId) {
         self.now = self.shared.clock.mono();
-        let Some(link) = self.links.remove(key) else { return };
-        self.shared.listen(self.listener(Some(key)), false);
-        self.lose_coordinators(key);
-        if link.peer.outbound && self.peers.get(&link.peer.node) == Some(&key) {
+        let Some(link) = self.links.remove(link_id) else { return };
+        self.shared.listen(self.listener(Some(link_id)), false);
+        self.lose_coordinators(link_id);
+        if link.peer.outbound && self.peers.get(&link.peer.node) == Some(&link_id) {
             self.peers.remove(&link.peer.node);
             self.miss_link(link.peer.node);
             self.distrust_node(link.peer.node);
@@ -278,9 +278,9 @@ impl Worker {
         }
         if self.shared.has_blocked.load(Ordering::Relaxed) {
             let worker = u16::try_from(self.index).expect("workers are few");
-            self.cells.iter().for_each(|cell| cell.state.lock().blocked.forget_link(worker, key));
+            self.cells.iter().for_each(|cell| cell.state.lock().blocked.forget_link(worker, link_id));
         }
-        self.lose_all(key, link.peer.node);
+        self.lose_all(link_id, link.peer.node);
         self.settle();
     }
 
@@ -296,37 +296,37 @@ impl Worker {
     }
 
     /// The link to a node, if it is up.
-    pub(crate) fn link_to(&self, node: NodeId) -> Option<Key> {
+    pub(crate) fn link_to(&self, node: NodeId) -> Option<SlabId> {
         let key = *self.peers.get(&node)?;
         self.links.get(key).filter(|link| !link.closing).map(|_| key)
     }
 
-    pub(crate) fn queue_link_flush(&mut self, key: Key) {
-        if let Some(link) = self.links.get_mut(key)
+    pub(crate) fn queue_link_flush(&mut self, link_id: SlabId) {
+        if let Some(link) = self.links.get_mut(link_id)
             && !std::mem::replace(&mut link.flush_queued, true)
         {
-            self.flush.push(Flush::Link(key));
+            self.flush.push(Flush::Link(link_id));
         }
     }
 
     /// Sends what the replicas of dirty partitions can take.
     pub(crate) fn replicate(&mut self, attach: bool) {
-        if self.pump.is_empty() {
+        if self.to_replicate.is_empty() {
             return;
         }
-        let mut dirty = std::mem::take(&mut self.pump);
+        let mut dirty = std::mem::take(&mut self.to_replicate);
         let cells = Arc::clone(&self.cells);
-        let mut lock = Wandering::default();
+        let mut lock = CachedGuard::default();
         for partition in dirty.drain(..) {
             let owner = self.shared.owner_of(partition);
             if owner == self.index {
-                self.pump_partition((&cells, &mut lock), partition, attach);
+                self.replicate_partition((&cells, &mut lock), partition, attach);
             } else if self.has_more_to_tell((&cells, &mut lock), partition) {
-                lock = Wandering::default();
-                self.shared.post(owner, Mail::Pump(partition));
+                lock = CachedGuard::default();
+                self.shared.post(owner, Mail::Replicate(partition));
             }
         }
-        self.pump = dirty;
+        self.to_replicate = dirty;
     }
 
     pub(crate) fn attach_peers(&mut self) {
@@ -345,26 +345,26 @@ impl Worker {
                 })
             });
             if is_lagging {
-                self.pump_partition((&cells, &mut Wandering::default()), cell.id, true);
+                self.replicate_partition((&cells, &mut CachedGuard::default()), cell.id, true);
             }
         }
     }
 
     /// Sends what the peers of one partition can take. `lock` may be that of another.
-    pub(crate) fn pump_partition<'c>(
+    pub(crate) fn replicate_partition<'c>(
         &mut self,
-        (cells, lock): (&'c Cells, &mut Wandering<'c>),
+        (cells, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
         partition: PartitionId,
         attach: bool,
     ) {
         let Some(state) = lock.go(cells, partition) else { return };
-        state.pump_queued = false;
+        state.is_replication_queued = false;
         // A worker reads the clock after every command, but does not know when others have.
         state
             .change_times
             .stamp(|| if self.shared.config.workers == 1 { self.now } else { self.shared.clock.mono() });
-        if let Some(unheard) = &mut state.unheard {
-            unheard.take(&mut self.changes);
+        if let Some(invalidations) = &mut state.invalidations {
+            invalidations.take(&mut self.changes);
         }
         let (links, peers, flush) = (&mut self.links, &self.peers, &mut self.flush);
         let (piece_bytes, mut has_sent_parts) = (self.limits.piece_bytes, false);
@@ -372,7 +372,7 @@ impl Worker {
             primary.send_in_parts(piece_bytes);
         }
         let mut unreachable: SmallVec<[NodeId; 4]> = SmallVec::new();
-        state.pump(attach, &mut |node, message| {
+        state.send_to_peers(attach, &mut |node, message| {
             let link = peers.get(&node).and_then(|key| Some((*key, links.get_mut(*key)?)));
             match link {
                 Some((key, link)) => {
@@ -418,23 +418,23 @@ impl Worker {
 
     pub(crate) fn handle_frame<'a>(
         &mut self,
-        key: Key,
+        link_id: SlabId,
         peer: LinkPeer,
         frame: Frame<'a>,
         run: &mut FrameRun<'a>,
-        released: &mut Vec<Target>,
+        released: &mut Vec<ReplyTo>,
     ) {
         match frame {
             Frame::Request { id, era, routes, request } => {
-                self.handle_run(key, peer, run, released);
-                self.serve_request(key, id, HeldRoutes::new(era, routes), request);
+                self.handle_run(link_id, peer, run, released);
+                self.serve_request(link_id, id, DeferredRoutes::new(era, routes), request);
             }
             Frame::Response { id, status, reply } => {
                 if !run.is_empty() {
-                    self.handle_run(key, peer, run, released);
+                    self.handle_run(link_id, peer, run, released);
                 }
                 if status.is_refusal()
-                    && let Some(link) = self.links.get_mut(key)
+                    && let Some(link) = self.links.get_mut(link_id)
                 {
                     link.era += 1;
                 }
@@ -442,25 +442,27 @@ impl Worker {
             }
             Frame::Replication { partition, message } => {
                 if let Err(message) = run.take_message(partition, message) {
-                    self.handle_run(key, peer, run, released);
+                    self.handle_run(link_id, peer, run, released);
                     let taken = run.take_message(partition, message);
                     debug_assert!(taken.is_ok(), "an empty run takes anything");
                 }
             }
             Frame::Piece { left, bytes } => {
-                self.handle_run(key, peer, run, released);
-                if !self.take_piece(key, peer, (left, bytes), released) {
-                    self.refuse(key, peer);
+                self.handle_run(link_id, peer, run, released);
+                if !self.take_piece(link_id, peer, (left, bytes), released) {
+                    self.refuse(link_id, peer);
                 }
             }
-            Frame::Allowance(message) => {
-                self.handle_run(key, peer, run, released);
-                self.take_allowance(key, message);
+            Frame::MemoryBudget(message) => {
+                self.handle_run(link_id, peer, run, released);
+                self.take_memory_budget(link_id, message);
             }
-            Frame::Changes(changes::Message::Listen(on)) => self.shared.listen(self.listener(Some(key)), on),
+            Frame::Changes(changes::Message::Listen(on)) => {
+                self.shared.listen(self.listener(Some(link_id)), on)
+            }
             Frame::Changes(changes::Message::Happened(body)) => {
                 if !self.hear_frame(body) {
-                    self.refuse(key, peer);
+                    self.refuse(link_id, peer);
                 }
             }
         }
@@ -468,21 +470,21 @@ impl Worker {
 
     /// The response to a forwarded command: nearly always the reply of a command of a client of this worker.
     fn response(&mut self, id: u64, status: Status, reply: &[u8]) {
-        let forward = Key { index: (id >> 32) as u32, generation: id as u32 };
-        match self.forwards.get(forward).map(|forward| forward.target.owner) {
+        let forward = SlabId { index: (id >> 32) as u32, generation: id as u32 };
+        match self.forwards.get(forward).map(|forward| forward.reply_to.owner) {
             Some(Owner::Connection(connection)) if status == Status::Done => {
                 if let Some(forward) = self.take_forward(forward) {
-                    self.show_reply(connection, forward.target.slot, reply);
+                    self.show_reply(connection, forward.reply_to.slot, reply);
                 }
             }
             _ => self.forwarded(id, status, reply),
         }
     }
 
-    pub(crate) fn answer_primary(&mut self, key: Key, partition: PartitionId, answer: &Message<'_>) {
-        if let Some(link) = self.links.get_mut(key) {
+    pub(crate) fn answer_primary(&mut self, link_id: SlabId, partition: PartitionId, answer: &Message<'_>) {
+        if let Some(link) = self.links.get_mut(link_id) {
             frame::encode_replication(&mut link.output, partition, answer);
-            self.queue_link_flush(key);
+            self.queue_link_flush(link_id);
         }
     }
 }

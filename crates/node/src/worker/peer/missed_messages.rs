@@ -2,9 +2,9 @@
 //!
 //! The publisher's node remembers the channels, and tells the other as soon as there is a way to it.
 
-use crate::base::reply_to::{Owner, Target};
+use crate::base::reply_to::{Owner, ReplyTo};
 use crate::shared::mail::Mail;
-use crate::wire::frame::{Request, Scope, Words};
+use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::Worker;
 use crate::worker::multi_node::scatter_gather::Kind;
 use crate::worker::route::dispatch::Routes;
@@ -78,15 +78,15 @@ impl Worker {
     }
 
     /// The node that this part of a command over all nodes is for.
-    pub(crate) fn node_of_part(&self, target: Target) -> Option<NodeId> {
-        let Owner::Gathering(key) = target.owner else { return None };
-        let Kind::Nodes { others, .. } = &self.gatherings.get(key)?.kind else { return None };
-        others.get(usize::try_from(target.slot).ok()?.checked_sub(1)?).copied()
+    pub(crate) fn node_of_part(&self, reply_to: ReplyTo) -> Option<NodeId> {
+        let Owner::MultiNodeOp(key) = reply_to.owner else { return None };
+        let Kind::Nodes { others, .. } = &self.multi_node_ops.get(key)?.kind else { return None };
+        others.get(usize::try_from(reply_to.slot).ok()?.checked_sub(1)?).copied()
     }
 
     /// Such a part is given up.
-    pub(crate) fn note_missed_part(&mut self, target: Target, request: &Request) {
-        if let Some(node) = self.node_of_part(target) {
+    pub(crate) fn note_missed_part(&mut self, reply_to: ReplyTo, request: &Request) {
+        if let Some(node) = self.node_of_part(reply_to) {
             self.note_missed(node, request);
         }
     }
@@ -97,15 +97,15 @@ impl Worker {
             let member =
                 self.routing.map.member(node).filter(|member| member.incarnation == missed.incarnation);
             let Some(is_alive) = member.map(cluster::Member::is_alive) else { continue };
-            let Some(way) = is_alive.then(|| self.way_to(node, self.nobody())).flatten() else {
+            let Some(hop) = is_alive.then(|| self.next_hop(node, self.discarded_reply())).flatten() else {
                 self.missed.insert(node, missed);
                 continue;
             };
-            let mut words = Words::copy_of(&[&missed.incarnation.to_le_bytes()]);
+            let mut words = Argv::copy_of(&[&missed.incarnation.to_le_bytes()]);
             missed.channels.iter().filter(|_| !missed.is_all()).for_each(|channel| words.push(channel));
             let (version, partitions) = (Version::Resp2, Vec::new());
             let request = Request { scope: Scope::Missed, db: 0, version, touch: false, partitions, words };
-            self.forward(way, Routes::new(), request, self.nobody(), self.deadline());
+            self.forward(hop, Routes::new(), request, self.discarded_reply(), self.deadline());
         }
     }
 

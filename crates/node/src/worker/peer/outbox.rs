@@ -8,7 +8,7 @@
 //!   client has read what it got.
 
 use super::links::Link;
-use crate::base::slab::{Key, Keyed};
+use crate::base::slab::{Slab, SlabId};
 use crate::shared::memory::LARGE_BYTES;
 use crate::wire::frame::{self, FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Status, WITHDRAWN};
 use crate::worker::{Flush, Forward, Worker};
@@ -55,7 +55,7 @@ struct Queued {
 enum Body {
     Reply(Vec<u8>),
     /// The words of a forward, and the tag of its client.
-    Request(Key, u64),
+    Request(SlabId, u64),
 }
 
 impl Outbox {
@@ -126,7 +126,7 @@ impl Link {
     }
 
     /// Copies as many pieces to the output as that has room for.
-    fn feed(&mut self, forwards: &Keyed<Forward>, piece_bytes: usize, now: Mono) {
+    fn feed(&mut self, forwards: &Slab<Forward>, piece_bytes: usize, now: Mono) {
         let Link { output, outbox, .. } = self;
         while let Some(Queued { head, body, sent, awaits_room }) = outbox.frames.front_mut() {
             let body = match body {
@@ -165,14 +165,14 @@ impl Worker {
     }
 
     /// Puts the request of a forward on its link.
-    pub(crate) fn send_request(&mut self, key: Key, tag: u64) {
+    pub(crate) fn send_request(&mut self, key: SlabId, tag: u64) {
         let whole_bytes_max = self.whole_bytes_max();
-        let Some(Forward { request, routes, link, detour, .. }) = self.forwards.get(key) else { return };
+        let Some(Forward { request, routes, link, relay, .. }) = self.forwards.get(key) else { return };
         let Some(link) = self.links.get_mut(*link) else { return };
         let (id, era) = (u64::from(key.index) << 32 | u64::from(key.generation), link.era | tag);
         // Messages for subscribers keep their order with everything else.
         let is_long = request.words.len_bytes() > whole_bytes_max && !request.scope.is_message();
-        let wrapped = detour.map(|node| super::relay::wrapped(node, routes, request));
+        let wrapped = relay.map(|node| super::relay::wrapped(node, routes, request));
         if !is_long && !link.outbox.has_request_of(tag) {
             return frame::encode_request(
                 &mut link.output,
@@ -202,10 +202,10 @@ impl Worker {
     }
 
     /// Answers a request with a reply that may be long.
-    pub(crate) fn send_reply(&mut self, key: Key, id: u64, reply: Vec<u8>) {
+    pub(crate) fn send_reply(&mut self, link_id: SlabId, id: u64, reply: Vec<u8>) {
         let is_long =
             reply.len() > self.whole_bytes_max() && reply.len() <= FRAME_BYTES_MAX - RESPONSE_HEADER_BYTES;
-        let Some(link) = self.links.get_mut(key) else { return };
+        let Some(link) = self.links.get_mut(link_id) else { return };
         if is_long {
             let head = frame::response_head(id, Status::Done, reply.len()).to_vec();
             link.outbox.frames.push_back(Queued {
@@ -218,33 +218,33 @@ impl Worker {
         } else {
             frame::encode_response(&mut link.output, id, Status::Done, &reply);
         }
-        self.queue_link_flush(key);
+        self.queue_link_flush(link_id);
     }
 
     /// Tells how many bytes the driver has taken from a link's output and still has to send, where that takes longer than a moment.
-    pub fn link_still_sends(&mut self, key: Key, bytes: usize) {
-        if let Some(link) = self.links.get_mut(key) {
+    pub fn link_still_sends(&mut self, link_id: SlabId, bytes: usize) {
+        if let Some(link) = self.links.get_mut(link_id) {
             link.outbox.leaving = bytes;
         }
     }
 
     /// The driver has sent something of a link's output.
-    pub(crate) fn link_has_sent(&mut self, key: Key) {
-        let Some(link) = self.links.get_mut(key) else { return };
+    pub(crate) fn link_has_sent(&mut self, link_id: SlabId) {
+        let Some(link) = self.links.get_mut(link_id) else { return };
         if link.outbox.is_empty() && link.unsent_bytes() == 0 && !link.outbox.replied.is_empty() {
             link.outbox.replied.clear();
         }
         if link.outbox.waits() && link.unsent_bytes() < PIECES_UNSENT_MAX * self.limits.piece_bytes {
-            self.go_on_next_turn(Flush::Link(key));
+            self.go_on_next_turn(Flush::Link(link_id));
         }
     }
 
     /// Goes on with what has waited for room on a link.
     #[inline]
-    pub(crate) fn refill_link(&mut self, key: Key) {
-        let Some(link) = self.links.get_mut(key) else { return };
+    pub(crate) fn refill_link(&mut self, link_id: SlabId) {
+        let Some(link) = self.links.get_mut(link_id) else { return };
         if !link.outbox.starved.is_empty() {
-            self.pump.extend(link.outbox.starved.drain(..));
+            self.to_replicate.extend(link.outbox.starved.drain(..));
         }
         if !link.outbox.is_empty() {
             link.feed(&self.forwards, self.limits.piece_bytes, self.now);
@@ -252,8 +252,8 @@ impl Worker {
     }
 
     /// The node that has the head of a long request says whether it has room for the rest, or is still waiting for that.
-    pub(crate) fn hear_of_room(&mut self, key: Key, request: Key, has_room: bool) {
-        let Some(link) = self.links.get_mut(key) else { return };
+    pub(crate) fn hear_of_room(&mut self, link_id: SlabId, request: SlabId, has_room: bool) {
+        let Some(link) = self.links.get_mut(link_id) else { return };
         if let Some(Queued { body: Body::Request(first, _), awaits_room, .. }) =
             link.outbox.frames.front_mut()
             && *first == request
@@ -261,7 +261,7 @@ impl Worker {
             *awaits_room &= !has_room;
             link.outbox.progress_at = self.now;
             link.feed(&self.forwards, self.limits.piece_bytes, self.now);
-            self.queue_link_flush(key);
+            self.queue_link_flush(link_id);
         }
     }
 
@@ -272,9 +272,9 @@ impl Worker {
 
     /// Whether the next request of a client is refused because of the replies that it has on their way, or because its
     /// reply is known to be large and the link has enough of those.
-    pub(crate) fn throttles(&mut self, key: Key, client: u32) -> bool {
+    pub(crate) fn throttles(&mut self, link_id: SlabId, client: u32) -> bool {
         let bytes_max = if self.is_pressed { PRESSED_CLIENT_BYTES_MAX } else { CLIENT_BYTES_MAX };
-        let Some(link) = self.links.get_mut(key) else { return false };
+        let Some(link) = self.links.get_mut(link_id) else { return false };
         if link.outbox.announced.contains(&client)
             && link.outbox.reply_bytes() as u64 > self.shared.transit_budget() / LINK_SHARE
         {
@@ -285,9 +285,15 @@ impl Worker {
     }
 
     /// Whether a reply may be sent. A large one that `may_wait` is first announced, so that the client's node finds room for it.
-    pub(crate) fn admits_reply(&mut self, key: Key, client: u32, bytes: usize, may_wait: bool) -> bool {
-        let is_limited = self.links.get(key).is_some_and(|link| self.limits_replies(link, client));
-        let Some(link) = self.links.get_mut(key) else { return true };
+    pub(crate) fn admits_reply(
+        &mut self,
+        link_id: SlabId,
+        client: u32,
+        bytes: usize,
+        may_wait: bool,
+    ) -> bool {
+        let is_limited = self.links.get(link_id).is_some_and(|link| self.limits_replies(link, client));
+        let Some(link) = self.links.get_mut(link_id) else { return true };
         let is_announced = link.outbox.end_announcement(client);
         if !is_limited {
             return true;

@@ -5,15 +5,15 @@
 //! who executes a request checks its reigns and its own lease, wherever it came from.
 //!
 //! Order. Commands of one connection on one key must not overtake each other, so all go the same way. Whenever that changes, so does
-//! [`Worker::way_version`], and a connection that has commands under way waits for them first, as when the map has changed. A request
+//! [`Worker::hop_version`], and a connection that has commands under way waits for them first, as when the map has changed. A request
 //! that is not passed on, or comes back, is refused and remembered like any other (`peer_requests`).
 //!
 //! Clients that keep copies of values are not served so: of changes there nobody could tell this node (`tracking`).
 
-use super::requests::HeldRoutes;
-use crate::base::reply_to::{Owner, Target};
-use crate::base::slab::Key;
-use crate::wire::frame::{self, Frame, Request, RequestRef, Scope, Status, Words};
+use super::requests::DeferredRoutes;
+use crate::base::reply_to::{Owner, ReplyTo};
+use crate::base::slab::SlabId;
+use crate::wire::frame::{self, Argv, Frame, Request, RequestRef, Scope, Status};
 use crate::worker::Worker;
 use protocol::Version;
 use std::time::Duration;
@@ -24,21 +24,21 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// How a request goes to its node.
 #[derive(Clone, Copy)]
-pub(crate) enum Way {
-    Link(Key),
+pub(crate) enum NextHop {
+    Link(SlabId),
     /// Over the link to a third one.
-    Detour(Key, NodeId),
+    Relay(SlabId, NodeId),
 }
 
-impl From<Key> for Way {
-    fn from(link: Key) -> Way {
-        Way::Link(link)
+impl From<SlabId> for NextHop {
+    fn from(link: SlabId) -> NextHop {
+        NextHop::Link(link)
     }
 }
 
 /// A node that is not linked.
 #[derive(Clone, Copy)]
-pub(crate) struct Detour {
+pub(crate) struct Relay {
     /// When a link was first missed.
     missed: Mono,
     /// Who passes requests on to it.
@@ -47,68 +47,74 @@ pub(crate) struct Detour {
 
 impl Worker {
     /// Says by which ways commands are sent on: another number, other ways.
-    pub(crate) fn way_version(&self) -> u64 {
+    pub(crate) fn hop_version(&self) -> u64 {
         // Neither ever falls.
-        self.routing.version().0 + self.way_changes
+        self.routing.version().0 + self.hop_changes
     }
 
-    /// The way to a node for a request whose response is for `target`; `None` if there is none now.
-    pub(crate) fn way_to(&mut self, node: NodeId, target: Target) -> Option<Way> {
+    /// The way to a node for a request whose response is for `reply_to`; `None` if there is none now.
+    pub(crate) fn next_hop(&mut self, node: NodeId, reply_to: ReplyTo) -> Option<NextHop> {
         if let Some(link) = self.link_to(node) {
-            return Some(Way::Link(link));
+            return Some(NextHop::Link(link));
         }
-        let Detour { missed, over } =
-            *self.detours.entry(node).or_insert(Detour { missed: self.now, over: None });
+        let Relay { missed, over } =
+            *self.relays.entry(node).or_insert(Relay { missed: self.now, over: None });
         if self.now.since(missed) < PATIENCE {
             return None;
         }
-        if let Owner::Connection(client) = self.root(target).owner
+        if let Owner::Connection(client) = self.root(reply_to).owner
             && self.trackers.clients.contains_key(&client)
         {
             return None;
         }
         let link = over.and_then(|over| self.link_to(over));
-        let link = link.or_else(|| self.begin_detour(node, over))?;
-        Some(Way::Detour(link, node))
+        let link = link.or_else(|| self.begin_relay(node, over))?;
+        Some(NextHop::Relay(link, node))
     }
 
     /// Chooses who passes requests on from now: whoever comes after the last one.
-    fn begin_detour(&mut self, node: NodeId, last: Option<NodeId>) -> Option<Key> {
+    fn begin_relay(&mut self, node: NodeId, last: Option<NodeId>) -> Option<SlabId> {
         let partners = self.routing.map.partners_of(self.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).filter(|other| *other != node).collect();
         let (before, after): (Vec<NodeId>, Vec<NodeId>) =
             others.into_iter().partition(|other| last.is_some_and(|last| *other <= last));
         let (over, link) =
             after.into_iter().chain(before).find_map(|other| Some((other, self.link_to(other)?)))?;
-        if self.detours.get_mut(&node)?.over.replace(over) != Some(over) {
+        if self.relays.get_mut(&node)?.over.replace(over) != Some(over) {
             tracing::debug!(to = %node, %over, "no link: requests go by another node");
-            self.way_changes += 1;
+            self.hop_changes += 1;
         }
         Some(link)
     }
 
     /// The link to a node is gone: the wait for it begins now, not with the first request of each worker.
     pub(crate) fn miss_link(&mut self, node: NodeId) {
-        self.detours.entry(node).or_insert(Detour { missed: self.now, over: None });
+        self.relays.entry(node).or_insert(Relay { missed: self.now, over: None });
     }
 
     /// The node is linked again.
-    pub(crate) fn end_detour(&mut self, node: NodeId) {
-        if self.detours.remove(&node).is_some_and(|detour| detour.over.is_some()) {
-            self.way_changes += 1;
+    pub(crate) fn end_relay(&mut self, node: NodeId) {
+        if self.relays.remove(&node).is_some_and(|relay| relay.over.is_some()) {
+            self.hop_changes += 1;
         }
     }
 
     /// What was to be passed on came back: maybe another one can.
-    pub(crate) fn change_detour(&mut self, node: NodeId) {
-        let over = self.detours.get(&node).and_then(|detour| detour.over);
+    pub(crate) fn change_relay(&mut self, node: NodeId) {
+        let over = self.relays.get(&node).and_then(|relay| relay.over);
         if over.is_some() {
-            self.begin_detour(node, over);
+            self.begin_relay(node, over);
         }
     }
 
     /// Passes a request on to the node that it is for; refuses it if that is not linked.
-    pub(crate) fn pass_on(&mut self, from: Key, id: u64, routes: HeldRoutes, request: RequestRef<'_>) {
+    pub(crate) fn relay_request(
+        &mut self,
+        from: SlabId,
+        id: u64,
+        routes: DeferredRoutes,
+        request: RequestRef<'_>,
+    ) {
         let mut words = request.words();
         let node =
             words.next().and_then(|node| node.try_into().ok()).map(|node| NodeId(u64::from_le_bytes(node)));
@@ -120,8 +126,8 @@ impl Worker {
             }
             (Some(link), Some((Frame::Request { request, .. }, _))) => {
                 let request = request.to_request(&routes.routes);
-                let target = self.target(Owner::Link(from), id);
-                self.forward(link, routes.routes, request, target, self.deadline());
+                let reply_to = self.reply_to(Owner::Link(from), id);
+                self.forward(link, routes.routes, request, reply_to, self.deadline());
             }
             _ => self.refuse_for_link(from, id, &routes.routes, Status::Stale),
         }
@@ -133,11 +139,11 @@ pub(crate) fn wrapped(node: NodeId, routes: &[frame::Route], request: &Request) 
     let mut inner = Vec::new();
     frame::encode_request(&mut inner, 0, 0, routes, request);
     Request {
-        scope: Scope::PassOn,
+        scope: Scope::Relay,
         db: 0,
         version: Version::Resp2,
         touch: false,
         partitions: Vec::new(),
-        words: Words::copy_of(&[&node.0.to_le_bytes(), &inner]),
+        words: Argv::copy_of(&[&node.0.to_le_bytes(), &inner]),
     }
 }

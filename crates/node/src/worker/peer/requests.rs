@@ -2,13 +2,13 @@
 
 use super::rows::find;
 use crate::base::errors::OUT_OF_MEMORY;
-use crate::base::reply_to::{Delivery, Owner, Target};
-use crate::base::slab::{IdHasher, Key};
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
+use crate::base::slab::{IdHasher, SlabId};
 use crate::execute::Refusal;
 use crate::wire::frame::{self, RequestRef, Route, Scope, Status};
-use crate::worker::client::connection::HeldReply;
+use crate::worker::client::connection::PendingReply;
 use crate::worker::route::dispatch::{Meta, Outcome};
-use crate::worker::{Held, Worker};
+use crate::worker::{Deferred, Worker};
 use commands::{Args, Flags};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -25,41 +25,49 @@ pub(crate) const SCRATCH_KEEP_BYTES: usize = 16 * 1024;
 const WORKING_SHARE: u32 = 8;
 
 /// Replies that wait for so many commits, by request id.
-pub(crate) type GatedReplies = HashMap<u64, (HeldReply, u32), BuildHasherDefault<IdHasher>>;
+pub(crate) type GatedReplies = HashMap<u64, (PendingReply, u32), BuildHasherDefault<IdHasher>>;
 
 /// How a request came that is held.
 #[derive(Default)]
-pub(crate) struct HeldRoutes {
+pub(crate) struct DeferredRoutes {
     era: u64,
     client: u32,
     pub(crate) routes: SmallVec<[Route; 1]>,
 }
 
-impl HeldRoutes {
+impl DeferredRoutes {
     /// `era` as it stands in the frame.
-    pub(crate) fn new(era: u64, routes: SmallVec<[Route; 1]>) -> HeldRoutes {
+    pub(crate) fn new(era: u64, routes: SmallVec<[Route; 1]>) -> DeferredRoutes {
         let (era, client) = frame::split_era(era);
-        HeldRoutes { era, client, routes }
+        DeferredRoutes { era, client, routes }
     }
 }
 
 impl Worker {
     /// A request of the peer: run it here, under exactly the reigns it was routed by.
-    pub(crate) fn serve_request(&mut self, key: Key, id: u64, routes: HeldRoutes, request: RequestRef<'_>) {
-        let target = self.target(Owner::Link(key), id);
+    pub(crate) fn serve_request(
+        &mut self,
+        link_id: SlabId,
+        id: u64,
+        routes: DeferredRoutes,
+        request: RequestRef<'_>,
+    ) {
+        let reply_to = self.reply_to(Owner::Link(link_id), id);
         match request.scope {
-            Scope::PassOn => return self.pass_on(key, id, routes, request),
+            Scope::Relay => return self.relay_request(link_id, id, routes, request),
             Scope::Transact => {
-                return self.take_remote_message(request.encoded_words(), routes.routes, target);
+                return self.take_remote_message(request.encoded_words(), routes.routes, reply_to);
             }
-            Scope::Cancel if self.take_cancel(key, request) => {
-                return self.respond(key, id, Status::Done, &[]);
+            Scope::Cancel if self.take_cancel(link_id, request) => {
+                return self.respond(link_id, id, Status::Done, &[]);
             }
-            Scope::Retired => return self.respond(key, id, Status::Done, crate::base::errors::UPGRADING),
+            Scope::Retired => return self.respond(link_id, id, Status::Done, crate::base::errors::UPGRADING),
             _ => {}
         }
-        let is_behind = self.links.get(key).is_some_and(|link| link.waiting.has(routes.client));
-        if (request.scope == Scope::Copy || !is_behind) && self.try_for_link(key, &routes, request, target) {
+        let is_behind = self.links.get(link_id).is_some_and(|link| link.waiting.has(routes.client));
+        if (request.scope == Scope::Copy || !is_behind)
+            && self.try_for_link(link_id, &routes, request, reply_to)
+        {
             return;
         }
         if is_behind {
@@ -67,11 +75,11 @@ impl Worker {
             self.transactions.take_blocker();
         }
         let request = request.to_request(&routes.routes);
-        if let Some(link) = self.links.get_mut(key) {
-            link.waiting.hold(routes.client);
-            link.held_routes.insert(id, routes);
+        if let Some(link) = self.links.get_mut(link_id) {
+            link.waiting.defer(routes.client);
+            link.deferred_routes.insert(id, routes);
         }
-        self.hold(request, target, self.deadline_for_link());
+        self.defer(request, reply_to, self.deadline_for_link());
     }
 
     /// When a request of another node is given back: well before the sender gives it up, so that it learns that nothing was executed.
@@ -80,11 +88,11 @@ impl Worker {
     }
 
     /// The number of the client whose held request this is; 0 unless it has come over a link.
-    pub(crate) fn client_on_link(&self, target: Target) -> u32 {
-        let Owner::Link(link) = target.owner else { return 0 };
+    pub(crate) fn client_on_link(&self, reply_to: ReplyTo) -> u32 {
+        let Owner::Link(link) = reply_to.owner else { return 0 };
         self.links
             .get(link)
-            .and_then(|link| link.held_routes.get(&target.slot))
+            .and_then(|link| link.deferred_routes.get(&reply_to.slot))
             .map_or(0, |routes| routes.client)
     }
 
@@ -97,17 +105,18 @@ impl Worker {
         let part_sent_at = Mono(self.shared.part_sent_at.load(std::sync::atomic::Ordering::Relaxed));
         let is_replicating = part_sent_at.0 > 0
             && self.now.since(part_sent_at) < self.shared.config.forward_timeout / WORKING_SHARE;
-        let blocked = self.held.iter().filter(|held| held.blocker.is_some());
-        let blocked: HashSet<(Owner, u32)> =
-            blocked.map(|held| (held.target.owner, self.client_on_link(held.target))).collect();
+        let blocked = self.deferred.iter().filter(|deferred| deferred.blocker.is_some());
+        let blocked: HashSet<(Owner, u32)> = blocked
+            .map(|deferred| (deferred.reply_to.owner, self.client_on_link(deferred.reply_to)))
+            .collect();
         for key in self.links.keys() {
             let Some(link) = self.links.get(key) else { continue };
             let waits = |client: u32| {
                 blocked.contains(&(Owner::Link(key), client)) || link.waiting.is_in_transaction(client)
             };
-            let held = link.held_routes.iter().map(|(id, routes)| (*id, routes.client));
+            let deferred = link.deferred_routes.iter().map(|(id, routes)| (*id, routes.client));
             // Only a node that numbers its clients understands.
-            let mut ids: Vec<u64> = held
+            let mut ids: Vec<u64> = deferred
                 .chain(link.waiting.in_transactions())
                 .filter(|(_, client)| *client != 0 && waits(*client))
                 .map(|(id, _)| id)
@@ -125,10 +134,10 @@ impl Worker {
     /// One attempt at a request of a peer; false if it cannot run now.
     fn try_for_link(
         &mut self,
-        key: Key,
-        routes: &HeldRoutes,
+        link_id: SlabId,
+        routes: &DeferredRoutes,
         request: RequestRef<'_>,
-        target: Target,
+        reply_to: ReplyTo,
     ) -> bool {
         let words: SmallVec<[&[u8]; 16]> = request.words().collect();
         let args = Args::new(&words);
@@ -138,19 +147,19 @@ impl Worker {
             version: request.version,
             touch: request.touch,
             partitions: &[],
-            spots: &[],
+            locations: &[],
             deadline: self.now,
         };
         let mut out =
-            self.links.get_mut(key).map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
+            self.links.get_mut(link_id).map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
         let started = self.now;
         let command = find(request.scope, args);
         let is_plain = matches!(request.scope, Scope::Keys | Scope::Limited | Scope::Transaction);
         let result = match command {
             // Of a patient client nothing else is under way.
-            _ if !request.scope.is_patient() && self.overtakes(key, routes) => Err(Refusal::Stale),
-            _ if is_plain && self.throttles(key, routes.client) => {
-                return self.throttle((key, target.slot), routes, &[]);
+            _ if !request.scope.is_long_running() && self.overtakes(link_id, routes) => Err(Refusal::Stale),
+            _ if is_plain && self.throttles(link_id, routes.client) => {
+                return self.throttle((link_id, reply_to.slot), routes, &[]);
             }
             // The node that was asked has looked at its own memory only.
             Some(command) if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() => {
@@ -158,7 +167,7 @@ impl Worker {
                 Ok(Outcome::Ready)
             }
             Some(command) if request.scope.is_for_node() || !routes.routes.is_empty() => {
-                let result = self.run_here(command, args, &meta, &routes.routes, target, &mut out);
+                let result = self.run_here(command, args, &meta, &routes.routes, reply_to, &mut out);
                 if result.is_ok() {
                     // Running a command on partitions has read the clock at its end, for the lease.
                     if self.now == started {
@@ -178,8 +187,8 @@ impl Worker {
         let may_wait = is_plain
             && matches!(result, Ok(Outcome::Ready | Outcome::Gated(_)))
             && command.is_some_and(crate::worker::route::stale_reads::only_reads);
-        if result.is_ok() && !self.admits_reply(key, routes.client, out.len(), may_wait) {
-            return self.throttle((key, target.slot), routes, &(out.len() as u64).to_le_bytes());
+        if result.is_ok() && !self.admits_reply(link_id, routes.client, out.len(), may_wait) {
+            return self.throttle((link_id, reply_to.slot), routes, &(out.len() as u64).to_le_bytes());
         }
         let result = match result {
             // An attempt has found nothing, and its client is not told so yet.
@@ -188,13 +197,13 @@ impl Worker {
             }
             other => other,
         };
-        let is_taken = self.answer_link((key, target.slot), routes, result, &mut out);
-        self.give_scratch_back(key, out);
+        let is_taken = self.answer_link((link_id, reply_to.slot), routes, result, &mut out);
+        self.give_scratch_back(link_id, out);
         is_taken
     }
 
     /// Refuses a request, and those of its client behind it, until the client's node sends them again. Gives true: it is answered.
-    fn throttle(&mut self, (key, id): (Key, u64), routes: &HeldRoutes, body: &[u8]) -> bool {
+    fn throttle(&mut self, (key, id): (SlabId, u64), routes: &DeferredRoutes, body: &[u8]) -> bool {
         self.refuse_client(key, routes.client);
         self.respond(key, id, Status::Throttled, body);
         true
@@ -203,8 +212,8 @@ impl Worker {
     /// Answers a request that was tried, now or when what it waits for has happened; false if it could not run now.
     fn answer_link(
         &mut self,
-        (key, id): (Key, u64),
-        routes: &HeldRoutes,
+        (key, id): (SlabId, u64),
+        routes: &DeferredRoutes,
         result: Result<Outcome, Refusal>,
         out: &mut Vec<u8>,
     ) -> bool {
@@ -216,11 +225,11 @@ impl Worker {
 
             Ok(Outcome::Gated(gates)) => {
                 if let Some(link) = self.links.get_mut(key) {
-                    link.gated.insert(id, (HeldReply::from_slice(out), gates));
+                    link.gated.insert(id, (PendingReply::from_slice(out), gates));
                 }
             }
             Ok(Outcome::Elsewhere) => {}
-            Ok(Outcome::Held) => {
+            Ok(Outcome::Deferred) => {
                 if let Some(link) = self.links.get_mut(key) {
                     link.waiting.begin_transaction(id, routes.client);
                 }
@@ -239,8 +248,8 @@ impl Worker {
         true
     }
 
-    fn give_scratch_back(&mut self, key: Key, mut out: Vec<u8>) {
-        if let Some(link) = self.links.get_mut(key) {
+    fn give_scratch_back(&mut self, link_id: SlabId, mut out: Vec<u8>) {
+        if let Some(link) = self.links.get_mut(link_id) {
             out.clear();
             out.shrink_to(SCRATCH_KEEP_BYTES);
             link.scratch = out;
@@ -248,40 +257,41 @@ impl Worker {
     }
 
     /// Tries a held request of a peer again.
-    pub(crate) fn retry_for_link(&mut self, key: Key, mut held: Held) -> Option<Held> {
-        let (id, timeout) = (held.target.slot, self.shared.config.forward_timeout);
-        let routes = self.links.get_mut(key)?.held_routes.remove(&id)?;
+    pub(crate) fn retry_for_link(&mut self, link_id: SlabId, mut deferred: Deferred) -> Option<Deferred> {
+        let (id, timeout) = (deferred.reply_to.slot, self.shared.config.forward_timeout);
+        let routes = self.links.get_mut(link_id)?.deferred_routes.remove(&id)?;
         // For a lock it waits as long as a client of this node would: its sender is told meanwhile.
-        let is_over = self.now >= held.deadline + held.blocker.map_or(Duration::ZERO, |_| timeout / 2);
-        match held.blocker {
+        let is_over =
+            self.now >= deferred.deadline + deferred.blocker.map_or(Duration::ZERO, |_| timeout / 2);
+        match deferred.blocker {
             Some(blocker) if is_over => {
-                self.respond(key, id, Status::Done, crate::partition::key_locks::locked_out(blocker))
+                self.respond(link_id, id, Status::Done, crate::partition::key_locks::locked_out(blocker))
             }
             _ if is_over || self.shared.is_cut_off() => {
-                self.refuse_client(key, routes.client);
-                self.refuse_for_link(key, id, &routes.routes, Status::Stale);
+                self.refuse_client(link_id, routes.client);
+                self.refuse_for_link(link_id, id, &routes.routes, Status::Stale);
             }
-            _ if self.try_for_link(key, &routes, held.request.as_ref(), held.target) => {}
+            _ if self.try_for_link(link_id, &routes, deferred.request.as_ref(), deferred.reply_to) => {}
             _ => {
-                held.blocker = self.transactions.take_blocker();
-                self.links.get_mut(key)?.held_routes.insert(id, routes);
-                return Some(held);
+                deferred.blocker = self.transactions.take_blocker();
+                self.links.get_mut(link_id)?.deferred_routes.insert(id, routes);
+                return Some(deferred);
             }
         }
-        self.links.get_mut(key)?.waiting.unhold(routes.client);
+        self.links.get_mut(link_id)?.waiting.undefer(routes.client);
         None
     }
 
     /// A request of a client is about to be refused: so are its later ones, until the sender knows.
-    fn refuse_client(&mut self, key: Key, client: u32) {
-        if let Some(link) = self.links.get_mut(key).filter(|_| client != 0) {
+    fn refuse_client(&mut self, link_id: SlabId, client: u32) {
+        if let Some(link) = self.links.get_mut(link_id).filter(|_| client != 0) {
             link.refused_clients.insert(client, link.refusals + 1);
         }
     }
 
     /// Whether a request would overtake one that was refused and whose sender does not know it yet.
-    pub(crate) fn overtakes(&mut self, key: Key, routes: &HeldRoutes) -> bool {
-        let Some(link) = self.links.get_mut(key) else { return false };
+    pub(crate) fn overtakes(&mut self, link_id: SlabId, routes: &DeferredRoutes) -> bool {
+        let Some(link) = self.links.get_mut(link_id) else { return false };
         let is_unknown = |refusal: &u64| *refusal > routes.era;
         // A request that is held, or still arriving, may have been sent in an earlier era than this one.
         if link.waiting.is_empty() && !link.inbox.is_receiving() {
@@ -293,53 +303,53 @@ impl Worker {
     }
 
     /// A request on these partitions is about to be refused, and a later one could be executed before the sender knows.
-    pub(crate) fn remember_refusal(&mut self, key: Key, routes: &[Route]) {
-        if let Some(link) = self.links.get_mut(key) {
+    pub(crate) fn remember_refusal(&mut self, link_id: SlabId, routes: &[Route]) {
+        if let Some(link) = self.links.get_mut(link_id) {
             let refusal = link.refusals + 1;
             link.refused.extend(routes.iter().map(|route| (route.partition, refusal)));
         }
     }
 
     /// A request was not executed, and whatever comes behind it on these partitions is not to be either until the sender knows.
-    pub(crate) fn refuse_for_link(&mut self, link: Key, id: u64, routes: &[Route], status: Status) {
+    pub(crate) fn refuse_for_link(&mut self, link: SlabId, id: u64, routes: &[Route], status: Status) {
         self.remember_refusal(link, routes);
         self.respond(link, id, status, &[]);
     }
 
     /// The same for a script that takes long: it may come to need any partition.
-    pub(crate) fn refuse_long_script(&mut self, link: Key, id: u64) {
+    pub(crate) fn refuse_long_script(&mut self, link: SlabId, id: u64) {
         let routes: Vec<Route> = self.routing.all().into_iter().map(|id| self.routing.route(id)).collect();
         self.refuse_for_link(link, id, &routes, Status::TakesLong);
     }
 
-    pub(crate) fn respond(&mut self, key: Key, id: u64, status: Status, reply: &[u8]) {
+    pub(crate) fn respond(&mut self, link_id: SlabId, id: u64, status: Status, reply: &[u8]) {
         if status == Status::Done && reply.len() > self.whole_bytes_max() {
-            return self.send_reply(key, id, reply.to_vec());
+            return self.send_reply(link_id, id, reply.to_vec());
         }
-        if let Some(link) = self.links.get_mut(key) {
+        if let Some(link) = self.links.get_mut(link_id) {
             link.refusals += u64::from(status.is_refusal());
             frame::encode_response(&mut link.output, id, status, reply);
         }
-        self.queue_link_flush(key);
+        self.queue_link_flush(link_id);
     }
 
-    pub(crate) fn deliver_to_link(&mut self, key: Key, id: u64, delivery: Delivery) {
+    pub(crate) fn deliver_to_link(&mut self, link_id: SlabId, id: u64, delivery: Delivery) {
         let reply = match delivery {
             Delivery::Bytes(bytes) => {
-                if self.links.get_mut(key).is_some_and(|link| link.waiting.answered(id)) {
+                if self.links.get_mut(link_id).is_some_and(|link| link.waiting.answered(id)) {
                     self.transactions.retry_soon();
                 }
-                HeldReply::from_vec(bytes)
+                PendingReply::from_vec(bytes)
             }
             Delivery::Unconfirmed { wrote } => {
-                if let Some(link) = self.links.get_mut(key) {
+                if let Some(link) = self.links.get_mut(link_id) {
                     link.gated.remove(&id);
                     link.inbox.answered(id);
                 }
-                HeldReply::from_slice(crate::base::errors::unconfirmed(wrote))
+                PendingReply::from_slice(crate::base::errors::unconfirmed(wrote))
             }
             Delivery::Released => {
-                let Some(link) = self.links.get_mut(key) else { return };
+                let Some(link) = self.links.get_mut(link_id) else { return };
                 let Entry::Occupied(mut gated) = link.gated.entry(id) else { return };
                 gated.get_mut().1 -= 1;
                 if gated.get().1 > 0 {
@@ -349,12 +359,12 @@ impl Worker {
                 link.inbox.answered(id);
                 if !reply.spilled() {
                     frame::encode_response(&mut link.output, id, Status::Done, &reply);
-                    return self.queue_link_flush(key);
+                    return self.queue_link_flush(link_id);
                 }
                 reply
             }
         };
-        self.send_reply(key, id, reply.into_vec());
+        self.send_reply(link_id, id, reply.into_vec());
     }
 }
 

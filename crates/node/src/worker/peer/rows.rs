@@ -12,7 +12,7 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         Scope::Watch => lookup(b"watch"),
         Scope::Follow => lookup(b"acl|setuser"),
         Scope::Keys
-        | Scope::Patient
+        | Scope::LongRunning
         | Scope::Partitions
         | Scope::Node
         | Scope::Attempt
@@ -24,9 +24,9 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
             lookup(b"publish")
         }
         // These are no commands, or for another node to run.
-        Scope::PassOn | Scope::Transact | Scope::Retired => None,
+        Scope::Relay | Scope::Transact | Scope::Retired => None,
         // With some words more than the command has.
-        Scope::Await | Scope::Cancel | Scope::Limited | Scope::PatientLimited => {
+        Scope::Await | Scope::Cancel | Scope::Limited | Scope::LongRunningLimited => {
             let more = match scope {
                 Scope::Await => 1,
                 Scope::Cancel => 2,

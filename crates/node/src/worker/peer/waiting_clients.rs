@@ -37,11 +37,11 @@ impl WaitingClients {
         self.in_transactions.iter().map(|(id, client)| (*id, *client))
     }
 
-    pub(crate) fn hold(&mut self, client: u32) {
+    pub(crate) fn defer(&mut self, client: u32) {
         self.counts.entry(u64::from(client)).or_default().0 += 1;
     }
 
-    pub(crate) fn unhold(&mut self, client: u32) {
+    pub(crate) fn undefer(&mut self, client: u32) {
         self.take(client, (1, 0));
     }
 
@@ -74,9 +74,9 @@ impl WaitingClients {
     }
 
     /// Whether any are left.
-    fn take(&mut self, client: u32, (held, transactions): (u32, u32)) -> bool {
+    fn take(&mut self, client: u32, (deferred, transactions): (u32, u32)) -> bool {
         let Entry::Occupied(mut counts) = self.counts.entry(u64::from(client)) else { return false };
-        *counts.get_mut() = (counts.get().0 - held, counts.get().1 - transactions);
+        *counts.get_mut() = (counts.get().0 - deferred, counts.get().1 - transactions);
         let are_left = *counts.get() != (0, 0);
         if !are_left {
             counts.remove();

@@ -2,13 +2,13 @@
 
 use super::dispatch::Outcome;
 use crate::base::errors::{CLUSTER_DOWN, FENCED, NO_QUORUM};
-use crate::base::reply_to::{Delivery, Owner, Target};
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::partition::key_locks::locked_out;
 use crate::wire::frame::{Request, Scope};
 use crate::worker::client::order::Path;
 use crate::worker::multi_node::scatter_gather::meta_of;
 use crate::worker::peer::rows::find;
-use crate::worker::{Held, Worker};
+use crate::worker::{Deferred, Worker};
 use commands::{Args, Run};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -16,45 +16,45 @@ use std::collections::{HashMap, HashSet};
 
 impl Worker {
     /// Tries held commands again, in order. Later ones of the same client wait behind one that is still held.
-    pub(crate) fn retry_held(&mut self) {
+    pub(crate) fn retry_deferred(&mut self) {
         if std::mem::take(&mut self.has_come_back) {
-            self.sort_held();
+            self.sort_deferred();
         }
         // By who waits: whether its commands may go on in this pass.
         let mut may_go: HashMap<(Owner, u32), bool> = HashMap::new();
         let mut blocked: HashSet<(Owner, u32)> = HashSet::new();
-        for _ in 0..self.held.len() {
-            let Some(mut held) = self.held.pop_front() else { break };
-            let root = self.root(held.target);
+        for _ in 0..self.deferred.len() {
+            let Some(mut deferred) = self.deferred.pop_front() else { break };
+            let root = self.root(deferred.reply_to);
             let client = (root.owner, self.client_on_link(root));
             if let Owner::Link(link) = root.owner
                 && (blocked.contains(&client)
                     || self.links.get(link).is_some_and(|link| link.waiting.is_in_transaction(client.1)))
             {
                 // Its time begins when what is before it has stopped waiting for a transaction.
-                held.deadline = self.deadline_for_link();
-                self.held.push_back(held);
+                deferred.deadline = self.deadline_for_link();
+                self.deferred.push_back(deferred);
                 continue;
             }
             let goes = may_go.entry(client).or_insert_with(|| self.is_quiet(root.owner));
-            *goes = *goes && !self.is_barred(root.owner, root.slot) && !self.would_overtake_again(&held);
+            *goes = *goes && !self.is_barred(root.owner, root.slot) && !self.would_overtake_again(&deferred);
             *goes = *goes && !self.awaits_room(root);
             if !*goes && self.is_throttled(root) {
                 // It waits for its own client, not for the cluster.
-                held.deadline = self.deadline();
+                deferred.deadline = self.deadline();
             }
-            if !*goes && held.deadline > self.now {
-                self.held.push_back(held);
+            if !*goes && deferred.deadline > self.now {
+                self.deferred.push_back(deferred);
                 continue;
             }
-            let (count, is_patient) = (self.held.len(), held.request.scope.is_patient());
-            if let Some(held) = self.retry(held) {
-                blocked.extend(held.blocker.map(|_| client));
+            let (count, is_long_running) = (self.deferred.len(), deferred.request.scope.is_long_running());
+            if let Some(deferred) = self.retry(deferred) {
+                blocked.extend(deferred.blocker.map(|_| client));
                 self.end_throttle(root);
 
-                self.held.push_back(held);
+                self.deferred.push_back(deferred);
             }
-            if self.held.len() > count || is_patient {
+            if self.deferred.len() > count || is_long_running {
                 // It, or a part that it was split into, is held or waited for: nothing may overtake it.
                 may_go.insert(client, false);
             }
@@ -62,21 +62,21 @@ impl Worker {
     }
 
     /// Puts the commands of each connection in their order: one that has come back may be older than those that were held.
-    fn sort_held(&mut self) {
-        let mut held = std::mem::take(&mut self.held);
-        held.make_contiguous().sort_by_key(|held| match self.root(held.target) {
-            Target { owner: Owner::Connection(_), slot, .. } => slot,
+    fn sort_deferred(&mut self) {
+        let mut deferred = std::mem::take(&mut self.deferred);
+        deferred.make_contiguous().sort_by_key(|deferred| match self.root(deferred.reply_to) {
+            ReplyTo { owner: Owner::Connection(_), slot, .. } => slot,
             _ => 0,
         });
-        self.held = held;
+        self.deferred = deferred;
     }
 
     /// Whether a command that has come back has to wait for earlier ones of its connection that are under way again.
-    fn would_overtake_again(&self, held: &Held) -> bool {
-        let Owner::Connection(key) = held.target.owner else { return false };
+    fn would_overtake_again(&self, deferred: &Deferred) -> bool {
+        let Owner::Connection(key) = deferred.reply_to.owner else { return false };
         let Some(Some(connection)) = self.connections.get(key) else { return false };
         let (is_ordered, path) =
-            if connection.in_flight == 0 { return false } else { self.order_of(&held.request) };
+            if connection.in_flight == 0 { return false } else { self.order_of(&deferred.request) };
         !connection.pending().admits(is_ordered, || path)
     }
 
@@ -91,12 +91,12 @@ impl Worker {
         }
     }
 
-    /// Who waits in the end for what is delivered to `target`, which may be a part of a command.
-    pub(crate) fn root(&self, target: Target) -> Target {
-        let mut root = target;
-        while let Owner::Gathering(key) = root.owner {
-            match self.gatherings.get(key) {
-                Some(gathering) => root = gathering.target,
+    /// Who waits in the end for what is delivered to `reply_to`, which may be a part of a command.
+    pub(crate) fn root(&self, reply_to: ReplyTo) -> ReplyTo {
+        let mut root = reply_to;
+        while let Owner::MultiNodeOp(key) = root.owner {
+            match self.multi_node_ops.get(key) {
+                Some(op) => root = op.reply_to,
                 None => break,
             }
         }
@@ -118,78 +118,79 @@ impl Worker {
         !in_flight && !self.parts_sent.contains_key(&key)
     }
 
-    fn retry(&mut self, held: Held) -> Option<Held> {
-        if let Owner::Link(link) = held.target.owner {
-            return self.retry_for_link(link, held);
+    fn retry(&mut self, deferred: Deferred) -> Option<Deferred> {
+        if let Owner::Link(link) = deferred.reply_to.owner {
+            return self.retry_for_link(link, deferred);
         }
-        let Held { request, target, deadline, blocker } = held;
+        let Deferred { request, reply_to, deadline, blocker } = deferred;
         let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
         let args = Args::new(&words);
         let meta = meta_of(&request, deadline);
         let mut out = Vec::new();
         let outcome = if self.now >= deadline {
-            self.note_missed_part(target, &request);
+            self.note_missed_part(reply_to, &request);
             out.extend_from_slice(if self.shared.is_fenced() {
                 FENCED
             } else {
                 blocker.map_or(CLUSTER_DOWN, locked_out)
             });
             Some(Outcome::Ready)
-        } else if let Some(error) = self.refusal_of_stranger(target) {
+        } else if let Some(error) = self.refusal_of_stranger(reply_to) {
             Reply::new(&mut out, request.version).error(error);
             Some(Outcome::Ready)
         } else {
             match find(request.scope, args) {
-                Some(command) => match self.refusal_of_held(target, request.scope, command, args) {
+                Some(command) => match self.refusal_of_deferred(reply_to, request.scope, command, args) {
                     Some(error) => {
                         Reply::new(&mut out, request.version).error(&error);
                         Some(Outcome::Ready)
                     }
-                    None => self.attempt(command, args, &meta, target, &mut out),
+                    None => self.attempt(command, args, &meta, reply_to, &mut out),
                 },
                 None => Some(Outcome::Ready),
             }
         };
         match outcome {
             None if self.shared.is_cut_off() => {
-                self.deliveries.push_back((target, Delivery::Bytes(NO_QUORUM.to_vec())));
+                self.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
             }
             None => {
                 drop(words);
-                return Some(Held { request, target, deadline, blocker: self.transactions.take_blocker() });
+                let blocker = self.transactions.take_blocker();
+                return Some(Deferred { request, reply_to, deadline, blocker });
             }
-            Some(Outcome::Ready) => self.deliveries.push_back((target, Delivery::Bytes(out))),
+            Some(Outcome::Ready) => self.deliveries.push_back((reply_to, Delivery::Bytes(out))),
             Some(Outcome::Gated(gates)) => {
-                self.deliver_gated(target, out, gates);
-                self.wake_connection(target);
+                self.deliver_gated(reply_to, out, gates);
+                self.wake_connection(reply_to);
             }
             // Split by now, and a part of it waits: its place in the connection stays held until all parts are done.
-            Some(Outcome::Held) => {
-                if let Target { owner: Owner::Connection(key), slot, .. } = self.root(target)
+            Some(Outcome::Deferred) => {
+                if let ReplyTo { owner: Owner::Connection(key), slot, .. } = self.root(reply_to)
                     && let Some(Some(connection)) = self.connections.get_mut(key)
                 {
                     connection.barrier = Some(slot);
                 }
             }
             Some(Outcome::Elsewhere) => {
-                let (version, (_, path)) = (self.way_version(), self.order_of(&request));
+                let (version, (_, path)) = (self.hop_version(), self.order_of(&request));
                 let may_be_script = request.scope == Scope::Transaction
                     || find(request.scope, args).is_some_and(|it| matches!(it.run, Run::Script(_)));
-                if let Owner::Connection(key) = target.owner
+                if let Owner::Connection(key) = reply_to.owner
                     && let Some(Some(connection)) = self.connections.get_mut(key)
                 {
                     connection.note_sent(path, may_be_script);
-                    connection.set_held(target.slot, false);
+                    connection.set_deferred(reply_to.slot, false);
                     connection.in_flight_version = version;
                 }
-                self.wake_connection(target);
+                self.wake_connection(reply_to);
             }
         }
         None
     }
 
-    fn wake_connection(&mut self, target: Target) {
-        if let Owner::Connection(key) = target.owner
+    fn wake_connection(&mut self, reply_to: ReplyTo) {
+        if let Owner::Connection(key) = reply_to.owner
             && matches!(self.connections.get(key), Some(Some(connection)) if connection.stalled)
         {
             self.ready.push(key);

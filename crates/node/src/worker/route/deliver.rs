@@ -1,19 +1,19 @@
 //! Deliveries: a reply, a commit or a wake-up goes to whoever waits for it.
 
 use crate::base::errors::unconfirmed;
-use crate::base::reply_to::{Delivery, Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::mail::Mail;
 use crate::worker::Worker;
-use crate::worker::client::connection::HeldReply;
+use crate::worker::client::connection::PendingReply;
 
 impl Worker {
     /// Works through deliveries and connections that may go on, until nothing is left.
     pub(crate) fn settle(&mut self) {
         loop {
-            if let Some((target, delivery)) = self.deliveries.pop_front() {
-                self.deliver(target, delivery);
+            if let Some((reply_to, delivery)) = self.deliveries.pop_front() {
+                self.deliver(reply_to, delivery);
             } else if !self.outgoing.is_empty() {
                 for message in std::mem::take(&mut self.outgoing) {
                     self.show(&message);
@@ -29,37 +29,37 @@ impl Worker {
     }
 
     /// Hands a delivery to its owner.
-    pub(crate) fn deliver(&mut self, target: Target, delivery: Delivery) {
-        if usize::from(target.worker) != self.index {
-            self.shared.post(usize::from(target.worker), Mail::Deliver(vec![(target, delivery)]));
+    pub(crate) fn deliver(&mut self, reply_to: ReplyTo, delivery: Delivery) {
+        if usize::from(reply_to.worker) != self.index {
+            self.shared.post(usize::from(reply_to.worker), Mail::Deliver(vec![(reply_to, delivery)]));
             return;
         }
         if matches!(delivery, Delivery::Unconfirmed { wrote: true }) {
             self.stat(Counter::InDoubt, 1);
         }
-        match target.owner {
-            Owner::Connection(key) => self.deliver_to_connection(key, target.slot, delivery),
-            Owner::Link(key) => self.deliver_to_link(key, target.slot, delivery),
-            Owner::Gathering(key) => self.deliver_to_gathering(key, target.slot, delivery),
+        match reply_to.owner {
+            Owner::Connection(key) => self.deliver_to_connection(key, reply_to.slot, delivery),
+            Owner::Link(key) => self.deliver_to_link(key, reply_to.slot, delivery),
+            Owner::MultiNodeOp(key) => self.deliver_to_multi_node_op(key, reply_to.slot, delivery),
             Owner::Call(key) => self.deliver_to_caller(key, delivery),
-            Owner::Blocked(key) => self.deliver_to_blocked(key, target.slot, delivery),
+            Owner::Blocked(key) => self.deliver_to_blocked(key, reply_to.slot, delivery),
         }
     }
 
     /// A reply is known but waits for `gates` commits.
-    pub(crate) fn deliver_gated(&mut self, target: Target, reply: Vec<u8>, gates: u32) {
-        match target.owner {
+    pub(crate) fn deliver_gated(&mut self, reply_to: ReplyTo, reply: Vec<u8>, gates: u32) {
+        match reply_to.owner {
             Owner::Connection(key) => {
                 if let Some(Some(connection)) = self.connections.get_mut(key) {
-                    connection.fill(target.slot, HeldReply::from_vec(reply), gates);
+                    connection.fill(reply_to.slot, PendingReply::from_vec(reply), gates);
                 }
             }
             Owner::Link(key) => {
                 if let Some(link) = self.links.get_mut(key) {
-                    link.gated.insert(target.slot, (HeldReply::from_vec(reply), gates));
+                    link.gated.insert(reply_to.slot, (PendingReply::from_vec(reply), gates));
                 }
             }
-            Owner::Gathering(key) => self.gate_part(key, target.slot, reply, gates),
+            Owner::MultiNodeOp(key) => self.gate_part(key, reply_to.slot, reply, gates),
             Owner::Blocked(key) => self.gate_blocked(key, reply, gates),
             Owner::Call(key) => {
                 if let Some(caller) = self.callers.get_mut(key) {
@@ -69,7 +69,7 @@ impl Worker {
         }
     }
 
-    pub(crate) fn deliver_to_caller(&mut self, key: Key, delivery: Delivery) {
+    pub(crate) fn deliver_to_caller(&mut self, key: SlabId, delivery: Delivery) {
         let reply = match delivery {
             Delivery::Bytes(bytes) => bytes,
             Delivery::Unconfirmed { wrote } => unconfirmed(wrote).to_vec(),

@@ -7,13 +7,13 @@
 mod local;
 
 use crate::base::errors::{CLUSTER_DOWN, NO_QUORUM};
-use crate::base::key_location::Spot;
-use crate::base::reply_to::{Owner, Target};
+use crate::base::key_location::KeyLocation;
+use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::stats::Counter;
 use crate::shared::routing::Destination;
-use crate::wire::frame::{Request, Route, Scope, Words};
+use crate::wire::frame::{Argv, Request, Route, Scope};
 use crate::worker::transaction::Hints;
-use crate::worker::{Held, Worker};
+use crate::worker::{Deferred, Worker};
 use commands::generic::sort;
 use commands::{Args, Command, Gather, Merge, Run};
 use protocol::{Reply, Version};
@@ -21,7 +21,7 @@ use smallvec::SmallVec;
 use stdx::{Mono, PartitionId, Random, planted};
 
 /// Most commands held back by one worker; above it they are refused at once.
-const HELD_MAX: usize = 100_000;
+const DEFERRED_MAX: usize = 100_000;
 
 /// How a command is to be run, apart from its words.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ pub(crate) struct Meta<'a> {
     pub(crate) touch: bool,
     pub(crate) partitions: &'a [PartitionId],
     /// Where its keys are, in their order, as far as that is known.
-    pub(crate) spots: &'a [Spot],
+    pub(crate) locations: &'a [KeyLocation],
     /// When it is given up, wherever it waits: kept when it is held or sent again.
     pub(crate) deadline: Mono,
 }
@@ -48,7 +48,7 @@ pub(crate) enum Outcome {
     Elsewhere,
     /// As `Elsewhere`, but the command, or a part of it, has not been executed or sent yet: nothing that comes after it
     /// may overtake it.
-    Held,
+    Deferred,
 }
 
 pub(crate) type Routes = SmallVec<[Route; 1]>;
@@ -61,7 +61,7 @@ impl Meta<'_> {
             version: self.version,
             touch: self.touch,
             partitions: self.partitions.to_vec(),
-            words: Words::copy_of(args.as_slice()),
+            words: Argv::copy_of(args.as_slice()),
         }
     }
 }
@@ -73,15 +73,15 @@ impl Worker {
         command: &'static Command,
         args: Args<'_>,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Outcome {
         let mark = out.len();
-        if let Some(outcome) = self.attempt(command, args, meta, target, out) {
+        if let Some(outcome) = self.attempt(command, args, meta, reply_to, out) {
             return outcome;
         }
         out.truncate(mark);
-        if self.held.len() >= HELD_MAX {
+        if self.deferred.len() >= DEFERRED_MAX {
             out.extend_from_slice(CLUSTER_DOWN);
             return Outcome::Ready;
         }
@@ -89,8 +89,8 @@ impl Worker {
             out.extend_from_slice(NO_QUORUM);
             return Outcome::Ready;
         }
-        self.hold(meta.request(args), target, meta.deadline);
-        Outcome::Held
+        self.defer(meta.request(args), reply_to, meta.deadline);
+        Outcome::Deferred
     }
 
     /// What is known of a command on keys that begins now.
@@ -101,7 +101,7 @@ impl Worker {
             version,
             touch: true,
             partitions: &[],
-            spots: &[],
+            locations: &[],
             deadline: self.deadline(),
         }
     }
@@ -111,11 +111,11 @@ impl Worker {
         self.now + self.shared.config.forward_timeout
     }
 
-    pub(crate) fn hold(&mut self, request: Request, target: Target, deadline: Mono) {
+    pub(crate) fn defer(&mut self, request: Request, reply_to: ReplyTo, deadline: Mono) {
         self.stat(Counter::HeldBack, 1);
         let blocker = self.transactions.take_blocker();
         self.stat(Counter::TransactionWaits, u64::from(blocker.is_some()));
-        self.held.push_back(Held { request, target, deadline, blocker });
+        self.deferred.push_back(Deferred { request, reply_to, deadline, blocker });
     }
 
     /// One attempt; `None` if the command cannot run now and nothing has happened.
@@ -125,11 +125,11 @@ impl Worker {
         command: &'static Command,
         args: Args<'_>,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         if self.shared.is_cut_off()
-            && let Some(outcome) = self.attempt_copies(command, args, meta, target, out)
+            && let Some(outcome) = self.attempt_copies(command, args, meta, reply_to, out)
         {
             return Some(outcome);
         }
@@ -147,44 +147,44 @@ impl Worker {
                             (command, args),
                             meta,
                             Hints::default(),
-                            target,
+                            reply_to,
                             out,
                         ));
                     }
                     let meta = Meta { scope: Scope::Partitions, partitions: &partitions, ..*meta };
-                    self.scatter_partitions(command, args, &meta, merge, target, out)
+                    self.scatter_partitions(command, args, &meta, merge, reply_to, out)
                 }
                 Err(text) => Some(refuse(&text, meta, out)),
             },
             // A share that could not run where it was sent: its partitions may have different primaries by now.
             (Scope::Partitions, Run::Partitions { merge, .. }) => {
-                self.scatter_partitions(command, args, meta, merge, target, out)
+                self.scatter_partitions(command, args, meta, merge, reply_to, out)
             }
             (Scope::Keys | Scope::Partitions, Run::Scan) => {
-                self.attempt_scan(command, args, meta, target, out)
+                self.attempt_scan(command, args, meta, reply_to, out)
             }
             (Scope::Keys, Run::Blocking(blocking)) => {
-                self.attempt_blocking(command, blocking, args, meta, target, out)
+                self.attempt_blocking(command, blocking, args, meta, reply_to, out)
             }
             (
-                Scope::Keys | Scope::Limited | Scope::Patient | Scope::PatientLimited,
+                Scope::Keys | Scope::Limited | Scope::LongRunning | Scope::LongRunningLimited,
                 Run::Script(scripted),
-            ) => self.attempt_script(command, scripted, args, meta, target, out),
+            ) => self.attempt_script(command, scripted, args, meta, reply_to, out),
             // A client that knows the cluster asks every node.
             (Scope::Keys, Run::Nodes { .. })
                 if self.limits.redirects && command.name.starts_with("pubsub|") =>
             {
-                self.run_here(command, args, &Meta { scope: Scope::Node, ..*meta }, &[], target, out).ok()
+                self.run_here(command, args, &Meta { scope: Scope::Node, ..*meta }, &[], reply_to, out).ok()
             }
             (Scope::Keys, Run::Nodes { merge, .. }) => {
-                Some(self.scatter_nodes(command, args, meta, merge, target, out))
+                Some(self.scatter_nodes(command, args, meta, merge, reply_to, out))
             }
-            (Scope::Keys, Run::Agree(plan)) => Some(self.attempt_agreed(plan, args, meta, target, out)),
+            (Scope::Keys, Run::Agree(plan)) => Some(self.attempt_agreed(plan, args, meta, reply_to, out)),
             (
                 Scope::Keys
                 | Scope::Limited
-                | Scope::Patient
-                | Scope::PatientLimited
+                | Scope::LongRunning
+                | Scope::LongRunningLimited
                 | Scope::Transaction
                 | Scope::Watch
                 | Scope::Partitions
@@ -193,19 +193,19 @@ impl Worker {
                 | Scope::LastAttempt
                 | Scope::Beforehand,
                 _,
-            ) => self.attempt_routed(command, args, meta, target, out),
+            ) => self.attempt_routed(command, args, meta, reply_to, out),
             (Scope::Node | Scope::Follow, _) => {
-                match self.node_of_part(target).filter(|_| !planted("publish-again-at-home")) {
+                match self.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home")) {
                     // It has come back from there, and this node has run its own part long ago.
                     Some(node) => {
-                        self.send_to_one_node(node, args, meta, target);
+                        self.send_to_one_node(node, args, meta, reply_to);
                         Some(Outcome::Elsewhere)
                     }
-                    None => self.run_here(command, args, meta, &[], target, out).ok(),
+                    None => self.run_here(command, args, meta, &[], reply_to, out).ok(),
                 }
             }
             (Scope::Copy, _) => {
-                self.attempt(command, args, &Meta { scope: Scope::Keys, ..*meta }, target, out)
+                self.attempt(command, args, &Meta { scope: Scope::Keys, ..*meta }, reply_to, out)
             }
             // Neither is routed anew: see `come_back`.
             (
@@ -216,7 +216,7 @@ impl Worker {
                 | Scope::Missed
                 | Scope::Refused
                 | Scope::Wanted
-                | Scope::PassOn
+                | Scope::Relay
                 | Scope::Transact
                 | Scope::Retired,
                 _,
@@ -241,7 +241,7 @@ impl Worker {
         command: &'static Command,
         args: Args<'_>,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         let mut partitions = self.partitions_of(command, args, meta)?;
@@ -249,9 +249,9 @@ impl Worker {
         if derives_keys {
             partitions = SmallVec::from_vec(self.routing.all());
         }
-        let destination = match (target.owner, self.routing.destination(&partitions)) {
+        let destination = match (reply_to.owner, self.routing.destination(&partitions)) {
             (Owner::Connection(key), _) if self.has_open_group(key) => Destination::Split,
-            _ if self.tracker_of_script(target).is_some() && self.shared.has_transactions() => {
+            _ if self.tracker_of_script(reply_to).is_some() && self.shared.has_transactions() => {
                 Destination::Split
             }
             (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
@@ -260,18 +260,18 @@ impl Worker {
         let routes =
             |worker: &Worker| partitions.iter().map(|id| worker.routing.route(*id)).collect::<Routes>();
         match (destination, command.run) {
-            (Destination::Here, _) => self.run_here(command, args, meta, &routes(self), target, out).ok(),
+            (Destination::Here, _) => self.run_here(command, args, meta, &routes(self), reply_to, out).ok(),
             (Destination::There(node), _) => {
-                let way = self.way_to(node, target)?;
-                self.forward(way, routes(self), meta.request(args), target, meta.deadline);
+                let hop = self.next_hop(node, reply_to)?;
+                self.forward(hop, routes(self), meta.request(args), reply_to, meta.deadline);
                 Some(Outcome::Elsewhere)
             }
             (Destination::Nowhere, _) => None,
             (Destination::Split, Run::Fanout { group, merge, .. }) if !self.shared.has_transactions() => {
-                self.scatter_keys(command, args, meta, (usize::from(group), merge), target)
+                self.scatter_keys(command, args, meta, (usize::from(group), merge), reply_to)
             }
             (Destination::Split, _) => {
-                Some(self.begin_transaction((command, args), meta, Hints::default(), target, out))
+                Some(self.begin_transaction((command, args), meta, Hints::default(), reply_to, out))
             }
         }
     }
@@ -290,10 +290,10 @@ impl Worker {
         if !meta.partitions.is_empty() {
             return Some(SmallVec::from_slice(meta.partitions));
         }
-        if let (Scope::Keys, [spot]) = (meta.scope, meta.spots)
-            && command.is_brief()
+        if let (Scope::Keys, [location]) = (meta.scope, meta.locations)
+            && command.is_single_key_fast()
         {
-            return Some(SmallVec::from_iter([spot.partition]));
+            return Some(SmallVec::from_iter([location.partition]));
         }
         let mut partitions: SmallVec<[PartitionId; 2]> = match meta.scope {
             Scope::Watch => SmallVec::from_iter([PartitionId::of_key(args.at(1), count)]),

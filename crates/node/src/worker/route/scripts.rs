@@ -1,15 +1,15 @@
 //! Scripts and functions on their way: from the node that is asked to the primary of their keys.
 
 use super::dispatch::{Meta, Outcome};
-use crate::base::reply_to::Target;
+use crate::base::reply_to::ReplyTo;
 use crate::base::script_caller;
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::execute::host::NodeHost;
 use crate::execute::script::ScriptCall;
 use crate::execute::{Executed, Refusal};
 use crate::shared::libraries;
 use crate::shared::script_cache::DIGEST_CHARS;
-use crate::wire::frame::{Route, Scope, Words};
+use crate::wire::frame::{Argv, Route, Scope};
 use crate::worker::Worker;
 use crate::worker::client::connection::{Connection, Queued};
 use crate::worker::multi::Entry;
@@ -27,14 +27,14 @@ const NO_DIGEST: &[u8] = &[b'-'; DIGEST_CHARS];
 
 impl Worker {
     /// Tells a node that may have been started just now which scripts every node has.
-    pub(crate) fn tell_scripts_to(&mut self, link: Key) {
+    pub(crate) fn tell_scripts_to(&mut self, link: SlabId) {
         // One of the workers is enough.
         if self.index != 0 {
             return;
         }
         let loaded = self.shared.scripts.lock().loaded();
         for script in loaded {
-            self.tell(link, Scope::Node, Words::copy_of(&[&b"SCRIPT"[..], b"LOAD", script.body()]));
+            self.tell(link, Scope::Node, Argv::copy_of(&[&b"SCRIPT"[..], b"LOAD", script.body()]));
         }
     }
 
@@ -45,7 +45,7 @@ impl Worker {
         scripted: Scripted,
         args: Args<'_>,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         let (own, _) = script_caller::split(args.as_slice(), meta.scope.has_caller());
@@ -58,7 +58,7 @@ impl Worker {
             return Some(Outcome::Ready);
         }
         if !scripted.is_by_digest() {
-            return self.send_script(command, args, meta, target, out);
+            return self.send_script(command, args, meta, reply_to, out);
         }
         let Some(script) = self.shared.scripts.lock().get(args.at(1)).cloned() else {
             Reply::new(out, meta.version).error(Refused::NoScript.text());
@@ -68,7 +68,7 @@ impl Worker {
         let mut words = args.as_slice().to_vec();
         (words[0], words[1]) = (name, script.body());
         let command = lookup(name).expect("EVAL is in the table");
-        self.send_script(command, Args::new(&words), meta, target, out)
+        self.send_script(command, Args::new(&words), meta, reply_to, out)
     }
 
     fn send_script(
@@ -76,11 +76,11 @@ impl Worker {
         command: &'static Command,
         args: Args<'_>,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
-        match self.attempt_routed(command, args, meta, target, out)? {
-            Outcome::Elsewhere if meta.scope.is_patient() => Some(Outcome::Held),
+        match self.attempt_routed(command, args, meta, reply_to, out)? {
+            Outcome::Elsewhere if meta.scope.is_long_running() => Some(Outcome::Deferred),
             outcome => Some(outcome),
         }
     }
@@ -89,7 +89,7 @@ impl Worker {
     /// would reach for keys past the commands that its client has sent elsewhere before.
     pub(crate) fn any_partition(&self) -> PartitionId {
         let mut all = (0..self.routing.partitions()).map(PartitionId);
-        all.find(|id| self.routing.own_reign(*id).is_some()).unwrap_or(PartitionId(0))
+        all.find(|id| self.routing.own_primary_epoch(*id).is_some()).unwrap_or(PartitionId(0))
     }
 
     /// The libraries as each command of a MULTI will find them, if one of them changes any and a function is called.
@@ -97,7 +97,7 @@ impl Worker {
         let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
         for entry in entries {
             match entry {
-                Entry::Keyed { is_function } => all.push(changed.clone().filter(|_| *is_function)),
+                Entry::Slab { is_function } => all.push(changed.clone().filter(|_| *is_function)),
                 Entry::Here {
                     command: Command { run: Run::Agree(plan), group: Group::Scripting, .. },
                     words,
@@ -160,12 +160,12 @@ impl Worker {
     }
 
     /// The words behind a script that runs for a user with limited permissions.
-    pub(crate) fn caller_words(&mut self, user: &Arc<User>, client: &str) -> Words {
-        Words::copy_of(&[user.name(), self.script_callers.describe(user), client.as_bytes()])
+    pub(crate) fn caller_words(&mut self, user: &Arc<User>, client: &str) -> Argv {
+        Argv::copy_of(&[user.name(), self.script_callers.describe(user), client.as_bytes()])
     }
 
     /// The same for the user of a connection; nothing if that may do everything.
-    pub(crate) fn caller_of(&mut self, connection: &Connection) -> Option<Words> {
+    pub(crate) fn caller_of(&mut self, connection: &Connection) -> Option<Argv> {
         let user = &connection.session.user;
         if user.is_unrestricted() {
             return None;
@@ -205,8 +205,8 @@ impl Worker {
                 None if is_sound && scripted.is_by_digest() => words[1] = NO_DIGEST,
                 None => {}
             }
-            words.extend(caller.iter().flat_map(Words::iter));
-            let words = Words::copy_of(&words);
+            words.extend(caller.iter().flat_map(Argv::iter));
+            let words = Argv::copy_of(&words);
             queued.words = words;
         }
         caller.flatten().is_some()
@@ -219,7 +219,7 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         routes: &[Route],
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
         let is_limited = meta.scope.has_caller();
@@ -227,7 +227,7 @@ impl Worker {
         let caller = is_limited.then(|| self.script_callers.read(behind));
         let writes_several = routes.len() > 1 && may_write(command) && self.shared.needs_prepare();
         if writes_several || self.shared.scripts.lock().is_transactional(args.at(1)) {
-            self.executor(meta, target, |executor| executor.check(routes))?;
+            self.executor(meta, reply_to, |executor| executor.check(routes))?;
             return Err(Refusal::NeedsTransaction);
         }
         let call = ScriptCall { command, words, caller: caller.as_ref(), is_full: self.is_out_of_memory() };
@@ -235,7 +235,7 @@ impl Worker {
         let has_keys = command.key_positions(Args::new(words)).next().is_some();
         let routes = if has_keys { routes } else { &[] };
         let mut reply = Reply::new(out, meta.version);
-        self.executor(meta, target, |executor| executor.script(&call, routes, &mut reply))
+        self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))
     }
 }
 

@@ -8,8 +8,8 @@
 
 use super::dispatch::{Meta, Outcome, Routes};
 use crate::base::errors::CLUSTER_DOWN;
-use crate::base::reply_to::Target;
-use crate::base::slab::Key;
+use crate::base::reply_to::ReplyTo;
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::wire::frame::{Request, Scope};
 use crate::worker::Worker;
@@ -31,7 +31,7 @@ impl Worker {
         command: &'static Command,
         args: Args<'_>,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         let is_wanted = self.limits.stale_reads && meta.scope == Scope::Keys;
@@ -39,13 +39,13 @@ impl Worker {
             return None;
         }
         let partitions = self.partitions_of(command, args, meta)?;
-        if self.read_copies(command, args, meta, &partitions, target, out) {
+        if self.read_copies(command, args, meta, &partitions, reply_to, out) {
             self.stat(Counter::StaleReads, 1);
             return Some(Outcome::Ready);
         }
         let link = self.link_to_copies(&partitions)?;
         let request = Request { scope: Scope::Copy, ..meta.request(args) };
-        self.forward(link, Routes::new(), request, target, meta.deadline);
+        self.forward(link, Routes::new(), request, reply_to, meta.deadline);
         Some(Outcome::Elsewhere)
     }
 
@@ -55,13 +55,13 @@ impl Worker {
         command: &'static Command,
         args: Args<'_>,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) {
         let keys = Meta { scope: Scope::Keys, ..*meta };
         let partitions = self.partitions_of(command, args, &keys).unwrap_or_default();
         let is_read = only_reads(command) && !partitions.is_empty();
-        if is_read && self.read_copies(command, args, meta, &partitions, target, out) {
+        if is_read && self.read_copies(command, args, meta, &partitions, reply_to, out) {
             self.stat(Counter::StaleReads, 1);
         } else {
             out.extend_from_slice(CLUSTER_DOWN);
@@ -75,18 +75,19 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         partitions: &[PartitionId],
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> bool {
         let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
-        self.executor(meta, target, |executor| {
+        self.executor(meta, reply_to, |executor| {
             executor.copies(command, args, &routes, &mut Reply::new(out, meta.version))
         })
     }
 
     /// The link to a node that has copies of all these partitions, as the last map says.
-    fn link_to_copies(&self, partitions: &[PartitionId]) -> Option<Key> {
-        let in_sync = |id: &PartitionId| self.routing.map.assignment(*id).map(|held| &held.in_sync[..]);
+    fn link_to_copies(&self, partitions: &[PartitionId]) -> Option<SlabId> {
+        let in_sync =
+            |id: &PartitionId| self.routing.map.assignment(*id).map(|deferred| &deferred.in_sync[..]);
         let has_all = |node: &&NodeId| {
             partitions.iter().all(|id| in_sync(id).is_some_and(|in_sync| in_sync.contains(node)))
         };

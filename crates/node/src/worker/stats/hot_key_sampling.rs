@@ -1,7 +1,7 @@
 //! Looking at some of the commands of clients, so many in a second however busy the worker is, to know which keys are hot.
 
 use crate::worker::Worker;
-use crate::worker::fast_path::parsed_batch::{Ahead, Words};
+use crate::worker::fast_path::parsed_batch::{Argv, ParsedBatch};
 use commands::{Args, Command};
 use std::time::Duration;
 use stdx::{Mono, Random};
@@ -56,11 +56,11 @@ impl Sampler {
 impl Worker {
     /// A run of so many commands from the step `start` on is over.
     #[inline]
-    pub(crate) fn sample_run(&mut self, ahead: &Ahead, input: &[u8], start: usize, ran: usize) {
+    pub(crate) fn sample_run(&mut self, batch: &ParsedBatch, input: &[u8], start: usize, ran: usize) {
         if let Some(at) = self.sampler.pass(ran) {
-            let Some(command) = ahead.step(start + at).and_then(|step| step.command) else { return };
-            let mut words = Words::new();
-            ahead.words(start + at, input, &mut words);
+            let Some(command) = batch.step(start + at).and_then(|step| step.command) else { return };
+            let mut words = Argv::new();
+            batch.words(start + at, input, &mut words);
             self.take_sample(command, Args::new(&words));
         }
     }

@@ -1,7 +1,7 @@
 //! The slow log and latency events.
 
-use crate::base::slab::Key;
-use crate::wire::frame::Words;
+use crate::base::slab::SlabId;
+use crate::wire::frame::Argv;
 use crate::worker::Worker;
 use crate::worker::client::connection::Connection;
 use commands::host::LatencyEvent;
@@ -38,8 +38,8 @@ impl Worker {
     /// Statistics and slow log of a command that did not run when it was sent: one of a transaction, or one that has waited for data.
     pub(crate) fn account_late(
         &self,
-        connection: Key,
-        (command, words): (&Command, &Words),
+        connection: SlabId,
+        (command, words): (&Command, &Argv),
         nanos: u64,
         reply: &[u8],
     ) {

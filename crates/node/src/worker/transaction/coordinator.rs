@@ -4,17 +4,17 @@ use super::execution::Pause;
 use super::group::{Attempt, Group, Phase};
 use super::member::Member;
 use crate::base::errors::{CLUSTER_DOWN, FENCED, IN_DOUBT, NO_QUORUM, TRY_AGAIN, UPGRADING};
-use crate::base::reply_to::{Delivery, Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::base::transaction_id::TransactionId;
 use crate::partition::key_locks::locked_out;
 use crate::partition::min_replicas::NO_REPLICAS;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::transaction::round::Rounds;
-use crate::wire::frame::{Request, Route, Scope, Words};
+use crate::wire::frame::{Argv, Request, Route, Scope};
 use crate::worker::Worker;
-use crate::worker::multi_node::scatter_gather::{self, Gathering};
+use crate::worker::multi_node::scatter_gather::{self, MultiNodeOp};
 use crate::worker::notify::tracking::Part;
 use commands::error::TOO_MUCH;
 use protocol::Version;
@@ -46,7 +46,7 @@ enum Turn {
 }
 
 impl Worker {
-    pub(super) fn start(&mut self, key: Key) {
+    pub(super) fn start(&mut self, key: SlabId) {
         let Some(mut group) = self.take_group(key) else { return };
         self.close_group(key, &group);
         let turn = self.begin_attempt(&mut group);
@@ -54,7 +54,7 @@ impl Worker {
     }
 
     /// The round of a transaction is over, or one participant has refused it.
-    pub(crate) fn round_ended(&mut self, key: Key, responses: Vec<Vec<u8>>) {
+    pub(crate) fn round_ended(&mut self, key: SlabId, responses: Vec<Vec<u8>>) {
         let Some(group) = self.take_group(key) else { return };
         let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
         self.now = self.shared.clock.mono();
@@ -62,17 +62,17 @@ impl Worker {
     }
 
     /// Lets a script that has yielded run until `until`.
-    pub(super) fn resume(&mut self, key: Key, until: Mono) {
+    pub(super) fn resume(&mut self, key: SlabId, until: Mono) {
         if let Some(group) = self.take_group(key) {
             self.drive(key, group, Turn::Plan, until);
         }
     }
 
-    fn take_group(&mut self, key: Key) -> Option<Box<Group>> {
+    fn take_group(&mut self, key: SlabId) -> Option<Box<Group>> {
         self.transactions.groups.get_mut(key)?.take()
     }
 
-    fn drive(&mut self, key: Key, mut group: Box<Group>, mut turn: Turn, until: Mono) {
+    fn drive(&mut self, key: SlabId, mut group: Box<Group>, mut turn: Turn, until: Mono) {
         loop {
             turn = match turn {
                 Turn::Plan => self.plan(key, &mut group, until),
@@ -117,7 +117,7 @@ impl Worker {
         Turn::Plan
     }
 
-    fn plan(&mut self, key: Key, group: &mut Group, until: Mono) -> Turn {
+    fn plan(&mut self, key: SlabId, group: &mut Group, until: Mono) -> Turn {
         let planned = self.plan_group(group, until);
         let Attempt { rounds, is_unlocked, script_time, began_at, .. } = &group.attempt;
         let is_slow = !script_time.is_zero() && self.now.since(*began_at) > SHARED_PATIENCE;
@@ -148,7 +148,7 @@ impl Worker {
         self.send_round(key, group, end)
     }
 
-    fn send_round(&mut self, key: Key, group: &mut Group, end: End) -> Turn {
+    fn send_round(&mut self, key: SlabId, group: &mut Group, end: End) -> Turn {
         let (me, client) = (self.routing.me, group.client());
         let rounds = &group.attempt.rounds;
         if !self.shared.has_transactions() && rounds.participants.iter().any(|it| it.node != me) {
@@ -157,9 +157,9 @@ impl Worker {
         // This node first: what it refuses, the others need not hear of.
         let mut addressed = rounds.addressed(end);
         addressed.sort_by_key(|at| rounds.participants[*at].node != me);
-        let asker = client.unwrap_or_else(|| self.nobody());
+        let asker = client.unwrap_or_else(|| self.discarded_reply());
         let mut nodes = addressed.iter().map(|at| rounds.participants[*at].node);
-        if rounds.is_unavailable || !nodes.all(|node| node == me || self.way_to(node, asker).is_some()) {
+        if rounds.is_unavailable || !nodes.all(|node| node == me || self.next_hop(node, asker).is_some()) {
             return Turn::Retry(Refused::Unavailable);
         }
         let header = Header {
@@ -174,7 +174,7 @@ impl Worker {
             },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
-        let gathering = self.gatherings.insert(Gathering::new(
+        let op = self.multi_node_ops.insert(MultiNodeOp::new(
             asker,
             Version::Resp2,
             scatter_gather::Kind::Round(key),
@@ -186,20 +186,20 @@ impl Worker {
             let words = group.attempt.rounds.step(at, header);
             let participant = &group.attempt.rounds.participants[at];
             let (node, routes) = (participant.node, participant.routes.clone());
-            let target = self.target(Owner::Gathering(gathering), part as u64);
+            let reply_to = self.reply_to(Owner::MultiNodeOp(op), part as u64);
             if node != me {
-                self.send_message(node, routes, words, target);
+                self.send_message(node, routes, words, reply_to);
                 continue;
             }
-            self.note_part(Part::Gathering(gathering), target);
-            let clients = group.members.iter().map(|member| member.target).collect();
-            match self.take_local_message(&words, routes, clients, target) {
+            self.note_part(Part::MultiNodeOp(op), reply_to);
+            let clients = group.members.iter().map(|member| member.reply_to).collect();
+            match self.take_local_message(&words, routes, clients, reply_to) {
                 Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
-                    self.gatherings.remove(gathering);
+                    self.multi_node_ops.remove(op);
                     group.attempt.rounds.round_sent();
                     return Turn::Responses(end, vec![response]);
                 }
-                Some(response) => self.deliveries.push_back((target, Delivery::Bytes(response))),
+                Some(response) => self.deliveries.push_back((reply_to, Delivery::Bytes(response))),
                 None => {}
             }
         }
@@ -263,14 +263,18 @@ impl Worker {
     fn send_commit(&mut self, group: &Group) {
         let Attempt { id, rounds, .. } = &group.attempt;
         let kind = scatter_gather::Kind::Commit(*id, rounds.partitions().collect());
-        let asker = group.client().unwrap_or_else(|| self.nobody());
-        let gathering =
-            self.gatherings.insert(Gathering::new(asker, Version::Resp2, kind, rounds.participants.len()));
+        let asker = group.client().unwrap_or_else(|| self.discarded_reply());
+        let op = self.multi_node_ops.insert(MultiNodeOp::new(
+            asker,
+            Version::Resp2,
+            kind,
+            rounds.participants.len(),
+        ));
         for (part, participant) in (0..).zip(&rounds.participants) {
-            let (words, target) =
-                (Header::of(Kind::Commit, *id).message(), self.target(Owner::Gathering(gathering), part));
-            self.note_part(Part::Gathering(gathering), target);
-            self.send_message(participant.node, participant.routes.clone(), words, target);
+            let (words, reply_to) =
+                (Header::of(Kind::Commit, *id).message(), self.reply_to(Owner::MultiNodeOp(op), part));
+            self.note_part(Part::MultiNodeOp(op), reply_to);
+            self.send_message(participant.node, participant.routes.clone(), words, reply_to);
         }
     }
 
@@ -346,14 +350,14 @@ impl Worker {
     }
 
     fn answer_member(&mut self, member: &Member, reply: Vec<u8>) {
-        if let (Owner::Connection(connection), [script]) = (member.target.owner, &member.statements[..])
+        if let (Owner::Connection(connection), [script]) = (member.reply_to.owner, &member.statements[..])
             && script.is_script()
             && member.scope != Scope::Transaction
         {
-            let (words, nanos) = (Words::copy_of(&script.arguments()), self.now.0 - member.arrived_at.0);
+            let (words, nanos) = (Argv::copy_of(&script.arguments()), self.now.0 - member.arrived_at.0);
             self.account_late(connection, (script.command, &words), nanos, &reply);
         }
-        self.deliveries.push_back((member.target, Delivery::Bytes(reply)));
+        self.deliveries.push_back((member.reply_to, Delivery::Bytes(reply)));
     }
 
     /// Keeps participants from taking a transaction that lasts long for one whose coordinator has failed.
@@ -377,31 +381,31 @@ impl Worker {
                     participant.node,
                     participant.routes.clone(),
                     header.message(),
-                    self.nobody(),
+                    self.discarded_reply(),
                 );
             }
         }
     }
 
-    /// Sends a message to a participant, which may be this node. Its response is delivered to `target`.
+    /// Sends a message to a participant, which may be this node. Its response is delivered to `reply_to`.
     pub(super) fn send_message(
         &mut self,
         node: NodeId,
         routes: SmallVec<[Route; 1]>,
-        words: Words,
-        target: Target,
+        words: Argv,
+        reply_to: ReplyTo,
     ) {
         let response = if node == self.routing.me {
-            self.take_local_message(&words, routes, SmallVec::new(), target)
-        } else if let Some(way) = self.way_to(node, target) {
+            self.take_local_message(&words, routes, SmallVec::new(), reply_to)
+        } else if let Some(hop) = self.next_hop(node, reply_to) {
             let (version, partitions) = (Version::Resp2, Vec::new());
             let request = Request { scope: Scope::Transact, db: 0, version, touch: false, partitions, words };
-            self.forward(way, routes, request, target, self.deadline());
+            self.forward(hop, routes, request, reply_to, self.deadline());
             None
         } else {
             Some(TRY_AGAIN.to_vec())
         };
-        self.deliveries.extend(response.map(|response| (target, Delivery::Bytes(response))));
+        self.deliveries.extend(response.map(|response| (reply_to, Delivery::Bytes(response))));
     }
 }
 

@@ -3,7 +3,7 @@
 use super::group::{Attempt, Group};
 use super::member::Member;
 use crate::base::errors::OUT_OF_MEMORY;
-use crate::base::reply_to::Target;
+use crate::base::reply_to::ReplyTo;
 use crate::base::transaction_id::Mode;
 use crate::transaction::message::{Action, Operation};
 use crate::transaction::multi::encode_token;
@@ -31,7 +31,7 @@ pub(super) enum Pause {
 pub(super) struct Context {
     pub(super) operation: Operation,
     pub(super) scope: Scope,
-    pub(super) target: Target,
+    pub(super) reply_to: ReplyTo,
     pub(super) is_full: bool,
     /// When the attempt began: time stands still for it.
     pub(super) wall: Wall,
@@ -156,7 +156,7 @@ impl Worker {
 
 /// `mode` is the least in which its keys are locked.
 fn context_of(member: &Member, at: usize, mode: Mode, (wall, until): (Wall, Mono)) -> Context {
-    let Member { version, touch, scope, target, is_full, .. } = *member;
+    let Member { version, touch, scope, reply_to, is_full, .. } = *member;
     let member = u16::try_from(at).expect("a group is small");
     Context {
         operation: Operation {
@@ -169,7 +169,7 @@ fn context_of(member: &Member, at: usize, mode: Mode, (wall, until): (Wall, Mono
             member,
         },
         scope,
-        target,
+        reply_to,
         is_full,
         wall,
         until,

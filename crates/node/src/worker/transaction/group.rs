@@ -5,8 +5,8 @@
 //! conflict, splits it by client, so that no request fails for the sake of another.
 
 use super::member::Member;
-use crate::base::reply_to::Target;
-use crate::base::slab::Key;
+use crate::base::reply_to::ReplyTo;
+use crate::base::slab::SlabId;
 use crate::base::subscriptions::{Outgoing, Published};
 use crate::base::transaction_id::TransactionId;
 use crate::transaction::message::{Conflict, End};
@@ -79,7 +79,7 @@ pub(crate) struct Group {
     /// Hashes of the keys by which later requests find it.
     pub(crate) keys: SmallVec<[u64; 4]>,
     /// Transactions that start when it ends.
-    pub(crate) successors: SmallVec<[Key; 1]>,
+    pub(crate) successors: SmallVec<[SlabId; 1]>,
     pub(crate) writes: bool,
     bytes: usize,
 }
@@ -132,16 +132,16 @@ impl Group {
     }
 
     /// Who waits for it, if that is one client.
-    pub(crate) fn client(&self) -> Option<Target> {
-        let first = self.members[0].target;
-        self.members[1..].iter().all(|other| other.target.is_same_client(first)).then_some(first)
+    pub(crate) fn client(&self) -> Option<ReplyTo> {
+        let first = self.members[0].reply_to;
+        self.members[1..].iter().all(|other| other.reply_to.is_same_client(first)).then_some(first)
     }
 
     /// One group for each client, with its requests in their order.
     pub(crate) fn split(&mut self) -> Vec<Group> {
         let mut groups: Vec<Group> = Vec::new();
         for member in std::mem::take(&mut self.members) {
-            match groups.iter_mut().find(|group| group.members[0].target.is_same_client(member.target)) {
+            match groups.iter_mut().find(|group| group.members[0].reply_to.is_same_client(member.reply_to)) {
                 Some(group) => group.add(member),
                 None => groups.push(Group {
                     phase: Phase::BackingOff,

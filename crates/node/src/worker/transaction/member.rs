@@ -1,7 +1,7 @@
 //! A client's request as part of a transaction: one command, or those of a MULTI with its watched keys.
 
-use crate::base::argv::Words;
-use crate::base::reply_to::Target;
+use crate::base::argv::Argv;
+use crate::base::reply_to::ReplyTo;
 use crate::base::script_caller;
 use crate::base::transaction_id::Mode;
 use crate::execute::script::Suspended;
@@ -21,7 +21,7 @@ pub(crate) struct Statement {
     pub(crate) command: &'static Command,
     pub(crate) db: u8,
     /// Its own arguments, and behind them those of its caller if it has one.
-    pub(crate) words: Words,
+    pub(crate) words: Argv,
     pub(crate) has_caller: bool,
     /// The functions as earlier commands of its MULTI will leave them, if they change any.
     pub(crate) libraries: Option<Arc<Libraries>>,
@@ -30,7 +30,7 @@ pub(crate) struct Statement {
 /// A request.
 pub(crate) struct Member {
     /// Who gets the reply.
-    pub(crate) target: Target,
+    pub(crate) reply_to: ReplyTo,
     pub(crate) arrived_at: Mono,
     /// From then on it is not started again after a failure.
     pub(crate) deadline: Mono,
@@ -81,7 +81,7 @@ pub(crate) fn statements_of(
     let statement = |command, db, words: &[&[u8]], has_caller| Statement {
         command,
         db,
-        words: Words::copy_of(words),
+        words: Argv::copy_of(words),
         has_caller,
         libraries: None,
     };

@@ -20,7 +20,7 @@ use crate::partition::branch::{Vote, Votes};
 use crate::transaction::message::{Header, Kind, Response, encode_outcome};
 use crate::wire::frame::Route;
 use crate::worker::Worker;
-use crate::worker::multi_node::scatter_gather::{self, Gathering};
+use crate::worker::multi_node::scatter_gather::{self, MultiNodeOp};
 use crate::worker::route::dispatch::Routes;
 use protocol::Version;
 use std::collections::BTreeMap;
@@ -66,10 +66,10 @@ impl Worker {
                 shared.note_no_transactions(id);
             }
         }
-        let (meta, nobody) = (self.new_meta(0, Version::Resp2), self.nobody());
+        let (meta, discarded_reply) = (self.new_meta(0, Version::Resp2), self.discarded_reply());
         for (id, route) in found.silent {
             self.stat(Counter::TransactionRecoveries, 1);
-            self.executor(&meta, nobody, |executor| executor.abort(id, &[route], true));
+            self.executor(&meta, discarded_reply, |executor| executor.abort(id, &[route], true));
         }
         found.recoveries.into_values().for_each(|recovery| self.ask_participants(recovery));
     }
@@ -77,7 +77,8 @@ impl Worker {
     fn sweep(&self, state: &mut State, partition: PartitionId, found: &mut Found) {
         let State { branches, store, .. } = state;
         branches.outcomes.retain(|(id, _)| store.transaction(id.to_bytes()).is_some());
-        let (route, recovering) = (Route { partition, reign: state.reign }, &self.transactions.recovering);
+        let (route, recovering) =
+            (Route { partition, primary_epoch: state.primary_epoch }, &self.transactions.recovering);
         let mut ask = |id: TransactionId, is_undecided: bool| {
             let has_room = is_undecided || recovering.len() + found.recoveries.len() < OUTCOMES_ASKED_MAX;
             if let Some(participants) =
@@ -107,14 +108,20 @@ impl Worker {
         let (id, shares) = (recovery.id, self.routes_by_primary(recovery.participants.iter().copied()));
         // Those that have no primary are one more part, which gives no vote.
         let kind = scatter_gather::Kind::Recovery(Box::new(recovery));
-        let gathering =
-            self.gatherings.insert(Gathering::new(self.nobody(), Version::Resp2, kind, shares.len()));
+        let op = self.multi_node_ops.insert(MultiNodeOp::new(
+            self.discarded_reply(),
+            Version::Resp2,
+            kind,
+            shares.len(),
+        ));
         self.transactions.recovering.insert(id);
         for (part, (node, routes)) in (0..).zip(shares) {
-            let target = self.target(Owner::Gathering(gathering), part);
+            let reply_to = self.reply_to(Owner::MultiNodeOp(op), part);
             match node {
-                Some(node) => self.send_message(node, routes, Header::of(Kind::Query, id).message(), target),
-                None => self.deliveries.push_back(crate::base::reply_to::wakes(target)),
+                Some(node) => {
+                    self.send_message(node, routes, Header::of(Kind::Query, id).message(), reply_to)
+                }
+                None => self.deliveries.push_back(crate::base::reply_to::wakes(reply_to)),
             }
         }
     }
@@ -130,7 +137,7 @@ impl Worker {
                 _ => is_complete &= planted("commit-without-all-votes"),
             }
         }
-        let (meta, nobody) = (self.new_meta(0, Version::Resp2), self.nobody());
+        let (meta, discarded_reply) = (self.new_meta(0, Version::Resp2), self.discarded_reply());
         if !is_undecided {
             if is_complete && !votes.has(Vote::Prepared) {
                 self.transactions.forgettable.extend(routes.iter().map(|route| (route.partition, *id)));
@@ -138,10 +145,10 @@ impl Worker {
         } else if votes.has(Vote::Committed) || (is_complete && !votes.has(Vote::Absent)) {
             self.stat(Counter::TransactionRecoveries, 1);
             // A partition that has another primary by now is that one's to recover.
-            self.executor(&meta, nobody, |executor| executor.commit(*id, routes));
+            self.executor(&meta, discarded_reply, |executor| executor.commit(*id, routes));
         } else if votes.has(Vote::Absent) {
             self.stat(Counter::TransactionRecoveries, 1);
-            self.executor(&meta, nobody, |executor| executor.abort(*id, routes, false));
+            self.executor(&meta, discarded_reply, |executor| executor.abort(*id, routes, false));
         }
     }
 
@@ -156,7 +163,7 @@ impl Worker {
             let theirs =
                 outcomes.iter().filter(|(partition, _)| self.routing.primary(*partition) == Some(node));
             theirs.for_each(|(partition, id)| words.push(&encode_outcome(*partition, *id)));
-            self.send_message(node, routes, words, self.nobody());
+            self.send_message(node, routes, words, self.discarded_reply());
         }
     }
 

@@ -2,8 +2,8 @@
 
 use super::group::{Group, Phase};
 use super::member::{Member, Progress, statements_of};
-use crate::base::reply_to::{Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::execute::Refusal;
 use crate::worker::Worker;
@@ -33,13 +33,13 @@ pub(crate) struct Hints {
 }
 
 impl Worker {
-    /// Runs a request as a transaction that this worker coordinates. The reply is delivered to `target`.
+    /// Runs a request as a transaction that this worker coordinates. The reply is delivered to `reply_to`.
     pub(crate) fn begin_transaction(
         &mut self,
         (command, args): (&'static Command, Args<'_>),
         meta: &Meta<'_>,
         hints: Hints,
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Outcome {
         let Some((watches, mut statements)) = statements_of(command, args, (meta.scope, meta.db)) else {
@@ -50,10 +50,10 @@ impl Worker {
         }
         statements.iter_mut().zip(hints.libraries).for_each(|(it, libraries)| it.libraries = libraries);
         let mut member = Member {
-            target,
+            reply_to,
             arrived_at: self.now,
             // A request of another node has none here.
-            deadline: if matches!(target.owner, Owner::Link(_)) { self.deadline() } else { meta.deadline },
+            deadline: if matches!(reply_to.owner, Owner::Link(_)) { self.deadline() } else { meta.deadline },
             scope: meta.scope,
             version: meta.version,
             touch: meta.touch,
@@ -66,36 +66,36 @@ impl Worker {
         self.stat(Counter::Transactions, 1);
         self.enqueue(member, hints.refusal.is_some());
         // What follows on the connection must find what it does.
-        Outcome::Held
+        Outcome::Deferred
     }
 
     /// Whether the next request of a connection may join the transaction of those before it.
-    pub(crate) fn has_open_group(&self, connection: Key) -> bool {
+    pub(crate) fn has_open_group(&self, connection: SlabId) -> bool {
         self.open_group_of(connection).is_some()
     }
 
     /// The same, and all that the connection waits for is in that transaction.
-    pub(crate) fn may_extend_group(&self, key: Key, connection: &Connection) -> bool {
-        let joined = self.transactions.by_connection.get(&key).map(|(_, joined)| *joined);
-        joined == Some(connection.held) && self.has_open_group(key)
+    pub(crate) fn may_extend_group(&self, conn_id: SlabId, connection: &Connection) -> bool {
+        let joined = self.transactions.by_connection.get(&conn_id).map(|(_, joined)| *joined);
+        joined == Some(connection.deferred) && self.has_open_group(conn_id)
     }
 
-    fn open_group_of(&self, connection: Key) -> Option<Key> {
+    fn open_group_of(&self, connection: SlabId) -> Option<SlabId> {
         let (key, _) = *self.transactions.by_connection.get(&connection)?;
         self.group(key).is_some_and(Group::is_open).then_some(key)
     }
 
-    pub(super) fn group(&self, key: Key) -> Option<&Group> {
+    pub(super) fn group(&self, key: SlabId) -> Option<&Group> {
         self.transactions.groups.get(key)?.as_deref()
     }
 
-    fn group_mut(&mut self, key: Key) -> Option<&mut Group> {
+    fn group_mut(&mut self, key: SlabId) -> Option<&mut Group> {
         self.transactions.groups.get_mut(key)?.as_deref_mut()
     }
 
     fn enqueue(&mut self, member: Member, needs_locks: bool) {
         let keys = self.keys_of(&member);
-        let connection = if let Owner::Connection(key) = member.target.owner { Some(key) } else { None };
+        let connection = if let Owner::Connection(key) = member.reply_to.owner { Some(key) } else { None };
         let leads_pipeline = !member.has_scripts() && self.shared.has_transactions();
         let others = || keys.iter().filter_map(|key| self.transactions.by_key.get(key).copied());
         let shared = others().find(|key| member.may_share() && self.group(*key).is_some_and(Group::is_open));
@@ -165,9 +165,9 @@ impl Worker {
     }
 
     /// A transaction takes no more requests.
-    pub(super) fn close_group(&mut self, key: Key, group: &Group) {
+    pub(super) fn close_group(&mut self, key: SlabId, group: &Group) {
         for member in &group.members {
-            if let Owner::Connection(connection) = member.target.owner
+            if let Owner::Connection(connection) = member.reply_to.owner
                 && self.transactions.by_connection.get(&connection).is_some_and(|(other, _)| *other == key)
             {
                 self.transactions.by_connection.remove(&connection);
@@ -176,7 +176,7 @@ impl Worker {
     }
 
     /// A transaction has ended: its successors start.
-    pub(super) fn remove_group(&mut self, key: Key, group: &Group) {
+    pub(super) fn remove_group(&mut self, key: SlabId, group: &Group) {
         let transactions = &mut self.transactions;
         transactions.groups.remove(key);
         for key in &group.successors {

@@ -13,7 +13,7 @@ use crate::transaction::message::Operation;
 use crate::transaction::plan::{Answer, Next};
 use crate::worker::Worker;
 use commands::server::monitor;
-use commands::{Args, Command, Express, Flags, Run};
+use commands::{Args, Command, FastOp, Flags, Run};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -31,12 +31,12 @@ const KILLED: &[u8] = b"-ERR Script killed by user with SCRIPT KILL...\r\n";
 
 impl Worker {
     /// Whether a script waits for its next time slice.
-    pub fn has_asides(&self) -> bool {
+    pub fn has_background_scripts(&self) -> bool {
         self.transactions.has_yielded()
     }
 
     /// Gives one of the scripts that run for long its next time slice.
-    pub fn run_aside(&mut self) {
+    pub fn run_background_script(&mut self) {
         let Some(key) = self.transactions.yielded.pop_front() else { return };
         let last_turn_began = self.turn_began;
         self.begin_turn();
@@ -122,7 +122,7 @@ impl Worker {
                 && (is_tick || self.now.since(script.began_at) > INLINE_MAX)
             {
                 if script.show(&self.shared.script_turn, &statement.arguments())
-                    || self.is_killed(context.target)
+                    || self.is_killed(context.reply_to)
                 {
                     script.verdict = Verdict::Kill;
                 } else if is_tick && attempt.script_time + self.now.since(began) > RUN_MAX {
@@ -151,7 +151,7 @@ impl Worker {
         let (args, mut bytes, mut refused) = (Args::new(&words), Vec::new(), Vec::new());
         let mut reply = Reply::new(&mut bytes, called.version);
         let found = script.rules.find(args, &mut refused);
-        refused.into_iter().for_each(|refused| self.note_refused_script(context.target, refused));
+        refused.into_iter().for_each(|refused| self.note_refused_script(context.reply_to, refused));
         let command = match found {
             Ok(command) => command,
             Err(text) => {
@@ -161,7 +161,7 @@ impl Worker {
             }
         };
         attempt.rounds.needs_room |= script.rules.needs_room(command) && !context.is_full;
-        self.remember_call(context.target, command, args);
+        self.remember_call(context.reply_to, command, args);
         script.rules.has_written |= command.flags.has(Flags::WRITE);
         self.shared.show_command(self.wall, script.db, monitor::SCRIPT, (command, args));
         let first_slot = attempt.rounds.next_slot();
@@ -169,7 +169,7 @@ impl Worker {
         let next = if !command.run.is_keyed() {
             let mut host = NodeHost {
                 script_time_us: Some(crate::execute::script::time_us(attempt.began_us, &self.shared.clock)),
-                ..NodeHost::new(&self.shared, context.target.worker, &mut attempt.outgoing, self.now)
+                ..NodeHost::new(&self.shared, context.reply_to.worker, &mut attempt.outgoing, self.now)
             };
             script.rules.ask_node(
                 &mut host,
@@ -179,7 +179,7 @@ impl Worker {
                 &mut reply,
             );
             Next::Done(Answer::Known(bytes))
-        } else if command.express(args.len()) == Express::Set {
+        } else if command.fast_op(args.len()) == FastOp::Set {
             self.planner(&mut attempt.rounds, command, args, context).write_blindly();
             reply.ok();
             Next::Done(Answer::Known(bytes))

@@ -3,7 +3,7 @@
 //! A read that did not fill the buffer has taken all there was, so an operation without pipeline costs one read, one write and
 //! its share of one wait.
 
-use super::super::book::Book;
+use super::super::in_flight::InFlight;
 use super::{HUNG_UP, Wire, broken};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
@@ -46,12 +46,12 @@ impl Poller {
         Ok(Poller { poll, events, sockets, buffer: vec![0; READ_BYTES] })
     }
 
-    fn read(&mut self, index: usize, book: &mut Book<'_>, clock: &Clock) -> Result<(), String> {
+    fn read(&mut self, index: usize, in_flight: &mut InFlight<'_>, clock: &Clock) -> Result<(), String> {
         loop {
             match self.sockets[index].stream.read(&mut self.buffer) {
                 Ok(0) => return Err(HUNG_UP.to_owned()),
                 Ok(count) => {
-                    book.receive(index, &self.buffer[..count], clock.mono())?;
+                    in_flight.receive(index, &self.buffer[..count], clock.mono())?;
                     if count < READ_BYTES {
                         return Ok(());
                     }
@@ -66,10 +66,10 @@ impl Poller {
 
 impl Wire for Poller {
     /// Writes as much as the socket takes; it tells when it takes more.
-    fn send(&mut self, index: usize, book: &mut Book<'_>) -> Result<(), String> {
+    fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), String> {
         let socket = &mut self.sockets[index];
         let mut sent = 0;
-        let out = book.out(index);
+        let out = in_flight.out(index);
         while socket.written < out.len() {
             match socket.stream.write(&out[socket.written..]) {
                 Ok(0) => return Err(broken(ErrorKind::WriteZero.into())),
@@ -86,7 +86,7 @@ impl Wire for Poller {
             out.clear();
             socket.written = 0;
         }
-        book.tally.bytes_sent += sent;
+        in_flight.tally.bytes_sent += sent;
         Ok(())
     }
 
@@ -94,7 +94,12 @@ impl Wire for Poller {
         Ok(())
     }
 
-    fn wait(&mut self, patience: Duration, book: &mut Book<'_>, clock: &Clock) -> Result<(), String> {
+    fn wait(
+        &mut self,
+        patience: Duration,
+        in_flight: &mut InFlight<'_>,
+        clock: &Clock,
+    ) -> Result<(), String> {
         match self.poll.poll(&mut self.events, Some(patience)) {
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
             result => result.map_err(broken)?,
@@ -102,9 +107,9 @@ impl Wire for Poller {
         let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
         for event in &events {
             let index = event.token().0;
-            self.read(index, book, clock)?;
+            self.read(index, in_flight, clock)?;
             // What found no room before, if anything: the event may say that there is some now.
-            self.send(index, book)?;
+            self.send(index, in_flight)?;
         }
         self.events = events;
         Ok(())

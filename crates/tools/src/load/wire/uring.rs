@@ -4,9 +4,9 @@
 //! server has others to serve meanwhile, and waking this thread for every single reply would cost the server more than the
 //! reply. A single connection waits for nothing but its reply, and so does the open loop.
 
-use super::super::book::Book;
+use super::super::in_flight::InFlight;
 use super::{HUNG_UP, Wire, broken};
-use net::io::{Completion, Gather, Haste, Outgoing, Ring, Token, probe_ring};
+use net::io::{Completion, Gather, Outgoing, Ring, SendMode, Token, probe_ring};
 use std::io;
 use std::net::TcpStream;
 use std::time::Duration;
@@ -64,7 +64,12 @@ impl RingWire {
         self.ring.receive(&self.sockets[index].stream, token(index))
     }
 
-    fn complete(&mut self, completion: Completion, book: &mut Book<'_>, now: Mono) -> Result<(), String> {
+    fn complete(
+        &mut self,
+        completion: Completion,
+        in_flight: &mut InFlight<'_>,
+        now: Mono,
+    ) -> Result<(), String> {
         match completion {
             Completion::Received { token, result, more } => {
                 let index = token.index as usize;
@@ -72,32 +77,32 @@ impl RingWire {
                     self.receive(index).map_err(broken)?;
                 }
                 match result {
-                    Ok(Some(filled)) => self.ring.take(filled, |bytes| book.receive(index, bytes, now)),
+                    Ok(Some(filled)) => self.ring.take(filled, |bytes| in_flight.receive(index, bytes, now)),
                     Ok(None) => Err(HUNG_UP.to_owned()),
                     Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => Ok(()),
                     Err(error) => Err(broken(error)),
                 }
             }
             Completion::Sent { error: Some(error), .. } => Err(broken(error)),
-            Completion::Sent { token, outgoing, error: None } => self.sent(token, outgoing, book),
+            Completion::Sent { token, outgoing, error: None } => self.sent(token, outgoing, in_flight),
             // Asked for by nobody here.
             Completion::Accepted { .. } | Completion::Woken { .. } => Ok(()),
         }
     }
 
-    fn sent(&mut self, token: Token, outgoing: Outgoing, book: &mut Book<'_>) -> Result<(), String> {
+    fn sent(&mut self, token: Token, outgoing: Outgoing, in_flight: &mut InFlight<'_>) -> Result<(), String> {
         let index = token.index as usize;
         let socket = &mut self.sockets[index];
         if !outgoing.unsent().is_empty() {
             return self
                 .ring
-                .send(&socket.stream, token, outgoing, Haste::Patient)
+                .send(&socket.stream, token, outgoing, SendMode::Patient)
                 .map(|_| ())
                 .map_err(broken);
         }
         socket.sending = false;
-        book.tally.bytes_sent += outgoing.len_sent() as u64;
-        let out = book.out(index);
+        in_flight.tally.bytes_sent += outgoing.len_sent() as u64;
+        let out = in_flight.out(index);
         if out.is_empty() {
             *out = outgoing.into_buffer();
         } else {
@@ -108,16 +113,16 @@ impl RingWire {
 }
 
 impl Wire for RingWire {
-    fn send(&mut self, index: usize, book: &mut Book<'_>) -> Result<(), String> {
+    fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), String> {
         let socket = &mut self.sockets[index];
-        let out = book.out(index);
+        let out = in_flight.out(index);
         // What a send under way cannot take is sent when it has ended.
         if socket.sending || out.is_empty() {
             return Ok(());
         }
-        let haste = if out.len() <= PROMPT_BYTES_MAX { Haste::Prompt } else { Haste::Patient };
+        let send_mode = if out.len() <= PROMPT_BYTES_MAX { SendMode::Prompt } else { SendMode::Patient };
         let outgoing = Outgoing::new(std::mem::take(out));
-        self.ring.send(&socket.stream, token(index), outgoing, haste).map_err(broken)?;
+        self.ring.send(&socket.stream, token(index), outgoing, send_mode).map_err(broken)?;
         socket.sending = true;
         Ok(())
     }
@@ -126,19 +131,24 @@ impl Wire for RingWire {
         self.ring.submit().map_err(broken)
     }
 
-    fn wait(&mut self, patience: Duration, book: &mut Book<'_>, clock: &Clock) -> Result<(), String> {
-        let count = (book.reads_expected() / GATHER_SHARE).clamp(1, GATHER_MAX);
+    fn wait(
+        &mut self,
+        patience: Duration,
+        in_flight: &mut InFlight<'_>,
+        clock: &Clock,
+    ) -> Result<(), String> {
+        let count = (in_flight.reads_expected() / GATHER_SHARE).clamp(1, GATHER_MAX);
         let gather = Gather { count: count as u32, longest_us: GATHER_US_MAX };
         self.ring.wait_for(gather, patience, &mut self.happened).map_err(broken)?;
         let now = clock.mono();
         let mut happened = std::mem::take(&mut self.happened);
         for completion in happened.drain(..) {
-            self.complete(completion, book, now)?;
+            self.complete(completion, in_flight, now)?;
         }
         self.happened = happened;
         let mut again = std::mem::take(&mut self.again);
         for index in again.drain(..) {
-            self.send(index, book)?;
+            self.send(index, in_flight)?;
         }
         self.again = again;
         Ok(())

@@ -7,8 +7,8 @@
 //! - Who cannot wait is disconnected: a subscriber whose messages do not fit, and a client that holds memory which is short
 //!   and does nothing for [`STALL_MAX`].
 
-use crate::base::reply_to::{Owner, Target};
-use crate::base::slab::Key;
+use crate::base::reply_to::{Owner, ReplyTo};
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::Waker;
 use crate::shared::mail::Mail;
@@ -55,8 +55,8 @@ impl Worker {
     }
 
     /// Whether the driver should stop reading from this client for now: it has sent far more than can be run.
-    pub fn is_choked(&self, key: Key) -> bool {
-        let Some(Some(connection)) = self.connections.get(key) else { return false };
+    pub fn is_choked(&self, conn_id: SlabId) -> bool {
+        let Some(Some(connection)) = self.connections.get(conn_id) else { return false };
         let (flow, unparsed) = (&connection.flow, connection.input.len());
         if flow.reads_on || (connection.session.blocked && unparsed > PRESSED_BYTES) {
             return connection.unparsed_bytes() > self.limits.query_bytes_max
@@ -85,7 +85,7 @@ impl Worker {
 
     /// After a connection has run what it could: makes room for the rest of a command of which `missing` bytes are still to come.
     #[inline]
-    pub(crate) fn expect_input(&mut self, key: Key, connection: &mut Connection, missing: usize) {
+    pub(crate) fn expect_input(&mut self, conn_id: SlabId, connection: &mut Connection, missing: usize) {
         let expected = if missing == 0 { 0 } else { connection.input.len() + missing };
         let is_large = expected > LARGE_BYTES || connection.input.capacity() > CHOKE_BYTES;
         if is_large
@@ -93,7 +93,7 @@ impl Worker {
             || connection.flow.reservation.is_some()
             || connection.flow.has_overflow()
         {
-            self.expect_large(key, connection, (expected, missing));
+            self.expect_large(conn_id, connection, (expected, missing));
         } else {
             connection.input.reserve(missing);
         }
@@ -101,7 +101,12 @@ impl Worker {
     }
 
     #[inline(never)]
-    fn expect_large(&mut self, key: Key, connection: &mut Connection, (expected, missing): (usize, usize)) {
+    fn expect_large(
+        &mut self,
+        conn_id: SlabId,
+        connection: &mut Connection,
+        (expected, missing): (usize, usize),
+    ) {
         if connection.session.blocked {
             // Others must not wait for as long as it does.
             (connection.flow.reservation, connection.flow.is_spent) = (None, false);
@@ -118,7 +123,7 @@ impl Worker {
         }
         if wanted > LARGE_BYTES && connection.flow.reservation.is_none() {
             connection.flow.reservation =
-                self.reserve(move || Mail::Resume(key), wanted as u64 * REQUEST_COPIES);
+                self.reserve(move || Mail::Resume(conn_id), wanted as u64 * REQUEST_COPIES);
         }
         let input = &mut connection.input;
         if connection.flow.awaits_room() {
@@ -132,7 +137,7 @@ impl Worker {
         }
         if connection.flow.has_overflow() && !connection.stalled {
             connection.stalled = true;
-            self.go_on_next_turn(Flush::Connection(key));
+            self.go_on_next_turn(Flush::Connection(conn_id));
         }
     }
 
@@ -147,15 +152,15 @@ impl Worker {
     }
 
     /// Whether a read may keep a reply of so many bytes. If not, it runs again when there is room.
-    pub(crate) fn keeps_reply(&mut self, key: Key, connection: &mut Connection, bytes: usize) -> bool {
+    pub(crate) fn keeps_reply(&mut self, conn_id: SlabId, connection: &mut Connection, bytes: usize) -> bool {
         if connection.flow.reservation.is_none() && self.refresh_pressure() {
-            connection.flow.reservation = self.reserve(move || Mail::Resume(key), bytes as u64);
+            connection.flow.reservation = self.reserve(move || Mail::Resume(conn_id), bytes as u64);
         }
         !connection.flow.awaits_room()
     }
 
     /// Another node has refused a request because of the replies to its client, perhaps one of so many bytes.
-    pub(crate) fn note_throttled(&mut self, root: Target, reply_bytes: Option<u64>) {
+    pub(crate) fn note_throttled(&mut self, root: ReplyTo, reply_bytes: Option<u64>) {
         let needs_room = match root.owner {
             Owner::Connection(key) => {
                 matches!(self.connections.get(key), Some(Some(it)) if it.flow.reservation.is_none())
@@ -166,7 +171,7 @@ impl Worker {
             _ => false,
         };
         let reservation =
-            reply_bytes.filter(|_| needs_room).and_then(|bytes| self.reserve(|| Mail::RetryHeld, bytes));
+            reply_bytes.filter(|_| needs_room).and_then(|bytes| self.reserve(|| Mail::RetryDeferred, bytes));
         match root.owner {
             Owner::Connection(key) => {
                 let Some(Some(connection)) = self.connections.get_mut(key) else { return };
@@ -185,7 +190,7 @@ impl Worker {
     }
 
     /// Whether requests of this client are held because of its replies.
-    pub(crate) fn is_throttled(&self, root: Target) -> bool {
+    pub(crate) fn is_throttled(&self, root: ReplyTo) -> bool {
         match root.owner {
             Owner::Connection(key) => {
                 matches!(self.connections.get(key), Some(Some(it)) if it.flow.is_throttled)
@@ -196,7 +201,7 @@ impl Worker {
     }
 
     /// Whether they have to wait on.
-    pub(crate) fn awaits_room(&self, root: Target) -> bool {
+    pub(crate) fn awaits_room(&self, root: ReplyTo) -> bool {
         match root.owner {
             Owner::Connection(key) => {
                 let Some(Some(it)) = self.connections.get(key) else { return false };
@@ -216,7 +221,7 @@ impl Worker {
     }
 
     /// Something else holds them now.
-    pub(crate) fn end_throttle(&mut self, root: Target) {
+    pub(crate) fn end_throttle(&mut self, root: ReplyTo) {
         if let Owner::Connection(key) = root.owner
             && let Some(Some(connection)) = self.connections.get_mut(key)
         {
@@ -226,8 +231,8 @@ impl Worker {
 
     /// A client has read all or some of its output: its connection may be able to go on.
     #[inline]
-    pub(crate) fn has_read(&mut self, key: Key) {
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+    pub(crate) fn has_read(&mut self, conn_id: SlabId) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         connection.flow.has_progressed = true;
         if connection.unread_bytes() > PRESSED_BYTES {
             return;
@@ -236,7 +241,7 @@ impl Worker {
         connection.release_room();
         if std::mem::take(&mut connection.flow.is_backed_up) || connection.flow.is_throttled {
             self.transactions.retry_soon();
-            self.go_on_next_turn(Flush::Connection(key));
+            self.go_on_next_turn(Flush::Connection(conn_id));
         }
     }
 
@@ -249,15 +254,15 @@ impl Worker {
     }
 
     /// Disconnects a client that holds so many bytes, and cannot be made to wait.
-    pub(super) fn evict_client(&mut self, key: Key, bytes: usize) {
-        let Some(Some(connection)) = self.connections.get(key) else { return };
+    pub(super) fn evict_client(&mut self, conn_id: SlabId, bytes: usize) {
+        let Some(Some(connection)) = self.connections.get(conn_id) else { return };
         tracing::warn!(
             client = connection.session.addr,
             bytes,
             "a client holds memory that is short and does not give it back: disconnected"
         );
         self.stat(Counter::EvictedClients, 1);
-        self.kill(key);
+        self.kill(conn_id);
     }
 
     /// Counts what this worker has in transit, and deals with clients that make no progress. Some twenty times a second.
@@ -277,7 +282,7 @@ impl Worker {
         let requests =
             forwards.iter().filter_map(|key| self.forwards.get(*key)).map(|forward| &forward.request);
         bytes += requests
-            .chain(self.held.iter().map(|held| &held.request))
+            .chain(self.deferred.iter().map(|deferred| &deferred.request))
             .map(|request| request.words.len_bytes())
             .sum::<usize>();
         bytes += self.paused_calls.iter().map(|call| call.words.len_bytes()).sum::<usize>();
@@ -286,11 +291,11 @@ impl Worker {
     }
 
     /// Gives what it has in transit.
-    fn survey_connection(&mut self, key: Key, has_plenty: bool) -> usize {
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return 0 };
+    fn survey_connection(&mut self, conn_id: SlabId, has_plenty: bool) -> usize {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return 0 };
         let (bytes, is_unread) = (connection.buffered_bytes(), connection.unread_bytes() > PRESSED_BYTES);
         if connection.session.blocked && !is_unread {
-            self.survey_blocked(key, bytes);
+            self.survey_blocked(conn_id, bytes);
             return bytes;
         }
         let owes_input =
@@ -299,7 +304,7 @@ impl Worker {
         if std::mem::take(&mut flow.has_progressed) || !(is_unread || owes_input) {
             flow.stalled_since = None;
             if flow.is_backed_up && !is_unread {
-                self.has_read(key);
+                self.has_read(conn_id);
             }
             return bytes;
         }
@@ -307,7 +312,7 @@ impl Worker {
         let is_in_the_way =
             self.is_pressed || flow.reservation.as_ref().is_some_and(Reservation::is_contended);
         if stalled_for > STALL_MAX && is_in_the_way && bytes > 2 * PRESSED_BYTES && !may_stay {
-            self.evict_client(key, bytes);
+            self.evict_client(conn_id, bytes);
         } else if is_unread && (flow.is_backed_up || flow.is_throttled) {
             // It reads nothing.
             flow.reads_on = !has_plenty;
@@ -315,30 +320,30 @@ impl Worker {
                 flow.unsent_max = flow.unsent_max.saturating_mul(2);
             }
             if connection.unparsed_bytes() > self.limits.query_bytes_max {
-                self.kill(key);
+                self.kill(conn_id);
             }
-            self.ready.push(key);
-            self.flush_now(key);
+            self.ready.push(conn_id);
+            self.flush_now(conn_id);
         }
         bytes
     }
 
     /// A client that waits for data may have any amount of input behind that command.
-    fn survey_blocked(&mut self, key: Key, bytes: usize) {
-        let is_choked = self.is_choked(key);
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+    fn survey_blocked(&mut self, conn_id: SlabId, bytes: usize) {
+        let is_choked = self.is_choked(conn_id);
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         (connection.flow.reservation, connection.flow.is_spent) = (None, false);
         let was_choked = connection.flow.stalled_since.take();
         if connection.unparsed_bytes() > self.limits.query_bytes_max {
-            self.kill(key);
+            self.kill(conn_id);
         } else if is_choked {
             let since = *connection.flow.stalled_since.insert(was_choked.unwrap_or(self.now));
             if self.now.since(since) > STALL_MAX && bytes > LARGE_BYTES && !connection.session.no_evict {
-                self.evict_client(key, bytes);
+                self.evict_client(conn_id, bytes);
             }
         } else if connection.input.len() > PRESSED_BYTES {
             // The driver reads again.
-            self.flush_now(key);
+            self.flush_now(conn_id);
         }
     }
 }
@@ -347,7 +352,7 @@ impl Connection {
     /// Gives back its reservation if what that was for has been answered and read.
     #[inline]
     pub(crate) fn release_room(&mut self) {
-        let is_answered = self.is_direct() || (self.held > 0 && self.in_flight == 0);
+        let is_answered = self.is_direct() || (self.deferred > 0 && self.in_flight == 0);
         if self.flow.is_spent && is_answered && self.unread_bytes() <= PRESSED_BYTES {
             (self.flow.reservation, self.flow.is_spent) = (None, false);
         }

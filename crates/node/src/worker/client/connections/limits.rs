@@ -2,7 +2,7 @@
 
 use super::{STRANGER_OUTPUT_BYTES_MAX, TURN_TIME};
 use crate::base::platform::Limits;
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::base::stats::{Counter, Stats};
 use crate::worker::client::connection::Connection;
 use crate::worker::{Flush, Worker};
@@ -14,13 +14,13 @@ impl Worker {
     }
 
     /// Whether others come before the next command of this connection, which then goes on by itself.
-    pub(crate) fn yields(&mut self, key: Key, connection: &mut Connection) -> bool {
+    pub(crate) fn yields(&mut self, conn_id: SlabId, connection: &mut Connection) -> bool {
         let has_woken = std::mem::take(&mut self.has_woken);
         if self.is_turn_over() {
-            self.go_on_next_turn(Flush::Connection(key));
+            self.go_on_next_turn(Flush::Connection(conn_id));
         } else if has_woken {
             // Deliveries come before it.
-            self.ready.push(key);
+            self.ready.push(conn_id);
         } else {
             return false;
         }
@@ -65,7 +65,8 @@ impl Worker {
             let Some(Some(connection)) = self.connections.get(key) else { continue };
             let session = &connection.session;
             let quiet = now.since(session.last_interaction).as_secs();
-            let waits = session.blocked || session.monitoring || connection.held > 0 || connection.stalled;
+            let waits =
+                session.blocked || session.monitoring || connection.deferred > 0 || connection.stalled;
             if quiet > idle_max && session.subscriptions.total() == 0 && !waits {
                 self.kill(key);
             }

@@ -2,9 +2,9 @@
 
 use super::Next;
 use crate::base::errors::OUT_OF_MEMORY;
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::partition::min_replicas::NO_REPLICAS;
-use crate::wire::frame::Words;
+use crate::wire::frame::Argv;
 use crate::worker::Worker;
 use crate::worker::client::connection::{Connection, Queued};
 use crate::worker::route::scripts::may_write;
@@ -114,7 +114,7 @@ impl Worker {
         &self,
         command: &Command,
         args: Args<'_>,
-        connection: Option<(Key, &Connection)>,
+        connection: Option<(SlabId, &Connection)>,
     ) -> bool {
         if !self.shared.is_paused.load(std::sync::atomic::Ordering::Acquire) {
             return false;
@@ -151,7 +151,7 @@ impl Worker {
             let chosen = args.get(1).and_then(protocol::parse_i64).and_then(|db| u8::try_from(db).ok());
             transaction.db = chosen.filter(|db| *db < stdx::limits::DATABASES).unwrap_or(db);
         }
-        let words = Words::copy_of(args.as_slice());
+        let words = Argv::copy_of(args.as_slice());
         transaction.bytes += words.len_bytes();
         if let Run::Script(scripted) = command.run
             && scripted.is_by_digest()

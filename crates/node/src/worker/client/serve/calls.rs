@@ -2,7 +2,7 @@
 
 use crate::base::errors::OUT_OF_MEMORY;
 use crate::base::reply_to::Owner;
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::memory::LARGE_BYTES;
 use crate::wire::frame::Request;
@@ -39,7 +39,7 @@ impl Worker {
             reservation: None,
         };
         let key = self.callers.insert(caller);
-        let target = self.target(Owner::Call(key), 0);
+        let reply_to = self.reply_to(Owner::Call(key), 0);
         let meta = self.new_meta(call.db, call.version);
         let mut out = Vec::new();
         let started = self.now;
@@ -50,7 +50,7 @@ impl Worker {
             Reply::new(&mut out, call.version).error(crate::partition::min_replicas::NO_REPLICAS);
             Outcome::Ready
         } else {
-            self.submit(command, args, &meta, target, &mut out)
+            self.submit(command, args, &meta, reply_to, &mut out)
         };
         self.stat(Counter::Commands, 1);
         self.now = self.shared.clock.mono();
@@ -67,8 +67,8 @@ impl Worker {
             {
                 self.read_again_with_room(key, meta.request(args), out.len());
             }
-            Outcome::Gated(gates) => self.deliver_gated(target, out, gates),
-            Outcome::Elsewhere | Outcome::Held => {}
+            Outcome::Gated(gates) => self.deliver_gated(reply_to, out, gates),
+            Outcome::Elsewhere | Outcome::Deferred => {}
         }
     }
 
@@ -92,12 +92,12 @@ impl Worker {
     }
 
     /// Holds a read until there is room for its reply, which would otherwise be kept while it waits for a commit.
-    fn read_again_with_room(&mut self, key: Key, request: Request, reply_bytes: usize) {
+    fn read_again_with_room(&mut self, key: SlabId, request: Request, reply_bytes: usize) {
         // Under a new key, since the commit will be told to the former.
         let Some(caller) = self.callers.remove(key) else { return };
         let key = self.callers.insert(caller);
-        let target = self.target(Owner::Call(key), 0);
-        self.note_throttled(target, Some(reply_bytes as u64));
-        self.hold(request, target, self.deadline());
+        let reply_to = self.reply_to(Owner::Call(key), 0);
+        self.note_throttled(reply_to, Some(reply_bytes as u64));
+        self.defer(request, reply_to, self.deadline());
     }
 }

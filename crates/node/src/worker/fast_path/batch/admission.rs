@@ -2,10 +2,10 @@
 
 use crate::worker::Worker;
 use crate::worker::client::connection::Connection;
-use crate::worker::fast_path::parsed_batch::{Ahead, Step, Words};
+use crate::worker::fast_path::parsed_batch::{Argv, ParsedBatch, Step};
 use commands::acl::{User, check_command};
 use commands::session::ReplyMode;
-use commands::{Args, Express, Flags};
+use commands::{Args, FastOp, Flags};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
@@ -18,29 +18,31 @@ impl Worker {
     pub(super) fn admitted(
         &mut self,
         connection: &Connection,
-        ahead: &Ahead,
+        batch: &ParsedBatch,
         input: &[u8],
         steps: Range<usize>,
     ) -> Range<usize> {
-        if !ahead.step(steps.start).is_some_and(|step| fits(ahead, step)) || !self.is_lane_open(connection) {
+        if !batch.step(steps.start).is_some_and(|step| fits(batch, step))
+            || !self.is_fast_path_open(connection)
+        {
             return steps.start..steps.start;
         }
         let (user, has_events) = (&connection.session.user, self.wanted_events().tells_commands());
         if user.is_unrestricted() && !has_events {
             return steps;
         }
-        steps.start..first_left_out(user, has_events, ahead, input, steps)
+        steps.start..first_left_out(user, has_events, batch, input, steps)
     }
 
     /// Whether this connection's next commands may run as in the common case: nothing is special about it, and nothing
     /// wants to see each command by itself.
-    fn is_lane_open(&mut self, connection: &Connection) -> bool {
+    fn is_fast_path_open(&mut self, connection: &Connection) -> bool {
         let session = &connection.session;
         let slow_us = self.limits.slowlog_slower_than_us;
         session.authenticated
             && session.users_seen == self.shared.users.generation()
             && connection.transaction.is_none()
-            && connection.held == 0
+            && connection.deferred == 0
             && matches!(session.reply_mode, ReplyMode::On)
             && !session.restricted_by_subscription()
             && !(0..TIMED_RUN_US).contains(&slow_us)
@@ -57,21 +59,27 @@ impl Worker {
 
 /// Whether it is a command of the kind that the lane runs.
 #[inline]
-fn fits(ahead: &Ahead, step: &Step) -> bool {
-    step.express == Express::Ping || step.brief && !ahead.spots(step).is_empty()
+fn fits(batch: &ParsedBatch, step: &Step) -> bool {
+    step.fast_op == FastOp::Ping || step.is_single_key_fast && !batch.locations(step).is_empty()
 }
 
 /// The first of `steps` that `user` may not run, or that writes while commands have keyspace events; their end if there is none.
 #[inline(never)]
-fn first_left_out(user: &User, has_events: bool, ahead: &Ahead, input: &[u8], steps: Range<usize>) -> usize {
-    let mut words = Words::new();
+fn first_left_out(
+    user: &User,
+    has_events: bool,
+    batch: &ParsedBatch,
+    input: &[u8],
+    steps: Range<usize>,
+) -> usize {
+    let mut words = Argv::new();
     for index in steps.clone() {
-        let command = ahead.step(index).filter(|step| fits(ahead, step)).and_then(|step| step.command);
+        let command = batch.step(index).filter(|step| fits(batch, step)).and_then(|step| step.command);
         let Some(command) = command.filter(|command| !(has_events && command.flags.has(Flags::WRITE))) else {
             return index;
         };
         if !user.is_unrestricted() {
-            ahead.words(index, input, &mut words);
+            batch.words(index, input, &mut words);
             if check_command(user, command, Args::new(&words)).is_err() {
                 return index;
             }

@@ -1,9 +1,9 @@
 //! The replies of a run, until the lease allows them to be seen.
 
-use super::Closed;
+use super::CommandResult;
 use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
 use crate::base::reply_to::{Delivery, Owner};
-use crate::base::slab::Key;
+use crate::base::slab::SlabId;
 use crate::worker::Worker;
 use crate::worker::client::connection::{Connection, RepliesToCome};
 use crate::worker::fast_path::parsed_batch::COMMANDS_MAX;
@@ -17,7 +17,7 @@ pub(crate) struct Replies {
     /// By bits, those that wait for a commit.
     gated: u64,
     /// By bits, those of commands that were sent to another node.
-    away: u64,
+    is_forwarded: u64,
     /// Where the first one that waits begins, and each ends from that one on.
     edges: Vec<usize>,
 }
@@ -26,16 +26,20 @@ const _: () = assert!(COMMANDS_MAX <= u64::BITS as usize, "a run has a bit for e
 
 impl Replies {
     pub(super) fn clear(&mut self) {
-        (self.len, self.wrote, self.gated, self.away) = (0, 0, 0, 0);
+        (self.len, self.wrote, self.gated, self.is_forwarded) = (0, 0, 0, 0);
         self.edges.clear();
     }
 
     /// One more, from `start` to `end` of the output.
     #[inline(always)]
-    pub(super) fn push(&mut self, (start, end): (usize, usize), Closed { waits, wrote, away }: Closed) {
+    pub(super) fn push(
+        &mut self,
+        (start, end): (usize, usize),
+        CommandResult { waits, wrote, is_forwarded }: CommandResult,
+    ) {
         self.wrote |= u64::from(wrote) << self.len;
         self.gated |= u64::from(waits) << self.len;
-        self.away |= u64::from(away) << self.len;
+        self.is_forwarded |= u64::from(is_forwarded) << self.len;
         self.len += 1;
         if !self.all_known() {
             self.note(start, end);
@@ -45,7 +49,7 @@ impl Replies {
     /// Whether none waits for anything, so that nothing needs to be noted of another such.
     #[inline]
     pub(super) fn all_known(&self) -> bool {
-        self.gated | self.away == 0
+        self.gated | self.is_forwarded == 0
     }
 
     fn note(&mut self, start: usize, end: usize) {
@@ -56,13 +60,13 @@ impl Replies {
     }
 
     /// Whether the commands, one after the other, wrote, whether their replies wait, and whether they are elsewhere.
-    fn iter(&self) -> impl Iterator<Item = Closed> + use<> {
-        let (wrote, gated, away) = (self.wrote, self.gated, self.away);
+    fn iter(&self) -> impl Iterator<Item = CommandResult> + use<> {
+        let (wrote, gated, is_forwarded) = (self.wrote, self.gated, self.is_forwarded);
         let is_in = |bits: u64, at: usize| bits >> at & 1 == 1;
-        (0..self.len).map(move |at| Closed {
+        (0..self.len).map(move |at| CommandResult {
             waits: is_in(gated, at),
             wrote: is_in(wrote, at),
-            away: is_in(away, at),
+            is_forwarded: is_in(is_forwarded, at),
         })
     }
 }
@@ -72,7 +76,7 @@ impl Worker {
     /// may or may not survive.
     pub(super) fn withhold(
         &mut self,
-        key: Key,
+        conn_id: SlabId,
         mut places: RepliesToCome,
         base: usize,
         out: &mut Vec<u8>,
@@ -80,19 +84,19 @@ impl Worker {
     ) {
         out.truncate(base);
         replies.edges.clear();
-        for closed in replies.iter() {
+        for result in replies.iter() {
             let slot = places.gated();
-            places.answered(closed.waits || closed.away);
+            places.answered(result.waits || result.is_forwarded);
             let start = out.len();
-            if !closed.away {
-                out.extend_from_slice(if closed.wrote { IN_DOUBT } else { TRY_AGAIN });
+            if !result.is_forwarded {
+                out.extend_from_slice(if result.wrote { IN_DOUBT } else { TRY_AGAIN });
             }
-            if closed.waits || closed.away || !replies.edges.is_empty() {
+            if result.waits || result.is_forwarded || !replies.edges.is_empty() {
                 replies.note(start, out.len());
             }
-            if closed.waits {
-                let target = self.target(Owner::Connection(key), slot);
-                self.deliveries.push_back((target, Delivery::Unconfirmed { wrote: closed.wrote }));
+            if result.waits {
+                let reply_to = self.reply_to(Owner::Connection(conn_id), slot);
+                self.deliveries.push_back((reply_to, Delivery::Unconfirmed { wrote: result.wrote }));
             }
         }
     }
@@ -107,7 +111,7 @@ pub(super) fn publish(
     replies: &Replies,
     version: u64,
 ) {
-    let first_open = (replies.gated | replies.away).trailing_zeros() as usize;
+    let first_open = (replies.gated | replies.is_forwarded).trailing_zeros() as usize;
     if direct && first_open >= replies.len {
         connection.output = out;
         return;
@@ -118,14 +122,14 @@ pub(super) fn publish(
         connection.reply(out.get(..open_at).unwrap_or_default());
     }
     let open = replies.iter().skip(first_open);
-    for (closed, (&start, &end)) in open.zip(replies.edges.iter().zip(replies.edges.iter().skip(1))) {
+    for (result, (&start, &end)) in open.zip(replies.edges.iter().zip(replies.edges.iter().skip(1))) {
         let reply = out.get(start..end).unwrap_or_default();
-        if closed.away {
+        if result.is_forwarded {
             if connection.in_flight == 0 {
                 connection.in_flight_version = version;
             }
             connection.await_reply(false, false);
-        } else if closed.waits {
+        } else if result.waits {
             connection.gate(reply, 1);
         } else {
             connection.reply(reply);

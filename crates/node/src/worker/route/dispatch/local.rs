@@ -2,7 +2,7 @@
 
 use super::{Meta, Outcome, refuse};
 use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
-use crate::base::reply_to::{Delivery, Target, wakes};
+use crate::base::reply_to::{Delivery, ReplyTo, wakes};
 use crate::base::stats::Counter;
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executed, Executor, Refusal};
@@ -22,7 +22,7 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         routes: &[Route],
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
         let mark = out.len();
@@ -31,7 +31,7 @@ impl Worker {
             matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
                 && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
         };
-        match self.run_one_step(command, args, meta, routes, target, out) {
+        match self.run_one_step(command, args, meta, routes, reply_to, out) {
             // One key is free sooner or later. Several might never be at the same time.
             Err(Refusal::Locked(blocker)) if !has_several_keys() => {
                 self.transactions.note_blocker(blocker);
@@ -40,7 +40,7 @@ impl Worker {
             Err(refusal @ (Refusal::Locked(_) | Refusal::NeedsTransaction)) => {
                 out.truncate(mark);
                 let hints = Hints { refusal: Some(refusal), ..Hints::default() };
-                Ok(self.begin_transaction((command, args), meta, hints, target, out))
+                Ok(self.begin_transaction((command, args), meta, hints, reply_to, out))
             }
             ran => ran,
         }
@@ -54,7 +54,7 @@ impl Worker {
         args: Args<'_>,
         meta: &Meta<'_>,
         routes: &[Route],
-        target: Target,
+        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
         let mark = out.len();
@@ -70,7 +70,7 @@ impl Worker {
             }
             (Scope::Follow, _) => return Err(Refusal::Behind),
             (Scope::Copy, _) => {
-                self.answer_from_copies(command, args, meta, target, out);
+                self.answer_from_copies(command, args, meta, reply_to, out);
                 return Ok(Outcome::Ready);
             }
             (scope, _) if scope.is_message() => {
@@ -83,18 +83,18 @@ impl Worker {
                 Run::Partitions { local, merge: merge @ (Merge::Sum | Merge::AnyOne), .. },
             ) => {
                 let mut gather = Gather::new(Random::seeded(self.random.next_u64()));
-                let executed = self.executor(meta, target, |executor| {
+                let executed = self.executor(meta, reply_to, |executor| {
                     executor.partitions(local, args, routes, &mut gather)
                 })?;
                 gather.finish(merge, &mut Reply::new(out, meta.version));
                 executed
             }
             (Scope::Partitions, Run::Partitions { local, merge, .. }) => {
-                self.executor(meta, target, |executor| executor.check(routes))?;
+                self.executor(meta, reply_to, |executor| executor.check(routes))?;
                 let mut gather = Gather::new(Random::seeded(self.random.next_u64()));
                 let mut total = Executed::default();
                 for route in routes {
-                    let done = match self.executor(meta, target, |executor| {
+                    let done = match self.executor(meta, reply_to, |executor| {
                         executor.partition(local, args, (*route, Mode::of(command)), &mut gather)
                     }) {
                         Ok(done) => done,
@@ -112,40 +112,42 @@ impl Worker {
                 gather.finish(merge, &mut Reply::new(out, meta.version));
                 total
             }
-            (Scope::Partitions, Run::Scan) => self.run_scan(args, meta, routes, target, out)?,
-            (Scope::Transaction, _) => self.run_transaction(args, meta, routes, target, out)?,
+            (Scope::Partitions, Run::Scan) => self.run_scan(args, meta, routes, reply_to, out)?,
+            (Scope::Transaction, _) => self.run_transaction(args, meta, routes, reply_to, out)?,
             (Scope::Watch, _) => self.run_watch(args, meta, routes, out)?,
             (Scope::Await, Run::Blocking(blocking)) => {
-                return self.run_await(command, blocking, args, meta, routes, target);
+                return self.run_await(command, blocking, args, meta, routes, reply_to);
             }
-            (Scope::Cancel, Run::Blocking(_)) => return self.run_cancel(command, args, meta, routes, target),
+            (Scope::Cancel, Run::Blocking(_)) => {
+                return self.run_cancel(command, args, meta, routes, reply_to);
+            }
             // It has been run by now.
             (Scope::Cancel, _) => return Ok(Outcome::Ready),
             (Scope::Beforehand, Run::Blocking(Blocking { beforehand: Some(beforehand), .. })) => self
-                .executor(meta, target, |executor| {
+                .executor(meta, reply_to, |executor| {
                     let mut reply = Reply::new(out, meta.version);
                     executor.keys(command, &Run::Read(beforehand.find), (args, &[]), routes, &mut reply)
                 })?,
-            (_, Run::Script(_)) => self.run_script(command, args, meta, routes, target, out)?,
+            (_, Run::Script(_)) => self.run_script(command, args, meta, routes, reply_to, out)?,
             (_, Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_)) => {
                 let mut reply = Reply::new(out, meta.version);
-                self.executor(meta, target, |executor| {
-                    executor.keys(command, &command.run, (args, meta.spots), routes, &mut reply)
+                self.executor(meta, reply_to, |executor| {
+                    executor.keys(command, &command.run, (args, meta.locations), routes, &mut reply)
                 })?
             }
             _ => return Ok(refuse("ERR this command cannot be sent to another node", meta, out)),
         };
-        Ok(self.judge(executed, target, mark, out))
+        Ok(self.judge(executed, reply_to, mark, out))
     }
 
     /// Turns the result of an execution into what happens to its reply.
-    fn judge(&mut self, executed: Executed, target: Target, mark: usize, out: &mut Vec<u8>) -> Outcome {
+    fn judge(&mut self, executed: Executed, reply_to: ReplyTo, mark: usize, out: &mut Vec<u8>) -> Outcome {
         if executed.lease_lost {
             // Read the value, then the clock, then the lease: what was read may be overwritten elsewhere by now.
             out.truncate(mark);
             out.extend_from_slice(if executed.wrote { IN_DOUBT } else { TRY_AGAIN });
             if executed.gates > 0 {
-                self.deliveries.push_back((target, Delivery::Unconfirmed { wrote: executed.wrote }));
+                self.deliveries.push_back((reply_to, Delivery::Unconfirmed { wrote: executed.wrote }));
             }
         }
         match executed.gates {
@@ -158,7 +160,7 @@ impl Worker {
     pub(crate) fn executor<T>(
         &mut self,
         meta: &Meta<'_>,
-        target: Target,
+        reply_to: ReplyTo,
         run: impl FnOnce(&mut Executor<'_>) -> T,
     ) -> T {
         let (mut lookups, mut woken, mut refused) = ((0, 0), Vec::new(), Vec::new());
@@ -172,8 +174,8 @@ impl Worker {
             scope: meta.scope,
             now: self.now,
             wall: self.wall,
-            target,
-            pump: &mut self.pump,
+            reply_to,
+            to_replicate: &mut self.to_replicate,
             defers_replication: false,
             // With `acks primary` nothing else would slow writers down to what replicas take.
             waits_for_replicas: self.shared.config.wait_for_in_sync || self.is_pressed,
@@ -200,7 +202,7 @@ impl Worker {
         }
         self.has_woken |= !woken.is_empty();
         self.deliveries.extend(woken.into_iter().map(wakes));
-        refused.into_iter().for_each(|refused| self.note_refused_script(target, refused));
+        refused.into_iter().for_each(|refused| self.note_refused_script(reply_to, refused));
         if lookups.0 > 0 {
             self.stat(Counter::Hits, lookups.0);
         }

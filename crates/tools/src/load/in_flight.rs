@@ -29,7 +29,7 @@ struct Connection {
 }
 
 /// The books.
-pub(super) struct Book<'a> {
+pub(super) struct InFlight<'a> {
     plan: &'a Plan<'a>,
     connections: Vec<Connection>,
     keys: Keys,
@@ -51,9 +51,9 @@ pub(super) struct Book<'a> {
     turn: usize,
 }
 
-impl<'a> Book<'a> {
+impl<'a> InFlight<'a> {
     /// Empty books of `thread` out of `threads`, with its share of the connections.
-    pub(super) fn new(plan: &'a Plan<'a>, thread: usize, threads: usize, connections: usize) -> Book<'a> {
+    pub(super) fn new(plan: &'a Plan<'a>, thread: usize, threads: usize, connections: usize) -> InFlight<'a> {
         let connection = || Connection {
             scanner: Scanner::new(plan.options.protocol),
             out: Vec::new(),
@@ -64,7 +64,7 @@ impl<'a> Book<'a> {
             Limit::Requests(requests) => (requests + (threads - 1 - thread) as u64) / threads as u64,
             Limit::Duration(_) => 0,
         };
-        Book {
+        InFlight {
             plan,
             connections: (0..connections).map(|_| connection()).collect(),
             keys: Keys::new(plan.distribution, plan.options, thread, threads),
@@ -123,7 +123,7 @@ impl<'a> Book<'a> {
         }
     }
 
-    /// The connections that have something to send, or that [`Book::refill`] may give something; `into` must be empty.
+    /// The connections that have something to send, or that [`InFlight::refill`] may give something; `into` must be empty.
     pub(super) fn take_due(&mut self, into: &mut Vec<usize>) {
         std::mem::swap(&mut self.due, into);
     }
@@ -208,7 +208,7 @@ impl<'a> Book<'a> {
         self.connections[index].sent.push_back(Sent { at: now, count: count as u64 });
     }
 
-    /// Ends a batch with WAIT, without a limit of time; [`Book::finish`] takes its replies out of the counts.
+    /// Ends a batch with WAIT, without a limit of time; [`InFlight::finish`] takes its replies out of the counts.
     fn append_wait(&mut self, index: usize, replicas: u64) {
         let replicas = replicas.to_string();
         let request = format!("*3\r\n$4\r\nWAIT\r\n${}\r\n{replicas}\r\n$1\r\n0\r\n", replicas.len());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The state of the network.
-pub(crate) struct Weather {
+pub(crate) struct NetworkConditions {
     /// `cut[a][b]`: nothing arrives from a at b.
     cut: Vec<Vec<bool>>,
     /// What each node is sent takes so much longer.
@@ -17,9 +17,9 @@ pub(crate) struct Weather {
 /// The longest delay of a network without faults.
 const DELAY_USUAL: Duration = Duration::from_micros(900);
 
-impl Weather {
-    pub(crate) fn fair(nodes: usize) -> Weather {
-        Weather {
+impl NetworkConditions {
+    pub(crate) fn fair(nodes: usize) -> NetworkConditions {
+        NetworkConditions {
             cut: vec![vec![false; nodes]; nodes],
             late: vec![Duration::ZERO; nodes],
             delay_max: DELAY_USUAL,

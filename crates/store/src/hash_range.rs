@@ -9,7 +9,7 @@
 
 use crate::Partition;
 use crate::database::Database;
-use crate::node::Node;
+use crate::node::KeyRecord;
 use crate::segment::{MARK_BITS, mark_of};
 use crate::snapshot::{entry_digest, with_effect};
 use crate::table::POSITIONS;
@@ -23,7 +23,7 @@ pub const PLACE_END: u64 = u64::MAX;
 
 /// What is between two places.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Stretch {
+pub struct HashRange {
     /// Where it ends: the first place that is not in it.
     pub to: u64,
     /// The sums of two digests of each key with its value, its kind and its deadline.
@@ -50,37 +50,44 @@ impl Partition {
     ///
     /// Digests of two partitions may be compared if they have one [`Partition::order`] and were asked for with one `salt`.
     /// Since the order is secret, nobody can choose keys or values whose digests collide.
-    pub fn stretch(&self, from: u64, to: u64, (keys_max, bytes_max): (usize, usize), salt: u64) -> Stretch {
+    pub fn hash_range(
+        &self,
+        from: u64,
+        to: u64,
+        (keys_max, bytes_max): (usize, usize),
+        salt: u64,
+    ) -> HashRange {
         let first = mix64(self.hash_seed() ^ mix64(salt));
         let seeds = [first, mix64(first)];
-        let mut stretch = Stretch { to: from, digest: [0; 2], keys: 0, bytes: 0, has_large: false };
-        while let Some((db, nodes, next)) = self.home_between(stretch.to, to) {
+        let mut hash_range = HashRange { to: from, digest: [0; 2], keys: 0, bytes: 0, has_large: false };
+        while let Some((db, nodes, next)) = self.home_between(hash_range.to, to) {
             for node in nodes {
                 if node.bytes() > COMPARED_BYTES_MAX {
                     let digest = mix64(self.hash(node.key()));
-                    stretch.digest = stretch.digest.map(|sum| sum.wrapping_add(digest));
-                    (stretch.keys, stretch.bytes) = (stretch.keys + 1, stretch.bytes + node.key().len());
-                    stretch.has_large = true;
+                    hash_range.digest = hash_range.digest.map(|sum| sum.wrapping_add(digest));
+                    (hash_range.keys, hash_range.bytes) =
+                        (hash_range.keys + 1, hash_range.bytes + node.key().len());
+                    hash_range.has_large = true;
                     continue;
                 }
                 with_effect(db, node, &mut |effect| {
-                    for (sum, seed) in stretch.digest.iter_mut().zip(seeds) {
+                    for (sum, seed) in hash_range.digest.iter_mut().zip(seeds) {
                         *sum = sum.wrapping_add(entry_digest(seed, &effect));
                     }
-                    stretch.bytes += content_bytes(&effect);
+                    hash_range.bytes += content_bytes(&effect);
                 });
-                stretch.keys += 1;
+                hash_range.keys += 1;
             }
-            stretch.to = next;
-            if stretch.keys >= keys_max || stretch.bytes >= bytes_max {
-                return stretch;
+            hash_range.to = next;
+            if hash_range.keys >= keys_max || hash_range.bytes >= bytes_max {
+                return hash_range;
             }
         }
-        Stretch { to, ..stretch }
+        HashRange { to, ..hash_range }
     }
 
     /// Pushes exactly what is from place `from` up to `to`, expired keys included, as effects.
-    pub fn snapshot_stretch(&self, from: u64, to: u64, out: &mut RecordBuilder) {
+    pub fn snapshot_range(&self, from: u64, to: u64, out: &mut RecordBuilder) {
         let mut at = from;
         while let Some((db, nodes, next)) = self.home_between(at, to) {
             nodes.for_each(|node| with_effect(db, node, &mut |effect| out.push(&effect)));
@@ -89,7 +96,7 @@ impl Partition {
     }
 
     /// Removes every key from place `from` up to `to`. Takes time in proportion to their number.
-    pub fn clear_stretch(&mut self, from: u64, to: u64, now: Wall) {
+    pub fn clear_range(&mut self, from: u64, to: u64, now: Wall) {
         let mut keys: Vec<(u8, Vec<u8>)> = Vec::new();
         let mut at = from;
         while let Some((db, nodes, next)) = self.home_between(at, to) {
@@ -104,12 +111,12 @@ impl Partition {
 
     /// The keys of the first home that is not before place `at`, as far as they are between `at` and `to`, with their
     /// database and the place behind them; `None` if there is no home before `to`.
-    fn home_between(&self, at: u64, to: u64) -> Option<(u8, impl Iterator<Item = &Node>, u64)> {
+    fn home_between(&self, at: u64, to: u64) -> Option<(u8, impl Iterator<Item = &KeyRecord>, u64)> {
         let (db, database, at) = self.database_from(at).filter(|(_, _, at)| *at < to)?;
         let (nodes, next) = database.table().home_at(at % POSITIONS);
         let next = place(db, next).min(to);
         // A home may begin before `at`, and end behind `to`: tables of other sizes have other homes.
-        let within = move |node: &&Node| (at..to).contains(&place_of(db, self.hash(node.key())));
+        let within = move |node: &&KeyRecord| (at..to).contains(&place_of(db, self.hash(node.key())));
         Some((db, nodes.filter(within), next))
     }
 
@@ -166,8 +173,8 @@ mod tests {
         partition
     }
 
-    fn whole(partition: &Partition) -> Stretch {
-        partition.stretch(0, PLACE_END, UNLIMITED, 1)
+    fn whole(partition: &Partition) -> HashRange {
+        partition.hash_range(0, PLACE_END, UNLIMITED, 1)
     }
 
     #[test]
@@ -182,11 +189,11 @@ mod tests {
             while at < PLACE_END {
                 let to = if random.chance(0.01) { PLACE_END } else { at + 1 + random.below(POSITIONS / 8) };
                 let limits = (1 + random.below(40) as usize, 1 + random.below(2_000) as usize);
-                let stretch = partition.stretch(at, to, limits, 1);
-                assert!(stretch.to > at && stretch.to <= to);
-                digest = [0, 1].map(|sum: usize| digest[sum].wrapping_add(stretch.digest[sum]));
-                (keys, bytes) = (keys + stretch.keys, bytes + stretch.bytes);
-                at = stretch.to;
+                let hash_range = partition.hash_range(at, to, limits, 1);
+                assert!(hash_range.to > at && hash_range.to <= to);
+                digest = [0, 1].map(|sum: usize| digest[sum].wrapping_add(hash_range.digest[sum]));
+                (keys, bytes) = (keys + hash_range.keys, bytes + hash_range.bytes);
+                at = hash_range.to;
             }
             assert_eq!((digest, keys, bytes), (all.digest, all.keys, all.bytes));
         }
@@ -196,7 +203,7 @@ mod tests {
     fn everything_an_effect_says_is_in_the_digest() {
         let base = filled(10);
         let filter = |capacity| BloomConfig::new(capacity, 0.1, 2).expect("in range").header();
-        let mut seen = vec![whole(&base).digest, base.stretch(0, PLACE_END, UNLIMITED, 2).digest];
+        let mut seen = vec![whole(&base).digest, base.hash_range(0, PLACE_END, UNLIMITED, 2).digest];
         let mut check = |change: &dyn Fn(&mut Partition)| {
             let mut partition = filled(10);
             change(&mut partition);
@@ -265,19 +272,19 @@ mod tests {
             let mut at = 0;
             let mut replaced = 0;
             while at < PLACE_END {
-                let stretch = one.stretch(at, PLACE_END, (5, usize::MAX), seed);
-                let here = other.stretch(at, stretch.to, UNLIMITED, seed);
-                assert_eq!(here.to, stretch.to);
-                if here.digest != stretch.digest {
-                    other.clear_stretch(at, stretch.to, NOW);
+                let hash_range = one.hash_range(at, PLACE_END, (5, usize::MAX), seed);
+                let here = other.hash_range(at, hash_range.to, UNLIMITED, seed);
+                assert_eq!(here.to, hash_range.to);
+                if here.digest != hash_range.digest {
+                    other.clear_range(at, hash_range.to, NOW);
                     let mut record = RecordBuilder::new();
-                    one.snapshot_stretch(at, stretch.to, &mut record);
+                    one.snapshot_range(at, hash_range.to, &mut record);
                     for effect in effect::decode(record.bytes()) {
                         apply(&mut other, &effect.expect("it was just encoded"));
                     }
                     replaced += 1;
                 }
-                at = stretch.to;
+                at = hash_range.to;
             }
             assert_eq!(one.digest(), other.digest(), "seed {seed}");
             assert_eq!(model.len() as u64, (0..DATABASES).map(|db| other.len(db)).sum::<u64>());

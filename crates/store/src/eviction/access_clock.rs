@@ -34,7 +34,7 @@ pub(crate) enum Note {
 
 /// Shared by an evictor and its partitions: [`Partition::watch`](crate::Partition::watch) takes it.
 #[derive(Debug)]
-pub struct Pulse {
+pub struct AccessClock {
     policy: Policy,
     tick: AtomicU32,
     tick_max: AtomicU32,
@@ -51,10 +51,10 @@ struct Told {
     inbox: Mutex<Vec<Note>>,
 }
 
-impl Pulse {
-    pub(crate) fn new(policy: Policy) -> Pulse {
+impl AccessClock {
+    pub(crate) fn new(policy: Policy) -> AccessClock {
         let samples = matches!(policy, Policy::Evict(_, Rule::Adaptive));
-        Pulse {
+        AccessClock {
             policy,
             tick: AtomicU32::new(0),
             tick_max: AtomicU32::new(TICKS - 2),
@@ -160,29 +160,30 @@ mod tests {
 
     #[test]
     fn ticks_by_uses_up_to_the_limit() {
-        let pulse = Pulse::new(Policy::Evict(Scope::All, Rule::Lru));
-        pulse.set_uses_per_tick(10);
-        (0..25).for_each(|_| pulse.count(1));
-        assert_eq!(pulse.tick(), 2);
-        pulse.count(1_000_000);
-        assert_eq!(pulse.tick(), TICKS - 2);
-        pulse.count(1_000_000);
-        assert_eq!(pulse.tick(), TICKS - 2, "nobody caught up");
-        pulse.set_tick_max(TICKS + 30);
-        (0..100).for_each(|_| pulse.count(1));
-        assert_eq!(pulse.tick(), TICKS + 8);
-        assert!(matches!(pulse.moment(0).counting, Counting::Ticks(8)));
+        let access_clock = AccessClock::new(Policy::Evict(Scope::All, Rule::Lru));
+        access_clock.set_uses_per_tick(10);
+        (0..25).for_each(|_| access_clock.count(1));
+        assert_eq!(access_clock.tick(), 2);
+        access_clock.count(1_000_000);
+        assert_eq!(access_clock.tick(), TICKS - 2);
+        access_clock.count(1_000_000);
+        assert_eq!(access_clock.tick(), TICKS - 2, "nobody caught up");
+        access_clock.set_tick_max(TICKS + 30);
+        (0..100).for_each(|_| access_clock.count(1));
+        assert_eq!(access_clock.tick(), TICKS + 8);
+        assert!(matches!(access_clock.moment(0).counting, Counting::Ticks(8)));
     }
 
     #[test]
     fn samples_by_hash() {
-        let pulse = Pulse::new(Policy::default());
-        let sampled =
-            |pulse: &Pulse| (0..1_000u64).filter(|i| pulse.is_sampled(stdx::hash::mix64(*i))).count();
-        assert_eq!(sampled(&pulse), 0);
-        pulse.sample(0);
-        assert_eq!(sampled(&pulse), 1_000);
-        pulse.sample(3);
-        assert!((90..160).contains(&sampled(&pulse)));
+        let access_clock = AccessClock::new(Policy::default());
+        let sampled = |access_clock: &AccessClock| {
+            (0..1_000u64).filter(|i| access_clock.is_sampled(stdx::hash::mix64(*i))).count()
+        };
+        assert_eq!(sampled(&access_clock), 0);
+        access_clock.sample(0);
+        assert_eq!(sampled(&access_clock), 1_000);
+        access_clock.sample(3);
+        assert!((90..160).contains(&sampled(&access_clock)));
     }
 }

@@ -21,7 +21,7 @@ const CHUNK: usize = 512;
 
 /// What the rules `Lfu` and `Random` need.
 #[derive(Debug)]
-pub(crate) struct Drawn {
+pub(crate) struct Sampled {
     list: Option<List>,
     /// Where there is no list.
     census: Census,
@@ -50,9 +50,9 @@ struct List {
     sweep_at: usize,
 }
 
-impl Drawn {
-    pub(crate) fn new(scope: Scope) -> Drawn {
-        Drawn {
+impl Sampled {
+    pub(crate) fn new(scope: Scope) -> Sampled {
+        Sampled {
             list: (scope == Scope::Volatile).then(List::default),
             census: Census::default(),
             pool: Vec::new(),
@@ -90,9 +90,9 @@ impl Drawn {
         random: &mut Random,
     ) -> Option<Token> {
         let Some(list) = &mut self.list else {
-            let mut drawn = None;
-            self.census.sample(entries, 1, random, |token, _| drawn = Some(token));
-            return drawn;
+            let mut sampled = None;
+            self.census.sample(entries, 1, random, |token, _| sampled = Some(token));
+            return sampled;
         };
         let (at, _) = list.draw(entries, dead, random)?;
         list.take(at)
@@ -210,13 +210,14 @@ mod tests {
     #[cfg_attr(miri, ignore)]
     fn seldom_used_keys_go_first() {
         for scope in [Scope::All, Scope::Volatile] {
-            let (mut drawn, mut dead) = (Drawn::new(scope), Dead::default());
+            let (mut sampled, mut dead) = (Sampled::new(scope), Dead::default());
             let (mut model, mut random) = (Model::default(), Random::seeded(1));
             for key in 0..1_000u64 {
-                drawn.insert(model.add(key, (key / 10) as u8, 1));
+                sampled.insert(model.add(key, (key / 10) as u8, 1));
             }
             let mut evict = || {
-                let token = drawn.least_frequent(&mut model, &mut dead, &mut random).expect("there are keys");
+                let token =
+                    sampled.least_frequent(&mut model, &mut dead, &mut random).expect("there are keys");
                 if scope == Scope::Volatile {
                     dead.remove(token);
                 }
@@ -230,22 +231,22 @@ mod tests {
     #[test]
     #[cfg_attr(miri, ignore)]
     fn the_list_draws_every_key_and_forgets_the_dead() {
-        let (mut drawn, mut dead) = (Drawn::new(Scope::Volatile), Dead::default());
+        let (mut sampled, mut dead) = (Sampled::new(Scope::Volatile), Dead::default());
         let (mut model, mut random) = (Model::default(), Random::seeded(1));
         for key in 0..2_000u64 {
-            drawn.insert(model.add(key, 0, 1));
+            sampled.insert(model.add(key, 0, 1));
         }
         for key in 0..1_000 {
             dead.remove(model.token(key));
             model.take(model.token(key));
         }
-        (0..20).for_each(|_| assert!(drawn.sweep(&mut dead) <= 64));
+        (0..20).for_each(|_| assert!(sampled.sweep(&mut dead) <= 64));
         let mut met = Vec::new();
-        while let Some(token) = drawn.any(&mut model, &mut dead, &mut random) {
+        while let Some(token) = sampled.any(&mut model, &mut dead, &mut random) {
             met.push(model.take(token));
         }
         met.sort_unstable();
         assert_eq!(met, Vec::from_iter(1_000..2_000));
-        assert_eq!((drawn.len(), dead.len()), (0, 0));
+        assert_eq!((sampled.len(), dead.len()), (0, 0));
     }
 }

@@ -48,7 +48,7 @@ fn map() -> ClusterMap {
 /// Steps every 25 ms from `from` to `to`; the other member renews its lease and answers probes as told. Returns what
 /// happened when, without probes and looks at voters.
 fn run(
-    reign: &mut Reign,
+    leader_term: &mut LeaderTerm,
     map: &ClusterMap,
     (from, to): (u64, u64),
     renews: bool,
@@ -58,13 +58,13 @@ fn run(
     for ms in (from..=to).step_by(25) {
         if renews {
             let member = map.member(OTHER).expect("registered");
-            reign.pardon(member);
-            reign.granter.renew(OTHER, 1, at(ms), at(ms), map).expect("alive");
+            leader_term.pardon(member);
+            leader_term.granter.renew(OTHER, 1, at(ms), at(ms), map).expect("alive");
         }
-        for action in reign.step(map, ME, at(ms)) {
+        for action in leader_term.step(map, ME, at(ms)) {
             match action {
-                Action::Probe { node, asked, .. } => reign.probed(node, asked, answers),
-                Action::Reconcile(_) => reign.reconciled(false, at(ms)),
+                Action::Probe { node, asked, .. } => leader_term.probed(node, asked, answers),
+                Action::Reconcile(_) => leader_term.reconciled(false, at(ms)),
                 other => seen.push((ms, other)),
             }
         }
@@ -72,71 +72,74 @@ fn run(
     seen
 }
 
-fn reign() -> Reign {
-    Reign::new(3, 1, START, (LEASE, RENEW), MARGIN)
+fn leader_term() -> LeaderTerm {
+    LeaderTerm::new(3, 1, START, (LEASE, RENEW), MARGIN)
 }
 
 #[test]
 fn a_dead_member_is_failed_over_as_soon_as_its_lease_is_over() {
-    let (mut reign, map) = (reign(), map());
-    assert_eq!(run(&mut reign, &map, (0, 1_000), true, true), []);
+    let (mut leader_term, map) = (leader_term(), map());
+    assert_eq!(run(&mut leader_term, &map, (0, 1_000), true, true), []);
     // Killed just after a renewal at 1000 ms: its lease ends at 2000, the margin at 2150.
-    let seen = run(&mut reign, &map, (1_025, 3_000), false, false);
+    let seen = run(&mut leader_term, &map, (1_025, 3_000), false, false);
     let down = Action::NodesDown(vec![(OTHER, 1)]);
     assert_eq!(seen, [(1_600, Action::Condemned(OTHER)), (2_150, down)], "and proposed once");
 }
 
 #[test]
 fn a_member_that_answers_is_given_time_to_renew() {
-    let (mut reign, map) = (reign(), map());
-    run(&mut reign, &map, (0, 1_000), true, true);
-    assert_eq!(run(&mut reign, &map, (1_025, 3_350), false, true), []);
-    let seen = run(&mut reign, &map, (3_375, 3_500), false, true);
+    let (mut leader_term, map) = (leader_term(), map());
+    run(&mut leader_term, &map, (0, 1_000), true, true);
+    assert_eq!(run(&mut leader_term, &map, (1_025, 3_350), false, true), []);
+    let seen = run(&mut leader_term, &map, (3_375, 3_500), false, true);
     assert_eq!(seen[0], (3_400, Action::Condemned(OTHER)), "it answers but renews nothing");
 }
 
 #[test]
 fn a_member_that_returns_before_its_failure_is_proposed_is_pardoned() {
-    let (mut reign, map) = (reign(), map());
-    run(&mut reign, &map, (0, 1_000), true, true);
-    assert_eq!(run(&mut reign, &map, (1_025, 2_000), false, false), [(1_600, Action::Condemned(OTHER))]);
-    assert_eq!(run(&mut reign, &map, (2_025, 5_000), true, true), []);
+    let (mut leader_term, map) = (leader_term(), map());
+    run(&mut leader_term, &map, (0, 1_000), true, true);
+    assert_eq!(
+        run(&mut leader_term, &map, (1_025, 2_000), false, false),
+        [(1_600, Action::Condemned(OTHER))]
+    );
+    assert_eq!(run(&mut leader_term, &map, (2_025, 5_000), true, true), []);
     // Once proposed it is too late: no lease until the outcome is known and it has registered again.
-    run(&mut reign, &map, (5_025, 6_500), false, false);
+    run(&mut leader_term, &map, (5_025, 6_500), false, false);
     let member = map.member(OTHER).expect("registered");
-    assert!(!reign.pardon(member) && reign.granter.is_condemned(OTHER));
+    assert!(!leader_term.pardon(member) && leader_term.granter.is_condemned(OTHER));
     let mut after = map.clone();
     after.apply(&MapCommand::NodesDown(vec![(OTHER, 1)]));
-    reign.step(&after, ME, at(6_525));
-    assert!(reign.granter.is_condemned(OTHER), "another proposal may be on its way");
-    reign.failure_decided();
-    reign.step(&after, ME, at(6_550));
-    assert!(!reign.granter.is_condemned(OTHER));
+    leader_term.step(&after, ME, at(6_525));
+    assert!(leader_term.granter.is_condemned(OTHER), "another proposal may be on its way");
+    leader_term.failure_decided();
+    leader_term.step(&after, ME, at(6_550));
+    assert!(!leader_term.granter.is_condemned(OTHER));
     after.apply(&MapCommand::Register { member: member.clone() });
-    reign.granter.renew(OTHER, 1, at(6_575), at(6_575), &after).expect("alive again");
+    leader_term.granter.renew(OTHER, 1, at(6_575), at(6_575), &after).expect("alive again");
 }
 
 #[test]
 fn a_leader_that_stood_still_does_not_blame_the_others() {
-    let (mut reign, map) = (reign(), map());
-    run(&mut reign, &map, (0, 1_000), true, true);
-    run(&mut reign, &map, (1_025, 1_500), false, false);
+    let (mut leader_term, map) = (leader_term(), map());
+    run(&mut leader_term, &map, (0, 1_000), true, true);
+    run(&mut leader_term, &map, (1_025, 1_500), false, false);
     // Stopped for ten seconds with a failed probe in hand; at once after, the other answers and renews.
-    assert_eq!(run(&mut reign, &map, (11_500, 11_500), false, true), []);
-    assert_eq!(run(&mut reign, &map, (11_525, 12_500), true, true), []);
+    assert_eq!(run(&mut leader_term, &map, (11_500, 11_500), false, true), []);
+    assert_eq!(run(&mut leader_term, &map, (11_525, 12_500), true, true), []);
 }
 
 #[test]
 fn a_member_that_returns_at_once_is_not_failed_over_again() {
-    let (mut reign, mut map) = (reign(), map());
-    run(&mut reign, &map, (0, 1_000), true, true);
-    run(&mut reign, &map, (1_025, 2_500), false, false);
+    let (mut leader_term, mut map) = (leader_term(), map());
+    run(&mut leader_term, &map, (0, 1_000), true, true);
+    run(&mut leader_term, &map, (1_025, 2_500), false, false);
     let returned = map.member(OTHER).expect("registered").clone();
     map.apply(&MapCommand::NodesDown(vec![(OTHER, 1)]));
     map.apply(&MapCommand::Register { member: returned });
-    reign.failure_decided();
-    assert_eq!(run(&mut reign, &map, (2_525, 2_550), false, true), []);
-    assert_eq!(run(&mut reign, &map, (2_575, 5_000), true, true), []);
+    leader_term.failure_decided();
+    assert_eq!(run(&mut leader_term, &map, (2_525, 2_550), false, true), []);
+    assert_eq!(run(&mut leader_term, &map, (2_575, 5_000), true, true), []);
 }
 
 #[test]
@@ -149,23 +152,23 @@ fn nothing_is_given_to_a_member_that_is_silent_too() {
     map.assignments[0].primary = Some(OTHER);
     map.assignments[0].in_sync = vec![OTHER, RESTARTED];
     map.assignments[0].learners.clear();
-    let mut reign = reign();
-    let step = |reign: &mut Reign, map: &ClusterMap, ms: u64| {
+    let mut leader_term = leader_term();
+    let step = |leader_term: &mut LeaderTerm, map: &ClusterMap, ms: u64| {
         let mut failed = Vec::new();
-        for action in reign.step(map, ME, at(ms)) {
+        for action in leader_term.step(map, ME, at(ms)) {
             match action {
-                Action::Probe { node, asked, .. } => reign.probed(node, asked, node == RESTARTED),
+                Action::Probe { node, asked, .. } => leader_term.probed(node, asked, node == RESTARTED),
                 Action::NodesDown(nodes) => failed.extend(nodes.iter().map(|(node, _)| *node)),
                 _ => {}
             }
         }
         failed
     };
-    let early: Vec<NodeId> = (0..=80).flat_map(|i| step(&mut reign, &map, i * 25)).collect();
+    let early: Vec<NodeId> = (0..=80).flat_map(|i| step(&mut leader_term, &map, i * 25)).collect();
     assert_eq!(early, [], "its lease is over since 1150 ms, but who would take over?");
     map.apply(&MapCommand::Register { member: Member { node: RESTARTED, incarnation: 2, ..described } });
     assert_eq!(map.assignments[0].in_sync, [OTHER], "the restarted process has no copy");
-    assert_eq!(step(&mut reign, &map, 2_025), [OTHER]);
+    assert_eq!(step(&mut leader_term, &map, 2_025), [OTHER]);
     let lost = map.apply(&MapCommand::NodesDown(vec![(OTHER, 1)])).data_lost;
     assert_eq!(
         (lost, &map.assignments[0].in_sync[..]),
@@ -179,7 +182,7 @@ fn nothing_is_given_to_a_leader_that_was_restarted() {
     let mut map = map();
     map.assignments[0].primary = Some(OTHER);
     map.assignments[0].in_sync = vec![OTHER, ME];
-    let mut reign = Reign::new(3, 2, START, (LEASE, RENEW), MARGIN);
+    let mut leader_term = LeaderTerm::new(3, 2, START, (LEASE, RENEW), MARGIN);
     let failures = |seen: Vec<(u64, Action)>| -> Vec<Action> {
         seen.into_iter()
             .map(|(_, action)| action)
@@ -187,7 +190,7 @@ fn nothing_is_given_to_a_leader_that_was_restarted() {
             .collect()
     };
     assert_eq!(
-        failures(run(&mut reign, &map, (0, 3_000), false, false)),
+        failures(run(&mut leader_term, &map, (0, 3_000), false, false)),
         [],
         "its former process had the other copy"
     );
@@ -196,7 +199,7 @@ fn nothing_is_given_to_a_leader_that_was_restarted() {
     assert_eq!(map.assignments[0].in_sync, [OTHER]);
     let down = Action::NodesDown(vec![(OTHER, 1)]);
     assert_eq!(
-        failures(run(&mut reign, &map, (3_025, 3_100), false, false)),
+        failures(run(&mut leader_term, &map, (3_025, 3_100), false, false)),
         [down],
         "it may come back with it"
     );
@@ -204,12 +207,12 @@ fn nothing_is_given_to_a_leader_that_was_restarted() {
 
 #[test]
 fn no_copy_is_given_up_while_the_other_holder_is_silent() {
-    let (mut reign, mut map) = (reign(), map());
+    let (mut leader_term, mut map) = (leader_term(), map());
     map.apply(&MapCommand::Drain { node: ME, undo: false });
     map.assignments[0].primary = Some(OTHER);
     map.assignments[0].in_sync = vec![OTHER, ME];
-    assert_eq!(run(&mut reign, &map, (0, 575), false, true), [], "nor before it was heard at all");
-    let seen = run(&mut reign, &map, (600, 600), true, true);
+    assert_eq!(run(&mut leader_term, &map, (0, 575), false, true), [], "nor before it was heard at all");
+    let seen = run(&mut leader_term, &map, (600, 600), true, true);
     assert!(
         matches!(&seen[..], [(600, Action::Plan(changes))] if changes[0].op == PartitionOp::DropInSync(ME)),
         "{seen:?}"
@@ -226,15 +229,15 @@ fn two_that_share_a_partition_fail_together() {
     map.assignments[0].primary = Some(OTHER);
     map.assignments[0].in_sync = vec![OTHER, CUT_OFF];
     map.assignments[0].learners.clear();
-    let mut reign = reign();
+    let mut leader_term = leader_term();
     let mut proposed = Vec::new();
     for ms in (0..=4_000).step_by(25) {
         if ms <= 500 {
-            reign.granter.renew(CUT_OFF, 1, at(ms), at(ms), &map).expect("alive");
+            leader_term.granter.renew(CUT_OFF, 1, at(ms), at(ms), &map).expect("alive");
         }
-        for action in reign.step(&map, ME, at(ms)) {
+        for action in leader_term.step(&map, ME, at(ms)) {
             match action {
-                Action::Probe { node, asked, .. } => reign.probed(node, asked, false),
+                Action::Probe { node, asked, .. } => leader_term.probed(node, asked, false),
                 Action::NodesDown(nodes) => proposed.push((ms, nodes)),
                 _ => {}
             }
@@ -245,39 +248,42 @@ fn two_that_share_a_partition_fail_together() {
 
 #[test]
 fn a_member_that_has_just_come_is_given_time_for_its_first_lease() {
-    let (mut reign, mut map) = (reign(), map());
-    run(&mut reign, &map, (0, 1_000), true, true);
-    run(&mut reign, &map, (1_025, 4_000), false, false);
-    reign.failure_decided();
+    let (mut leader_term, mut map) = (leader_term(), map());
+    run(&mut leader_term, &map, (0, 1_000), true, true);
+    run(&mut leader_term, &map, (1_025, 4_000), false, false);
+    leader_term.failure_decided();
     map.apply(&MapCommand::NodesDown(vec![(OTHER, 1)]));
-    assert_eq!(run(&mut reign, &map, (4_025, 8_000), false, false), []);
+    assert_eq!(run(&mut leader_term, &map, (4_025, 8_000), false, false), []);
     let returned = Member { incarnation: 2, ..map.member(OTHER).expect("remembered").clone() };
     map.apply(&MapCommand::Register { member: returned });
-    let seen = run(&mut reign, &map, (8_025, 9_000), false, false);
+    let seen = run(&mut leader_term, &map, (8_025, 9_000), false, false);
     let down = Action::NodesDown(vec![(OTHER, 2)]);
     assert_eq!(seen, [(8_625, Action::Condemned(OTHER)), (8_625, down)], "it never held a lease");
 }
 
 #[test]
 fn a_new_process_is_not_failed_over_for_the_old_one() {
-    let (mut reign, mut map) = (reign(), map());
-    run(&mut reign, &map, (0, 1_000), true, true);
-    assert_eq!(run(&mut reign, &map, (1_025, 1_800), false, false), [(1_600, Action::Condemned(OTHER))]);
+    let (mut leader_term, mut map) = (leader_term(), map());
+    run(&mut leader_term, &map, (0, 1_000), true, true);
+    assert_eq!(
+        run(&mut leader_term, &map, (1_025, 1_800), false, false),
+        [(1_600, Action::Condemned(OTHER))]
+    );
     let returned = Member { incarnation: 2, ..map.member(OTHER).expect("registered").clone() };
     map.apply(&MapCommand::Register { member: returned });
     // The old one's lease would have been over at 2150 ms.
-    assert_eq!(run(&mut reign, &map, (1_825, 2_300), false, true), []);
+    assert_eq!(run(&mut leader_term, &map, (1_825, 2_300), false, true), []);
 }
 
 #[test]
 fn a_drained_member_is_forgotten_and_the_leader_is_not() {
-    let (mut reign, mut map) = (reign(), map());
+    let (mut leader_term, mut map) = (leader_term(), map());
     let holder = map.assignments[0].primary.expect("assigned");
     let idle = if holder == ME { OTHER } else { ME };
     map.apply(&MapCommand::Leave { node: idle });
-    let seen: Vec<_> = (0..40).flat_map(|i| reign.step(&map, holder, at(i * 25))).collect();
+    let seen: Vec<_> = (0..40).flat_map(|i| leader_term.step(&map, holder, at(i * 25))).collect();
     assert!(seen.contains(&Action::Forget(idle)), "{seen:?}");
-    let mut own = self::reign();
+    let mut own = self::leader_term();
     let seen: Vec<_> = (0..40).flat_map(|i| own.step(&map, idle, at(i * 25))).collect();
     assert!(!seen.contains(&Action::Forget(idle)), "{seen:?}");
 }
@@ -289,17 +295,17 @@ fn a_leader_that_serves_no_more_is_failed_over_together_with_whom_it_shares_with
     map.assignments[0].in_sync = vec![OTHER, ME];
     map.assignments[0].learners.clear();
     for is_serving in [true, false] {
-        let mut reign = reign();
-        reign.is_serving = is_serving;
+        let mut leader_term = leader_term();
+        leader_term.is_serving = is_serving;
         let mut proposed = Vec::new();
         for ms in (0..=4_000).step_by(25) {
             // The leader's log has failed a little later.
             if is_serving || ms <= 500 {
-                reign.granter.renew(ME, 1, at(ms), at(ms), &map).expect("alive");
+                leader_term.granter.renew(ME, 1, at(ms), at(ms), &map).expect("alive");
             }
-            for action in reign.step(&map, ME, at(ms)) {
+            for action in leader_term.step(&map, ME, at(ms)) {
                 match action {
-                    Action::Probe { node, asked, .. } => reign.probed(node, asked, false),
+                    Action::Probe { node, asked, .. } => leader_term.probed(node, asked, false),
                     Action::NodesDown(nodes) => proposed.extend(nodes.iter().map(|(node, _)| *node)),
                     _ => {}
                 }

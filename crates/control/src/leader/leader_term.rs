@@ -72,7 +72,7 @@ struct Probe {
 }
 
 /// One term of leadership; dropped with it.
-pub(in super::super) struct Reign {
+pub(in super::super) struct LeaderTerm {
     pub(super) term: u64,
     /// Of the leader's process.
     incarnation: u64,
@@ -105,7 +105,7 @@ pub(in super::super) struct Reign {
     raise_at: Option<Mono>,
 }
 
-impl Reign {
+impl LeaderTerm {
     /// A term that began at `since`, of a leader whose process is this `incarnation`; length and period of renewal of a `lease`, and
     /// `margin`, as at every node.
     pub(super) fn new(
@@ -114,8 +114,8 @@ impl Reign {
         since: Mono,
         (lease, renew): (Duration, Duration),
         margin: Duration,
-    ) -> Reign {
-        Reign {
+    ) -> LeaderTerm {
+        LeaderTerm {
             term,
             incarnation,
             granter: LeaseGranter::new(since, lease, margin),

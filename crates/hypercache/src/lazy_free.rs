@@ -13,7 +13,7 @@ const NICENESS: i32 = 10;
 const MOMENT: Duration = Duration::from_micros(200);
 
 /// The line to the thread, which ends with it.
-pub(crate) struct GarbageThread {
+pub(crate) struct LazyFreeThread {
     sender: mpsc::Sender<(Garbage, u64)>,
     progress: Arc<Progress>,
     allocator: Allocator,
@@ -28,8 +28,8 @@ struct Progress {
     counted_bytes: AtomicI64,
 }
 
-impl GarbageThread {
-    pub(crate) fn start(allocator: Allocator) -> GarbageThread {
+impl LazyFreeThread {
+    pub(crate) fn start(allocator: Allocator) -> LazyFreeThread {
         let (sender, receiver) = mpsc::channel::<(Garbage, u64)>();
         let progress = Arc::new(Progress::default());
         let own = Arc::clone(&progress);
@@ -50,7 +50,7 @@ impl GarbageThread {
         if let Err(error) = freeing {
             tracing::warn!(%error, "no thread to free large values: clients will wait for that");
         }
-        GarbageThread { sender, progress, allocator }
+        LazyFreeThread { sender, progress, allocator }
     }
 
     /// Has it freed soon; without the thread, here and now.

@@ -15,7 +15,7 @@ use store::{Locator, Partition, Wanted};
 
 /// How a command may be run without a context.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Express {
+pub enum FastOp {
     /// Not at all.
     No,
     /// By [`get`].
@@ -41,24 +41,24 @@ pub struct Client {
 
 impl Command {
     /// How a command of this row with so many words may be run.
-    pub fn express(&self, words: usize) -> Express {
+    pub fn fast_op(&self, words: usize) -> FastOp {
         match self.run {
             // Should an address not be recognised, the command runs through its context, and is merely slower.
             Run::Read(run) if std::ptr::fn_addr_eq(run, string::get::get as ReadFn) && words == 2 => {
-                Express::Get
+                FastOp::Get
             }
             Run::Write(run) if std::ptr::fn_addr_eq(run, string::set::set as WriteFn) && words == 3 => {
-                Express::Set
+                FastOp::Set
             }
             Run::Fanout { local: Run::Read(run), .. }
                 if std::ptr::fn_addr_eq(*run, string::many::mget as ReadFn) =>
             {
-                Express::GetMany
+                FastOp::GetMany
             }
             Run::Session(run) if std::ptr::fn_addr_eq(run, connection::ping as SessionFn) && words == 1 => {
-                Express::Ping
+                FastOp::Ping
             }
-            _ => Express::No,
+            _ => FastOp::No,
         }
     }
 }
