@@ -403,7 +403,9 @@ impl RaftLogReader<TypeConfig> for Arc<Journal> {
     ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
         let (mirror, mut bytes) = (self.lock(), 0);
         let mut entries: Vec<Entry<TypeConfig>> = Vec::new();
-        for (_, entry) in mirror.entries.range(start..end) {
+        // A replication task that is about to be stopped may still ask for purged entries. The library would send later ones
+        // in their place, and leave a gap in the follower's log. An empty answer becomes a heartbeat.
+        for entry in (start..end).map_while(|index| mirror.entries.get(&index)) {
             bytes += text_bytes(entry);
             if bytes > SENT_BYTES_MAX && !entries.is_empty() {
                 break;

@@ -107,6 +107,16 @@ async fn long_entries_are_sent_a_few_at_a_time() {
 }
 
 #[tokio::test]
+async fn later_entries_are_not_sent_in_place_of_purged_ones() {
+    let mut journal = Journal::open(Arc::new(MemoryDisk::new()), 7).expect("an empty disk");
+    journal.write((1..=9).map(|i| Record::Entry(entry(i))).collect(), false).await.expect("written");
+    journal.save_snapshot(snapshot(5)).await.expect("written");
+    journal.purge(entry(5).log_id).await.expect("written");
+    assert_eq!(journal.limited_get_log_entries(4, 9).await.expect("memory").len(), 0);
+    assert_eq!(journal.limited_get_log_entries(6, 9).await.expect("memory").len(), 3);
+}
+
+#[tokio::test]
 async fn a_purge_waits_for_its_snapshot() {
     let disk = Arc::new(MemoryDisk::new());
     let journal = Journal::open(disk.clone(), 7).expect("an empty disk");
