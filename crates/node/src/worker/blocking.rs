@@ -1,4 +1,4 @@
-//! Commands that wait for data (BLPOP and its like).
+//! Blocking commands (BLPOP and similar).
 //!
 //! ```text
 //!  (first, for XREAD: what `$` stands for)
@@ -7,10 +7,10 @@
 //!     |                    v
 //!     +---- woken ---- await: at every primary of the keys, until one of them is ready
 //! ```
-//! Only attempts change anything, and at most one of a client is under way, so a client gets one element at most, wherever
-//! its keys are. Whoever is woken has nothing yet: it may find that somebody else was faster, and awaits again, at its old place in
-//! line. So nothing is lost with whatever is lost on the way: an await that ends for any reason (a link breaks, a primary resigns, its
-//! time is over) is merely another attempt. While a client is blocked, nothing that comes after it on its connection is run.
+//! Only attempts change data, and a client has at most one in flight, so it gets at most one element,
+//! wherever its keys are. A wake-up carries no data: if another client was faster, the woken one awaits again
+//! at its old queue position. So an await that ends for any reason (broken link, primary change, timeout)
+//! loses nothing and just leads to another attempt. A blocked client's later commands do not run.
 
 mod prepare;
 pub(crate) mod primary;
@@ -36,51 +36,49 @@ use std::cmp::Reverse;
 use std::time::Duration;
 use stdx::Mono;
 
-/// Longest that an await is under way at another node before it is made anew.
+/// How long an await stays in flight at another node before it is renewed.
 const AWAIT_MAX: Duration = Duration::from_secs(30);
-/// Deadlines that are kept although their commands were answered.
+/// Up to this many timeout entries are kept without pruning those of answered commands.
 const DEADLINES_MIN: usize = 1_024;
-/// The error of a client that CLIENT UNBLOCK ends with one.
+/// The reply to a client unblocked by CLIENT UNBLOCK with ERROR.
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
-/// A client whose command waits for data.
+/// A client in a blocking command.
 pub(super) struct Blocked {
     command: &'static Command,
     blocking: &'static Blocking,
     request: Request,
-    /// Who gets the reply.
     reply_to: ReplyTo,
-    /// When it has waited long enough, if ever.
+    /// When the command times out, if ever.
     until: Option<Mono>,
-    /// Its place in every line.
+    /// When it blocked, which is its position in every wait queue.
     since: u64,
-    /// When this round began: what was before it, waiting for data, is no work.
+    /// When this round began; earlier time spent blocked does not count as execution time.
     began: Mono,
-    /// Which attempt is under way, or has been made: what belongs to another is out of date.
+    /// Number of the current or last attempt; deliveries for any other are stale.
     round: u64,
-    /// The same command on the keys of one primary each, in the order of the keys: what is awaited.
+    /// The command split by primary, in key order: these parts are awaited.
     parts: Vec<Argv>,
-    /// What has to be known beforehand: the positions of keys, and the command that asks for one of them, the last one first.
+    /// Lookups needed before the first attempt, last key first: a key's position and its lookup command.
     questions: Vec<(usize, Argv)>,
-    /// What is known of it, by position.
+    /// Results of those lookups, by key position.
     answers: Vec<(usize, Vec<u8>)>,
     state: State,
-    /// Set once the waiting is to end, when no attempt is under way.
+    /// Set when the wait is to end as soon as no attempt is in flight.
     end: Option<End>,
 }
 
 enum State {
-    /// What has to be known beforehand is being asked, one after the other.
+    /// The lookups before the first attempt are running, one at a time.
     FindingOut,
-    /// An attempt is under way.
     Attempting,
-    /// What was found waits for so many commits.
+    /// The result waits for `gates` commits.
     Gated { reply: Vec<u8>, gates: u32, by: By },
     /// Waiting for data: requests to other nodes, and parts here.
     Awaiting { forwards: Vec<SlabId>, here: Vec<usize> },
 }
 
-/// What has found something: an attempt, or a question of [`State::FindingOut`].
+/// What produced a result: an attempt, or a lookup of [`State::FindingOut`].
 enum By {
     Attempt,
     Question,
@@ -94,7 +92,7 @@ enum End {
 }
 
 impl Worker {
-    /// Runs a command that may wait for data. `None` if it cannot run now.
+    /// Runs a blocking command. `None` if it cannot run now.
     pub(super) fn attempt_blocking(
         &mut self,
         command: &'static Command,
@@ -131,7 +129,7 @@ impl Worker {
         Some(self.block(command, blocking, args, meta, until, reply_to))
     }
 
-    /// Begins the first round; after `until` nothing is waited for.
+    /// Blocks the client and starts the first round; `until` is its timeout.
     fn block(
         &mut self,
         command: &'static Command,
@@ -169,7 +167,7 @@ impl Worker {
         Outcome::Deferred
     }
 
-    /// Takes the deadlines of commands that were answered out, once they are the most.
+    /// Prunes the timeout entries of answered commands once they are the majority.
     fn forget_answered(&mut self) {
         if self.blocked_until.len() > DEADLINES_MIN.max(self.blocked.len() * 2) {
             let mut deadlines = std::mem::take(&mut self.blocked_until).into_vec();
@@ -180,7 +178,7 @@ impl Worker {
         }
     }
 
-    /// Routes the keys anew and makes an attempt.
+    /// Routes the keys again and makes an attempt.
     fn begin_round(&mut self, key: SlabId) {
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         (blocked.round, blocked.began) = (blocked.round + 1, self.now);
@@ -222,17 +220,17 @@ impl Worker {
         }
     }
 
-    /// Whether nothing has been taken for a waiting client, nor can be at this moment.
+    /// Whether no data has been popped for a blocked client, and no attempt is in flight that could pop any.
     pub(super) fn has_nothing(&self, key: SlabId) -> bool {
         self.blocked.get(key).is_none_or(|blocked| matches!(blocked.state, State::Awaiting { .. }))
     }
 
-    /// The attempt has found nothing.
+    /// Waits for data after an attempt found none.
     fn await_data(&mut self, key: SlabId) {
         if let Some(Owner::Connection(connection)) =
             self.blocked.get(key).map(|blocked| blocked.reply_to.owner)
         {
-            // Its client may have gone meanwhile.
+            // The client may have disconnected meanwhile.
             self.flush_now(connection);
         }
         let Some(blocked) = self.blocked.get_mut(key) else { return };
@@ -289,12 +287,12 @@ impl Worker {
         }
     }
 
-    /// Attempts again soon: the map, a lease or a link is about to change.
+    /// Schedules a retry: the map, a lease or a link is about to change.
     fn wake_later(&mut self, reply_to: ReplyTo) {
         self.blocked_retries.push(reply_to);
     }
 
-    /// Attempts what was put off.
+    /// Runs the scheduled retries.
     pub(super) fn retry_blocked(&mut self) {
         for reply_to in std::mem::take(&mut self.blocked_retries) {
             self.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
@@ -332,12 +330,12 @@ impl Worker {
             (State::Gated { .. }, Delivery::Unconfirmed { wrote }) => {
                 self.answer_blocked(key, unconfirmed(wrote).to_vec());
             }
-            // Of an attempt that has found nothing.
+            // Left over from an attempt that found nothing.
             (_, Delivery::Bytes(_) | Delivery::Released | Delivery::Unconfirmed { .. }) => {}
         }
     }
 
-    /// Notes for INFO, CLIENT LIST and CLIENT UNBLOCK that a client is blocked, or no longer.
+    /// Records whether a client is blocked, for INFO, CLIENT LIST and CLIENT UNBLOCK.
     pub(super) fn note_blocked(&mut self, reply_to: ReplyTo, is_blocked: bool) {
         let Owner::Connection(key) = reply_to.owner else { return };
         let mut all = self.shared.blocked.lock();
@@ -347,10 +345,10 @@ impl Worker {
             all.remove(&(reply_to.worker, key));
         }
         drop(all);
-        // While its command is being run, the connection is not here; see `run_routed`.
+        // The connection is taken out of the slab while its command runs; see `run_routed`.
         if let Some(Some(connection)) = self.connections.get_mut(key) {
             connection.session.blocked = is_blocked;
-            // Waiting is not idling.
+            // Time spent blocked is not idle time.
             connection.session.last_interaction = self.now;
         }
         self.note_active(key);

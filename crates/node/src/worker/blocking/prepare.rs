@@ -1,4 +1,4 @@
-//! What a blocking command has to find out before its first attempt: where a stream ends, for `XREAD` with `$`.
+//! Lookups before a blocking command's first attempt: a stream's last ID, for `XREAD` with `$`.
 
 use super::{Blocked, State};
 use crate::base::slab::SlabId;
@@ -9,7 +9,7 @@ use commands::{Args, Command};
 use protocol::Value;
 
 impl Blocked {
-    /// Puts what was found out in the place of the words that asked for it.
+    /// Replaces the placeholder arguments with the results of the lookups.
     fn take_answers(&mut self) {
         if self.answers.is_empty() {
             return;
@@ -24,7 +24,7 @@ impl Blocked {
 }
 
 impl Worker {
-    /// Asks the next question, the last one first; begins to attempt once there are no more.
+    /// Runs the next lookup, last key first; makes the first attempt when none is left.
     pub(super) fn find_out(&mut self, key: SlabId) {
         let deadline = self.deadline();
         let Some(blocked) = self.blocked.get_mut(key) else { return };
@@ -41,7 +41,7 @@ impl Worker {
         self.send_part(key, round, &request, deadline);
     }
 
-    /// The answer to the last question of [`Worker::find_out`].
+    /// Handles the result of the latest lookup of [`Worker::find_out`].
     pub(super) fn found_out(&mut self, key: SlabId, reply: Vec<u8>) {
         let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&reply) else {
             return self.answer_blocked(key, reply);
@@ -53,12 +53,12 @@ impl Worker {
     }
 }
 
-/// The questions: positions of keys, and the command that asks for one of them. Takes time in proportion to the words.
+/// The lookups: each key's position and its lookup command. Linear in the number of arguments.
 pub(super) fn questions_of(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<(usize, Argv)> {
     let positions = must_find_out(command, blocking, args);
     let (Some(on_some), Some(first)) = (blocking.on_some, positions.first()) else { return Vec::new() };
     let keys = command.key_positions(args).count();
-    // The one for the first key ends with it and what stands in the place of the answer; so do the others.
+    // Every lookup ends with its key and its placeholder, so all share the first one's prefix.
     let one = on_some(args, &[*first]);
     let common = one.iter().take(one.len().saturating_sub(2)).map(Vec::as_slice);
     let question = |position: usize| {
@@ -68,7 +68,7 @@ pub(super) fn questions_of(command: &Command, blocking: &Blocking, args: Args<'_
     positions.into_iter().map(question).collect()
 }
 
-/// The positions of the keys about which something has to be found out before the first attempt, the last one first.
+/// Positions of the keys that need a lookup before the first attempt, last key first.
 pub(super) fn must_find_out(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<usize> {
     let Some(beforehand) = blocking.beforehand else { return Vec::new() };
     let positions: Vec<usize> = command.key_positions(args).collect();

@@ -1,4 +1,4 @@
-//! Clients that wait for data of this node's partitions, whichever node they have asked: the primary's side of [`crate::worker::blocking`].
+//! The primary's side of [`crate::worker::blocking`]: clients of any node blocked on this node's keys.
 
 use crate::base::reply_to::{ReplyTo, wakes};
 use crate::execute::Refusal;
@@ -11,7 +11,7 @@ use commands::{Args, Command};
 use std::sync::atomic::Ordering;
 
 impl Worker {
-    /// A client of another node, or of this one by a link, waits for data: answered as soon as there may be some.
+    /// Registers a blocked client whose await came over a link; replies as soon as there may be data.
     pub(crate) fn run_await(
         &mut self,
         command: &'static Command,
@@ -29,7 +29,7 @@ impl Worker {
         Ok(if is_ready { Outcome::Ready } else { Outcome::Elsewhere })
     }
 
-    /// The end of such a request, named by its id.
+    /// Cancels an await, given its request id.
     pub(crate) fn run_cancel(
         &mut self,
         command: &'static Command,
@@ -39,7 +39,7 @@ impl Worker {
         reply_to: ReplyTo,
     ) -> Result<Outcome, Refusal> {
         let Some((id, words)) = split_last(args) else { return Ok(Outcome::Ready) };
-        // Behind the command's own words is when the client began to wait.
+        // The command's own arguments are followed by the time the client blocked.
         let own = &words[..words.len().saturating_sub(1).max(1)];
         let awaits = ReplyTo { slot: id, ..reply_to };
         self.executor(meta, reply_to, |executor| {
@@ -48,7 +48,7 @@ impl Worker {
         Ok(Outcome::Ready)
     }
 
-    /// Wakes clients for data that is there although whoever was woken for it has not come; another node may be gone.
+    /// Wakes clients for data that the client woken earlier never fetched; its node may have failed.
     pub(crate) fn sweep_blocked(&mut self) {
         if !self.shared.has_blocked.load(Ordering::Relaxed) {
             return;
@@ -73,7 +73,7 @@ impl Worker {
     }
 }
 
-/// The number in the last word, and the words before it.
+/// The number in the last argument, and the arguments before it.
 pub(crate) fn split_last<'a>(args: Args<'a>) -> Option<(u64, &'a [&'a [u8]])> {
     let (last, own) = args.as_slice().split_last()?;
     let number = u64::from_le_bytes(<[u8; 8]>::try_from(*last).ok()?);

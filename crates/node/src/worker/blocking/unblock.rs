@@ -1,4 +1,4 @@
-//! How waiting ends: by a reply, a time-out, CLIENT UNBLOCK or the end of the connection. The client leaves all lines that it stands in.
+//! How blocking ends: a reply, timeout, CLIENT UNBLOCK or disconnect. The client leaves all its wait queues.
 
 use super::{Blocked, By, End, State, UNBLOCKED};
 use crate::base::reply_to::{Delivery, Owner, ReplyTo, wakes};
@@ -15,12 +15,12 @@ use smallvec::SmallVec;
 use std::cmp::Reverse;
 
 impl Worker {
-    /// What an attempt has seen waits for commits.
+    /// Holds an attempt's result until the writes it saw have committed.
     pub(crate) fn gate_blocked(&mut self, key: SlabId, reply: Vec<u8>, gates: u32) {
         let is_last =
             self.blocked.get(key).is_some_and(|blocked| blocked.request.scope == Scope::LastAttempt);
         if reply.is_empty() && !is_last {
-            // It has found nothing, and the client is not told so yet.
+            // An empty result is not sent to the client yet, so it need not wait.
             let round = self.blocked.get(key).map_or(0, |blocked| blocked.round);
             let reply_to = self.reply_to(Owner::Blocked(key), round);
             return self.deliveries.push_back(wakes(reply_to));
@@ -45,7 +45,7 @@ impl Worker {
         self.deliveries.push_back((blocked.reply_to, Delivery::Bytes(reply)));
     }
 
-    /// Statistics and slow log of a command that has waited for data and is answered.
+    /// Updates statistics and the slow log when a blocking command is answered.
     fn account_blocked(&self, blocked: &Blocked, connection: SlabId, reply: &[u8]) {
         let nanos = match blocked.state {
             State::Awaiting { .. } => 0,
@@ -54,7 +54,7 @@ impl Worker {
         self.account_late(connection, (blocked.command, &blocked.request.words), nanos, reply);
     }
 
-    /// The waiting is to end: at once, or after the attempt that is under way, which may find something yet.
+    /// Ends the wait: immediately, or after the attempt in flight, which may still find data.
     fn end_blocked(&mut self, key: SlabId, end: End) {
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         match blocked.state {
@@ -66,8 +66,8 @@ impl Worker {
         }
     }
 
-    /// Answers that there is nothing. After a time-out that is a read like any other, by a last attempt: the client may have stood back
-    /// for another, or the write that has emptied its keys may not be confirmed yet.
+    /// Replies that there is no data. After a timeout that takes a last attempt, an ordinary read: the client
+    /// may have yielded to another, or the write that emptied its keys may be unconfirmed.
     pub(super) fn stop_waiting(&mut self, key: SlabId, end: End) {
         self.cancel_awaits(key);
         let Some(blocked) = self.blocked.get_mut(key) else { return };
@@ -84,7 +84,7 @@ impl Worker {
         self.answer_blocked(key, out);
     }
 
-    /// Leaves every line that the client stands in.
+    /// Removes the client from all its wait queues.
     pub(super) fn cancel_awaits(&mut self, key: SlabId) {
         let Some(blocked) = self.blocked.get_mut(key) else { return };
         let State::Awaiting { forwards, here } = &mut blocked.state else { return };
@@ -102,7 +102,7 @@ impl Worker {
                 continue;
             };
             let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
-            // What is refused has been woken already, by the end of the reign.
+            // If this is refused, the end of the primary epoch has already woken the client.
             let _: Result<(), Refusal> = self.executor(&meta, reply_to, |executor| {
                 executor.cancel_await(command, args, &routes, reply_to)
             });
@@ -114,11 +114,11 @@ impl Worker {
         }
     }
 
-    /// Tells the node that has a request that nobody waits for it any more.
+    /// Cancels a forwarded request at the node that holds it.
     pub(crate) fn cancel_forward(&mut self, id: SlabId, forward: &Forward) {
         let mut request = Request { scope: Scope::Cancel, ..forward.request.clone() };
         request.words.push(&(u64::from(id.index) << 32 | u64::from(id.generation)).to_le_bytes());
-        // It goes in the order of its client, who does not wait for the answer.
+        // The cancel is ordered with the client's other requests; its reply is discarded.
         let discarded_reply = match forward.reply_to.owner {
             Owner::Blocked(_) => ReplyTo { slot: 0, ..forward.reply_to },
             _ => self.discarded_reply(),
@@ -126,7 +126,7 @@ impl Worker {
         self.forward(forward.link, forward.routes.clone(), request, discarded_reply, self.deadline());
     }
 
-    /// Ends the waiting of those whose time is over.
+    /// Unblocks the clients whose timeout has expired.
     pub(crate) fn time_out_blocked(&mut self) {
         while let Some(&Reverse((until, index, generation))) = self.blocked_until.peek() {
             if until > self.now {
@@ -137,7 +137,7 @@ impl Worker {
         }
     }
 
-    /// The waiting of a connection's command is to end (CLIENT UNBLOCK).
+    /// Unblocks a connection (CLIENT UNBLOCK).
     pub(crate) fn unblock(&mut self, connection: SlabId, how: Unblock) {
         if let Some(key) = self.blocked_connections.get(&connection).copied() {
             self.end_blocked(
@@ -152,13 +152,13 @@ impl Worker {
         }
     }
 
-    /// Who gets the reply in the end, if `reply_to` is an attempt of a command that may wait.
+    /// The final recipient of the reply, if `reply_to` is an attempt of a blocking command.
     pub(crate) fn client_of(&self, reply_to: ReplyTo) -> ReplyTo {
         let Owner::Blocked(key) = reply_to.owner else { return reply_to };
         self.blocked.get(key).map_or(reply_to, |blocked| blocked.reply_to)
     }
 
-    /// The connection is gone.
+    /// Drops the blocking command of a closed connection.
     pub(crate) fn forget_blocked(&mut self, connection: SlabId) {
         if let Some(key) = self.blocked_connections.remove(&connection) {
             self.cancel_awaits(key);
