@@ -1,4 +1,4 @@
-//! `CLIENT KILL` ends the script of its client wherever that runs, and what was sent behind it is not executed.
+//! `CLIENT KILL` stops the client's script on whichever node it runs, and the commands pipelined after it.
 
 use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
 use crate::base::reply_to::{Delivery, Owner, ReplyTo};
@@ -10,7 +10,7 @@ use commands::{Args, Run};
 use smallvec::SmallVec;
 
 impl Worker {
-    /// A client was killed: cancels what it has under way to other nodes, if a script may be among it.
+    /// Cancels a killed client's in-flight requests if they may include a script.
     pub(crate) fn cancel_scripts_of(&mut self, connection: SlabId) {
         let is_theirs = |forward: &&Forward| {
             let is_request = !forward.request.scope.is_fleeting() && forward.request.scope != Scope::Transact;
@@ -22,7 +22,7 @@ impl Worker {
                 theirs.push((self.root(forward.reply_to).slot, key, may_run_script(forward)));
             }
         }
-        // The last first, or the end of the script would let it run. The first release knows this of scripts alone.
+        // Last first, or ending the script would let later ones run. The first release cancels only scripts.
         theirs.sort_unstable_by_key(|(slot, ..)| std::cmp::Reverse(*slot));
         let cancels_all = self.shared.has_transactions() && theirs.iter().any(|(.., is_script)| *is_script);
         for (_, key, _) in theirs.into_iter().filter(|(.., is_script)| *is_script || cancels_all) {
@@ -33,7 +33,7 @@ impl Worker {
         }
     }
 
-    /// Takes a [`Scope::Cancel`] of another node; false if its request is neither held here nor part of a transaction.
+    /// Handles a peer's [`Scope::Cancel`]; false if the request is neither deferred nor in a transaction.
     pub(crate) fn take_cancel(&mut self, link_id: SlabId, request: RequestRef<'_>) -> bool {
         let Some(id) = request.words().last().and_then(|word| word.try_into().ok()).map(u64::from_le_bytes)
         else {
@@ -44,7 +44,7 @@ impl Worker {
         if link.waiting.cancel(id) {
             return true;
         }
-        // Nearly all are of blocked clients, and need no search.
+        // Nearly all cancels are for blocked clients and need no search.
         if !link.deferred_routes.contains_key(&id) {
             return false;
         }
@@ -62,7 +62,7 @@ impl Worker {
         true
     }
 
-    /// Whether the client that waits for `reply_to` was killed. One that has merely gone stays until its commands have been run.
+    /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
     pub(crate) fn is_killed(&self, reply_to: ReplyTo) -> bool {
         match self.root(reply_to) {
             ReplyTo { owner: Owner::Connection(key), .. } => self.connections.get(key).is_none(),

@@ -1,8 +1,8 @@
 //! A client connection without its socket: bytes in, bytes out, replies in order.
 //!
-//! Replies are written in the order of their commands. A command whose reply cannot be written yet (forwarded,
-//! waiting for its commit, held back) takes a slot; later replies queue behind it. While no slot is open, replies go
-//! straight to the output, which is the usual case.
+//! Replies are written in command order. A command whose reply cannot be written yet (forwarded, waiting for
+//! its commit, deferred) takes a slot; later replies queue behind it. While no slot is open, which is the
+//! usual case, replies go straight to the output.
 
 mod flow;
 
@@ -21,29 +21,29 @@ use stdx::limits::QUEUE_KEPT_MAX;
 
 /// Most replies of one connection that may be open at once; parsing stops above it.
 const OPEN_REPLIES_MAX: usize = 16 * 1024;
-/// The same in bytes, of requests or of the replies that are expected, unless memory is short.
+/// Limit on the bytes of open requests, and of expected replies, unless memory is short.
 const OPEN_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// What a reply of another node is expected to take at least, and before any has come.
+/// Estimated size of a reply from another node: the minimum, and the initial value.
 const REPLY_BYTES_MIN: usize = 1024;
 const FIRST_REPLY_BYTES: usize = 16 * 1024;
-/// Replies over which their size is averaged. One that is larger than the first is expected to be counts at once.
+/// Window of the moving average of reply sizes. A reply above the initial estimate counts in full at once.
 const REPLIES_AVERAGED: usize = 8;
-/// A buffer that is empty and larger than this is given back.
+/// An empty buffer larger than this is freed.
 pub(crate) const BUFFER_KEEP_BYTES: usize = 64 * 1024;
 
 /// A reply that is not written yet: most are short.
 pub(crate) type PendingReply = SmallVec<[u8; 24]>;
 
-/// One reply that could not be written at once, or stands behind such a one.
+/// A reply that could not be written at once, or is queued behind one.
 #[derive(Debug)]
 pub(crate) enum Slot {
     /// Known; waits for the slots before it.
     Ready(PendingReply),
-    /// Known; waits for so many commits.
+    /// Known; waits for `gates` commits.
     Gated { reply: PendingReply, gates: u32 },
-    /// Not known yet: forwarded or gathered.
+    /// Not known yet: forwarded, or sent to several nodes.
     Waiting,
-    /// Not known yet: held back in the worker; nothing behind it may run.
+    /// Not known yet: deferred in the worker; no later command may run.
     Deferred,
     /// As `Waiting` or `Deferred`, but the reply is to be thrown away (`CLIENT REPLY OFF`).
     Discarded { deferred: bool },
@@ -61,7 +61,7 @@ pub(crate) struct Queued {
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
     pub(crate) queue: Vec<Queued>,
-    /// Of the words of all of them.
+    /// Total size of the queued arguments.
     pub(crate) bytes: usize,
     /// A command was refused while queueing: EXEC aborts.
     pub(crate) spoiled: bool,
@@ -69,11 +69,11 @@ pub(crate) struct Transaction {
     pub(crate) db: u8,
 }
 
-/// Foretells the slots that [`Connection::reply`] and [`Connection::gate`] will give to replies not handed over yet.
+/// Predicts the slots that [`Connection::reply`] and [`Connection::gate`] will assign to upcoming replies.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RepliesToCome {
     next: u64,
-    /// A slot is open, so that a reply that is ready takes one as well.
+    /// A slot is open, so even a ready reply needs one.
     open: bool,
     /// The last slot is ready: another ready reply joins it.
     joins: bool,
@@ -91,7 +91,7 @@ impl RepliesToCome {
         self.next
     }
 
-    /// The next reply is known to wait, or not.
+    /// Advances past the next reply; `waits` says whether it has to wait.
     #[inline(always)]
     pub(crate) fn answered(&mut self, waits: bool) {
         if !waits && !self.open {
@@ -110,52 +110,52 @@ pub(crate) struct Connection {
     pub(crate) input: Vec<u8>,
     /// Bytes to send.
     pub(crate) output: Vec<u8>,
-    /// Bytes that the driver has taken from there and not sent yet.
+    /// Bytes that the driver has taken from `output` and not sent yet.
     pub(crate) leaving: usize,
     pub(crate) flow: Flow,
     pub(crate) parser: Parser,
     pub(crate) parsed: ParsedArgs,
     slots: VecDeque<Slot>,
     first_slot: u64,
-    /// Of the replies in the slots.
+    /// Size of the replies in the slots.
     slot_bytes: usize,
-    /// Of the requests that were taken since there was no slot.
+    /// Size of the requests accepted since the slots were last empty.
     request_bytes: usize,
-    /// Moving average of the replies that were not known at once.
+    /// Moving average size of the replies that were not known at once.
     reply_bytes: usize,
-    /// Replies that are not known yet and not held back: forwarded or gathered.
+    /// Number of replies awaited from other nodes; excludes deferred commands.
     pub(crate) in_flight: u32,
-    /// Where they have gone; see [`Connection::pending`].
+    /// Where those requests went; see [`Connection::pending`].
     pub(crate) sent: Pending,
     /// Map version under which those were routed.
     pub(crate) in_flight_version: u64,
-    /// Commands held back.
+    /// Number of deferred commands.
     pub(crate) deferred: u32,
-    /// The slot of one that has come back and takes several steps now: those that have come back behind it wait for its reply.
+    /// Slot of a returned command that now takes several steps: later returned commands wait for its reply.
     pub(crate) barrier: Option<u64>,
     /// WATCH commands whose tokens are still to come.
     pub(crate) watches_to_come: u32,
     pub(crate) transaction: Option<Transaction>,
     pub(crate) watches: Vec<Watched>,
-    /// The slot behind the last reply of which the client keeps a copy.
+    /// The slot after the last reply that the client may cache.
     pub(crate) reads_until: u64,
-    /// What it may no longer trust, to be told when all replies before the slot are out.
+    /// Invalidations, each sent once all replies before its slot are out.
     pub(crate) invalidated: Vec<(u64, Invalidation)>,
-    /// Since when more is unsent than it may have for long.
+    /// Since when unsent output has exceeded the soft limit.
     pub(crate) slow_since: Option<Mono>,
     /// Read no more; close once the output is sent.
     pub(crate) closing: bool,
-    /// Close at once: neither what is unsent nor open replies are of any use.
+    /// Close at once, dropping unsent output and open replies.
     pub(crate) killed: bool,
     /// Its socket is closed; what had arrived is still executed.
     pub(crate) is_gone: bool,
-    /// Has input to look at again once it is no longer stalled.
+    /// Has input to process once it is no longer stalled.
     pub(crate) stalled: bool,
     /// In the worker's list of connections to flush.
     pub(crate) flush_queued: bool,
-    /// Until when its output waits for the replies behind it; see `worker::connections`.
+    /// Until when its output waits for later replies; see `client::connections`.
     pub(crate) corked: Option<Mono>,
-    /// Its client sends, or is sent messages, while replies are open: it may never wait for all of them.
+    /// The client sends, or receives messages, while replies are open: it may never wait for all of them.
     pub(crate) is_streaming: bool,
     /// Its record for CLIENT LIST is out of date.
     pub(crate) active: bool,
@@ -198,7 +198,7 @@ impl Connection {
         }
     }
 
-    /// Gives back what is large and empty.
+    /// Frees large empty buffers.
     pub(crate) fn trim(&mut self) {
         for buffer in [&mut self.input, &mut self.output] {
             if buffer.is_empty() && buffer.capacity() > BUFFER_KEEP_BYTES {
@@ -224,7 +224,7 @@ impl Connection {
         self.slots.len()
     }
 
-    /// Requests of so many bytes have been run or sent on.
+    /// Counts `bytes` of requests that were run or forwarded.
     #[inline]
     pub(crate) fn took(&mut self, bytes: usize) {
         if !self.is_direct() {
@@ -232,7 +232,7 @@ impl Connection {
         }
     }
 
-    /// Whether so much is under way that the next command has to wait for replies. `is_pressed`: memory is short.
+    /// Whether so much is in flight that the next command must wait. `is_pressed`: memory is short.
     #[inline]
     pub(crate) fn is_saturated(&self, is_pressed: bool) -> bool {
         !self.is_direct()
@@ -241,7 +241,7 @@ impl Connection {
                 || self.expects_much(is_pressed))
     }
 
-    /// Whether the replies that are expected from other nodes are all that it may have.
+    /// Whether the replies expected from other nodes exceed the connection's byte limit.
     #[inline]
     pub(crate) fn expects_much(&self, is_pressed: bool) -> bool {
         self.in_flight as usize * self.reply_bytes.max(REPLY_BYTES_MIN) > open_bytes_max(is_pressed)
@@ -252,12 +252,12 @@ impl Connection {
         self.reply_bytes = if bytes > FIRST_REPLY_BYTES { average.max(bytes) } else { average };
     }
 
-    /// Whether replies are still to come of which the client keeps copies.
+    /// Whether replies that the client may cache are still outstanding.
     pub(crate) fn has_open_reads(&self) -> bool {
         self.first_slot < self.reads_until
     }
 
-    /// What the client can be told now of the copies that it keeps.
+    /// Takes the invalidations that can be sent now.
     pub(crate) fn take_due(&mut self) -> Vec<Invalidation> {
         let first = self.first_slot;
         self.invalidated
@@ -275,8 +275,8 @@ impl Connection {
         }
     }
 
-    /// Moves on `CLIENT REPLY SKIP`; true if the reply of the command that has just run is to be thrown away.
-    /// `before` is the mode in which the command began.
+    /// Advances the `CLIENT REPLY SKIP` state; true if the reply of the command that has just run is to be
+    /// discarded. `before` is the mode in which the command began.
     pub(crate) fn discards(&mut self, before: ReplyMode) -> bool {
         match (before, self.session.reply_mode) {
             // CLIENT REPLY itself answers only when it switches on.
@@ -293,7 +293,7 @@ impl Connection {
         }
     }
 
-    /// Puts a reply in its place: `reply` was written for the command that has just run.
+    /// Queues the reply of the command that has just run.
     pub(crate) fn reply(&mut self, reply: &[u8]) {
         match self.slots.back_mut() {
             None => return self.output.extend_from_slice(reply),
@@ -341,12 +341,12 @@ impl Connection {
         self.slots.get_mut(index)
     }
 
-    /// Whether the command with this reply is behind a [`Connection::barrier`] that still stands.
+    /// Whether the command of this slot is behind an unanswered [`Connection::barrier`].
     pub(crate) fn is_barred(&self, number: u64) -> bool {
         self.barrier.is_some_and(|barrier| (self.first_slot..number).contains(&barrier))
     }
 
-    /// A forwarded command comes back unexecuted and is held now, or a held one is under way again.
+    /// Marks a forwarded command that returned unexecuted as deferred, or a deferred one as in flight.
     pub(crate) fn set_deferred(&mut self, number: u64, now_held: bool) {
         let changed = match self.slot(number) {
             Some(slot @ Slot::Waiting) if now_held => {
@@ -372,7 +372,7 @@ impl Connection {
         }
     }
 
-    /// The reply of a slot has become known; with `gates`, it still waits for so many commits.
+    /// Stores the reply of a slot; it still waits for `gates` commits.
     pub(crate) fn fill(&mut self, number: u64, reply: PendingReply, gates: u32) {
         self.note_reply(reply.len());
         let Some(slot) = self.slot(number) else { return };
@@ -399,7 +399,7 @@ impl Connection {
         self.advance();
     }
 
-    /// As [`Connection::fill`] with a reply that stands somewhere else: the first in line goes straight to the output.
+    /// Like [`Connection::fill`] for a borrowed reply: that of the first slot goes straight to the output.
     pub(crate) fn fill_from(&mut self, number: u64, reply: &[u8]) {
         if number == self.first_slot && matches!(self.slots.front(), Some(Slot::Waiting)) {
             self.slots.pop_front();
@@ -425,7 +425,7 @@ impl Connection {
         self.advance();
     }
 
-    /// The reply of a gated slot can no longer be given.
+    /// Replaces the reply of a gated slot with an error.
     pub(crate) fn fail(&mut self, number: u64, error: &[u8]) {
         if let Some(slot) = self.slot(number)
             && let Slot::Gated { reply, .. } = slot

@@ -20,15 +20,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a client over the limit is told before it is closed.
+/// The error sent to a client over `maxclients` before it is closed.
 pub const MAX_CLIENTS_REACHED: &[u8] = b"-ERR max number of clients reached\r\n";
-/// What a client from elsewhere is told where [`Limits::protected`](crate::Limits::protected) refuses it.
+/// The error sent to a remote client that [`Limits::protected`](crate::Limits::protected) refuses.
 pub(crate) const PROTECTED: &[u8] =
     b"-DENIED protected mode: the default user has no password, so only clients of this machine are let in. \
     Give it one (requirepass or ACL SETUSER), or set allow-insecure-bind yes\r\n";
 
 impl Worker {
-    /// Takes a new client, or says what it is told before it is closed.
+    /// Accepts a client, or returns the error to send before closing it.
     pub fn accept(&mut self, addr: String, laddr: String, fd: i32) -> Result<SlabId, &'static [u8]> {
         let peer = addr.parse::<SocketAddr>();
         let mut clients = self.shared.clients.lock();
@@ -57,14 +57,14 @@ impl Worker {
         Ok(connection)
     }
 
-    /// Where the bytes received from a client are appended; `process` then looks at them.
+    /// The buffer to append a client's bytes to; `process` then parses them.
     pub fn input(&mut self, conn_id: SlabId) -> Option<&mut Vec<u8>> {
         let connection = self.connections.get_mut(conn_id)?.as_mut()?;
         connection.is_streaming = !connection.is_direct();
         Some(connection.inlet())
     }
 
-    /// The bytes to send to a client; the driver removes what it has sent. Nothing any more for a client that was killed.
+    /// The bytes to send to a client, none if it was killed; the driver removes what it has sent.
     pub fn output(&mut self, conn_id: SlabId) -> Option<&mut Vec<u8>> {
         let connection = self.connections.get_mut(conn_id)?.as_mut()?;
         if connection.killed {
@@ -73,7 +73,7 @@ impl Worker {
         Some(&mut connection.output)
     }
 
-    /// Tells how many bytes the driver has taken from the output and still has to send, where that takes longer than a moment.
+    /// Reports how many bytes the driver has taken from the output but could not send immediately.
     pub fn still_sends(&mut self, conn_id: SlabId, bytes: usize) {
         if let Some(Some(connection)) = self.connections.get_mut(conn_id) {
             connection.leaving = bytes;
@@ -90,22 +90,21 @@ impl Worker {
     /// Whether the connection is to be closed once its output is sent.
     pub fn is_closing(&self, conn_id: SlabId) -> bool {
         let Some(Some(connection)) = self.connections.get(conn_id) else { return true };
-        // Replies that are still open (a forwarded command, a commit) come before the end of QUIT; a killed client
-        // gets none.
+        // QUIT waits for open replies (forwarded commands, commits); a killed client gets none.
         connection.killed || (connection.closing && connection.is_direct())
     }
 
-    /// Whether every complete command of the client has been answered: after its end of file, it may be closed then.
+    /// Whether every complete command has been answered, so that the connection may be closed after EOF.
     pub fn is_answered(&self, conn_id: SlabId) -> bool {
         let Some(Some(connection)) = self.connections.get(conn_id) else { return true };
-        // A client that has gone while it was waiting for something gets no reply to that, but all before, and what was taken for it.
+        // A blocked client that disconnects gets all earlier replies, and any data already popped for it.
         let has_nothing = |blocked: &SlabId| self.has_nothing(*blocked) && connection.open_replies() == 1;
         self.blocked_connections.get(&conn_id).is_some_and(has_nothing)
             || self.waits.iter().any(|wait| wait.connection == conn_id)
             || (!connection.stalled && connection.is_direct())
     }
 
-    /// Counts what the driver has moved.
+    /// Counts the bytes that the driver has received from and sent to clients.
     pub fn count_io(&mut self, received: u64, sent: u64) {
         if received > 0 {
             self.stat(Counter::InputBytes, received);
@@ -117,7 +116,7 @@ impl Worker {
         }
     }
 
-    /// To be called when all output has been sent: gives back large buffers, and goes on with commands that have waited for that.
+    /// Call when all output has been sent: frees large buffers and resumes commands that waited for that.
     pub fn trim(&mut self, conn_id: SlabId) {
         if let Some(Some(connection)) = self.connections.get_mut(conn_id) {
             connection.trim();
@@ -125,7 +124,7 @@ impl Worker {
         self.has_read(conn_id);
     }
 
-    /// The socket of a connection is closed. Commands that have arrived whole are still executed, unless the client was killed.
+    /// Reports a closed socket. Fully received commands still run, unless the client was killed.
     pub fn closed(&mut self, conn_id: SlabId) {
         let is_over = self.is_closing(conn_id) || self.is_answered(conn_id);
         let Some(Some(connection)) = self.connections.get_mut(conn_id).filter(|_| !is_over) else {
@@ -136,7 +135,7 @@ impl Worker {
         self.departed.push(conn_id);
     }
 
-    /// Throws away the replies to clients that have gone, and forgets those whose commands have all been run.
+    /// Discards the replies to disconnected clients, and removes those whose commands have all run.
     pub(crate) fn close_departed(&mut self) {
         for key in std::mem::take(&mut self.departed) {
             self.output(key).into_iter().for_each(Vec::clear);
@@ -145,7 +144,7 @@ impl Worker {
         }
     }
 
-    /// Forgets a connection and all it was subscribed to.
+    /// Removes a connection and its subscriptions.
     fn forget_connection(&mut self, conn_id: SlabId) {
         let Some(Some(connection)) = self.connections.remove(conn_id) else { return };
         self.shared.clients.lock().remove(&connection.session.id);
@@ -175,14 +174,14 @@ impl Worker {
         self.queue_flush(conn_id);
     }
 
-    /// Has a connection written out at the end of the turn; or a little later, if replies of the same pipeline are still
-    /// to come: those of several nodes become known one after the other, and each write costs more than the command.
+    /// Flushes a connection at the end of the turn, or slightly later if replies of the same pipeline are
+    /// outstanding: replies from several nodes arrive one by one, and each write costs more than the command.
     pub(crate) fn queue_flush(&mut self, conn_id: SlabId) {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         if connection.flush_queued || connection.is_gone {
             return;
         }
-        // Behind the last reply there may be one that takes for ever.
+        // The next reply may never come.
         let is_blocked = connection.session.blocked;
         let waits = !connection.is_direct() && !connection.closing && !connection.killed && !is_blocked;
         if waits
@@ -191,7 +190,7 @@ impl Worker {
         {
             let queue = usize::from(connection.is_streaming);
             let until = self.now + CORK_MAX[queue];
-            // With nothing to send yet, the next reply comes by here again.
+            // With no output yet, the next reply calls this again.
             if !connection.output.is_empty() && connection.corked.is_none_or(|corked| until < corked) {
                 connection.corked = Some(until);
                 self.corked[queue].push_back((until, conn_id));
@@ -203,8 +202,8 @@ impl Worker {
         self.flush.push(Flush::Connection(conn_id));
     }
 
-    /// Has a connection written out at the end of the turn, whatever is still to come, or closed if its client has ended and there is
-    /// nothing to write.
+    /// Flushes a connection at the end of the turn even if replies are outstanding, or closes it if the
+    /// client has disconnected and there is no output.
     pub(crate) fn flush_now(&mut self, conn_id: SlabId) {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         connection.corked = None;
@@ -213,7 +212,7 @@ impl Worker {
         }
     }
 
-    /// Has connections written out that have waited long enough for their next replies.
+    /// Flushes the connections that have waited long enough for their next replies.
     pub(crate) fn uncork(&mut self) {
         for queue in 0..self.corked.len() {
             while let Some(&(until, key)) = self.corked[queue].front() {
@@ -221,7 +220,7 @@ impl Worker {
                 match connection.filter(|connection| connection.corked == Some(until)) {
                     Some(_) if until > self.now => break,
                     Some(_) => self.flush_now(key),
-                    // Written out meanwhile, or gone.
+                    // Flushed or closed meanwhile.
                     None => {}
                 }
                 self.corked[queue].pop_front();
@@ -249,7 +248,7 @@ impl Worker {
         self.after_late_reply(conn_id);
     }
 
-    /// As a delivery of bytes, for a reply that stands in a link's input.
+    /// Like delivering `Delivery::Bytes`, for a reply borrowed from a link's input.
     pub(crate) fn show_reply(&mut self, conn_id: SlabId, slot: u64, reply: &[u8]) {
         self.note_late_error(reply);
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
@@ -257,7 +256,7 @@ impl Worker {
         self.after_late_reply(conn_id);
     }
 
-    /// A reply that the connection has waited for is in its place.
+    /// Called once an awaited reply has been stored in its slot.
     #[inline]
     fn after_late_reply(&mut self, conn_id: SlabId) {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
@@ -273,7 +272,7 @@ impl Worker {
         if !connection.invalidated.is_empty() {
             self.tell_due(conn_id);
         }
-        // Going on ends with a flush, which may then wait for the next replies.
+        // Processing ends with a flush, which may then wait for the next replies.
         if goes_on { self.ready.push(conn_id) } else { self.queue_flush(conn_id) }
     }
 
@@ -286,7 +285,7 @@ impl Worker {
         }
         let key = message.to.connection;
         let Some(Some(connection)) = self.connections.get_mut(key) else { return };
-        // Who has unsubscribed since the message was published takes what comes now for a reply.
+        // A client that has unsubscribed since would mistake the message for a reply.
         let name = message.pattern.as_ref().unwrap_or(&message.channel);
         if !connection.session.subscriptions.names(message.kind).contains(&name[..]) {
             return;
@@ -303,7 +302,7 @@ impl Worker {
         self.push(key, &bytes);
     }
 
-    /// Room for the reply of a command that is about to run: where it begins there, and whether that is where it belongs.
+    /// The buffer for the next reply, the reply's offset in it, and whether it is the output itself.
     pub(crate) fn room_for_reply(connection: &mut Connection) -> (Vec<u8>, usize, bool) {
         let direct = connection.is_direct();
         let out = if direct { std::mem::take(&mut connection.output) } else { Vec::new() };
@@ -311,7 +310,7 @@ impl Worker {
         (out, mark, direct)
     }
 
-    /// Puts a reply in its place, or leaves one for it; whether it is an error.
+    /// Queues a reply, or opens a slot for it; returns whether it is an error.
     pub(crate) fn take_outcome(
         &mut self,
         conn_id: SlabId,
@@ -352,8 +351,8 @@ impl Worker {
         failed
     }
 
-    /// Writes to a client what it has not asked for just now: between replies, behind those that are already complete. It
-    /// need not wait for open ones where it cannot be taken for one of them.
+    /// Sends a push message: between replies, after those already complete. It overtakes open replies where
+    /// the client cannot mistake it for one (RESP3).
     pub(crate) fn push(&mut self, conn_id: SlabId, bytes: &[u8]) {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         match connection.session.version {
@@ -381,7 +380,7 @@ impl Worker {
         self.queue_flush(conn_id);
     }
 
-    /// Brings the records for CLIENT LIST up to date, those of clients that have done something.
+    /// Updates the CLIENT LIST records of the clients that have been active.
     pub(crate) fn refresh_records(&mut self) {
         let mut active = std::mem::take(&mut self.active);
         for key in active.drain(..) {
@@ -396,7 +395,7 @@ impl Worker {
         self.active = active;
     }
 
-    /// The record of this connection is out of date.
+    /// Marks the connection's CLIENT LIST record as out of date.
     pub(crate) fn note_active(&mut self, conn_id: SlabId) {
         if let Some(Some(connection)) = self.connections.get_mut(conn_id)
             && !std::mem::replace(&mut connection.active, true)
@@ -405,7 +404,7 @@ impl Worker {
         }
     }
 
-    /// Writes the record of one connection now: it is about to ask for the list, or has changed what the list shows.
+    /// Updates one CLIENT LIST record now: the client is about to read the list, or has changed its entry.
     pub(crate) fn refresh_record(&self, connection: &mut Connection) {
         connection.session.buffers = buffers_of(connection);
         if let Some(record) = self.shared.clients.lock().get_mut(&connection.session.id) {
@@ -425,18 +424,18 @@ impl Worker {
     }
 }
 
-/// So long a turn lasts before commands of one pipeline that take long are put off, each of them to a turn of its own if need be.
+/// After this long in one turn, a pipeline's remaining commands move to later turns, one each if need be.
 pub(crate) const TURN_TIME: Duration = Duration::from_millis(10);
-/// Replies that wait for a client which has not authenticated: all it gets are errors, and it may never read them.
+/// Output limit of an unauthenticated client: it gets only errors, and may never read them.
 const STRANGER_OUTPUT_BYTES_MAX: usize = 64 * 1024;
-/// Longest that output waits for the next replies of its pipeline: of a client that has sent all of it at once, and would get one
-/// write from Redis too, and of one that goes on sending.
+/// How long output waits for the next replies of its pipeline: for a client that sent it all at once (and
+/// would get one write from Redis too), and for one that keeps sending.
 const CORK_MAX: [Duration; 2] = [Duration::from_millis(15), Duration::from_millis(1)];
 /// More output than this does not wait.
 const CORK_BYTES_MAX: usize = 16 * 1024;
 
-/// Whether CLIENT LIST and CLIENT KILL of others have to know at once what this command has changed. Whatever else they show,
-/// transactions and the last command among it, is of the last tick.
+/// Whether other clients' CLIENT LIST and CLIENT KILL must see this command's changes at once. All other
+/// fields, including transactions and the last command, are as of the last tick.
 pub(crate) fn changes_record(command: &Command) -> bool {
     matches!(command.name, "auth" | "hello" | "reset" | "select" | "monitor")
         || command.name.starts_with("client|")

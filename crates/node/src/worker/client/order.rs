@@ -1,9 +1,9 @@
 //! The order of one connection's pipeline.
 //!
-//! Commands that go to the same node take effect there in their order. Those for different nodes run at the same time, which
-//! another client can only notice by reading their keys. But a command waits for all that is under way to other nodes if it
-//! can wake or notify another client, if it has several keys, or under `pipeline-order strict`. And since a script may touch any key,
-//! all that follows one waits for it in the same way.
+//! Commands for the same node take effect there in order. Commands for different nodes run concurrently,
+//! which another client can notice only by reading their keys. A command waits for all requests in flight to
+//! other nodes if it can wake or notify another client, if it has several keys, or under `pipeline-order
+//! strict`. Since a script may touch any key, every later command waits for it in the same way.
 
 use super::connection::{Connection, Queued};
 use crate::base::slab::SlabId;
@@ -20,16 +20,16 @@ pub(crate) enum Path {
     Link(NodeId),
     /// Over the links to all nodes.
     Broadcast,
-    /// Any other way, or several.
+    /// Any other path, or several.
     Other,
 }
 
-/// What a connection has under way to other nodes.
+/// What a connection has in flight to other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Pending {
     /// `None` if there is nothing.
     path: Option<Path>,
-    /// A script is among it.
+    /// Whether it includes a script.
     has_script: bool,
 }
 
@@ -55,13 +55,13 @@ impl Pending {
 }
 
 impl Connection {
-    /// What it has under way.
+    /// What it has in flight.
     #[inline]
     pub(crate) fn pending(&self) -> Pending {
         if self.in_flight == 0 { Pending::default() } else { self.sent }
     }
 
-    /// One more command is about to be under way.
+    /// Records a command that is about to be sent.
     pub(crate) fn note_sent(&mut self, path: Path, is_script: bool) {
         self.sent = self.pending();
         self.sent.add(path, is_script);
@@ -79,7 +79,7 @@ impl Worker {
     ) -> bool {
         let is_exec = command.name == "exec" && connection.transaction.is_some();
         if connection.deferred > 0 {
-            // Those are part of a transaction that has not started yet.
+            // Deferred commands may belong to a transaction that has not started, which this one can join.
             return !(self.may_extend_group(conn_id, connection) && may_join(connection, command, args));
         }
         let is_routed =
@@ -94,7 +94,7 @@ impl Worker {
         !connection.pending().admits(is_exec || self.is_ordered(command, args), path)
     }
 
-    /// Whether a command that ends subscriptions has to wait for what its connection may have published before.
+    /// Whether a command that ends subscriptions must wait for its connection's earlier publishes.
     pub(crate) fn awaits_own_messages(
         &mut self,
         conn_id: SlabId,
@@ -109,7 +109,7 @@ impl Worker {
             return false;
         }
         if connection.in_flight == 0 {
-            // Messages are shown before connections go on.
+            // Messages are delivered before connections resume.
             self.ready.push(conn_id);
         }
         true
@@ -129,7 +129,7 @@ impl Worker {
     pub(crate) fn path_of(&self, command: &Command, args: Args<'_>) -> Path {
         match command.run {
             Run::Nodes { .. } if self.relays.is_empty() => Path::Broadcast,
-            // It may be sent again and again.
+            // It may be resent any number of times.
             Run::Blocking(_) => Path::Other,
             _ => self.path_to(&self.partitions_named(command, args)),
         }
@@ -158,7 +158,7 @@ impl Worker {
         self.path_to(&partitions)
     }
 
-    /// Those of a command's keys; none if it may need others.
+    /// The partitions of a command's keys; empty if it may access other keys.
     pub(crate) fn partitions_named(&self, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
         let keys =
             command.key_positions(args).filter_map(|at| args.get(at)).filter(|_| !command.derives_keys());
@@ -166,8 +166,8 @@ impl Worker {
     }
 }
 
-/// Whether a command may run while earlier ones of its connection wait for their transaction: it joins that, or only builds a
-/// MULTI that may.
+/// Whether a command may run while earlier ones of its connection wait for their transaction: it joins the
+/// transaction, or only builds a MULTI that can.
 fn may_join(connection: &Connection, command: &Command, args: Args<'_>) -> bool {
     let is_plain =
         |command: &Command| matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. });

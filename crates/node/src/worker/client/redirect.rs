@@ -1,5 +1,5 @@
-//! Clients that know the cluster: with `redirect moved` they are told where a key is, and after READONLY they read this node's
-//! replicas. All others get the primary's answer through any node.
+//! Cluster-aware clients: with `redirect moved` they get MOVED, and after READONLY they read from this node's
+//! replicas. All other clients get the primary's answer through any node.
 
 use super::connection::Connection;
 use crate::base::reply_to::ReplyTo;
@@ -14,12 +14,12 @@ use stdx::PartitionId;
 use stdx::crc16::slot_of;
 
 impl Worker {
-    /// Whether keys of other nodes may need another answer than that of their primary.
+    /// Whether commands on other nodes' keys may be redirected or read from a replica, not forwarded.
     pub(crate) fn knows_cluster(&self, connection: &Connection) -> bool {
         self.limits.redirects || connection.session.readonly
     }
 
-    /// The partitions of a command on all of them: a client that knows the cluster asks every node for its own.
+    /// The partitions of a whole-keyspace command: a cluster-aware client asks each node for its own.
     pub(crate) fn partitions_for(&self, command: &Command) -> Vec<PartitionId> {
         let mut partitions = self.routing.all();
         if self.limits.redirects && command.flags.has(Flags::READONLY) {
@@ -28,9 +28,9 @@ impl Worker {
         partitions
     }
 
-    /// Answers a command whose keys have another primary without asking it, if the client wants that.
+    /// Answers with a replica read or MOVED instead of forwarding, if the client has opted in.
     ///
-    /// A transaction or a script is never redirected once it runs, and neither are keys of several nodes: they are brought together.
+    /// A running transaction or script is never redirected, nor is a command whose keys span nodes.
     pub(crate) fn answer_in_place(
         &mut self,
         connection: &Connection,
@@ -47,8 +47,8 @@ impl Worker {
             return false;
         };
         let destination = self.routing.destination(&partitions);
-        // A replica may not have yet what the same client is still writing; and a client that keeps copies of values is told of changes
-        // after the primary has them, so it must not get an older one.
+        // A replica may lack the client's own in-flight writes. A tracking client gets invalidations as soon
+        // as the primary has a change, so it must not read an older value afterwards.
         let session = &connection.session;
         let reads_copies = session.readonly
             && session.tracking.is_none()

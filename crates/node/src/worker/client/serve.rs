@@ -23,9 +23,8 @@ use std::time::Duration;
 
 /// What to do after a command.
 enum Next {
-    /// Go on with the next one.
     Continue,
-    /// This one was not begun: come back to it later.
+    /// The command did not start: retry it later.
     Wait,
 }
 
@@ -69,7 +68,7 @@ impl Worker {
                 Tail::Open if self.yields(conn_id, &mut connection) => break,
                 Tail::Open => {}
                 Tail::Incomplete { .. } if at == input.len() => break,
-                // Whoever only looked has kept nothing of a partial command.
+                // `prepare` keeps no parser state for a partial command, so parse it again.
                 Tail::Incomplete { .. } if !is_own => {}
                 Tail::Incomplete { needed } => {
                     // A large value arrives in many pieces.
@@ -112,12 +111,12 @@ impl Worker {
         }
         self.expect_input(conn_id, connection, missing);
         if taken > LARGE_BYTES {
-            // Not only before the next write, which may never come.
+            // Evict now: the next write may never come.
             self.make_room(Duration::ZERO);
         }
     }
 
-    /// Runs commands that were parsed ahead; false if it had to stop before the last. `at` moves behind what was run.
+    /// Runs commands that were parsed ahead; false if it stopped early. Advances `at` past those that ran.
     fn run_steps(
         &mut self,
         conn_id: SlabId,
@@ -162,8 +161,8 @@ impl Worker {
         true
     }
 
-    /// Whether somebody was woken who has to come before the next step. Who reads a stream takes nothing from it, and may as well read
-    /// several entries at once.
+    /// Whether a woken client must be served before the next step. Not between XADDs: a stream reader removes
+    /// nothing, and can read several entries at once.
     fn is_woken_before(&self, batch: &ParsedBatch, next: usize) -> bool {
         let name = |step: usize| batch.step(step).and_then(|step| step.command).map(|command| command.name);
         self.has_woken && (name(next), name(next - 1)) != (Some("xadd"), Some("xadd"))
@@ -201,8 +200,7 @@ impl Worker {
         if connection.closing {
             return Next::Continue;
         }
-        // The first line or a header of an HTTP request that a web page has had somebody's browser send here
-        // (`securityWarningCommand`).
+        // Cross-protocol scripting: an HTTP request sent by a web page (Redis's `securityWarningCommand`).
         if args.is(0, "post") || args.is(0, "host:") {
             tracing::warn!(
                 client = connection.session.addr,
@@ -278,7 +276,7 @@ impl Worker {
         let is_late = host.is_late;
         self.after_session(conn_id, connection);
         if command.name == "config|set" {
-            // Here at once, elsewhere with the next tick.
+            // This worker applies the change at once, the others on their next tick.
             self.refresh_limits();
             self.make_room(Duration::ZERO);
         }
@@ -297,7 +295,7 @@ impl Worker {
         failed
     }
 
-    /// Looks at what a session command has changed.
+    /// Applies what a session command has changed.
     fn after_session(&mut self, conn_id: SlabId, connection: &mut Connection) {
         if !connection.session.monitoring {
             self.end_monitoring(conn_id);
@@ -312,8 +310,8 @@ impl Worker {
         connection.closing |= connection.session.close_after_reply;
     }
 
-    /// Runs a command that is routed by its keys, partitions or nodes; true if it answered with an error at once. `None`: it is a read
-    /// that has to wait for room for its reply.
+    /// Runs a command that is routed by its keys, partitions or nodes; true if it answered with an error at
+    /// once. `None` for a read that must wait for memory for its reply.
     fn run_routed(
         &mut self,
         conn_id: SlabId,
@@ -362,7 +360,7 @@ impl Worker {
                 connection.output = out[..mark].to_vec();
             }
             if let Outcome::Gated(gates) = outcome {
-                // The commits will be told to this slot.
+                // The commit notifications will still arrive for this slot.
                 connection.gate(&[], gates);
             }
             return None;
@@ -385,7 +383,7 @@ impl Worker {
         }
         let ended = self.now;
         let nanos = ended.0 - started.0;
-        // Whoever waits for data, or for a script that has become a transaction, has not run yet; see `account_late`.
+        // A blocked command, or a script that became a transaction, has not run yet; see `account_late`.
         let waits = match command.run {
             Run::Blocking(_) => connection.session.blocked,
             Run::Script(_) => connection.deferred > 0 && self.transactions.is_busy(),
@@ -412,7 +410,7 @@ impl Worker {
 /// Whether a command has to wait for what its client sent before it.
 fn is_hasty(command: &Command, connection: &Connection) -> bool {
     match command.run {
-        // Users and functions are changed everywhere at once: what was sent elsewhere before has to have found the old ones.
+        // Users and functions change on all nodes at once: requests in flight must still see the old ones.
         Run::Agree(_) => connection.in_flight > 0 && connection.transaction.is_none(),
         // Tokens of a pipelined WATCH that come later would outlive it.
         _ => command.name == "reset" && connection.watches_to_come > 0,

@@ -1,4 +1,4 @@
-//! Connections whose users have changed, and commands that were refused to users.
+//! Connections whose ACL users have changed, and commands that ACLs deny.
 
 use super::connection::Connection;
 use crate::base::reply_to::{Owner, ReplyTo};
@@ -13,7 +13,7 @@ use commands::{Args, Command};
 use std::sync::Arc;
 
 impl Worker {
-    /// Looks at every connection after the users have changed.
+    /// Rechecks every connection after the users have changed.
     pub(crate) fn refresh_users(&mut self) {
         let generation = self.shared.users.generation();
         if std::mem::replace(&mut self.users_seen, generation) == generation {
@@ -32,8 +32,8 @@ impl Worker {
         }
     }
 
-    /// Takes over what its user is now. A connection whose user is gone, or that listens to what its user may no longer
-    /// hear, ends once it has what it was promised.
+    /// Picks up changes to a connection's user. If the user was deleted, or may no longer access a subscribed
+    /// channel, the connection closes after its pending replies.
     pub(crate) fn refresh_user(&self, conn_id: SlabId, connection: &mut Connection) {
         let generation = self.shared.users.generation();
         let session = &mut connection.session;
@@ -62,12 +62,12 @@ impl Worker {
             connection.closing = true;
             connection.killed |= self.blocked_connections.contains_key(&conn_id);
         } else if Arc::ptr_eq(&session.user, users.default_user()) {
-            // Connected while it had a password, which is wanted no longer.
+            // The default user may have lost its password since the client connected.
             session.authenticated |= session.user.is_open();
         }
     }
 
-    /// Notes a command that was refused to a connection's user.
+    /// Logs a command that was denied to a connection's user.
     #[cold]
     pub(crate) fn note_denial(&self, connection: &Connection, denial: &Denial, context: LogContext) {
         let client = commands::client::list::line(&connection.session.describe(self.now));
@@ -75,7 +75,7 @@ impl Worker {
         self.refused(Refused::command(denial, user, context, client.trim_end().to_owned()));
     }
 
-    /// The error of a command that has waited, for data or until it could run, if the user who waits may run it no longer.
+    /// The ACL error for a blocked or deferred command that its user may no longer run.
     pub(crate) fn refusal_of_waiting(
         &self,
         reply_to: ReplyTo,
@@ -83,7 +83,7 @@ impl Worker {
         args: Args<'_>,
     ) -> Option<String> {
         let Owner::Connection(key) = reply_to.owner else { return None };
-        // While it is being served, it was checked a moment ago.
+        // A connection that is being processed was checked a moment ago.
         let connection = self.connections.get(key)?.as_deref()?;
         let users = self.shared.users.users();
         let user = users.get(connection.session.user.name())?;
@@ -92,7 +92,7 @@ impl Worker {
         Some(denial.error(user))
     }
 
-    /// The same of one that was held back, and of the commands of a transaction.
+    /// Like `refusal_of_waiting` for a deferred request, including the commands of a transaction.
     pub(crate) fn refusal_of_deferred(
         &self,
         reply_to: ReplyTo,
@@ -110,8 +110,7 @@ impl Worker {
         })
     }
 
-    /// The error of a command of a client that was held before the cluster's users were known, if that client has to give a
-    /// password.
+    /// NOAUTH for a command deferred before the cluster's users were known, if its client must authenticate.
     pub(crate) fn refusal_of_stranger(&mut self, reply_to: ReplyTo) -> Option<&'static str> {
         self.refresh_users();
         let Owner::Connection(key) = self.root(reply_to).owner else { return None };
@@ -119,7 +118,7 @@ impl Worker {
         (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
     }
 
-    /// Whether `user` may run a command that comes from outside the connections; the error is the whole error reply.
+    /// Checks whether `user` may run an in-process call; the error is the complete error reply.
     pub(crate) fn check_call(&self, user: &User, command: &Command, args: Args<'_>) -> Result<(), String> {
         commands::acl::check_command(user, command, args).map_err(|denial| {
             let context = LogContext::Toplevel;
@@ -133,7 +132,7 @@ impl Worker {
         })
     }
 
-    /// Notes what a script was refused, in the log of the node that was asked to run it.
+    /// Logs a script's ACL denial on the node that its client is connected to.
     #[cold]
     pub(crate) fn note_refused_script(&mut self, reply_to: ReplyTo, refused: Refused) {
         let asked = match reply_to.owner {
@@ -150,7 +149,7 @@ impl Worker {
         }
     }
 
-    /// Another node has refused something to a script that it runs for a client of this one.
+    /// Logs an ACL denial from another node that runs a script for a client of this one.
     pub(crate) fn take_refused(&self, args: Args<'_>) {
         if let [reason, object, user, client] = args.as_slice()
             && let Some(reason) = Reason::by_name(reason)

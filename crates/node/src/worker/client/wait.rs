@@ -1,4 +1,4 @@
-//! WAIT and WAITAOF: how far what a connection has written is confirmed, by replicas and by logs on disk.
+//! WAIT and WAITAOF: how far replicas and on-disk logs have confirmed a connection's writes.
 
 use super::connection::Connection;
 use crate::base::reply_to::{Delivery, Owner};
@@ -24,9 +24,9 @@ pub(crate) struct Wait {
 /// What a WAIT waits for.
 #[derive(Clone, Copy)]
 pub(crate) enum Wanted {
-    /// WAIT: so many replicas.
+    /// WAIT: the number of replicas.
     Replicas(i64),
-    /// WAITAOF: this node's log durable up to a position, perhaps, and that of so many replicas.
+    /// WAITAOF: whether this node's log must be durable up to `position`, and how many replicas' logs.
     Logs { own: bool, position: u64, replicas: i64 },
 }
 
@@ -47,7 +47,7 @@ impl Worker {
         if connection.open_replies() > 0 {
             return None;
         }
-        // Only now the position of the log is behind all of them.
+        // Only now does the log position cover all of those writes.
         let Ok((wanted, _)) = self.wanted(command, args) else { return None };
         let slot = connection.next_slot();
         connection.in_flight_version = self.in_flight_version(connection);
@@ -58,12 +58,12 @@ impl Worker {
         self.waits.push(Wait { connection: key, slot, version, wanted, deadline });
         self.note_blocked(self.reply_to(Owner::Connection(key), slot), true);
         self.check_waits();
-        // The connection is not in its place while its command runs.
+        // The connection is taken out of the slab while its command runs.
         connection.session.blocked = self.waits.iter().any(|wait| wait.connection == key);
         Some(false)
     }
 
-    /// The waiting of a connection is to end (CLIENT UNBLOCK): with what is confirmed by now, or with an error.
+    /// Ends a WAIT early (CLIENT UNBLOCK), with the current counts or with an error.
     pub(crate) fn unblock_wait(&mut self, connection: SlabId, error: Option<&str>) {
         if let Some(at) = self.waits.iter().position(|wait| wait.connection == connection) {
             let wait = self.waits.swap_remove(at);
@@ -86,7 +86,7 @@ impl Worker {
         self.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
     }
 
-    /// What the words of WAIT or WAITAOF ask for, and for how many milliseconds at most.
+    /// Parses the arguments of WAIT or WAITAOF: the condition, and the timeout in milliseconds.
     pub(crate) fn wanted(&self, command: &Command, args: Args<'_>) -> Result<(Wanted, u64), String> {
         let number = |at: usize| args.get(at).and_then(protocol::parse_i64).ok_or(texts::NOT_AN_INTEGER);
         let timeout = |at: usize| milliseconds(args.at(at)).map_err(|error| error.to_string());
@@ -129,7 +129,7 @@ impl Worker {
         reply_confirmed(wanted, self.confirmed(wanted, &OnceCell::new()), reply);
     }
 
-    /// Whether this node's log is where it is wanted, and how many replicas are: that takes a look at all partitions, unless it is `known`.
+    /// Whether the local log is durable far enough, and the in-sync replica count (a scan, unless `known`).
     fn confirmed(&self, wanted: Wanted, known: &OnceCell<i64>) -> (bool, i64) {
         let in_sync =
             || *known.get_or_init(|| self.shared.replicas_in_sync(|| self.shared.replication_lag()));

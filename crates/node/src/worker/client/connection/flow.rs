@@ -1,15 +1,15 @@
-//! What a connection holds of memory in transit, and the state by which `worker::connections::flow` bounds that.
+//! A connection's transit memory, and the state with which `client::connections::flow` bounds it.
 
 use super::{BUFFER_KEEP_BYTES, Connection};
 use crate::shared::memory::Reservation;
 use std::collections::VecDeque;
 use stdx::Mono;
 
-/// While memory is short, a connection has so many bytes of unsent replies, of open requests, and of unparsed input.
+/// A connection's limit under memory pressure, on each of unsent replies, open requests and unparsed input.
 pub(crate) const PRESSED_BYTES: usize = 32 * 1024;
-/// Otherwise it is not read from while it has more unparsed bytes than this.
+/// Without memory pressure, a connection is not read while it has more unparsed bytes than this.
 pub(crate) const CHOKE_BYTES: usize = 1024 * 1024;
-/// And runs no command while it has more unsent ones, unless its client reads nothing.
+/// A connection runs no command while it has more unsent bytes than this, unless its client never reads.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
 /// Most that a driver appends to an input at once.
 const READ_BYTES_MAX: usize = 128 * 1024;
@@ -18,22 +18,22 @@ const READ_BYTES_MAX: usize = 128 * 1024;
 pub(crate) struct Flow {
     /// No command runs while more is unsent.
     pub(crate) unsent_max: usize,
-    /// It has stopped until its client has read.
+    /// Stopped until the client reads its output.
     pub(crate) is_backed_up: bool,
-    /// Input behind that of the connection, in chunks: one large buffer would be copied whenever it grows or shrinks.
+    /// Further input, in chunks: one large buffer would be copied whenever it grows or shrinks.
     overflow: VecDeque<Vec<u8>>,
-    /// Size of the command that has not arrived whole, as far as that is known; 0 if there is none.
+    /// Size of the partially received command, as far as known; 0 if there is none.
     pub(crate) expected_bytes: usize,
-    /// Room for a large request or reply, and whether that has been run or delivered.
+    /// Memory reserved for a large request or reply, and whether that has been run or delivered.
     pub(crate) reservation: Option<Reservation>,
     pub(crate) is_spent: bool,
-    /// Another node has refused requests because of their replies, and they are held here.
+    /// Another node has refused requests because of their reply size; they are deferred here.
     pub(crate) is_throttled: bool,
     /// Size of the buffer that the driver is sending.
     pub(crate) taken_bytes: usize,
-    /// The client has read, or sent what the connection waits for, since the last look.
+    /// The client has read output, or sent expected input, since the last check.
     pub(crate) has_progressed: bool,
-    /// Since when it has not.
+    /// Since when the client has made no progress.
     pub(crate) stalled_since: Option<Mono>,
     /// Its input is read although nothing runs: the client may send a whole pipeline before it reads.
     pub(crate) reads_on: bool,
@@ -75,7 +75,7 @@ impl Flow {
     }
 }
 
-/// What a buffer has in transit. The room that it keeps when it is empty is overhead.
+/// A buffer's transit memory. The capacity that it keeps when empty counts as overhead.
 pub(crate) fn transit_bytes(buffer: &Vec<u8>) -> usize {
     if buffer.capacity() > BUFFER_KEEP_BYTES && !buffer.is_empty() { buffer.capacity() } else { buffer.len() }
 }
@@ -114,7 +114,7 @@ impl Connection {
         self.output.len() + self.leaving
     }
 
-    /// All that it has in transit.
+    /// The connection's total transit memory.
     pub(crate) fn buffered_bytes(&self) -> usize {
         let queued = self.transaction.as_ref().map_or(0, |transaction| {
             transaction.bytes + transaction.queue.capacity() * size_of::<super::Queued>()

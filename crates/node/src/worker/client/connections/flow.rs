@@ -1,11 +1,11 @@
-//! Clients draw on the budget for memory in transit ([`crate::shared::memory`]). When that is used up, those who cause it wait.
+//! Backpressure on the clients that exhaust the transit memory budget ([`crate::shared::memory`]).
 //!
-//! - A client that has replies to read runs no further command. One that reads nothing may first want to send a whole pipeline: its
-//!   commands run while half of the budget is free, and then only its input is read.
-//!   So is that of a client that waits for data, which shows when it has gone.
-//! - A large request is read, and a large reply made, when room for it has been reserved.
-//! - Who cannot wait is disconnected: a subscriber whose messages do not fit, and a client that holds memory which is short
-//!   and does nothing for [`STALL_MAX`].
+//! - A client with unread replies runs no further command. One that reads nothing may be sending a whole
+//!   pipeline first: its commands run while half of the budget is free, and after that its input is only
+//!   buffered. A blocked client's input is also read, to detect a disconnect.
+//! - A large request is read, and a large reply built, only once memory is reserved for it.
+//! - A client that cannot wait is disconnected: a subscriber whose messages do not fit, and a client that
+//!   holds scarce memory and makes no progress for [`STALL_MAX`].
 
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::SlabId;
@@ -19,19 +19,19 @@ use std::sync::Arc;
 
 /// A request is in the input and in one more place: the record for replicas, or the request for another node.
 const REQUEST_COPIES: u64 = 2;
-/// Room is made for all that a client has announced once it has sent so many bytes of it, and for so many before.
+/// At most this much is allocated for an announced request until the client has sent this much of it.
 const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// What may follow a large request in the same read.
 const SLACK_BYTES: usize = 1024 * 1024;
-/// One connection's unparsed input is this share of the budget.
+/// Divisor of the budget that limits one connection's unparsed input.
 const INPUT_SHARE: u64 = 64;
-/// A subscriber with less than this share of the ceiling is not to blame for it.
+/// Divisor of the ceiling: a subscriber with less unsent output is not disconnected for exceeding it.
 const BLAMED_SHARE: u64 = 16;
-/// One message is in so many buffers before a subscriber can read it, and may pass the ceiling by that.
+/// Buffers that a message passes through on its way to a subscriber; these copies may exceed the ceiling.
 const MESSAGE_COPIES: u64 = 5;
 
 impl Worker {
-    /// Looks whether memory in transit is short.
+    /// Checks whether transit memory is over budget.
     pub(crate) fn refresh_pressure(&mut self) -> bool {
         let budget = self.shared.transit_budget();
         self.is_pressed = budget != u64::MAX && self.shared.transit_bytes() > budget;
@@ -41,7 +41,7 @@ impl Worker {
         self.is_pressed
     }
 
-    /// Whether a connection runs nothing until its client has read, or until it has room.
+    /// Whether a connection must wait for its client to read, or for a memory reservation.
     #[inline]
     pub(crate) fn is_backed_up(&mut self, connection: &Connection) -> bool {
         connection.flow.awaits_room()
@@ -49,7 +49,7 @@ impl Worker {
     }
 
     fn has_much_unsent(&mut self, connection: &Connection) -> bool {
-        // Messages may never let it get through to UNSUBSCRIBE.
+        // A steady stream of messages could keep UNSUBSCRIBE from ever running.
         let gets_messages = connection.session.subscriptions.total() > 0 || connection.session.monitoring;
         self.refresh_pressure() || (connection.unsent_bytes() > connection.flow.unsent_max && !gets_messages)
     }
@@ -68,7 +68,7 @@ impl Worker {
         is_in_line || (has_enough && (connection.stalled || self.limits.has_budget()))
     }
 
-    /// Whether something waits for the driver to have sent this output, so that the next turn has to follow at once.
+    /// Whether work waits for the driver to send this output, so that the next turn must follow at once.
     #[inline]
     pub fn awaits_send(&self, place: Flush) -> bool {
         match place {
@@ -83,7 +83,7 @@ impl Worker {
         }
     }
 
-    /// After a connection has run what it could: makes room for the rest of a command of which `missing` bytes are still to come.
+    /// Reserves memory for the `missing` bytes of a partial command, after the complete ones have run.
     #[inline]
     pub(crate) fn expect_input(&mut self, conn_id: SlabId, connection: &mut Connection, missing: usize) {
         let expected = if missing == 0 { 0 } else { connection.input.len() + missing };
@@ -108,7 +108,7 @@ impl Worker {
         (expected, missing): (usize, usize),
     ) {
         if connection.session.blocked {
-            // Others must not wait for as long as it does.
+            // A blocked client must not keep others waiting for memory.
             (connection.flow.reservation, connection.flow.is_spent) = (None, false);
             return;
         }
@@ -117,7 +117,7 @@ impl Worker {
         let wanted = expected.max(if self.is_pressed { queued } else { 0 });
         connection.release_room();
         if wanted > LARGE_BYTES && connection.flow.is_spent {
-            // It gets in line again once its last request has been answered.
+            // It queues for memory again once its last request has been answered.
             (connection.stalled, connection.flow.is_backed_up) = (true, true);
             return;
         }
@@ -145,13 +145,13 @@ impl Worker {
         self.shared.reserve(bytes, || self.waker(mail))
     }
 
-    /// What posts to this worker when room has been granted.
+    /// A waker that notifies this worker when a reservation is granted.
     pub(crate) fn waker(&self, mail: impl Fn() -> Mail + Send + Sync + 'static) -> Waker {
         let (shared, worker) = (Arc::downgrade(&self.shared), self.index);
         Box::new(move || shared.upgrade().into_iter().for_each(|shared| shared.post(worker, mail())))
     }
 
-    /// Whether a read may keep a reply of so many bytes. If not, it runs again when there is room.
+    /// Whether a read may keep a reply of `bytes`. If not, it runs again once memory is reserved.
     pub(crate) fn keeps_reply(&mut self, conn_id: SlabId, connection: &mut Connection, bytes: usize) -> bool {
         if connection.flow.reservation.is_none() && self.refresh_pressure() {
             connection.flow.reservation = self.reserve(move || Mail::Resume(conn_id), bytes as u64);
@@ -159,7 +159,7 @@ impl Worker {
         !connection.flow.awaits_room()
     }
 
-    /// Another node has refused a request because of the replies to its client, perhaps one of so many bytes.
+    /// Records that another node throttled this client; `reply_bytes` is the reply's size, if known.
     pub(crate) fn note_throttled(&mut self, root: ReplyTo, reply_bytes: Option<u64>) {
         let needs_room = match root.owner {
             Owner::Connection(key) => {
@@ -189,7 +189,7 @@ impl Worker {
         self.transactions.retry_soon();
     }
 
-    /// Whether requests of this client are held because of its replies.
+    /// Whether this client's requests are deferred because of its replies.
     pub(crate) fn is_throttled(&self, root: ReplyTo) -> bool {
         match root.owner {
             Owner::Connection(key) => {
@@ -200,7 +200,7 @@ impl Worker {
         }
     }
 
-    /// Whether they have to wait on.
+    /// Whether a throttled client's requests must keep waiting.
     pub(crate) fn awaits_room(&self, root: ReplyTo) -> bool {
         match root.owner {
             Owner::Connection(key) => {
@@ -220,7 +220,7 @@ impl Worker {
         }
     }
 
-    /// Something else holds them now.
+    /// Ends throttling: the requests are now deferred for another reason.
     pub(crate) fn end_throttle(&mut self, root: ReplyTo) {
         if let Owner::Connection(key) = root.owner
             && let Some(Some(connection)) = self.connections.get_mut(key)
@@ -229,7 +229,7 @@ impl Worker {
         }
     }
 
-    /// A client has read all or some of its output: its connection may be able to go on.
+    /// Resumes a connection, if possible, after its client has read output.
     #[inline]
     pub(crate) fn has_read(&mut self, conn_id: SlabId) {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
@@ -245,7 +245,7 @@ impl Worker {
         }
     }
 
-    /// Whether a client that is sent messages has to go, with so many bytes of them unsent, the `latest` one included.
+    /// Whether to disconnect a client with `unsent` bytes of messages, including the `latest` one.
     pub(super) fn has_too_many_messages(&self, unsent: usize, latest: usize) -> bool {
         unsent > LARGE_BYTES
             && self.limits.has_budget()
@@ -253,7 +253,7 @@ impl Worker {
             && self.shared.bytes_above_ceiling() > latest as u64 * MESSAGE_COPIES
     }
 
-    /// Disconnects a client that holds so many bytes, and cannot be made to wait.
+    /// Disconnects a client that holds `bytes` of memory and cannot be made to wait.
     pub(super) fn evict_client(&mut self, conn_id: SlabId, bytes: usize) {
         let Some(Some(connection)) = self.connections.get(conn_id) else { return };
         tracing::warn!(
@@ -265,7 +265,7 @@ impl Worker {
         self.kill(conn_id);
     }
 
-    /// Counts what this worker has in transit, and deals with clients that make no progress. Some twenty times a second.
+    /// Sums this worker's transit memory and handles stalled clients. Runs about twenty times a second.
     pub(crate) fn survey_buffers(&mut self) {
         self.refresh_pressure();
         let has_plenty = self.shared.transit_bytes() < self.shared.transit_budget() / 2;
@@ -290,7 +290,7 @@ impl Worker {
         self.shared.memory.note_buffered(self.index, if is_unknown { u64::MAX } else { bytes as u64 });
     }
 
-    /// Gives what it has in transit.
+    /// Checks a connection for progress; returns its transit memory.
     fn survey_connection(&mut self, conn_id: SlabId, has_plenty: bool) -> usize {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return 0 };
         let (bytes, is_unread) = (connection.buffered_bytes(), connection.unread_bytes() > PRESSED_BYTES);
@@ -314,7 +314,7 @@ impl Worker {
         if stalled_for > STALL_MAX && is_in_the_way && bytes > 2 * PRESSED_BYTES && !may_stay {
             self.evict_client(conn_id, bytes);
         } else if is_unread && (flow.is_backed_up || flow.is_throttled) {
-            // It reads nothing.
+            // The client is not reading.
             flow.reads_on = !has_plenty;
             if has_plenty {
                 flow.unsent_max = flow.unsent_max.saturating_mul(2);
@@ -328,7 +328,7 @@ impl Worker {
         bytes
     }
 
-    /// A client that waits for data may have any amount of input behind that command.
+    /// Checks a blocked client, which may have pipelined any amount of input after the blocking command.
     fn survey_blocked(&mut self, conn_id: SlabId, bytes: usize) {
         let is_choked = self.is_choked(conn_id);
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
@@ -342,14 +342,14 @@ impl Worker {
                 self.evict_client(conn_id, bytes);
             }
         } else if connection.input.len() > PRESSED_BYTES {
-            // The driver reads again.
+            // Make the driver resume reading.
             self.flush_now(conn_id);
         }
     }
 }
 
 impl Connection {
-    /// Gives back its reservation if what that was for has been answered and read.
+    /// Releases the reservation once its request has been answered and the reply read.
     #[inline]
     pub(crate) fn release_room(&mut self) {
         let is_answered = self.is_direct() || (self.deferred > 0 && self.in_flight == 0);
@@ -358,7 +358,7 @@ impl Connection {
         }
     }
 
-    /// A command has run, or a reply has come: if room was reserved, it was for that.
+    /// Marks a granted reservation as used, after a command has run or a reply has arrived.
     #[inline]
     pub(crate) fn spend_room(&mut self) {
         self.flow.is_spent |=

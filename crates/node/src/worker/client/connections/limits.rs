@@ -1,4 +1,4 @@
-//! What one connection may take: its share of a turn, output that it does not read, and time without a command.
+//! Limits on one connection: its share of a turn, unread output, and idle time.
 
 use super::{STRANGER_OUTPUT_BYTES_MAX, TURN_TIME};
 use crate::base::platform::Limits;
@@ -8,18 +8,18 @@ use crate::worker::client::connection::Connection;
 use crate::worker::{Flush, Worker};
 
 impl Worker {
-    /// Whether commands that have arrived together have taken so long that everybody else comes first.
+    /// Whether this turn has taken so long that other connections must be served first.
     pub(crate) fn is_turn_over(&self) -> bool {
         self.shared.clock.mono().since(self.turn_began) > TURN_TIME
     }
 
-    /// Whether others come before the next command of this connection, which then goes on by itself.
+    /// Whether this connection must yield before its next command; if so, schedules it to resume.
     pub(crate) fn yields(&mut self, conn_id: SlabId, connection: &mut Connection) -> bool {
         let has_woken = std::mem::take(&mut self.has_woken);
         if self.is_turn_over() {
             self.go_on_next_turn(Flush::Connection(conn_id));
         } else if has_woken {
-            // Deliveries come before it.
+            // Pending deliveries run first.
             self.ready.push(conn_id);
         } else {
             return false;
@@ -28,7 +28,7 @@ impl Worker {
         true
     }
 
-    /// Runs the rest of what has arrived there in the next turn, which comes at once.
+    /// Schedules the remaining input of a connection or link for the next turn, which starts at once.
     pub(crate) fn go_on_next_turn(&mut self, place: Flush) {
         if !self.unfinished.contains(&place) {
             self.unfinished.push(place);
@@ -74,7 +74,7 @@ impl Worker {
     }
 }
 
-/// Cuts off a client that has too much to read.
+/// Disconnects a client whose unsent output exceeds the hard limit.
 #[inline]
 pub(crate) fn limit_output(connection: &mut Connection, limits: &Limits, stats: &Stats) {
     let limit = match limits.output_bytes_max_normal {
@@ -83,7 +83,7 @@ pub(crate) fn limit_output(connection: &mut Connection, limits: &Limits, stats: 
         limit => limit,
     };
     if connection.unsent_bytes() > limit && !connection.killed {
-        // Replies that are still open must not take the place of those that are gone.
+        // Kill it: open replies must not take the place of the dropped ones.
         (connection.closing, connection.killed) = (true, true);
         stats.add(Counter::OutputLimitCloses, 1);
     }

@@ -109,7 +109,7 @@ impl Worker {
         connection.reply(&bytes);
     }
 
-    /// Whether CLIENT PAUSE holds this command back, or one that EXEC would run on this connection.
+    /// Whether CLIENT PAUSE suspends this command, or one that EXEC would run on this connection.
     pub(crate) fn paused(
         &self,
         command: &Command,
@@ -156,11 +156,11 @@ impl Worker {
         if let Run::Script(scripted) = command.run
             && scripted.is_by_digest()
         {
-            // Whoever runs it is sent the script itself.
+            // The script's body is sent to the node that runs it.
             transaction.bytes +=
                 self.shared.scripts.lock().get(args.at(1)).map_or(0, |script| script.body().len());
         }
-        // As Redis does, which counts them as unread requests.
+        // Like Redis, count queued commands against the query buffer limit.
         connection.closing |= transaction.bytes > self.limits.query_bytes_max;
         transaction.queue.push(Queued { command, db, words });
         connection.session.multi_len = transaction.queue.len();

@@ -91,9 +91,9 @@ impl Worker {
         Ok(command)
     }
 
-    /// Holds a read until there is room for its reply, which would otherwise be kept while it waits for a commit.
+    /// Defers a read until memory is reserved for its reply, rather than keep the reply until a commit.
     fn read_again_with_room(&mut self, key: SlabId, request: Request, reply_bytes: usize) {
-        // Under a new key, since the commit will be told to the former.
+        // Use a new id: the commit notification will arrive for the old one.
         let Some(caller) = self.callers.remove(key) else { return };
         let key = self.callers.insert(caller);
         let reply_to = self.reply_to(Owner::Call(key), 0);
