@@ -1,6 +1,6 @@
-//! When keys are moved together (`activedefrag`): in passes over all partitions, of which the workers take short steps between their turns.
+//! Active defragmentation (`activedefrag`): passes over all partitions, in short steps between turns.
 //!
-//! Workers do it, and no thread of its own, because an allocator gives each thread its own pages: only they can fill the gaps in theirs.
+//! Workers do it, not a dedicated thread: allocator pages are per thread, so only their owner can fill gaps.
 
 use crate::base::stats::Counter;
 use crate::worker::Worker;
@@ -8,14 +8,14 @@ use std::time::Duration;
 use stdx::PartitionId;
 use store::DefragCursor;
 
-/// How often fragmentation is looked at.
+/// How often fragmentation is checked.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
-/// Work of one step, as [`store::Partition::defragment`] counts it, and the pause behind it: some 0.1 ms of every millisecond.
+/// Work per step, as [`store::Partition::defragment`] counts it, and the pause after it: about 0.1 ms per ms.
 const STEP_BYTES: usize = 512 * 1024;
 const STEP_PAUSE: Duration = Duration::from_millis(1);
 
 impl Worker {
-    /// Takes a step of the pass under way, or looks whether one is due.
+    /// Runs a step of the current pass, or checks whether a pass is due.
     pub(crate) fn defragment(&mut self) {
         self.defrag_at = self.now + STEP_PAUSE;
         let Some(mut defrag) = self.shared.defrag.try_lock() else { return };
@@ -26,7 +26,7 @@ impl Worker {
             fragmentation.into_iter().for_each(|fragmentation| defrag.look(fragmentation));
             drop(defrag);
             if has_just_ended {
-                // Pages of this thread that others have emptied.
+                // Release this thread's pages that other threads have emptied.
                 self.shared.platform.purge_memory();
             }
             return;

@@ -1,15 +1,15 @@
-//! Expiry: keys whose deadline has passed are removed, as effects, in the partitions that this node is primary of.
+//! Active expiry: expired keys are removed, as effects, from the partitions that this node is primary of.
 //!
-//! Twenty times a second a *round* begins, which goes through the worker's partitions until nothing is due. It does so in
-//! slices, one for every turn of the event loop, so that no client waits for more than one of them, however many keys have
-//! their deadline at the same moment. While a round is under way the loop does not sleep.
+//! Twenty times a second a *round* begins, which goes through the worker's partitions until nothing is due.
+//! It runs in slices, one per turn of the event loop, so that no client waits for more than one slice,
+//! however many keys expire at the same moment. The loop does not sleep during a round.
 //!
-//! A slice is measured in keys and not in time, so that the same run removes the same keys in a simulation. It grows with the
-//! time that the rest of the turn has taken: a loop whose turns are long has few of them, and must not fall behind. A round that
-//! has lasted for long is given most of the time.
+//! A slice is measured in keys, not time, so that simulations are deterministic. It grows with the time that
+//! the rest of the turn took: a loop with long turns has few of them, and must not fall behind. A round that
+//! has lasted long gets most of the time.
 //!
-//! All workers may write to one partition, faster than the one whose it is can remove. When a partition has not been clean for as long,
-//! expiry is *behind*, and every worker goes through all partitions.
+//! All workers may write to one partition faster than its own worker can expire keys. When a partition has
+//! had expired keys for as long, expiry is *behind*, and every worker goes through all partitions.
 
 use crate::base::reply_to::wakes;
 use crate::base::stats::Counter;
@@ -21,24 +21,24 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Wall};
 
-/// Keys of a slice, at least: some 50 us.
+/// Fewest keys per slice: about 50 us.
 const KEYS_MIN: usize = 128;
-/// And at most.
+/// Most keys per slice.
 const KEYS_MAX: usize = 4_096;
 /// Keys removed under one lock of a partition.
 const KEYS_PER_LOCK_MAX: usize = 128;
 /// Keys for each microsecond of other work: about a quarter of the thread's time.
 const KEYS_PER_US: u64 = 1;
-/// The same in a round that has lasted for [`LONG_ROUND`]: more than half of the time, and more than what writes can add.
+/// The rate once a round has lasted [`LONG_ROUND`]: over half of the time, and more than writes can add.
 const KEYS_PER_US_LATE: u64 = 4;
 const LONG_ROUND: Duration = Duration::from_secs(1);
-/// Longest wait for a partition. One that is written all the time is seldom free, and has most to expire; one that a script holds is passed over.
+/// Longest wait for a lock: a busy partition is seldom free but has most to expire; a script's is skipped.
 const LOCK_PATIENCE: Duration = Duration::from_millis(1);
 
-/// Where a worker's expiry is.
+/// A worker's progress in expiry.
 #[derive(Default)]
 pub(crate) struct Expiry {
-    /// When the round under way has begun.
+    /// When the current round began.
     round_at: Option<Mono>,
     /// When the last slice ended.
     slice_end: Mono,
@@ -48,7 +48,7 @@ pub(crate) struct Expiry {
     clean: usize,
     /// Whether expiry was behind when a round was due last.
     is_behind: bool,
-    /// It has waited for a partition in vain, and waits for none until the next round is due.
+    /// A wait for a partition's lock timed out; do not wait again until the next round is due.
     is_impatient: bool,
 }
 
@@ -57,7 +57,7 @@ impl Expiry {
         self.round_at.is_some()
     }
 
-    /// A round begins with the next slice, unless one is under way.
+    /// Starts a round with the next slice, unless one is in progress.
     fn begin(&mut self, now: Mono, is_behind: bool) {
         (self.is_impatient, self.is_behind) = (false, is_behind);
         if self.round_at.is_none() {
@@ -85,7 +85,7 @@ impl Worker {
         self.expiry.begin(self.now, is_behind);
     }
 
-    /// One slice of the round under way; ends the round if nothing more is due.
+    /// Runs one slice of the current round; ends the round if nothing more is due.
     pub(crate) fn expire_slice(&mut self) {
         let (me, workers) =
             if self.expiry.is_behind { (0, 1) } else { (self.index, self.shared.config.workers) };
@@ -107,7 +107,7 @@ impl Worker {
         self.expiry.slice_end = self.shared.clock.mono();
     }
 
-    /// Removes keys and fields of one partition that are due, at most so many; how many it were.
+    /// Removes up to `keys_max` expired keys and fields from one partition; returns how many.
     fn expire_in(&mut self, cell: Cell<'_>, keys_max: usize) -> usize {
         let patience = if self.expiry.is_impatient { Duration::ZERO } else { LOCK_PATIENCE };
         let Some(mut state) = cell.state.try_lock_for(patience) else {

@@ -1,4 +1,4 @@
-//! Keeping to `maxmemory`: before commands that need room, and between turns.
+//! Enforcing `maxmemory`: before commands that need memory, and between turns.
 
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
@@ -13,9 +13,9 @@ use std::time::Duration;
 use stdx::{NodeId, PartitionId};
 use store::eviction::Policy;
 
-/// How long a command waits for room while there is much more data than the limit allows.
+/// How long a command waits for eviction while data far exceeds the limit.
 const EVICTING_MAX: Duration = Duration::from_millis(5);
-/// One with a large value waits as long for every so many bytes of it.
+/// A command with a large value waits `EVICTING_MAX` for each this many bytes of it.
 const EVICTING_BYTES: u64 = 1024 * 1024;
 
 impl Worker {
@@ -29,42 +29,42 @@ impl Worker {
         self.note_missing_replicas();
     }
 
-    /// Whether it has to tell the evictor of keys between its turns. One worker is enough for that.
+    /// Whether this worker must register keys with the evictor between turns. Only one worker does.
     pub(crate) fn enrols(&self) -> bool {
         self.index == 0 && self.shared.is_enrolling()
     }
 
-    /// Whether there is no room for more data, and none could be made by eviction.
+    /// Whether memory is full and eviction cannot free any.
     pub(crate) fn is_out_of_memory(&mut self) -> bool {
         match self.make_room(EVICTING_MAX) {
             Room::Enough => false,
             Room::Soon => {
-                // Or writes could outrun the thread that frees.
+                // Otherwise writes could outrun the lazy-free thread.
                 self.shared.platform.yield_to_freeing();
                 false
             }
             Room::None => {
-                // Before a client is told so, look whether CONFIG SET has changed limit or policy since the last tick.
+                // Before replying OOM, check whether CONFIG SET changed limit or policy since the last tick.
                 self.refresh_limits();
                 self.make_room(EVICTING_MAX) == Room::None
             }
         }
     }
 
-    /// Whether the next few commands may run without a look at which of them need room, for data or in transit.
+    /// Whether the next few commands may run without individual checks of data and transit memory.
     #[inline]
     pub(crate) fn has_room(&mut self) -> bool {
         !self.limits.has_budget()
             || (self.make_room(EVICTING_MAX) == Room::Enough && !self.refresh_pressure())
     }
 
-    /// Makes room by eviction if there is none, for about as long as `patience`. What is still too much then is evicted in the
-    /// next turns.
+    /// Evicts for about `patience` if memory is over the limit. Any remaining excess is evicted in the next
+    /// turns.
     pub(crate) fn make_room(&mut self, patience: Duration) -> Room {
         self.make_room_for(0, patience)
     }
 
-    /// Evicts for a large value before it is stored: afterwards the request and the value would both come on top of the limit.
+    /// Evicts before a large value is stored; otherwise request and value would both exceed the limit.
     #[inline]
     pub(crate) fn make_room_for_value(&mut self, command: &Command, args: Args<'_>, db: u8) {
         if self.limits.memory_bytes_max == 0 || !command.flags.has(Flags::DENYOOM) {
@@ -72,7 +72,7 @@ impl Worker {
         }
         let longest = args.as_slice().iter().map(|word| word.len()).max().unwrap_or(0);
         if longest > LARGE_BYTES {
-            // It may take the place of what its keys hold.
+            // The value may replace what its keys hold.
             let keys = command.key_positions(args).filter_map(|index| args.get(index));
             let replaced: u64 = keys.map(|key| self.bytes_of_key(db, key)).sum();
             let bytes = (longest as u64).saturating_sub(replaced);
@@ -89,7 +89,7 @@ impl Worker {
         store.peek(db, key, store.hash(key), self.wall).map_or(0, |entry| entry.memory_bytes())
     }
 
-    /// As [`Worker::make_room`], with so many bytes that are about to be stored.
+    /// Like [`Worker::make_room`], counting `bytes` that are about to be stored.
     #[inline]
     fn make_room_for(&mut self, bytes: u64, patience: Duration) -> Room {
         self.is_evicting = false;
@@ -102,7 +102,7 @@ impl Worker {
         if used <= aim {
             return self.shared.room_at_hand(limit);
         }
-        // For the sake of a replica keys are evicted, but no command waits long or is refused.
+        // A replica's memory budget causes eviction, but never delays or refuses a command.
         let patience = if used + bytes > limit { patience } else { Duration::ZERO };
         let (mut count, to_replicate) = (0, &mut self.to_replicate);
         let room = self.shared.make_room(aim, (self.now, patience), &mut |evicted| {
@@ -134,7 +134,7 @@ impl Worker {
         self.keep_to_memory_budget();
     }
 
-    /// Tells those who are to get copies from this node that it wants to stop.
+    /// Notifies the nodes that replicate from this one that it wants to shut down.
     pub(crate) fn ask_for_copies(&mut self) {
         let keys: Vec<SlabId> =
             self.routing.followers.iter().filter_map(|node| self.link_to(*node)).collect();
@@ -146,7 +146,7 @@ impl Worker {
         }
     }
 
-    /// What another node says about memory.
+    /// Handles another node's message about memory.
     pub(crate) fn take_memory_budget(&mut self, link_id: SlabId, message: Message) {
         let Some(link) = self.links.get_mut(link_id) else { return };
         match message {

@@ -1,4 +1,4 @@
-//! Whether a node has room for more copies of partitions. Better one copy of a partition than a process that is killed with the last ones.
+//! Whether a node has memory for more replicas: under-replication beats an OOM kill of the last copies.
 
 use crate::partition::State;
 use crate::shared::eviction::Room;
@@ -9,24 +9,24 @@ use std::time::Duration;
 use stdx::Wall;
 use store::eviction::Policy;
 
-/// Copies may take a node above its limit by this share of it: so it can take all of a primary that is just full.
+/// Replicas may exceed the limit by the limit divided by this, so that a just-full primary's data fits.
 const LEEWAY_SHARE: u64 = 64;
-/// While a member may come back, or a slow replica recover, a node begins no copy unless this share is free.
+/// While a member may return or a slow replica recover, a new replica needs the limit divided by this free.
 const SPARE_SHARE: u64 = 8;
-/// How often it says that there is no room.
+/// How often to warn that there is no memory for replicas.
 const WARNING_PERIOD: Duration = Duration::from_secs(60);
 
-/// What decides about copies, for a run of messages.
+/// The inputs for accepting or declining new replicas, for one batch of messages.
 #[derive(Clone, Copy)]
 pub(crate) struct CopyRoom {
     limit: u64,
-    /// Keys may be evicted for copies, and some can be.
+    /// The policy allows eviction for replicas, and there are keys to evict.
     evicts: bool,
     awaits_member: bool,
 }
 
 impl CopyRoom {
-    /// Whether keys are evicted for this copy: not while it may turn out to be needless.
+    /// Whether keys are evicted for this replica: not while it may turn out to be unnecessary.
     fn makes_room(self, assignment: &Assignment) -> bool {
         self.evicts && !self.is_provisional(assignment)
     }
@@ -35,18 +35,18 @@ impl CopyRoom {
         self.awaits_member || assignment.slow.is_some()
     }
 
-    /// Whether a copy may begin while the node uses `kept` bytes.
+    /// Whether a sync may start while the node uses `kept` bytes.
     fn begins(self, assignment: &Assignment, state: &State, kept: u64) -> bool {
         let most = match self.is_provisional(assignment) {
             true => self.limit - self.limit / SPARE_SHARE,
             false => self.limit.saturating_add(self.limit / LEEWAY_SHARE),
         };
-        // One that was given up is larger than it had become by then. Doubling bounds the number of attempts.
+        // An aborted sync needs more than it had received. Doubling bounds the number of attempts.
         let expected = if self.makes_room(assignment) { 0 } else { state.given_up_bytes * 2 };
         kept + expected <= most
     }
 
-    /// What a learner says in place of `answer` if it has no room for the copy, while the node uses `kept` bytes. The primary asks again.
+    /// A learner's refusal, replacing `answer`, if `kept` bytes leave no memory for it. The primary retries.
     pub(crate) fn declines(
         self,
         (assignment, state): (&Assignment, &mut State),
@@ -61,7 +61,7 @@ impl CopyRoom {
             {
                 Some(Message::Behind { primary_epoch, stream })
             }
-            // Only a copy that adds to what the node holds: one that corrects an older one takes no more room.
+            // Abort only the sync of a new replica: repairing an existing one takes no more memory.
             Message::Ack { .. } if is_overfull && state.is_whole() == Some(false) && state.is_new_copy => {
                 let complaint = state.give_up_copy(wall);
                 state.count_data();
@@ -90,20 +90,20 @@ impl Worker {
         self.fallen.iter().any(|(_, at)| self.now.since(*at) < self.limits.copy_delay)
     }
 
-    /// Notes who has gone down since the map `before`, and who is back.
+    /// Records which members have gone down since the map `before`, and which are back.
     pub(crate) fn note_fallen(&mut self, before: &ClusterMap) {
         let is_down = |node| self.routing.map.member(node).is_some_and(|member| !member.is_alive());
         self.fallen.extend(before.partners_of(self.routing.me).map(|member| (member.node, self.now)));
         self.fallen.retain(|(node, _)| is_down(*node));
     }
 
-    /// Tells the operator that a copy was not made for want of room, unless eviction is about to make room.
+    /// Warns that a replica was declined for lack of memory, unless eviction is about to free some.
     pub(crate) fn warn_of_declined_copies(&mut self, room: CopyRoom) {
         if self.now >= self.warn_at && (room.awaits_member || !room.evicts) {
             self.warn_at = self.now + WARNING_PERIOD;
             tracing::warn!(
                 within_maxmemory_copy_delay = room.awaits_member,
-                "no room under maxmemory for more copies: partitions stay with fewer than they should have"
+                "no memory under maxmemory for more replicas: partitions stay under-replicated"
             );
         }
     }
