@@ -1,14 +1,14 @@
-//! The fast lane: a run of brief commands shares what each would otherwise pay for alone.
+//! The fast path: a batch of single-key O(1) commands shares the costs that each would otherwise pay alone.
 //!
-//! Nearly all that a cache is asked for is one key in constant time. Such commands of one connection, one after the
-//! other, are run under one look at the session, the lock, the clock and the statistics. The rule that guards every
-//! answer holds for the run as a whole: read the values, then the clock, then the lease; only then do the replies
-//! become visible. If the lease is lost, none of them does.
+//! Nearly all cache requests touch one key in constant time. Consecutive such commands of one connection
+//! share one session check, lock, clock read and statistics update. The rule that guards every reply holds
+//! for the batch as a whole: read the values, then the clock, then the lease; only then do the replies become
+//! visible. If the lease is lost, none of them does.
 //!
-//! A command whose key is on another node is sent on within the run: its reply takes its place when it comes.
+//! A command whose key is on another node is forwarded within the batch; a slot is kept for its reply.
 //!
-//! The lane never waits for anything and refuses nothing by itself: what is unusual (a partition that is moving or has no
-//! primary, a transaction, a paused or subscribed client) ends the run, and the command takes the ordinary way.
+//! The fast path never waits or refuses: anything unusual (a partition that is moving or has no primary, a
+//! transaction, a paused or subscribed client) ends the batch, and the command takes the general path.
 
 mod admission;
 mod replies;
@@ -39,10 +39,10 @@ use std::ops::Range;
 use stdx::{Epoch, Mono, PartitionId, Wall};
 use store::Garbage;
 
-/// A longer command or reply is the last of its run, so that the clock tells how long it took.
+/// A longer command or reply ends its batch, so that its duration is measured.
 pub(crate) const BATCHED_BYTES_MAX: usize = 16 * 1024;
 
-/// What came of a command.
+/// The outcome of a command.
 #[derive(Clone, Copy)]
 pub(crate) struct CommandResult {
     /// Its reply waits for a commit.
@@ -52,34 +52,34 @@ pub(crate) struct CommandResult {
     pub(crate) is_forwarded: bool,
 }
 
-/// What the commands of a run have in common.
+/// State shared by the commands of a batch.
 pub(crate) struct BatchRunner<'w> {
     pub(crate) cells: &'w PartitionLocks,
     pub(crate) lock: CachedGuard<'w>,
     pub(crate) client: Client,
     pub(crate) version: Version,
     pub(crate) lookups: (u64, u64),
-    /// A write to a key whose time is over raises an event, and takes the ordinary way for that.
+    /// Keyspace events are on: a write to an expired key raises one, so it takes the general path.
     pub(crate) tells_expiry: bool,
     pub(crate) commit: CommitContext<'w>,
 }
 
-/// What it takes to close a command.
+/// What is needed to commit a command.
 pub(crate) struct CommitContext<'w> {
     pub(crate) to_replicate: &'w mut Vec<PartitionId>,
     pub(crate) now: Mono,
     pub(crate) wait_for_in_sync: bool,
-    /// Who waits for the next commit, if the reply needs one: the slot is that of the reply that comes next.
+    /// Recipient of the next commit notification, if one is needed: the slot is that of the next reply.
     pub(crate) reply_to: ReplyTo,
     pub(crate) to_come: RepliesToCome,
     pub(crate) garbage: SmallVec<[Garbage; 1]>,
     pub(crate) wall: Wall,
-    /// Clients who wait for data and may find some now.
+    /// Blocked clients that may find data now.
     pub(crate) woken: Vec<ReplyTo>,
 }
 
 impl Worker {
-    /// Runs the first of `steps` that may go together, and says how many.
+    /// Runs the leading `steps` that can form a batch; returns how many.
     pub(crate) fn run_fast_path(
         &mut self,
         conn_id: SlabId,
@@ -118,7 +118,7 @@ impl Worker {
         ran
     }
 
-    /// Answers the first of `steps` as long as they are PINGs, and says how many.
+    /// Answers the leading PINGs of `steps`; returns how many.
     fn run_pings(
         &mut self,
         connection: &mut Connection,
@@ -140,7 +140,7 @@ impl Worker {
         ran
     }
 
-    /// Runs brief commands as long as nothing is unusual, then reads the clock. Gives what the connection has under way then.
+    /// Runs commands until anything unusual occurs, then reads the clock. Returns what is then in flight.
     // long function: one loop, with all that it borrows before it and what that has gathered behind it.
     fn run_batch(
         &mut self,
@@ -228,7 +228,7 @@ impl Worker {
                 stats.error(out.get(start + 1..).unwrap_or_default());
             }
             tally.add(step.command, failed);
-            // Who was woken comes first.
+            // A woken client is served first.
             if step.span.len().max(out.len() - start) > BATCHED_BYTES_MAX || !runner.commit.woken.is_empty() {
                 break;
             }
@@ -249,7 +249,7 @@ impl Worker {
         pending
     }
 
-    /// Session, slow log and latency events of a run whose last command was the step `last`.
+    /// Updates session, slow log and latency events for a batch that ended with step `last`.
     fn account_run(
         &mut self,
         connection: &mut Connection,
@@ -270,7 +270,7 @@ impl Worker {
     }
 }
 
-/// Where a command of the lane goes.
+/// Where a fast-path command goes.
 #[inline(always)]
 fn path_of(routing: &Routing, locations: &[KeyLocation]) -> Path {
     match locations {
@@ -280,7 +280,7 @@ fn path_of(routing: &Routing, locations: &[KeyLocation]) -> Path {
 }
 
 impl BatchRunner<'_> {
-    /// Runs one command; `None` if it cannot run in the lane now, and nothing has happened.
+    /// Runs one command; `None`, with no side effects, if it cannot take the fast path now.
     #[inline(always)]
     fn step(
         &mut self,
@@ -307,7 +307,7 @@ impl BatchRunner<'_> {
         self.fast_op(step.fast_op, (key, || batch.value(step, input)), (location, primary_epoch), out)
     }
 
-    /// Runs GET or SET on the key of `location`, whose partition must be this node's under `primary_epoch`. SET asks for its value.
+    /// Runs GET or SET at `location`, if this node serves it under `primary_epoch`. Only SET calls `value`.
     #[inline(always)]
     pub(crate) fn fast_op<'a>(
         &mut self,
@@ -336,7 +336,7 @@ impl BatchRunner<'_> {
         Some(self.commit.conclude(state, self.client.db, location))
     }
 
-    /// Runs any brief command on the key of `location`, as [`BatchRunner::fast_op`] does.
+    /// Runs any single-key O(1) command on the key of `location`, like [`BatchRunner::fast_op`].
     pub(crate) fn by_context(
         &mut self,
         command: &Command,
@@ -376,7 +376,7 @@ impl BatchRunner<'_> {
         Some(self.commit.conclude(state, db, location))
     }
 
-    /// Sends a command on one key to the node that has it.
+    /// Forwards a single-key command to its primary.
     #[inline(always)]
     fn forward(
         &mut self,
@@ -410,7 +410,7 @@ impl CommitContext<'_> {
         }
         let mut waits = false;
         if self.wait_for_in_sync {
-            // What was written last comes after everything that was seen.
+            // The command's own write is later in the log than everything it read.
             let counter = wrote.unwrap_or_else(|| state.dirty_counter(db, location.locator.hash()));
             waits = counter > 0 && self.waits_for(state, counter, wrote.is_some());
         }

@@ -1,6 +1,6 @@
-//! Commands on one key that is on another node, as a run of the lane meets them: sent on without leaving the run.
+//! Forwards single-key commands to other nodes without leaving the fast path.
 //!
-//! What goes over the link and what is remembered of it is as for any other forwarded command; see `dispatch`.
+//! The frame and the bookkeeping are those of any other forwarded command; see `route::dispatch`.
 
 use crate::base::reply_to::ReplyTo;
 use crate::base::slab::{IdHasher, Slab, SlabId};
@@ -27,15 +27,15 @@ pub(crate) struct Forwarder<'w> {
     pub(crate) deadline: Mono,
     /// What is added to the era of each request: see [`frame::tag_of`].
     pub(crate) tag: u64,
-    /// Links that are up, of nodes that commands of this run were sent to.
+    /// Cache of the live links that this batch has used.
     pub(crate) known: SmallVec<[(NodeId, SlabId); 4]>,
     /// Commands sent.
     pub(crate) sent: u64,
 }
 
 impl Forwarder<'_> {
-    /// Sends a command with a key in `partition` to its primary; the reply will be delivered to `reply_to`. `None` if that
-    /// cannot be done now, and nothing has happened.
+    /// Sends a command with a key in `partition` to its primary; the reply will be delivered to `reply_to`.
+    /// `None`, with no side effects, if that is not possible now.
     #[inline]
     pub(crate) fn send(
         &mut self,
@@ -46,7 +46,7 @@ impl Forwarder<'_> {
     ) -> Option<()> {
         let node = self.routing.primary(partition).filter(|node| *node != self.routing.me)?;
         let link_key = self.link_to(node)?;
-        // A long request of the same client may be under way.
+        // A long request of the same client may still be in the outbox.
         let link = self.links.get_mut(link_key).filter(|link| link.outbox.is_empty())?;
         let (route, key) = (self.routing.route(partition), self.forwards.next_key());
         let id = u64::from(key.index) << 32 | u64::from(key.generation);

@@ -1,10 +1,10 @@
-//! Parsing ahead: the commands that have arrived are parsed together and their keys warmed up before the first runs.
+//! Parsing ahead: received commands are parsed together and their keys prefetched before the first runs.
 //!
-//! A look-up in a large table is two cache misses in a row. Taken one by one, commands pay them one after the other;
-//! asked for together, the misses overlap. So the commands of a pipeline, and those of all connections on which
-//! something has arrived in a turn, are parsed into one list of *steps*; then the keys' places in their tables are
-//! prefetched for all of them, then their entries; then each connection runs its steps. Nothing but time depends on
-//! it: a warmed key may be gone, or its partition elsewhere, when its command runs.
+//! A lookup in a large table is two cache misses in a row. Run one by one, commands pay them serially;
+//! prefetched together, the misses overlap. So the commands of a pipeline, and of all connections with input
+//! in a turn, are parsed into one list of *steps*. Then the table positions of all keys are prefetched, then
+//! their entries; then each connection runs its steps. Only speed depends on this: a prefetched key may be
+//! gone, or its partition moved, when its command runs.
 
 use crate::base::key_location::KeyLocation;
 use crate::base::slab::SlabId;
@@ -23,19 +23,19 @@ use store::{Locator, Partition};
 
 /// Most commands parsed ahead.
 pub(crate) const COMMANDS_MAX: usize = 64;
-/// Most keys of several commands that are warmed up at once: a few cache lines each have to fit the first cache.
+/// Most keys of several commands prefetched at once: a few cache lines each must fit the L1 cache.
 const KEYS_MAX: usize = 64;
-/// Most keys of one command that are: those of a larger one are looked for when it runs.
+/// Most keys prefetched for one command; those of a larger one are looked up when it runs.
 const KEYS_OF_ONE_MAX: usize = 4_096;
-/// Keys of an MGET from which on it is a batch by itself.
+/// An MGET with at least this many keys is a batch by itself.
 const BATCH_KEYS_MIN: usize = 8;
-/// Beginnings of commands that are remembered: what one application sends over and over is a handful.
+/// Most command prefixes cached: an application repeats only a handful.
 const SHAPES_MAX: usize = 4;
 
-/// Words that most commands have at most.
+/// Most commands have no more arguments than this.
 pub(crate) const FEW_WORDS: usize = 6;
 
-/// Room for the words of one command.
+/// Buffer for the arguments of one command.
 pub(crate) type Argv<'a> = SmallVec<[&'a [u8]; 16]>;
 
 /// Commands parsed and not yet run.
@@ -43,32 +43,32 @@ pub(crate) type Argv<'a> = SmallVec<[&'a [u8]; 16]>;
 pub(crate) struct ParsedBatch {
     steps: Vec<Step>,
     locations: Vec<KeyLocation>,
-    /// Words of the commands that have no known shape, and how many of these vectors are in use.
+    /// Arguments of the commands that have no known shape, and how many of these vectors are in use.
     parsed: Vec<ParsedArgs>,
     parsed_len: usize,
     /// Connections whose commands these are, in the order in which they will be run.
     client_ranges: VecDeque<ClientRange>,
     shapes: Shapes,
-    /// For connections that are only looked at.
+    /// Parser scratch space for [`Worker::prepare`], which leaves connections unchanged.
     scratch: ParsedArgs,
 }
 
 /// One command.
 pub(crate) struct Step {
-    /// Its row; `None` if there is none, and `commands::find` says why.
+    /// Its command table row; if `None`, `commands::find` says why.
     pub(crate) command: Option<&'static Command>,
-    /// Whether the lane takes it: see [`Command::is_single_key_fast`] and [`FastOp`].
+    /// Whether it can take the fast path: see [`Command::is_single_key_fast`] and [`FastOp`].
     pub(crate) is_single_key_fast: bool,
     /// See [`Command::fast_op`].
     pub(crate) fast_op: FastOp,
-    /// Where it stands in the input.
+    /// Its byte range in the input.
     pub(crate) span: Range<usize>,
     words: StepWords,
-    /// Its keys among the spots; fewer than it has if there was no room.
+    /// Its keys in `ParsedBatch::locations`; not all of them if they did not fit.
     locations: Range<u32>,
 }
 
-/// Where the words of a command are noted.
+/// Where the arguments of a command are stored.
 #[derive(Clone, Copy)]
 enum StepWords {
     Shaped(ShapedArgs),
@@ -76,7 +76,7 @@ enum StepWords {
     Parsed(usize),
 }
 
-/// How brief commands begin that were met lately.
+/// Prefixes of recently seen single-key O(1) commands.
 #[derive(Default)]
 struct Shapes {
     known: Vec<Known>,
@@ -84,7 +84,7 @@ struct Shapes {
     next: usize,
 }
 
-/// A beginning, and what is known of the commands that begin so.
+/// A prefix, and what is known of the commands that start with it.
 struct Known {
     shape: Shape,
     command: &'static Command,
@@ -96,25 +96,25 @@ pub(crate) struct ClientRange {
     key: SlabId,
     pub(crate) steps: Range<usize>,
     pub(crate) tail: Tail,
-    /// Where the input goes on if there are no steps: behind empty lines.
+    /// Where the input continues if there are no steps: after any empty lines.
     pub(crate) at: usize,
 }
 
-/// What comes behind the commands that were parsed.
+/// What follows the parsed commands.
 pub(crate) enum Tail {
-    /// Perhaps more.
+    /// Possibly more commands.
     Open,
-    /// The beginning of one that has not arrived in full.
+    /// A partially received command.
     Incomplete {
-        /// So many bytes of it are missing at least.
+        /// Lower bound on the missing bytes.
         needed: usize,
     },
-    /// Something that is not a command.
+    /// A protocol error.
     Broken(ProtocolError),
 }
 
 impl Step {
-    /// Whether it has so many keys that their misses overlap while it runs, which is less work than warming them up before.
+    /// Whether it has enough keys for their cache misses to overlap as it runs, which beats prefetching.
     #[inline]
     fn is_a_batch(&self) -> bool {
         self.fast_op == FastOp::GetMany && self.locations.len() >= BATCH_KEYS_MIN
@@ -122,7 +122,7 @@ impl Step {
 }
 
 impl Shapes {
-    /// What is known of the command at the start of `input`, its words and its length.
+    /// Matches the command at the start of `input`: its shape, arguments and length.
     #[inline(always)]
     fn find(&self, input: &[u8], limits: &ParseLimits) -> Option<(&Known, ShapedArgs, usize)> {
         for known in &self.known {
@@ -156,13 +156,13 @@ impl ParsedBatch {
         self.client_ranges.clear();
     }
 
-    /// Several steps.
+    /// The steps in `range`.
     #[inline]
     pub(crate) fn several(&self, range: Range<usize>) -> &[Step] {
         self.steps.get(range).unwrap_or_default()
     }
 
-    /// Key and place of a step that runs by [`FastOp::Get`] or [`FastOp::Set`].
+    /// Key and location of a step that runs by [`FastOp::Get`] or [`FastOp::Set`].
     #[inline(always)]
     pub(crate) fn key<'a>(&'a self, step: &Step, input: &'a [u8]) -> Option<(&'a [u8], &'a KeyLocation)> {
         let StepWords::Shaped(words) = &step.words else { return None };
@@ -190,13 +190,13 @@ impl ParsedBatch {
         self.steps.get(index)
     }
 
-    /// The places of a step's keys, in their order.
+    /// The locations of a step's keys, in order.
     #[inline]
     pub(crate) fn locations(&self, step: &Step) -> &[KeyLocation] {
         self.locations.get(step.locations.start as usize..step.locations.end as usize).unwrap_or_default()
     }
 
-    /// The words of a step, if they are few.
+    /// The arguments of a step, if they fit in `room`.
     #[inline]
     pub(crate) fn few_words<'w, 'a>(
         &'a self,
@@ -222,14 +222,14 @@ impl ParsedBatch {
         }
     }
 
-    /// The words of a step that runs by [`FastOp::GetMany`], and what they are to be read from.
+    /// The arguments of a step that runs by [`FastOp::GetMany`], and the input that they point into.
     #[inline]
     pub(crate) fn parsed<'a>(&'a self, step: &Step, input: &'a [u8]) -> Option<(&'a ParsedArgs, &'a [u8])> {
         let StepWords::Parsed(parsed) = step.words else { return None };
         Some((self.parsed.get(parsed)?, input.get(step.span.start..)?))
     }
 
-    /// Replaces the content of `words` by those of a step.
+    /// Replaces the contents of `words` with the arguments of a step.
     pub(crate) fn words<'a>(&'a self, index: usize, input: &'a [u8], words: &mut Argv<'a>) {
         words.clear();
         let Some(step) = self.steps.get(index) else { return };
@@ -248,8 +248,8 @@ impl ParsedBatch {
         }
     }
 
-    /// Parses up to `most` commands of `input` from `at` on, finds their rows, and where their keys are.
-    /// `partial` holds the words of a first command that has arrived in part, now or earlier.
+    /// Parses up to `most` commands of `input` from `at` on, and finds their rows and key locations.
+    /// `partial` holds the arguments of a first command that has arrived in part, now or earlier.
     fn parse(
         &mut self,
         key: SlabId,
@@ -321,8 +321,8 @@ impl ParsedBatch {
         self.client_ranges.push_back(ClientRange { key, steps: first..self.steps.len(), tail, at });
     }
 
-    /// Adds the step of a command whose words are in the vector number `index`; false, and nothing is added, if there is no room for
-    /// its keys beside those of others.
+    /// Adds a step for the command whose arguments are in vector `index`. Returns false and adds nothing if
+    /// its keys do not fit in the batch.
     fn plan(&mut self, index: usize, input: &[u8], span: Range<usize>, placing: &Placing<'_>) -> bool {
         let ParsedBatch { parsed, steps, locations, shapes, .. } = self;
         let source = input.get(span.start..).unwrap_or_default();
@@ -349,12 +349,12 @@ impl ParsedBatch {
                 return false;
             }
             match found {
-                // One that was not placed as a whole is not the lane's.
+                // The fast path takes an MGET only if all its keys were located.
                 FastOp::GetMany if placed == words - 1 => (is_single_key_fast, fast_op) = (true, found),
                 FastOp::Ping => fast_op = found,
                 _ => {}
             }
-            // DEL, EXISTS and their like, of one key.
+            // DEL, EXISTS and similar, with one key.
             is_single_key_fast |= words == 2 && matches!(command.run, Run::Fanout { .. }) && placed == 1;
         }
         let words = StepWords::Parsed(index);
@@ -370,7 +370,7 @@ impl ParsedBatch {
     }
 }
 
-/// What it takes to say where a key is.
+/// What is needed to locate a key.
 struct Placing<'a> {
     routing: &'a Routing,
     partitions: u16,
@@ -392,15 +392,15 @@ impl Placing<'_> {
     }
 }
 
-/// How many there are: at most one more than [`KEYS_OF_ONE_MAX`].
+/// The number of locations: at most one more than [`KEYS_OF_ONE_MAX`].
 #[inline]
 fn count(locations: &[KeyLocation]) -> u32 {
     locations.len() as u32
 }
 
 impl Worker {
-    /// Parses what has arrived on several connections and warms their keys up: for as many of them, from the first on,
-    /// as there is room for. [`Worker::process`] is to be called for each of them next, in this order.
+    /// Parses the input of as many of these connections as fit in a batch, prefetches their keys, and returns
+    /// how many. Call [`Worker::process`] for each of them next, in this order.
     pub fn prepare(&mut self, keys: &[SlabId]) -> usize {
         let mut batch = self.batch.take().unwrap_or_default();
         batch.clear();
@@ -409,7 +409,7 @@ impl Worker {
             if batch.steps.len() >= COMMANDS_MAX || batch.locations.len() >= KEYS_MAX {
                 break;
             }
-            // A parser of its own: if the connection is not processed after all, nothing has happened to it.
+            // Use a separate parser, so that the connection is unchanged if it is not processed after all.
             if let Some(Some(connection)) = self.connections.get(key)
                 && connection.parser.is_at_start()
             {
@@ -419,7 +419,7 @@ impl Worker {
                     client_range.steps.is_empty() && matches!(client_range.tail, Tail::Open)
                 };
                 if batch.client_ranges.back().is_some_and(is_left_out) {
-                    // No room for all keys of its first command.
+                    // The keys of its first command do not fit.
                     batch.client_ranges.pop_back();
                     break;
                 }
@@ -432,7 +432,7 @@ impl Worker {
         prepared
     }
 
-    /// Parses what has arrived on one connection and warms its keys up.
+    /// Parses the input of one connection and prefetches its keys.
     pub(crate) fn look_at(
         &self,
         batch: &mut ParsedBatch,
@@ -472,7 +472,7 @@ impl Worker {
         batch.parse(conn_id, parser, input, (&limits, most), &placing);
     }
 
-    /// Warms up the keys of all steps but those that [see to it themselves](Step::is_a_batch).
+    /// Prefetches the keys of all steps but those that [do so themselves](Step::is_a_batch).
     fn prefetch_batch(&self, ParsedBatch { steps, locations, .. }: &mut ParsedBatch) {
         let mut from = 0;
         for step in steps.iter().filter(|step| step.is_a_batch()) {
@@ -482,7 +482,7 @@ impl Worker {
         self.prefetch_key(&mut locations[from..]);
     }
 
-    /// The places of the keys of a step that the lane has not taken, warmed up.
+    /// The prefetched key locations of a step that did not take the fast path.
     pub(crate) fn prefetched_locations<'a>(
         &self,
         batch: &'a ParsedBatch,
@@ -495,8 +495,8 @@ impl Worker {
         locations
     }
 
-    /// Brings keys closer that this node is going to look up: their places in the tables, then their entries; and notes
-    /// where they were seen.
+    /// Prefetches local keys into the CPU cache, first their table positions and then their entries, and
+    /// records where they were found.
     pub(crate) fn prefetch_key(&self, locations: &mut [KeyLocation]) {
         if locations.is_empty() {
             return;

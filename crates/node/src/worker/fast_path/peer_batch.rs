@@ -1,12 +1,12 @@
-//! The fast lane of links: frames of one kind that follow one another share what each would otherwise pay for alone.
+//! The fast path of links: consecutive frames of one kind share their fixed costs.
 //!
-//! What other nodes send comes in runs: the requests of many clients, then the records of many partitions; on the way back
-//! acknowledgements, then responses. Requests on one key in constant time run under one lock, clock and look at the lease, by
-//! the rules of the clients' lane (see `runner`): the reign of each is checked under the lock, and no reply leaves before
-//! the lease was looked at again. Records and acknowledgements are taken in under one lock.
+//! Peer traffic comes in batches: requests of many clients, then records of many partitions; in return
+//! acknowledgements, then responses. Single-key O(1) requests share one lock, clock read and lease check, as
+//! in `batch`: each one's primary epoch is checked under the lock, and no reply leaves before the lease is
+//! rechecked. Records and acknowledgements are applied under one lock.
 //!
-//! The lane refuses nothing and holds nothing back by itself. What is unusual takes the ordinary way: a request that is held,
-//! stale or overtakes another (see `peer_requests`), and every other message of replication.
+//! The fast path itself refuses and defers nothing. The general path handles a request that is deferred,
+//! stale or would overtake another (see `peer::requests`), and all other replication messages.
 
 use super::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult, CommitContext, Tally};
 use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
@@ -29,20 +29,20 @@ use smallvec::{SmallVec, smallvec};
 use stdx::PartitionId;
 use store::Garbage;
 
-/// Most frames of a run.
+/// Most frames of a batch.
 pub(crate) const FRAMES_MAX: usize = 64;
-/// Most keys warmed up at once: a few cache lines each have to fit the first cache.
+/// Most keys prefetched at once: a few cache lines each must fit the L1 cache.
 const PREFETCH_KEYS_MAX: usize = 128;
 
 /// Frames that will be handled together: all are requests, or all are messages of replication.
 #[derive(Default)]
 pub(crate) struct FrameRun<'a> {
-    // On the heap: much of the stack would be moved otherwise.
+    // On the heap: inline arrays would be expensive to move.
     requests: Vec<SingleKeyRequest<'a>>,
     messages: Vec<(PartitionId, Message<'a>)>,
 }
 
-/// What was found for the name of the last request, which is often that of the next.
+/// Cached command lookup of the last request; the next often has the same name.
 struct Known<'a> {
     name: &'a [u8],
     words: u32,
@@ -51,7 +51,7 @@ struct Known<'a> {
 }
 
 impl<'a> FrameRun<'a> {
-    /// Takes a request; false if what was taken before has to be handled first.
+    /// Adds a request; false if the batch must be handled first.
     #[inline]
     pub(crate) fn takes_request(&mut self, request: &SingleKeyRequest<'a>) -> bool {
         if !self.messages.is_empty() || self.requests.len() == FRAMES_MAX {
@@ -70,7 +70,7 @@ impl<'a> FrameRun<'a> {
         self.requests.is_empty() && self.messages.is_empty()
     }
 
-    /// Takes a message of replication; gives it back if what was taken before has to be handled first.
+    /// Adds a replication message; returns it if the batch must be handled first.
     #[inline]
     pub(crate) fn take_message(
         &mut self,
@@ -89,7 +89,7 @@ impl<'a> FrameRun<'a> {
 }
 
 impl Worker {
-    /// Handles the frames of a run, and leaves it empty.
+    /// Handles the frames of a batch, and leaves it empty.
     pub(crate) fn handle_run(
         &mut self,
         key: SlabId,
@@ -136,7 +136,7 @@ impl Worker {
         }
     }
 
-    /// Runs the first requests that may go together, and says how many.
+    /// Runs the leading requests that can form a batch; returns how many.
     fn run_requests(
         &mut self,
         link_id: SlabId,
@@ -144,7 +144,7 @@ impl Worker {
         locations: &[KeyLocation],
     ) -> usize {
         let may_serve = self.shared.may_serve(self.now);
-        // The ordinary way says so to those that need room.
+        // When memory is full, the general path refuses the requests that need it.
         let may_serve =
             may_serve && !self.wanted_events().tells_commands() && !self.may_lack_replicas && self.has_room();
         let link = self.links.get_mut(link_id).filter(|link| {
@@ -184,7 +184,7 @@ impl Worker {
         replies.len()
     }
 
-    /// Runs brief commands as long as nothing is unusual, then reads the clock. Of each reply, its end in `out`.
+    /// Runs requests until anything unusual occurs, then reads the clock. Records each reply's end in `out`.
     fn run_peer_batch(
         &mut self,
         link_id: SlabId,
@@ -242,8 +242,8 @@ impl Worker {
         }
     }
 
-    /// The lease ran out while the requests ran: what was read may be overwritten elsewhere by now, and what was written
-    /// may or may not survive.
+    /// Replaces the replies with errors after the lease expired during the batch: values read may be stale,
+    /// and writes may or may not survive.
     fn withhold_from_link(
         &mut self,
         link_id: SlabId,
@@ -262,7 +262,7 @@ impl Worker {
         }
     }
 
-    /// Takes in the answers of a follower.
+    /// Handles the answers of a follower.
     fn hear<'a>(
         &mut self,
         peer: LinkPeer,
@@ -279,7 +279,7 @@ impl Worker {
         }
     }
 
-    /// Takes in the messages of a primary, and answers them.
+    /// Applies the messages of a primary, and answers them.
     fn follow<'a>(&mut self, key: SlabId, messages: impl Iterator<Item = (PartitionId, Message<'a>)>) {
         let (room, mut has_declined) = (self.copy_room(), false);
         let Some(link) = self.links.get_mut(key) else { return };
@@ -331,7 +331,7 @@ impl Worker {
         }
     }
 
-    /// Brings the keys of records closer, as for the commands of a pipeline: nothing but time depends on it.
+    /// Prefetches the keys of records, as for a pipeline; only speed depends on it.
     fn prefetch_records(&self, messages: &[(PartitionId, Message<'_>)]) {
         let mut places: SmallVec<[KeyLocation; PREFETCH_KEYS_MAX]> = SmallVec::new();
         for (partition, message) in messages {
@@ -351,7 +351,7 @@ impl Worker {
     }
 }
 
-/// Runs one request; `None` if it cannot run in the lane now, and nothing has happened.
+/// Runs one request; `None`, with no side effects, if it cannot take the fast path now.
 #[inline(always)]
 fn run_peer_request<'a>(
     runner: &mut BatchRunner<'_>,

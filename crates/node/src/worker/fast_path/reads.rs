@@ -1,6 +1,6 @@
-//! Reads of the fast lane that wait for nothing: runs of GET, and MGET.
+//! Fast-path reads that never wait: consecutive GETs, and MGET.
 //!
-//! These are functions of their own, and never inlined, because their loops are so short that a register more or less shows.
+//! These functions are never inlined: their loops are so short that one register makes a difference.
 
 use super::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult};
 use super::parsed_batch::{ParsedBatch, Step};
@@ -13,9 +13,9 @@ use protocol::Reply;
 use store::Wanted;
 
 impl BatchRunner<'_> {
-    /// Runs the GETs that `steps` begin with, as long as what they see is committed and a string or nothing, and says how many.
+    /// Runs the leading GETs of `steps` while they see committed strings or missing keys; returns how many.
     ///
-    /// The same as [`BatchRunner::fast_op`] without all that others may need.
+    /// A version of [`BatchRunner::fast_op`] reduced to this case.
     #[inline(never)]
     pub(crate) fn get_run(
         &mut self,
@@ -52,7 +52,7 @@ impl BatchRunner<'_> {
         ran
     }
 
-    /// MGET of keys that are all here, with nothing uncommitted among them, if nobody else has one of their locks.
+    /// Runs an MGET whose keys are all local and committed, unless another thread holds one of their locks.
     #[inline(never)]
     pub(crate) fn get_many(
         &mut self,
@@ -84,7 +84,7 @@ impl BatchRunner<'_> {
             )
         };
         let Some(hits) = hits else {
-            // Nobody has seen what was read so far.
+            // The client has not seen the partial reply.
             out.truncate(start);
             return None;
         };
@@ -95,8 +95,8 @@ impl BatchRunner<'_> {
     }
 }
 
-/// Answers with the values of keys, each with its spot and the state of its partition, and says how many there were. `None`, with the
-/// reply unfinished, if one of them cannot be read at once.
+/// Replies with the values of `keys`, each given with its location and partition state; returns the number of
+/// hits. `None`, with the reply unfinished, if one of them cannot be read at once.
 #[inline(always)]
 fn reply_values<'p>(
     routing: &Routing,

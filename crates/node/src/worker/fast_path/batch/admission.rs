@@ -1,4 +1,4 @@
-//! Which commands may take the fast lane. What is left out takes the ordinary way, which refuses it or tells of it.
+//! Which commands may take the fast path. The rest take the general path, which refuses or reports them.
 
 use crate::worker::Worker;
 use crate::worker::client::connection::Connection;
@@ -9,11 +9,11 @@ use commands::{Args, FastOp, Flags};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-/// Whoever wants to see commands that are faster than this wants each of them timed.
+/// With a slow log threshold below this, every command is timed individually.
 const TIMED_RUN_US: i64 = 1_000;
 
 impl Worker {
-    /// The first of `steps`, as far as nothing about client or node keeps them out of the lane.
+    /// The leading `steps` that neither the client's nor the node's state excludes from the fast path.
     #[inline]
     pub(super) fn admitted(
         &mut self,
@@ -34,8 +34,8 @@ impl Worker {
         steps.start..first_left_out(user, has_events, batch, input, steps)
     }
 
-    /// Whether this connection's next commands may run as in the common case: nothing is special about it, and nothing
-    /// wants to see each command by itself.
+    /// Whether this connection may use the fast path: it is in no special state, and nothing needs to observe
+    /// each command individually.
     fn is_fast_path_open(&mut self, connection: &Connection) -> bool {
         let session = &connection.session;
         let slow_us = self.limits.slowlog_slower_than_us;
@@ -57,13 +57,13 @@ impl Worker {
     }
 }
 
-/// Whether it is a command of the kind that the lane runs.
+/// Whether the fast path handles this kind of command.
 #[inline]
 fn fits(batch: &ParsedBatch, step: &Step) -> bool {
     step.fast_op == FastOp::Ping || step.is_single_key_fast && !batch.locations(step).is_empty()
 }
 
-/// The first of `steps` that `user` may not run, or that writes while commands have keyspace events; their end if there is none.
+/// The first of `steps` that `user` may not run, or that writes while command events are on; else their end.
 #[inline(never)]
 fn first_left_out(
     user: &User,

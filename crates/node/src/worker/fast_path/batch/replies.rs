@@ -1,4 +1,4 @@
-//! The replies of a run, until the lease allows them to be seen.
+//! The replies of a batch, withheld until the lease has been checked.
 
 use super::CommandResult;
 use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
@@ -8,17 +8,17 @@ use crate::worker::Worker;
 use crate::worker::client::connection::{Connection, RepliesToCome};
 use crate::worker::fast_path::parsed_batch::COMMANDS_MAX;
 
-/// The replies of a run: of most nothing needs to be known but that they are there.
+/// The replies of a batch; most need only be counted.
 #[derive(Default)]
 pub(crate) struct Replies {
     pub(super) len: usize,
-    /// By bits, those of commands that wrote.
+    /// Bitmap of the commands that wrote.
     wrote: u64,
-    /// By bits, those that wait for a commit.
+    /// Bitmap of the replies that wait for a commit.
     gated: u64,
-    /// By bits, those of commands that were sent to another node.
+    /// Bitmap of the commands that were forwarded.
     is_forwarded: u64,
-    /// Where the first one that waits begins, and each ends from that one on.
+    /// Offsets: the start of the first reply that waits, then the end of it and of each later one.
     edges: Vec<usize>,
 }
 
@@ -30,7 +30,7 @@ impl Replies {
         self.edges.clear();
     }
 
-    /// One more, from `start` to `end` of the output.
+    /// Adds the reply from `start` to `end` of the output.
     #[inline(always)]
     pub(super) fn push(
         &mut self,
@@ -46,7 +46,7 @@ impl Replies {
         }
     }
 
-    /// Whether none waits for anything, so that nothing needs to be noted of another such.
+    /// Whether no reply waits, so that further ready replies need no offsets.
     #[inline]
     pub(super) fn all_known(&self) -> bool {
         self.gated | self.is_forwarded == 0
@@ -59,7 +59,7 @@ impl Replies {
         self.edges.push(end);
     }
 
-    /// Whether the commands, one after the other, wrote, whether their replies wait, and whether they are elsewhere.
+    /// The result of each command, in order.
     fn iter(&self) -> impl Iterator<Item = CommandResult> + use<> {
         let (wrote, gated, is_forwarded) = (self.wrote, self.gated, self.is_forwarded);
         let is_in = |bits: u64, at: usize| bits >> at & 1 == 1;
@@ -72,8 +72,8 @@ impl Replies {
 }
 
 impl Worker {
-    /// The lease ran out while the commands ran: what was read may be overwritten elsewhere by now, and what was written
-    /// may or may not survive.
+    /// Replaces the replies with errors after the lease expired during the batch: values read may be stale,
+    /// and writes may or may not survive.
     pub(super) fn withhold(
         &mut self,
         conn_id: SlabId,
@@ -102,8 +102,8 @@ impl Worker {
     }
 }
 
-/// Hands the replies of a run, all that `out` has beyond the connection's output if that is `direct`, to the connection.
-/// Commands were sent on under the map of `version`.
+/// Hands a batch's replies to the connection. If `direct`, `out` starts with the connection's output.
+/// `version` is the routing version under which commands were forwarded.
 pub(super) fn publish(
     connection: &mut Connection,
     direct: bool,
@@ -116,7 +116,7 @@ pub(super) fn publish(
         connection.output = out;
         return;
     }
-    // What comes before the first reply that waits belongs together: it is ready, or stands behind what is not.
+    // The replies before the first waiting one are all ready, and are queued as one.
     let open_at = replies.edges.first().copied().unwrap_or(out.len());
     if !direct && open_at > 0 {
         connection.reply(out.get(..open_at).unwrap_or_default());

@@ -1,15 +1,15 @@
-//! Statistics are written once for a run, not for each of its commands.
+//! Statistics are written once per batch, not per command.
 
 use crate::base::stats::{Counter, Stats};
 use commands::Command;
 use smallvec::SmallVec;
 
-/// Statistics of a run, kept until it is over.
+/// Statistics of a batch, accumulated until it ends.
 pub(crate) struct Tally<'s> {
     stats: &'s crate::base::stats::Stats,
     /// The command that ran last, how often in a row, and how many of these failed.
     last: (Option<&'static Command>, u64, u64),
-    /// Those before: which, how often, how many of them failed.
+    /// Earlier commands: each with its counts of calls and failures.
     runs: SmallVec<[(&'static Command, u64, u64); 4]>,
 }
 
@@ -25,7 +25,7 @@ impl<'s> Tally<'s> {
         self.last.2 += u64::from(failed);
     }
 
-    /// A command ran so many times more, and did not fail.
+    /// Counts `count` successful calls of a command.
     #[inline(always)]
     pub(super) fn add_several(&mut self, command: Option<&'static Command>, count: u64) {
         if command.map(std::ptr::from_ref) != self.last.0.map(std::ptr::from_ref) {
@@ -34,7 +34,7 @@ impl<'s> Tally<'s> {
         self.last.1 += count;
     }
 
-    /// Another command than before comes next, or none.
+    /// Switches to counting another command, or none.
     fn turn_to(&mut self, next: Option<&'static Command>) {
         let (last, count, failed) = std::mem::replace(&mut self.last, (next, 0, 0));
         let Some(last) = last else { return };
@@ -44,7 +44,7 @@ impl<'s> Tally<'s> {
         }
     }
 
-    /// Every command of a run is said to have taken the same time: the clock was read once. `note` is [`Stats::ran`] or its like.
+    /// The clock was read once, so each command gets the batch's average time. `note` is e.g. [`Stats::ran`].
     pub(crate) fn close(
         mut self,
         nanos: u64,
