@@ -1,10 +1,11 @@
-//! MULTI, EXEC, DISCARD, WATCH and UNWATCH; and which other commands a connection handles itself.
+//! MULTI, EXEC, DISCARD, WATCH and UNWATCH, and the other commands that a connection handles itself.
 //!
-//! The commands of a MULTI are queued where the client is connected. Those on keys are executed in one step by their common primary,
-//! or else as a transaction ([`crate::transaction`]); those about all keys (FLUSHDB, DBSIZE ...) make all partitions its own. Commands without
-//! keys (PING, PUBLISH, CONFIG ...) are run by the node that was asked, one after the other behind those on keys: their replies take their
-//! places, but they are not part of the atomic step. Scripts and functions that they load are known to the commands behind them.
-//! WATCH asks the primary for a token; EXEC hands the tokens in, and the primary compares.
+//! The commands of a MULTI are queued on the client's node. Those on keys run in one step on their common
+//! primary, or else as a transaction ([`crate::transaction`]); whole-keyspace commands (FLUSHDB, DBSIZE ...)
+//! involve all partitions. Commands without keys (PING, PUBLISH, CONFIG ...) run on the client's node, one by
+//! one after the keyed ones: their replies keep their positions, but they are not part of the atomic step.
+//! Scripts and functions that they load are visible to the commands queued after them. WATCH asks the primary
+//! for a token; EXEC sends the tokens back, and the primary compares them.
 
 mod run;
 mod watch;
@@ -34,9 +35,9 @@ pub(crate) struct ExecPlan {
     connection: SlabId,
     /// The queue in order: keyed ones, which run first and together, and those to be run here.
     entries: Vec<Entry>,
-    /// Their replies, once there are any.
+    /// Replies of the keyed commands, once they have run.
     keyed: Option<Vec<Vec<u8>>>,
-    /// Replies of those that have been run here, and where to look for the next of them.
+    /// Replies of the commands run here, and the index in `entries` to continue from.
     rest: Vec<Vec<u8>>,
     looked_at: usize,
 }
@@ -56,7 +57,7 @@ pub(crate) enum Entry {
 }
 
 impl ExecPlan {
-    /// The next command to be run here, with its database and words.
+    /// The next command to be run here, with its database and arguments.
     fn next(&mut self) -> Option<(&'static Command, u8, Argv)> {
         let batch = self.entries.get_mut(self.looked_at..)?;
         batch.iter_mut().find_map(|entry| {
@@ -130,7 +131,7 @@ impl Worker {
             "watch" => self.watch(conn_id, connection, args, mode),
             "exec" => self.exec(conn_id, connection, mode),
             "wait" | "waitaof" => self.wait(conn_id, connection, command, args, mode),
-            // Whoever listens already hears nothing of a second MONITOR.
+            // A second MONITOR gets no reply.
             "monitor" if connection.session.monitoring => Some(false),
             "monitor" => {
                 self.begin_monitoring(conn_id, connection);
@@ -165,7 +166,7 @@ impl Worker {
         if connection.in_flight == 0 { self.hop_version() } else { connection.in_flight_version }
     }
 
-    /// Shows the commands of a transaction to clients that listen to commands.
+    /// Feeds the commands of a transaction to MONITOR clients.
     fn show_queue(&mut self, connection: &Connection, queue: &[Queued]) {
         if !self.shared.is_monitored.load(Ordering::Acquire) {
             return;
@@ -181,7 +182,7 @@ impl Worker {
         if connection.transaction.is_none() {
             return self.answer(connection, Err(texts::EXEC_WITHOUT_MULTI), mode);
         }
-        // Tokens of a pipelined WATCH have to be here first; and a process that has just begun may be about to join its cluster.
+        // Wait for the tokens of a pipelined WATCH, and for a newly started process to join its cluster.
         let has_begun = || self.now.since(self.shared.started) < self.shared.config.forward_timeout;
         if connection.watches_to_come > 0 || (self.routing.partitions() == 0 && has_begun()) {
             return None;
@@ -229,7 +230,7 @@ impl Worker {
         Some(false)
     }
 
-    /// Runs a transaction whose commands all have keys: what their primary answers is the whole reply, and may be an error.
+    /// Runs a MULTI of keyed commands only: the primary's answer, possibly an error, is the whole reply.
     fn exec_keyed(
         &mut self,
         conn_id: SlabId,
@@ -258,7 +259,7 @@ impl Worker {
         self.take_outcome(conn_id, connection, outcome, (out, mark, direct), mode)
     }
 
-    /// Runs the commands that have keys, and behind them the others one by one.
+    /// Runs the keyed commands, then the others one by one.
     fn exec_in_parts(
         &mut self,
         key: SlabId,
@@ -271,8 +272,8 @@ impl Worker {
         let command = lookup(b"exec").expect("EXEC is in the table");
         connection.in_flight_version = self.hop_version();
         let discard = connection.discards(mode);
-        // What follows must find the database that the transaction chooses, the users that it makes, and what runs behind its
-        // keyed commands done.
+        // Later commands must see the database that the transaction selects, the users that it creates, and
+        // the effects of its other keyless commands.
         let has_rest = entries.iter().any(|entry| matches!(entry, Entry::Here { .. }));
         connection.note_sent(Path::Other, true);
         connection.await_reply(has_rest, discard);
@@ -294,7 +295,7 @@ impl Worker {
             words,
         };
         if !libraries.is_empty() {
-            // Only this node knows them.
+            // Only this node has these libraries yet.
             let (part, words) =
                 (self.reply_to(Owner::MultiNodeOp(op), 0), request.words.iter().collect::<Vec<_>>());
             let (meta, hints, mut out) =
@@ -309,7 +310,7 @@ impl Worker {
         }
     }
 
-    /// A part of a transaction has been answered: first that of all commands on keys, then one after the other.
+    /// Handles the reply to one part of an EXEC: first that of all keyed commands, then each of the others.
     pub(super) fn finish_exec(
         &mut self,
         mut plan: ExecPlan,
@@ -330,7 +331,7 @@ impl Worker {
         self.run_rest(plan, reply_to, version);
     }
 
-    /// Runs what has no keys, until something has to be waited for; puts the reply together when all is done.
+    /// Runs the keyless commands until one has to wait; assembles the reply when all are done.
     fn run_rest(&mut self, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
         while let Some((command, db, words)) = plan.next() {
             let (connection, started) = (plan.connection, self.shared.clock.mono());
@@ -338,7 +339,7 @@ impl Worker {
                 let reply = self.run_late(connection, command, &words);
                 let nanos = self.shared.clock.mono().0 - started.0;
                 self.account_late(connection, (command, &words), nanos, &reply);
-                // It is a part of another reply, and not counted with that.
+                // An error nested in the EXEC reply would not be counted otherwise.
                 self.note_late_error(&reply);
                 plan.rest.push(reply);
                 continue;
@@ -374,7 +375,7 @@ impl Worker {
             }
             _ if command.name == "unwatch" => reply.ok(),
             _ if command.name == "monitor" => reply.error(commands::server::monitor::DENIED),
-            // Nothing may wait here: how it is at this moment.
+            // WAIT cannot block in a MULTI: reply with the current state.
             _ => match self.wanted(command, Args::new(&list)) {
                 Ok((wanted, _)) => self.reply_wait(wanted, &mut reply),
                 Err(error) => reply.error(&error),
@@ -396,8 +397,8 @@ pub(super) fn end_transaction(connection: &mut Connection) {
     connection.session.watching = 0;
 }
 
-/// What is to be done for each queued command: those on keys go to their primary, as `words`, with the `partitions` of their keys.
-/// `refusal` gives the error of one that is no longer allowed; scripts may have callers.
+/// Plans each queued command: keyed ones are encoded into `words`, and their `partitions` collected.
+/// `refusal` gives the error of one that is no longer allowed. With `has_callers`, scripts carry a caller.
 fn entries_of(
     queue: Vec<Queued>,
     count: u16,

@@ -29,7 +29,7 @@ impl Worker {
             Reply::new(out, meta.version).error("ERR malformed transaction");
             return Ok(Executed::default());
         };
-        // The node that was asked has looked at its own memory only.
+        // The client's node has checked only its own memory.
         if matches!(reply_to.owner, Owner::Link(_)) && plan.needs_room() && self.is_out_of_memory() {
             Reply::new(out, meta.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
             return Ok(Executed::default());
@@ -78,7 +78,7 @@ impl Worker {
     }
 }
 
-/// Whether no transaction has locked what is watched or named. Scripts look as they go.
+/// Whether no transaction has locked a watched or named key. Scripts check locks as they run.
 fn is_unlocked(executor: &Executor<'_>, reached: &mut Reached<'_>, plan: &WirePlan<'_>) -> bool {
     let are_watched_free = plan.watches.iter().all(|(_, key, _)| {
         let state = reached.one(PartitionId::of_key(key, executor.cells.len()));
@@ -96,8 +96,8 @@ fn is_unlocked(executor: &Executor<'_>, reached: &mut Reached<'_>, plan: &WirePl
         })
 }
 
-/// Runs a command of a transaction, which begins at `started` and leaves there when it has ended; gives back what
-/// [`Executor::together`] wants to know of it, if it does, or `None` if it needs a transaction.
+/// Runs one command of a transaction, and advances `started` by its duration. Returns the keys that
+/// [`Executor::together`] needs, if any, or `None` if it needs a distributed transaction.
 fn run_queued<'a>(
     executor: &mut Executor<'a>,
     reached: &mut Reached<'a>,

@@ -63,7 +63,7 @@ impl Worker {
         Some(false)
     }
 
-    /// Tokens of keys all of which have this node as their primary, which may serve them now.
+    /// The tokens of `keys`, if this node is the primary of all of them and may serve them now.
     fn tokens_here(&self, keys: &[(u8, Vec<u8>)]) -> Option<Vec<WatchToken>> {
         let count = self.routing.partitions();
         let token = |(db, key): &(u8, Vec<u8>)| {
