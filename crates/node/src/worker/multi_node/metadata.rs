@@ -1,9 +1,9 @@
 //! Commands that change what the cluster agrees on: users and libraries of functions.
 //!
-//! `ACL SETUSER` or `FUNCTION LOAD` is worked out here against what there is, proposed to the cluster, and planned anew if somebody
-//! was faster. Once it is agreed on, all nodes that can be reached are asked to say when they follow it; then the client has its
-//! reply. So what was taken from a user is taken everywhere, and `AUTH` as a new user, or FCALL of a new function, works on
-//! every node.
+//! `ACL SETUSER` or `FUNCTION LOAD` is planned here against the current state, proposed to the cluster, and
+//! replanned if another change came first. Once it has committed, the client's reply waits until every
+//! reachable node has applied it. So a revoked permission is revoked everywhere, and `AUTH` as a new user, or
+//! FCALL of a new function, works on every node.
 
 use super::scatter_gather::{Kind, MultiNodeOp};
 use crate::base::proposal::{ProposalOutcome, command_of};
@@ -29,7 +29,7 @@ impl Worker {
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        // Before it is planned: what changes meanwhile makes the plan stale.
+        // Read the versions before planning, so that a concurrent change makes the plan stale.
         let versions =
             [Subject::Users, Subject::Libraries].map(|subject| (subject, self.version_of(subject)));
         let planned = plan(&self.host(None), args);
@@ -74,7 +74,7 @@ impl Worker {
         }
     }
 
-    /// Asks every node that is alive to say when it follows this version. One that fails meanwhile follows when it is back.
+    /// Waits for every live node to apply this version. A node that fails meanwhile applies it on return.
     fn await_followers(&mut self, (subject, version): (Subject, u64), reply_to: ReplyTo, reply: Vec<u8>) {
         let partners = self.routing.map.partners_of(self.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
@@ -101,7 +101,7 @@ impl Worker {
         }
     }
 
-    /// Whether this node follows the version of a request of [`Scope::Follow`].
+    /// Whether this node has applied the version named in a [`Scope::Follow`] request.
     pub(crate) fn follows(&self, args: Args<'_>) -> bool {
         let wanted = protocol::parse_i64(args.name()).and_then(|version| u64::try_from(version).ok());
         let is_named = |subject: &Subject| args.get(1) == Some(name_of(*subject).as_bytes());
@@ -109,7 +109,6 @@ impl Worker {
         wanted.zip(subject).is_some_and(|(version, subject)| self.version_of(subject) >= version)
     }
 
-    /// The version that is in force here.
     fn version_of(&self, subject: Subject) -> u64 {
         match subject {
             Subject::Users => self.shared.users.version(),

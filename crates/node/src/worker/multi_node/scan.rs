@@ -1,7 +1,7 @@
 //! SCAN over the whole cluster, partition by partition.
 //!
-//! One step looks at about `COUNT` keys. Where partitions are so small that it takes several primaries to find as many, all of them are
-//! asked at once, each for its share of the next partitions; what comes back counts up to the first partition that was not finished.
+//! One call examines about `COUNT` keys. If that takes several primaries, all are asked at once, each for its
+//! share of the next partitions; results are used up to the first unfinished partition.
 
 use super::scatter_gather::Kind;
 use crate::base::merge::ScanPlan;
@@ -17,9 +17,9 @@ use commands::{Args, Command};
 use protocol::Reply;
 use stdx::PartitionId;
 
-/// How many of its own partitions a node looks at to tell how many keys the others may have.
+/// How many of its own partitions a node samples to estimate the number of keys in the others.
 const SAMPLED_MAX: usize = 64;
-/// A partition that lasts for so many steps is looked at by itself: that the last of them finds fewer keys costs less than to plan for others.
+/// A partition needing this many calls is scanned alone: a short last page costs less than planning for more.
 const STEPS_ALONE_MIN: u64 = 4;
 
 impl Worker {
@@ -40,7 +40,7 @@ impl Worker {
             return None;
         }
         if meta.scope == Scope::Partitions && matches!(reply_to.owner, Owner::MultiNodeOp(_)) {
-            // A share that came back, and may have several primaries by now: as much of it as the first of them has.
+            // A share that returned unexecuted may span primaries by now: scan the first primary's part.
             let primary = meta.partitions.first().and_then(|id| self.routing.primary(*id))?;
             let is_theirs = |id: &PartitionId| self.routing.primary(*id) == Some(primary);
             let partitions: Vec<_> = meta.partitions.iter().copied().take_while(is_theirs).collect();
@@ -72,8 +72,8 @@ impl Worker {
         Some(self.start_shares(command, args, &meta, shares, Kind::Scan(plan), reply_to))
     }
 
-    /// The partitions from `first` on in which there are about `wanted` keys, as far as can be told from those of this node. A client that
-    /// knows the cluster asks every node for its own.
+    /// The partitions from `first` on that hold about `wanted` keys, estimated from this node's own. A
+    /// cluster-aware client asks each node for its own partitions.
     fn next_partitions(&self, first: PartitionId, wanted: usize, db: u8) -> Vec<PartitionId> {
         let all = (first.0..self.routing.partitions()).map(PartitionId);
         if self.limits.redirects {
@@ -129,7 +129,7 @@ impl Worker {
             }) {
                 Ok(done) => done,
                 Err(refusal) if total.gates == 0 => return Err(refusal),
-                // What has been found waits for commits already; the client comes back for the rest.
+                // The keys found so far already wait for commits; the client's next call gets the rest.
                 Err(_) => break,
             };
             total.lease_lost |= done.lease_lost;

@@ -26,9 +26,9 @@ pub(crate) enum Kind {
     Keys { merge: Merge, places: Vec<Vec<usize>>, writes: bool },
     /// Parts hold partitions.
     Partitions { merge: Merge, writes: bool },
-    /// Parts are this node and the others; one that does not answer counts as empty.
+    /// Parts are this node and the others; a node that does not answer counts as empty.
     Nodes { merge: Merge, others: Vec<NodeId> },
-    /// Parts are nodes that follow a change of users or libraries, which is answered so.
+    /// Parts are nodes that apply a change of users or libraries; `reply` is sent once all have answered.
     Followers { reply: Vec<u8> },
     /// Tokens of watched keys, in the order of the parts.
     Watch { connection: SlabId, keys: Vec<(u8, Vec<u8>)> },
@@ -36,15 +36,15 @@ pub(crate) enum Kind {
     Round(SlabId),
     /// The participants of a transaction, in these partitions, commit it.
     Commit(TransactionId, Vec<PartitionId>),
-    /// They are asked what has become of it.
+    /// The participants are asked for the outcome of a transaction.
     Recovery(Box<Recovery>),
-    /// Steps of a walk over the keys.
+    /// Parts of one SCAN call.
     Scan(ScanPlan),
     /// A transaction: part 0 is its keyed commands, the others follow.
     Exec(ExecPlan),
 }
 
-/// A command whose parts are under way.
+/// A command whose parts are in flight.
 pub(crate) struct MultiNodeOp {
     pub(crate) reply_to: ReplyTo,
     pub(crate) version: Version,
@@ -68,7 +68,7 @@ impl MultiNodeOp {
 }
 
 impl Worker {
-    /// Splits a command by the primaries of its keys, without a transaction: only while some node is of a release that has none.
+    /// Splits a command by primary, without a transaction: only while some node runs a release without them.
     pub(crate) fn scatter_keys(
         &mut self,
         command: &'static Command,
@@ -195,7 +195,7 @@ impl Worker {
         }
     }
 
-    /// Starts all parts of a gathering.
+    /// Starts all parts of a multi-node operation.
     pub(crate) fn start_parts(
         &mut self,
         key: SlabId,
@@ -210,7 +210,7 @@ impl Worker {
         if deferred { Outcome::Deferred } else { Outcome::Elsewhere }
     }
 
-    /// Starts one part of a gathering; true if it is held.
+    /// Starts one part of a multi-node operation; true if it is deferred.
     pub(crate) fn start_part(
         &mut self,
         key: SlabId,
@@ -285,7 +285,7 @@ impl Worker {
             Kind::Keys { merge, places, .. } => merge_parts(merge, &parts, &places, false, &mut reply),
             Kind::Partitions { merge, .. } => merge_parts(merge, &parts, &[], false, &mut reply),
             Kind::Nodes { merge, .. } => {
-                // Of all that refuse to end a script, those count that run one.
+                // Prefer the replies of nodes that are running a script to NOTBUSY.
                 parts.sort_by_key(|part| part.starts_with(b"-NOTBUSY"));
                 merge_parts(merge, &parts, &[], true, &mut reply);
             }
@@ -344,8 +344,8 @@ pub(crate) fn meta_of(request: &Request, deadline: Mono) -> Meta<'_> {
     }
 }
 
-/// Whether some parts of a write were executed, or may have been, and others not: an error that says "not executed"
-/// would be a lie then.
+/// Whether some parts of a write were executed, or may have been, and others not: an error that says "not
+/// executed" would then be wrong.
 fn half_done(parts: &[Vec<u8>]) -> bool {
     let failed = |part: &Vec<u8>| part.first() == Some(&b'-');
     parts.iter().any(failed) && parts.iter().any(|part| !failed(part) || part == IN_DOUBT)
