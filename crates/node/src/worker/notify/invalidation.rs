@@ -1,4 +1,4 @@
-//! What clients that keep copies of values are told, and when; see [`crate::worker::notify::tracking`].
+//! Which invalidations tracking clients get, and when; see [`crate::worker::notify::tracking`].
 
 use super::tracking::{Part, Tracker};
 use super::tracking_table::Table;
@@ -17,13 +17,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use stdx::{NodeId, PartitionId};
 
-/// Keys named to a client when a partition is given up; with more of them it is told to drop everything.
+/// Most keys listed when a partition is invalidated; above that, the client is told to flush its cache.
 const NAMED_KEYS_MAX: usize = 1_000;
-/// FLUSHALL is many changes: whoever has sent nothing since the first is told of one.
+/// FLUSHALL is many changes: within this time, a client that has sent nothing gets only one flush message.
 const FLUSH_MAX: Duration = Duration::from_millis(100);
 
 impl Worker {
-    /// Hands on what has changed in the partitions that this worker replicates.
+    /// Distributes the key changes of the partitions that this worker replicates.
     pub(crate) fn spread_changes(&mut self) {
         if !self.changes.is_empty() {
             let changes: Arc<[Change]> = std::mem::take(&mut self.changes).into();
@@ -41,8 +41,8 @@ impl Worker {
         }
     }
 
-    /// Takes the changes of a partition that another worker replicates, where anybody keeps copies: the client that has made them hears
-    /// of them before it goes on, not after it has read the key again. Whether replicas may still have to be told.
+    /// If any client is tracking, takes the changes of another worker's partition, so that the writer gets
+    /// its invalidations before it can reread the key. Returns whether replicas may still need the changes.
     pub(crate) fn has_more_to_tell<'c>(
         &mut self,
         (cells, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
@@ -60,7 +60,7 @@ impl Worker {
         has_replicas
     }
 
-    /// Changes on this node, for the clients of this worker or for those of another node.
+    /// Handles changes on this node, for the clients of this worker or of the node at `link`.
     pub(crate) fn take_changes(&mut self, link: Option<SlabId>, changes: &[Change]) {
         if let Some(key) = link {
             let place = (u16::try_from(self.index).expect("workers are few"), key);
@@ -82,7 +82,7 @@ impl Worker {
         self.hear_changes(&changes);
     }
 
-    /// Changes on another node; false if the frame is none.
+    /// Handles changes on another node; false if the frame is malformed.
     pub(crate) fn hear_frame(&mut self, body: &[u8]) -> bool {
         let Ok(changes) = changes::decode(body) else { return false };
         let own = &self.trackers.own;
@@ -92,7 +92,7 @@ impl Worker {
         true
     }
 
-    /// Tells the clients of changes: of each whose command it was, if that client asked not to be told, and the key.
+    /// Sends invalidations. Each change is the client that made it, if known (for NOLOOP), and the key.
     fn hear_changes(&mut self, changes: &[(Option<SlabId>, Option<&[u8]>)]) {
         let count = self.routing.partitions().max(1);
         for (by, key) in changes {
@@ -105,7 +105,7 @@ impl Worker {
             let invalidated: Invalidation = (!readers.is_empty()).then(|| Arc::from([key.to_vec()]));
             for reader in readers {
                 match self.trackers.clients.get(&reader) {
-                    // It knows the value that it has written, and wants to hear of the next.
+                    // A NOLOOP writer knows the value that it wrote, and keeps tracking the key.
                     Some(tracker) if tracker.no_loop && *by == Some(reader) => {
                         self.trackers.table.remember(partition, key, reader);
                     }
@@ -118,7 +118,7 @@ impl Worker {
         self.note_trackers();
     }
 
-    /// Tells the clients with BCAST: of all keys of a prefix at once, each once and in their order.
+    /// Notifies BCAST clients: one message per prefix, with the keys sorted and deduplicated.
     fn broadcast(&mut self, changes: &[(Option<SlabId>, Option<&[u8]>)]) {
         if self.trackers.prefixes.is_empty() {
             return;
@@ -147,7 +147,7 @@ impl Worker {
         letters.into_iter().for_each(|(client, keys)| self.tell_client(client, keys));
     }
 
-    /// Anything may have changed.
+    /// Flushes the caches of all tracking clients, because any key may have changed.
     fn empty_all(&mut self) {
         self.trackers.table = Table::default();
         for client in self.trackers.clients.keys().copied().collect::<Vec<_>>() {
@@ -164,7 +164,7 @@ impl Worker {
         }
     }
 
-    /// Changes in these partitions may have been missed.
+    /// Invalidates these partitions, because changes in them may have been missed.
     fn distrust(&mut self, partitions: &[PartitionId]) {
         let mut by_reader: HashMap<SlabId, Vec<Vec<u8>>> = HashMap::new();
         for partition in partitions {
@@ -186,12 +186,12 @@ impl Worker {
         self.note_trackers();
     }
 
-    /// The link to a node is gone, and with it what that node had to tell.
+    /// Invalidates a node's partitions: its link is gone, and with it any changes in flight.
     pub(crate) fn distrust_node(&mut self, node: NodeId) {
         if self.trackers.clients.is_empty() {
             return;
         }
-        // Also if it is taken for down by now.
+        // Even if the node is marked down by now.
         let assignments = self.routing.map.iter();
         let partitions: Vec<PartitionId> = assignments
             .filter(|(_, assignment)| assignment.primary == Some(node))
@@ -200,7 +200,7 @@ impl Worker {
         self.distrust(&partitions);
     }
 
-    /// The map is another than `before`: the last words of a former primary may not have come.
+    /// Invalidates the partitions that moved since `before`: the old primary's last changes may be lost.
     pub(crate) fn distrust_moved(&mut self, before: &Routing) {
         if self.trackers.clients.is_empty() {
             return;
@@ -213,8 +213,8 @@ impl Worker {
         self.distrust(&partitions);
     }
 
-    /// A node without a lease may have lost all others, whose links seem to be up for long. What it has shown from copies meanwhile
-    /// nobody will call out of date.
+    /// Flushes client caches when the lease is lost: the node may be isolated while its links still seem up.
+    /// Flushes again on regaining it, since no primary will invalidate stale reads served meanwhile.
     pub(crate) fn distrust_without_lease(&mut self) {
         if self.trackers.clients.is_empty() {
             return;
@@ -226,7 +226,7 @@ impl Worker {
         }
     }
 
-    /// Tells a client what is out of date, behind the replies that this may concern.
+    /// Sends a client an invalidation, after any outstanding replies that it may concern.
     pub(crate) fn tell_client(&mut self, client: SlabId, invalidated: Invalidation) {
         match self.connections.get_mut(client) {
             None => {}
@@ -238,7 +238,7 @@ impl Worker {
         }
     }
 
-    /// Replies of a client are out: tells it what has waited for them.
+    /// Sends the invalidations that waited for replies which are now out.
     pub(crate) fn tell_due(&mut self, client: SlabId) {
         let Some(Some(connection)) = self.connections.get_mut(client) else { return };
         for invalidated in connection.take_due() {
@@ -270,7 +270,7 @@ impl Worker {
         }
     }
 
-    /// Writes to a connection what is out of date: for its own copies, or for those of another that `redirects` to it.
+    /// Writes an invalidation to a connection: for its own cache, or for a client that `redirects` to it.
     pub(crate) fn send_invalidation(&mut self, conn_id: SlabId, invalidated: &Invalidation, redirects: bool) {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         let is_subscriber = redirects && connection.session.subscriptions.total() > 0;

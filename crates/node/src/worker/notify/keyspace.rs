@@ -1,8 +1,8 @@
-//! Keyspace events: from the primary of a key to the subscribers on every node, at most once, in order for each key.
+//! Keyspace events: from a key's primary to the subscribers on every node, at most once, in order per key.
 //!
-//! While events of commands are published, every command that writes takes the ordinary way, one by one, and its effects are encoded even if nobody
-//! else wants them. One worker of the node publishes them all, so that they stay in order: what has happened by the end of a turn goes
-//! to each node in one request. What scripts have published goes in the same way, but from the worker that ran them.
+//! While command events are on, every write takes the general path, and its effects are always encoded. One
+//! worker per node publishes all events, to keep them in order: those of a turn go to each node in one
+//! request. Messages from scripts are sent the same way, but by the worker that ran the script.
 
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::SlabId;
@@ -17,11 +17,11 @@ use commands::session::ChannelKind;
 use protocol::Version;
 use stdx::NodeId;
 
-/// The directive that says which events there are.
+/// The directive that selects the events.
 const DIRECTIVE: &str = "notify-keyspace-events";
-/// Behind the letters: only if the node that is told wants no events yet.
+/// Follows the event letters: the receiver applies them only if it has no events enabled yet.
 const UNLESS_SET: &[u8] = b"unless-set";
-/// The worker that tells other nodes and this one's subscribers of events: what came from several would come in any order.
+/// The one worker that publishes events, locally and to other nodes: several would reorder them.
 const PUBLISHER: usize = 0;
 
 impl Worker {
@@ -30,7 +30,7 @@ impl Worker {
         let events = self.shared.events();
         if events.is_on() && self.index != PUBLISHER {
             if !self.shared.happened.lock().is_empty() {
-                // It looks for them at the end of its turn.
+                // The publisher checks for events at the end of its turn.
                 self.shared.post(PUBLISHER, Mail::Publish(Vec::new()));
             }
         } else if events.is_on() {
@@ -39,7 +39,7 @@ impl Worker {
                 event.messages(events, &mut |channel, message| {
                     let receivers = self.shared.registry.receivers(ChannelKind::Channel, channel, message);
                     self.outgoing.extend(receivers);
-                    // Subscribers that know the cluster listen to every node.
+                    // Cluster-aware subscribers subscribe on every node.
                     if !self.limits.redirects {
                         self.published.add(false, channel, message);
                     }
@@ -58,7 +58,7 @@ impl Worker {
         }
     }
 
-    /// Another node tells something.
+    /// Handles a one-way message from another node.
     pub(crate) fn take_message(&mut self, scope: Scope, args: Args<'_>) {
         match scope {
             Scope::Event => self.take_published(ChannelKind::Channel, args),
@@ -69,24 +69,24 @@ impl Worker {
         }
     }
 
-    /// Messages that another node has published: channels and messages in turns.
+    /// Delivers messages published on another node; `args` alternates channels and messages.
     fn take_published(&mut self, kind: ChannelKind, args: Args<'_>) {
         for pair in args.as_slice().chunks_exact(2) {
             self.outgoing.extend(self.shared.registry.receivers(kind, pair[0], pair[1]));
         }
     }
 
-    /// Tells all other nodes which events are wanted: whoever asked this node asked the cluster.
+    /// Sends the event setting to all other nodes: CONFIG SET on one node applies it to the cluster.
     pub(crate) fn tell_wanted_events(&mut self) {
         let asked_at = self.shared.events_asked_at.lock();
-        // From the configuration itself: a worker that has read the former one may just have taken that over.
+        // Read the configuration itself: another worker may just have cached the previous value.
         let letters = self.shared.platform.limits().events.letters();
         let words = Argv::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
         drop(asked_at);
         self.tell_nodes(Scope::Wanted, &words);
     }
 
-    /// Tells a node that may have been started just now, and does not know what was asked of the others.
+    /// Sends the event setting to a node that may have just started and missed it.
     pub(crate) fn tell_wanted_events_to(&mut self, link: SlabId) {
         let events = self.shared.events();
         if events.is_on() {
@@ -94,7 +94,7 @@ impl Worker {
         }
     }
 
-    /// Another node was told which events are wanted. Of wishes that cross on their ways, the later one holds at every node.
+    /// Applies another node's event setting. Of concurrent settings, the later one wins on every node.
     fn take_wanted_events(&mut self, args: Args<'_>) {
         let (mut asked_at, ours) = (self.shared.events_asked_at.lock(), self.shared.platform.limits().events);
         if args.get(1) == Some(UNLESS_SET) && ours.is_on() {
@@ -112,7 +112,7 @@ impl Worker {
         self.shared.refresh_events();
     }
 
-    /// Sends a request to every other node that is alive and linked; nobody waits for the answers.
+    /// Sends a request to every other node that is alive and linked, and discards the replies.
     fn tell_nodes(&mut self, scope: Scope, words: &Argv) {
         let partners = self.routing.map.partners_of(self.routing.me);
         let nodes: Vec<NodeId> = partners.map(|member| member.node).collect();
@@ -127,7 +127,7 @@ impl Worker {
         }
     }
 
-    /// Sends a request for whose answer nobody waits.
+    /// Sends a request and discards the reply.
     pub(crate) fn tell(&mut self, link: SlabId, scope: Scope, words: Argv) {
         let (version, partitions) = (Version::Resp2, Vec::new());
         let request = Request { scope, db: 0, version, touch: false, partitions, words };
@@ -135,7 +135,7 @@ impl Worker {
         self.forward(link, Routes::new(), request, discarded_reply, self.deadline());
     }
 
-    /// A target that nobody has.
+    /// A `ReplyTo` without a recipient.
     pub(crate) fn discarded_reply(&self) -> ReplyTo {
         self.reply_to(Owner::Call(SlabId { index: u32::MAX, generation: 0 }), 0)
     }

@@ -1,7 +1,7 @@
-//! MONITOR: clients that listen to the commands which other clients send to this node.
+//! MONITOR: streams the commands that clients send to this node.
 //!
-//! As in Redis a command is shown when it has run, before its reply needs to be known. While anybody listens, no command
-//! takes the fast lane. Commands that other nodes send here are not shown: they are shown where their client is.
+//! As in Redis, a command is shown once it has run, even if its reply is not known yet. While any client
+//! monitors, no command takes the fast path. Forwarded commands are shown only on their client's node.
 
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
@@ -18,7 +18,7 @@ impl Worker {
         Subscriber { worker: u16::try_from(self.index).expect("workers are few"), connection }
     }
 
-    /// The connection listens from now on.
+    /// Puts the connection in MONITOR mode.
     pub(crate) fn begin_monitoring(&mut self, conn_id: SlabId, connection: &mut Connection) {
         if std::mem::replace(&mut connection.session.monitoring, true) {
             return;
@@ -28,7 +28,7 @@ impl Worker {
         self.shared.is_monitored.store(true, Ordering::Release);
     }
 
-    /// The connection is gone, or listens no longer.
+    /// Ends MONITOR mode for a connection.
     pub(crate) fn end_monitoring(&self, key: SlabId) {
         if !self.shared.is_monitored.load(Ordering::Acquire) {
             return;
@@ -39,13 +39,13 @@ impl Worker {
         self.shared.is_monitored.store(!monitors.is_empty(), Ordering::Release);
     }
 
-    /// Shows a command of this session to everybody who listens.
+    /// Shows a command of this session to all MONITOR clients.
     #[inline]
     pub(crate) fn show_command(&mut self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
         self.shared.show_command(self.wall, db, &session.addr, (command, args));
     }
 
-    /// Shows a script before it runs, so that the commands that it calls come behind it.
+    /// Shows a script before it runs, so that the commands that it calls appear after it.
     #[inline]
     pub(crate) fn show_script(&mut self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
         if matches!(command.run, Run::Script(_)) && self.shared.is_monitored.load(Ordering::Acquire) {
@@ -53,7 +53,7 @@ impl Worker {
         }
     }
 
-    /// Writes the line about a command to a connection that listens.
+    /// Writes one line to a MONITOR client.
     pub(crate) fn show_line(&mut self, conn_id: SlabId, line: &[u8]) {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         if !connection.session.monitoring {

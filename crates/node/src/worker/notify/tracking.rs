@@ -1,12 +1,12 @@
-//! Client-side caching (`CLIENT TRACKING`): clients of this worker that keep copies of values are told when those are out of date.
+//! Client-side caching (`CLIENT TRACKING`): this worker's clients get invalidations for the keys they cache.
 //!
-//! Which client has read which key is known where the client is connected, and only there. From the first such client on the worker
-//! hears of every change on every node ([`crate::wire::changes`]): of those on another node over the very link over which it sends its
-//! reads there. So a change can only be missed together with that link, and then the clients are told to drop what they have from
-//! that node. The same happens when a partition gets another primary, and when this node has lost the others.
+//! Only the client's own worker knows which keys it has read. Once a worker has a tracking client, it
+//! receives every change on every node ([`crate::wire::changes`]), over the same link that carries its reads
+//! to that node. So a change can be lost only with that link, and then clients are told to drop their entries
+//! from that node. The same happens when a partition gets another primary, and when this node is isolated.
 //!
-//! A key is remembered before the command that reads it runs or leaves, and nobody is told of a change before the replies are out
-//! that were under way when it became known: whatever the order in which both arrive here, the client drops a value that is old.
+//! A key is tracked before its read runs or is forwarded, and an invalidation is sent only after the replies
+//! that were in flight when it arrived. So, whichever arrives first, the client drops a stale value.
 
 use super::tracking_table::Table;
 use crate::base::invalidation::Invalidation;
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use stdx::{Mono, PartitionId};
 
-/// Commands of clients with NOLOOP whose changes are recognised. Of a change that is not they are told, which does no harm.
+/// Most commands of NOLOOP clients remembered. A forgotten one causes a harmless extra invalidation.
 const OWN_MAX: usize = 10_000;
 
 /// The tracking clients of a worker.
@@ -34,25 +34,25 @@ pub(crate) struct Trackers {
     pub(crate) prefixes: BTreeMap<Vec<u8>, Vec<SlabId>>,
     /// How many clients have NOLOOP.
     no_loops: usize,
-    /// Whose commands the requests to other nodes and the parts of split commands are, of clients with NOLOOP.
+    /// The NOLOOP client that each forwarded request or multi-node operation belongs to.
     pub(crate) own: HashMap<Part, SlabId>,
-    /// What is to be told to clients whose connections are in use.
+    /// Invalidations for clients whose connections are being processed.
     pub(crate) untold: Vec<(SlabId, Invalidation)>,
     pub(crate) had_lease: bool,
 }
 
-/// A client that keeps copies of values.
+/// A client with CLIENT TRACKING on.
 pub(crate) struct Tracker {
     pub(crate) mode: Mode,
     pub(crate) no_loop: bool,
     /// When it was told to drop everything, if it has sent no command since.
     pub(crate) emptied_at: Option<Mono>,
-    /// What its present script reads is remembered, call by call. For that the script runs at this node.
+    /// The reads of its current script are tracked call by call, so the script runs on this node.
     follows_script: bool,
 }
 
 impl Trackers {
-    /// Forgets what a client has asked for, but not what it has read.
+    /// Removes a client's tracking settings, but not the keys that it has read.
     fn leave(&mut self, key: SlabId) -> bool {
         let Some(tracker) = self.clients.remove(&key) else { return false };
         self.no_loops -= usize::from(tracker.no_loop);
@@ -64,17 +64,17 @@ impl Trackers {
     }
 }
 
-/// What a command may have been made of.
+/// A unit of work done for a command.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Part {
     /// The request of this id.
     Request(u64),
-    /// Something of this gathering.
+    /// Any part of this multi-node operation.
     MultiNodeOp(SlabId),
 }
 
-/// The keys that a MULTI reads behind a CLIENT TRACKING or CACHING of its own. That takes effect only after them, so its client is told at
-/// once not to keep them.
+/// The keys that a MULTI reads after a queued CLIENT TRACKING or CACHING. That command takes effect only
+/// after the reads, so these keys are invalidated at once.
 pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
     let is_before = |queued: &&Queued| !matches!(queued.command.name, "client|tracking" | "client|caching");
     let mut keys = Vec::new();
@@ -89,7 +89,7 @@ pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
 }
 
 impl Worker {
-    /// Follows what a command has changed about the tracking of a connection.
+    /// Applies a command's changes to the tracking settings of a connection.
     pub(crate) fn follow_tracking(&mut self, conn_id: SlabId, connection: &Connection) {
         let Some(tracking) = connection.session.tracking.as_deref() else {
             return self.stop_tracking(conn_id);
@@ -113,7 +113,7 @@ impl Worker {
         self.note_trackers();
     }
 
-    /// The connection is gone, or keeps no copies any longer.
+    /// Stops tracking for a connection that has closed or turned it off.
     pub(crate) fn stop_tracking(&mut self, key: SlabId) {
         if !self.trackers.leave(key) {
             return;
@@ -125,7 +125,7 @@ impl Worker {
         self.note_trackers();
     }
 
-    /// Asks this node and all others for changes, or for no more of them.
+    /// Subscribes to the key changes of all nodes, this one included, or unsubscribes.
     fn hear_of_changes(&mut self, on: bool) {
         self.shared.listen(self.listener(None), on);
         for link in self.peers.values().copied().collect::<Vec<_>>() {
@@ -133,12 +133,12 @@ impl Worker {
         }
     }
 
-    /// This worker, or the other end of one of its links, as one who is told of changes.
+    /// This worker, or the peer of one of its links, as a listener for changes.
     pub(crate) fn listener(&self, link: Option<SlabId>) -> Listener {
         Listener { worker: u16::try_from(self.index).expect("workers are few"), link }
     }
 
-    /// A link to another node is new: what is read over it comes after this.
+    /// Subscribes to changes on a new link, before any read is sent over it.
     pub(crate) fn begin_to_hear(&mut self, link: SlabId) {
         if !self.trackers.clients.is_empty() {
             self.ask_for_changes(link, true);
@@ -152,13 +152,13 @@ impl Worker {
         }
     }
 
-    /// Brings up to date what INFO says.
+    /// Updates the tracking metrics of INFO.
     pub(crate) fn note_trackers(&self) {
         let Trackers { clients, table, prefixes, .. } = &self.trackers;
         self.shared.listeners.figures[self.index].set(clients.len(), table.len(), prefixes.len());
     }
 
-    /// Remembers the keys that a command is about to read for a client that keeps copies; whether there are any.
+    /// Tracks the keys that a tracking client's command is about to read; returns whether there are any.
     #[inline]
     pub(crate) fn remember_reads(
         &mut self,
@@ -188,7 +188,7 @@ impl Worker {
         let (mut reads, mut has_script) = (false, false);
         let (count, table) = (self.routing.partitions().max(1), &mut self.trackers.table);
         let mut note = |command: &Command, args: Args<'_>| {
-            // Of a script it is not known beforehand what it does with its keys.
+            // A script may read any of its keys.
             let is_script = matches!(command.run, Run::Script(_));
             has_script |= is_script;
             if !command.flags.has(Flags::READONLY) && !is_script {
@@ -218,7 +218,7 @@ impl Worker {
         reads || has_script
     }
 
-    /// The connection that waits for `reply_to`, if the reads of its script are to be remembered.
+    /// The connection of `reply_to`, if the reads of its script are to be tracked.
     pub(crate) fn tracker_of_script(&self, reply_to: ReplyTo) -> Option<SlabId> {
         if self.trackers.clients.is_empty() {
             return None;
@@ -227,7 +227,7 @@ impl Worker {
         self.trackers.clients.get(&key).is_some_and(|tracker| tracker.follows_script).then_some(key)
     }
 
-    /// Remembers the keys that a script is about to read, declared or not.
+    /// Tracks the keys that a script is about to read, declared or not.
     pub(crate) fn remember_call(&mut self, reply_to: ReplyTo, command: &Command, args: Args<'_>) {
         let Some(key) = self.tracker_of_script(reply_to).filter(|_| command.flags.has(Flags::READONLY))
         else {
@@ -241,7 +241,7 @@ impl Worker {
         self.limit_tracked_keys();
     }
 
-    /// Forgets keys above the limit, and tells who has read them.
+    /// Drops tracked keys above the limit, and sends invalidations to their readers.
     pub(crate) fn limit_tracked_keys(&mut self) {
         let max = self.limits.tracked_keys_max;
         while max > 0
@@ -254,7 +254,7 @@ impl Worker {
         }
     }
 
-    /// A command of a client that keeps copies has run, or is under way: `reads` says whether it reads keys.
+    /// Called once a tracking client's command has run or is in flight; `reads` says whether it reads keys.
     pub(crate) fn await_reads(
         &self,
         conn_id: SlabId,
@@ -266,7 +266,7 @@ impl Worker {
             return;
         }
         if reads && self.blocked_connections.contains_key(&conn_id) {
-            // It may wait for long, and other keys change meanwhile: what it reads in the end is not to be kept.
+            // It may block for long, and other invalidations cannot wait: invalidate its keys afterwards.
             let words = command.key_positions(args).filter_map(|at| args.get(at));
             connection.invalidated.push((connection.next_slot(), Some(words.map(<[u8]>::to_vec).collect())));
         } else if reads {
@@ -277,7 +277,7 @@ impl Worker {
         }
     }
 
-    /// `part` is of a command for `reply_to`: if that is of a client with NOLOOP, it is not told of what comes of it.
+    /// Records that `part` belongs to the client of `reply_to`, if it has NOLOOP, to skip its own changes.
     pub(crate) fn note_part(&mut self, part: Part, reply_to: ReplyTo) {
         if self.trackers.no_loops == 0 {
             return;

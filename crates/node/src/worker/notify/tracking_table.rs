@@ -1,11 +1,11 @@
-//! Which clients of a worker have read which keys, by partition: what is known of one can be given up as a whole.
+//! Which clients of a worker have read which keys. Kept by partition, so that one can be dropped as a whole.
 
 use crate::base::slab::SlabId;
 use smallvec::SmallVec;
 use std::collections::HashMap;
 use stdx::PartitionId;
 
-/// Clients that have read a key, by their places; some may be gone.
+/// The connections that have read a key; some may be closed.
 pub(crate) type Readers = SmallVec<[SlabId; 2]>;
 type Keys = HashMap<Box<[u8]>, Readers>;
 
@@ -15,7 +15,7 @@ pub(crate) struct Table {
     partitions: Vec<Keys>,
     keys: u64,
     items: u64,
-    /// Where room is made next.
+    /// Index of the partition that a key was last evicted from.
     next: usize,
 }
 
@@ -34,7 +34,7 @@ impl Table {
         let keys = &mut self.partitions[index];
         if let Some(readers) = keys.get_mut(key) {
             match readers.binary_search_by_key(&reader.index, |other| other.index) {
-                // Whoever had its place before is gone.
+                // An earlier connection with this index has closed.
                 Ok(at) => readers[at] = reader,
                 Err(at) => {
                     readers.insert(at, reader);
@@ -47,7 +47,7 @@ impl Table {
         (self.keys, self.items) = (self.keys + 1, self.items + 1);
     }
 
-    /// Forgets a key, and says who has read it.
+    /// Removes a key, and returns its readers.
     pub(crate) fn forget(&mut self, partition: PartitionId, key: &[u8]) -> Readers {
         let keys = self.partitions.get_mut(usize::from(partition.0));
         let readers = keys.and_then(|keys| keys.remove(key)).unwrap_or_default();
@@ -55,7 +55,7 @@ impl Table {
         readers
     }
 
-    /// Forgets all keys of a partition, and says who has read them.
+    /// Removes all keys of a partition, and returns them with their readers.
     pub(crate) fn forget_all(
         &mut self,
         partition: PartitionId,
@@ -65,7 +65,7 @@ impl Table {
         keys.into_iter()
     }
 
-    /// Forgets any key, and says who has read it; `None` if there is none.
+    /// Removes an arbitrary key, and returns it with its readers; `None` if there is none.
     pub(crate) fn forget_any(&mut self) -> Option<(Box<[u8]>, Readers)> {
         let count = self.partitions.len();
         for _ in 0..count {
