@@ -1,4 +1,4 @@
-//! Commands sent to other nodes: until their responses come, their links break or their time is over.
+//! Forwarded commands, tracked until their responses arrive, their links break or they time out.
 
 use super::relay::NextHop;
 use super::rows::find;
@@ -17,16 +17,16 @@ use std::collections::HashMap;
 use std::time::Duration;
 use stdx::{Mono, NodeId, planted};
 
-/// Longest that a release without transactions runs a script that takes long.
+/// How long a release without transactions lets a long-running script run.
 const LONG_RUNNING_MAX: Duration = Duration::from_secs(60);
-/// Primary and replica are silent while they copy a large value into their stores and logs: at least so fast.
+/// Lowest assumed rate at which primary and replica copy a large value to store and log, silent meanwhile.
 const COPIED_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
-/// Numbers of clients that are no connections have these bits.
+/// Bits that mark the numbers of clients that are not connections.
 const OF_CALL: u32 = 1 << 23;
 const OF_LINK: u32 = 3 << 22;
 
 impl Forward {
-    /// Whether it is given up by now. `progress_at` is when a piece of a long frame moved on its link, which it may wait behind.
+    /// Whether it has timed out. It may be queued behind a long frame, which last moved at `progress_at`.
     fn is_over(&self, now: Mono, progress_at: Mono, timeout: Duration) -> bool {
         let more = if self.request.scope.is_long_running() { LONG_RUNNING_MAX } else { Duration::ZERO };
         let copying = Duration::from_secs(self.request.words.len_bytes() as u64 / COPIED_BYTES_PER_SECOND);
@@ -36,7 +36,7 @@ impl Forward {
 }
 
 impl Worker {
-    /// Sends a request on its way; its response will be delivered to `reply_to`.
+    /// Forwards a request; its response will be delivered to `reply_to`.
     pub(crate) fn forward(
         &mut self,
         hop: impl Into<NextHop>,
@@ -67,7 +67,7 @@ impl Worker {
         self.queue_link_flush(link);
     }
 
-    /// What tells another node whose request this is; nothing while some node would not understand.
+    /// The tag that identifies a request's client to another node; 0 while some node does not support tags.
     #[inline]
     pub(crate) fn tag_of(&self, reply_to: ReplyTo) -> u64 {
         if !self.shared.has_transactions() {
@@ -82,7 +82,7 @@ impl Worker {
         })
     }
 
-    /// The node that has a request still works on it, or has found room for it.
+    /// Extends a request's deadline: the receiver is still working on it, or has reserved memory for it.
     fn extend_forward(&mut self, key: SlabId, has_room: bool) {
         let deadline = self.deadline();
         let Some(forward) = self.forwards.get_mut(key) else { return };
@@ -134,8 +134,8 @@ impl Worker {
         }
     }
 
-    /// A script takes long, and was given up so that it holds nobody up. It is sent again once its client has nothing else under way: then
-    /// nothing can overtake it, whenever it ends.
+    /// Resends a script that was aborted as long-running so as not to stall other clients. It is sent once
+    /// its client has nothing else in flight, so that nothing can overtake it.
     fn resend_as_long_running(&mut self, mut forward: Forward) {
         if let Owner::Link(link) = forward.reply_to.owner {
             return self.refuse_long_script(link, forward.reply_to.slot);
@@ -144,7 +144,7 @@ impl Worker {
         self.come_back(forward);
     }
 
-    /// A forwarded command is under way no longer.
+    /// Removes a forwarded command from those in flight.
     pub(crate) fn take_forward(&mut self, key: SlabId) -> Option<Forward> {
         let forward = self.forwards.remove(key)?;
         if let Some(connection) = forward.part_of
@@ -158,7 +158,7 @@ impl Worker {
         Some(forward)
     }
 
-    /// A forwarded command was not executed: hold it and route it anew.
+    /// Defers a forwarded command that was not executed, to route it again.
     pub(crate) fn come_back(&mut self, forward: Forward) {
         let Forward { request, routes, reply_to, mut deadline, .. } = forward;
         if request.scope.is_fleeting() {
@@ -190,9 +190,9 @@ impl Worker {
         self.deferred.push_back(Deferred { request, reply_to, deadline, blocker: None });
     }
 
-    /// A link broke, and nobody knows what of the commands under way on it was executed.
+    /// Handles a broken link: it is unknown which of its in-flight commands were executed.
     ///
-    /// A read may be asked again, unless its client sent a write behind it: that may have been executed, and the read would see it.
+    /// A read is retried, unless its client sent a later write, which it might then see.
     pub(crate) fn lose_all(&mut self, link: SlabId, peer: NodeId) {
         let mut keys = self.forwards.keys();
         keys.retain(|key| self.forwards.get(*key).is_some_and(|forward| forward.link == link));
@@ -217,8 +217,8 @@ impl Worker {
         }
     }
 
-    /// The link of a forwarded command broke, or its time is over, and nobody knows whether it was executed. `is_overtaken`: a later
-    /// write of its client may have been.
+    /// Handles a forwarded command whose outcome is unknown after a broken link or a timeout. `is_overtaken`:
+    /// a later write of its client may have been executed.
     fn lost(&mut self, forward: Forward, is_overtaken: bool) {
         let Forward { request, reply_to, deadline, .. } = &forward;
         if request.scope.is_fleeting() {
@@ -239,7 +239,7 @@ impl Worker {
         self.deliveries.push_back((*reply_to, Delivery::Bytes(reply.to_vec())));
     }
 
-    /// Gives up requests whose time is over.
+    /// Fails the requests that have timed out.
     pub(crate) fn time_out_forwards(&mut self) {
         for key in self.forwards.keys() {
             let Some(forward) = self.forwards.get(key).filter(|forward| forward.deadline <= self.now) else {
@@ -255,7 +255,7 @@ impl Worker {
             }
 
             let Some(forward) = self.take_forward(key) else { continue };
-            // What is queued behind it may wait for nothing else.
+            // Frames queued behind it may be able to go now.
             self.refill_link(forward.link);
             self.queue_link_flush(forward.link);
             if forward.request.scope == Scope::Await {
@@ -269,7 +269,7 @@ impl Worker {
     }
 }
 
-/// Whether a request may change something; one that nobody knows may.
+/// Whether a request may write; an unknown command counts as a write.
 fn writes(request: &Request) -> bool {
     let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
     let command = find(request.scope, Args::new(&words));

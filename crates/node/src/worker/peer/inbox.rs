@@ -1,7 +1,7 @@
-//! Long frames that arrive in pieces, and the room for them.
+//! Long frames that arrive in pieces, and the memory reserved for them.
 //!
-//! The sender of a long request waits after its first piece until this node has reserved room, and says [`Status::Proceed`]. The room
-//! is kept until the replicas have the write. It is not kept while the request waits for a lock: whoever has that may need room too.
+//! A long request's sender waits after the first piece for a reservation here ([`Status::Proceed`]). That
+//! lasts until the replicas have the write, but not during a lock wait: the lock's holder may need memory.
 
 use super::links::LinkPeer;
 use crate::base::reply_to::{Delivery, ReplyTo};
@@ -21,9 +21,9 @@ const REQUEST_COPIES: u64 = 2;
 pub(crate) struct Inbox {
     /// The start of a frame.
     pieces: Vec<u8>,
-    /// The room for that frame, if it is a request.
+    /// The reservation for that frame, if it is a request.
     admission: Option<Admission>,
-    /// The room of requests whose replies wait for commits, by id.
+    /// Reservations of requests whose replies wait for commits, by id.
     unconfirmed: Vec<(u64, Reservation)>,
 }
 
@@ -44,7 +44,7 @@ impl Inbox {
         self.pieces.capacity()
     }
 
-    /// The request that waits for room.
+    /// The request that waits for memory.
     pub(crate) fn waiting(&self) -> Option<u64> {
         self.admission.as_ref().filter(|it| it.granted_at.is_none()).map(|it| it.id)
     }
@@ -107,7 +107,7 @@ impl Worker {
         true
     }
 
-    /// A request has begun, of which so many bytes are still to come.
+    /// Reserves memory for a request of which `bytes` are still to come.
     fn ask_for_room(&mut self, link_id: SlabId, id: u64, bytes: u32) {
         let waker = || self.waker(move || Mail::Admit(link_id));
         let is_large = bytes as usize > LARGE_BYTES && !planted("admit-without-room");
@@ -122,7 +122,7 @@ impl Worker {
         }
     }
 
-    /// Tells the sender of a long request to proceed, if there is room for it now.
+    /// Tells the sender of a long request to proceed, if its reservation has been granted.
     pub(crate) fn admit_request(&mut self, link_id: SlabId) {
         let admission = self.links.get_mut(link_id).and_then(|link| link.inbox.admission.as_mut());
         if let Some(admission) = admission.filter(|it| it.granted_at.is_none() && it.reservation.is_granted())
@@ -133,7 +133,7 @@ impl Worker {
         }
     }
 
-    /// A node that has stopped in the middle of a request does not keep others waiting.
+    /// Releases the reservation of a sender that has stalled mid-request, so that others need not wait.
     pub(crate) fn release_stalled_request(&mut self, link_id: SlabId) {
         let Some(link) = self.links.get_mut(link_id) else { return };
         let is_stalled = |at: Mono| self.now.since(at.max(link.outbox.progress_at)) > STALL_MAX;

@@ -1,7 +1,7 @@
 //! Links: connections to other nodes.
 //!
-//! A worker opens one link to every other member and takes the links that others open to it. On a link it opened it
-//! sends requests and, as primary, replication messages; on a link it was given it answers them.
+//! A worker opens one link to every other member and accepts the links that others open to it. On an outbound
+//! link it sends requests and, as primary, replication messages; on an inbound link it answers them.
 
 use super::inbox::Inbox;
 use super::outbox::Outbox;
@@ -26,10 +26,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stdx::{NodeId, PartitionId};
 
-/// What one worker tells another about waiting replies.
+/// A batch of deliveries for another worker.
 type Letter = Vec<(ReplyTo, Delivery)>;
 
-/// Who is at the other end of a link, as proved in its handshake.
+/// The node at the other end of a link, as authenticated in the handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LinkPeer {
     /// The node.
@@ -56,35 +56,35 @@ pub(crate) struct Link {
     pub(crate) peer: LinkPeer,
     pub(crate) input: Vec<u8>,
     pub(crate) output: Vec<u8>,
-    /// What waits for room in the output.
+    /// What waits for space in the output.
     pub(crate) outbox: Outbox,
     /// What has arrived of frames that come in pieces.
     pub(crate) inbox: Inbox,
     /// Replies that wait for commits, by request id.
     pub(crate) gated: GatedReplies,
-    /// Routes of held requests, by request id.
+    /// Routes of deferred requests, by request id.
     pub(crate) deferred_routes: HashMap<u64, DeferredRoutes>,
-    /// The clients whose requests are held, or part of a transaction.
+    /// The clients whose requests are deferred, or part of a transaction.
     pub(crate) waiting: WaitingClients,
-    /// Room for one reply, used again for each.
+    /// Reused buffer for one reply.
     pub(crate) scratch: Vec<u8>,
     /// Refusals received on it, sent along with every request; see [`frame`].
     pub(crate) era: u64,
     /// Refusals sent on it.
     pub(crate) refusals: u64,
-    /// Partitions of requests that were refused although a later one on them could be executed, with the number of the refusal.
+    /// Partitions of refused requests that a later request could overtake, with the refusal's number.
     pub(crate) refused: HashMap<PartitionId, u64>,
-    /// The same of the clients whose requests were refused.
+    /// Clients whose requests were refused, with the refusal's number.
     pub(crate) refused_clients: HashMap<u32, u64>,
-    /// The memory that this node may use, as the other has said last.
+    /// The memory budget that the peer last reported for this node.
     pub(crate) allowed_bytes: u64,
     pub(crate) closing: bool,
     pub(crate) flush_queued: bool,
 }
 
 impl Worker {
-    /// Takes an authenticated link; `None` if the map no longer knows that peer, or if there is one to the same process: a second
-    /// may have been asked for while the first was on its way here, and closing that would lose what was sent on it.
+    /// Adds an authenticated link. `None` if the peer has left the map, or its process is already linked: a
+    /// second link may be requested before the first arrives, and closing the first would lose its frames.
     pub fn link_opened(&mut self, peer: LinkPeer) -> Option<SlabId> {
         self.begin_turn();
         let known = self.routing.map.member(peer.node);
@@ -140,7 +140,7 @@ impl Worker {
             .collect()
     }
 
-    /// Where the bytes received on a link are appended; `process_link` then looks at them.
+    /// The buffer to append a link's bytes to; `process_link` then parses them.
     pub fn link_input(&mut self, link_id: SlabId) -> Option<&mut Vec<u8>> {
         Some(&mut self.links.get_mut(link_id)?.input)
     }
@@ -155,13 +155,13 @@ impl Worker {
         self.links.get(link_id).is_none_or(|link| link.closing)
     }
 
-    /// Counts what the driver has moved on links.
+    /// Counts the bytes that the driver has received and sent on links.
     pub fn count_link_io(&mut self, received: u64, sent: u64) {
         self.stat(Counter::LinkInputBytes, received);
         self.stat(Counter::LinkOutputBytes, sent);
     }
 
-    /// To be called after each write to a link: gives back large buffers if it is quiet, and goes on with what has waited for room.
+    /// Call after each write to a link: frees large empty buffers, and resumes what waited for space.
     pub fn trim_link(&mut self, link_id: SlabId) {
         self.link_has_sent(link_id);
         if let Some(link) = self.links.get_mut(link_id) {
@@ -240,7 +240,7 @@ impl Worker {
         !self.links.is_empty()
     }
 
-    /// Tells everybody whose commit has happened: those of other workers by one letter each.
+    /// Releases the replies whose commits are done, with one message for each other worker.
     fn release_all(&mut self, released: &mut Vec<ReplyTo>) {
         let mut elsewhere: SmallVec<[(u16, Letter); 4]> = SmallVec::new();
         for reply_to in released.drain(..) {
@@ -259,7 +259,7 @@ impl Worker {
         }
     }
 
-    /// A link is gone: what was sent on it and not answered is lost or comes back.
+    /// Handles a closed link: its unanswered requests fail or are retried.
     pub fn link_closed(&mut self, link_id: SlabId) {
         self.now = self.shared.clock.mono();
         let Some(link) = self.links.remove(link_id) else { return };
@@ -334,7 +334,7 @@ impl Worker {
         let cells = Arc::clone(&self.cells);
         for cell in cells.iter().skip(me).step_by(workers) {
             let wants = |peer: &replication::Peer, last, committed| match peer.stage {
-                // Its link was full, or it keeps what it need not.
+                // Its link was full, or it keeps records until it gets a commit notice.
                 replication::Stage::Streaming => peer.sent < last || peer.awaits_commit(committed),
                 stage => stage != replication::Stage::Diverged,
             };
@@ -350,7 +350,7 @@ impl Worker {
         }
     }
 
-    /// Sends what the peers of one partition can take. `lock` may be that of another.
+    /// Sends what the peers of one partition can take. `lock` may still hold another partition.
     pub(crate) fn replicate_partition<'c>(
         &mut self,
         (cells, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
@@ -468,7 +468,7 @@ impl Worker {
         }
     }
 
-    /// The response to a forwarded command: nearly always the reply of a command of a client of this worker.
+    /// Handles the response to a forwarded command: nearly always a reply for a client of this worker.
     fn response(&mut self, id: u64, status: Status, reply: &[u8]) {
         let forward = SlabId { index: (id >> 32) as u32, generation: id as u32 };
         match self.forwards.get(forward).map(|forward| forward.reply_to.owner) {

@@ -1,6 +1,7 @@
-//! Messages that may not have reached another node. Its subscribers are disconnected, as by a Redis that restarts, so that they know.
+//! Pub/sub messages that may not have reached another node. That node disconnects its subscribers, as in a
+//! Redis restart, so that they notice.
 //!
-//! The publisher's node remembers the channels, and tells the other as soon as there is a way to it.
+//! The publisher's node records the channels, and notifies the other node as soon as it is reachable.
 
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::shared::mail::Mail;
@@ -39,12 +40,12 @@ impl Missed {
 }
 
 impl Worker {
-    /// A request may not reach `node`: remembers its channels, if it has messages.
+    /// Records the channels of a request that may not reach `node`, if it carries messages.
     pub(crate) fn note_missed(&mut self, node: NodeId, request: &Request) {
         self.note_missed_words(node, request.scope, &request.words.iter().collect::<Vec<_>>());
     }
 
-    /// The same by its words.
+    /// Like `note_missed`, given the request's scope and arguments.
     pub(crate) fn note_missed_words(&mut self, node: NodeId, scope: Scope, words: &[&[u8]]) {
         let is_publish =
             |name: &[u8]| name.eq_ignore_ascii_case(b"publish") || name.eq_ignore_ascii_case(b"spublish");
@@ -67,7 +68,7 @@ impl Worker {
         }
     }
 
-    /// The same for the members that are down, and get nothing.
+    /// Records missed messages for all members that are down.
     pub(crate) fn note_missed_by_absent(&mut self, scope: Scope, words: &[&[u8]]) {
         let members = self.routing.map.members.values();
         let absent: Vec<NodeId> = members
@@ -84,14 +85,14 @@ impl Worker {
         others.get(usize::try_from(reply_to.slot).ok()?.checked_sub(1)?).copied()
     }
 
-    /// Such a part is given up.
+    /// Records missed messages for an abandoned part of a command over all nodes.
     pub(crate) fn note_missed_part(&mut self, reply_to: ReplyTo, request: &Request) {
         if let Some(node) = self.node_of_part(reply_to) {
             self.note_missed(node, request);
         }
     }
 
-    /// Tells those that can be reached again. A process that has ended has no subscribers left.
+    /// Notifies the nodes that are reachable again. A process that has ended has no subscribers left.
     pub(crate) fn tell_missed(&mut self) {
         for (node, missed) in std::mem::take(&mut self.missed) {
             let member =
@@ -109,7 +110,7 @@ impl Worker {
         }
     }
 
-    /// Another node says that this one may have missed messages.
+    /// Disconnects the subscribers that, according to another node, may have missed messages.
     pub(crate) fn take_missed(&mut self, args: Args<'_>) {
         let own = self.routing.map.member(self.routing.me).map(|member| member.incarnation.to_le_bytes());
         if own.is_none_or(|own| own != args.name()) || planted("keep-who-has-missed-messages") {

@@ -1,11 +1,12 @@
-//! Flow control on a link: what its output has no room for stays where it is, and is copied there piece by piece.
+//! Flow control on a link: data that does not fit the output stays where it is, and is copied piece by piece.
 //!
-//! - A long request stays with its [`Forward`], and a long reply is moved here. Other frames pass between their pieces, except later
-//!   requests of the same client. One long frame is under way at a time, and the next begins right behind it: so the receiver knows
-//!   whether older requests are still to come. A long request goes on when the receiver has room for it (see `inbox`).
+//! - A long request stays with its [`Forward`], and a long reply is moved here. Other frames pass between
+//!   their pieces, except later requests of the same client. One long frame is sent at a time, and the next
+//!   begins right after it, so the receiver knows whether older requests are still to come. A long request
+//!   continues once the receiver has reserved memory for it (see `inbox`).
 //! - Records stay in the logs of their partitions.
-//! - A client whose replies fill the link is throttled: its further requests are refused, and its node sends them again when the
-//!   client has read what it got.
+//! - A client whose replies fill the link is throttled: its further requests are refused, and its node
+//!   resends them once the client has read its replies.
 
 use super::links::Link;
 use crate::base::slab::{Slab, SlabId};
@@ -15,19 +16,19 @@ use crate::worker::{Flush, Forward, Worker};
 use std::collections::{HashMap, HashSet, VecDeque};
 use stdx::{Mono, PartitionId, planted};
 
-/// With so many pieces unsent, the next one waits.
+/// With this many pieces unsent, the next one waits.
 const PIECES_UNSENT_MAX: usize = 2;
-/// A frame travels in pieces if it is longer than so many.
+/// A frame is sent in pieces if it is longer than this many pieces.
 pub(crate) const PIECES_MIN: usize = 4;
 /// With more bytes unsent a link is congested: records wait, and clients may be throttled.
 const CONGESTED_BYTES: usize = 2 * 1024 * 1024;
 /// Bytes of replies that one client may add to a congested link, and to any while memory is short.
 const CLIENT_BYTES_MAX: usize = 2 * 1024 * 1024;
 const PRESSED_CLIENT_BYTES_MAX: usize = 64 * 1024;
-/// Long replies that wait on one link take this share of the budget for memory in transit, and one more.
+/// Divisor of the transit memory budget that limits a link's queued long replies; one reply may exceed it.
 const LINK_SHARE: u64 = 8;
 
-/// What waits for room on a link.
+/// What waits for space on a link.
 #[derive(Default)]
 pub(crate) struct Outbox {
     frames: VecDeque<Queued>,
@@ -37,7 +38,7 @@ pub(crate) struct Outbox {
     leaving: usize,
     /// Bytes of replies by client, since the link was last drained.
     replied: HashMap<u32, usize>,
-    /// Clients whose node has been asked to find room for a large reply: the next one is sent.
+    /// Clients whose node was asked to reserve memory for a large reply: their next reply is sent.
     announced: HashSet<u32>,
     /// When a piece was sent or received last.
     pub(crate) progress_at: Mono,
@@ -46,32 +47,32 @@ pub(crate) struct Outbox {
 struct Queued {
     head: Vec<u8>,
     body: Body,
-    /// Of the body; `None` until the head has gone.
+    /// Bytes of the body sent; `None` until the head is sent.
     sent: Option<usize>,
-    /// The body stays until the receiver says that it has room.
+    /// The body waits until the receiver has reserved memory.
     awaits_room: bool,
 }
 
 enum Body {
     Reply(Vec<u8>),
-    /// The words of a forward, and the tag of its client.
+    /// The arguments of a forwarded request, and the tag of its client.
     Request(SlabId, u64),
 }
 
 impl Outbox {
-    /// Whether no long frame is under way.
+    /// Whether no long frame is being sent.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.frames.is_empty()
     }
 
-    /// Whether pieces or records wait for room in the output.
+    /// Whether pieces or records wait for space in the output.
     #[inline]
     pub(crate) fn waits(&self) -> bool {
         self.frames.front().is_some_and(|first| !first.awaits_room) || !self.starved.is_empty()
     }
 
-    /// A request of this client has run; whether its node had found room for the reply.
+    /// Called when a client's request has run; returns whether a large reply had been announced to its node.
     #[inline]
     pub(crate) fn end_announcement(&mut self, client: u32) -> bool {
         !self.announced.is_empty() && self.announced.remove(&client)
@@ -98,7 +99,7 @@ impl Link {
         !self.outbox.is_empty() || self.unsent_bytes() > CONGESTED_BYTES
     }
 
-    /// Whether there is room for a message of replication; if not, its partition is pumped again when there is.
+    /// Whether a replication message fits; if not, its partition is requeued once there is space.
     #[inline]
     pub(crate) fn takes(
         &mut self,
@@ -118,14 +119,14 @@ impl Link {
         has_room
     }
 
-    /// Memory that it holds for what is on its way.
+    /// The link's transit memory.
     pub(crate) fn buffered_bytes(&self) -> usize {
         let replies = self.gated.values().map(|(reply, _)| reply.len()).chain([self.outbox.reply_bytes()]);
         let buffers = [&self.input, &self.output].map(crate::worker::client::connection::transit_bytes);
         replies.chain(buffers).sum::<usize>() + self.outbox.leaving + self.inbox.buffered_bytes()
     }
 
-    /// Copies as many pieces to the output as that has room for.
+    /// Copies as many pieces to the output as fit.
     fn feed(&mut self, forwards: &Slab<Forward>, piece_bytes: usize, now: Mono) {
         let Link { output, outbox, .. } = self;
         while let Some(Queued { head, body, sent, awaits_room }) = outbox.frames.front_mut() {
@@ -184,7 +185,7 @@ impl Worker {
         }
         let mut head = Vec::new();
         match &wrapped {
-            // It ends with the words of the request in it.
+            // The wrapper ends with the inner request's arguments, which are sent as the body.
             Some(wrapped) => {
                 frame::encode_request(&mut head, id, era, routes, wrapped);
                 head.truncate(head.len() - request.words.len_bytes());
@@ -221,7 +222,7 @@ impl Worker {
         self.queue_link_flush(link_id);
     }
 
-    /// Tells how many bytes the driver has taken from a link's output and still has to send, where that takes longer than a moment.
+    /// Reports how many bytes the driver has taken from a link's output but could not send immediately.
     pub fn link_still_sends(&mut self, link_id: SlabId, bytes: usize) {
         if let Some(link) = self.links.get_mut(link_id) {
             link.outbox.leaving = bytes;
@@ -239,7 +240,7 @@ impl Worker {
         }
     }
 
-    /// Goes on with what has waited for room on a link.
+    /// Resumes what has waited for space on a link.
     #[inline]
     pub(crate) fn refill_link(&mut self, link_id: SlabId) {
         let Some(link) = self.links.get_mut(link_id) else { return };
@@ -251,7 +252,7 @@ impl Worker {
         }
     }
 
-    /// The node that has the head of a long request says whether it has room for the rest, or is still waiting for that.
+    /// Handles the receiver's status for a long request: memory is reserved for the rest, or still awaited.
     pub(crate) fn hear_of_room(&mut self, link_id: SlabId, request: SlabId, has_room: bool) {
         let Some(link) = self.links.get_mut(link_id) else { return };
         if let Some(Queued { body: Body::Request(first, _), awaits_room, .. }) =
@@ -265,13 +266,13 @@ impl Worker {
         }
     }
 
-    /// Whether replies of a client, which its node numbers so, are held to a share of the link now.
+    /// Whether the replies to `client`, as its node numbers it, are now limited to a share of the link.
     fn limits_replies(&self, link: &Link, client: u32) -> bool {
         client != 0 && self.shared.has_flow_control() && (self.is_pressed || link.is_congested())
     }
 
-    /// Whether the next request of a client is refused because of the replies that it has on their way, or because its
-    /// reply is known to be large and the link has enough of those.
+    /// Whether to refuse a client's next request: it has too many reply bytes in flight, or its reply is
+    /// known to be large and the link has too many such replies queued.
     pub(crate) fn throttles(&mut self, link_id: SlabId, client: u32) -> bool {
         let bytes_max = if self.is_pressed { PRESSED_CLIENT_BYTES_MAX } else { CLIENT_BYTES_MAX };
         let Some(link) = self.links.get_mut(link_id) else { return false };
@@ -284,7 +285,7 @@ impl Worker {
         is_over && link.outbox.replied.remove(&client).is_some()
     }
 
-    /// Whether a reply may be sent. A large one that `may_wait` is first announced, so that the client's node finds room for it.
+    /// Whether to send a reply now. A large one that `may_wait` is announced first, to get memory reserved.
     pub(crate) fn admits_reply(
         &mut self,
         link_id: SlabId,

@@ -1,14 +1,16 @@
-//! Detours: requests to a node that this one cannot reach, but others can.
+//! Relays: requests to a node that this one cannot reach, but others can.
 //!
-//! A cable, a route or a rule between two nodes may be broken while both serve everybody else, so that neither is failed over. Requests
-//! from one to the other then go by a third, which passes them on over its own link and the responses back. It looks at nothing else:
-//! who executes a request checks its reigns and its own lease, wherever it came from.
+//! A cable, route or firewall rule may separate two nodes while both reach the rest, so that neither is
+//! failed over. Requests between them then go through a third node, which relays them and their responses
+//! over its own link. The relay checks nothing else: the executing node checks primary epochs and its own
+//! lease, wherever a request came from.
 //!
-//! Order. Commands of one connection on one key must not overtake each other, so all go the same way. Whenever that changes, so does
-//! [`Worker::hop_version`], and a connection that has commands under way waits for them first, as when the map has changed. A request
-//! that is not passed on, or comes back, is refused and remembered like any other (`peer_requests`).
+//! Order: one connection's commands on one key must not overtake each other, so all take the same path. When
+//! the path changes, so does [`Worker::hop_version`], and a connection first waits for its in-flight
+//! commands, as after a map change. A request that cannot be relayed, or is returned, is refused and recorded
+//! like any other (`peer::requests`).
 //!
-//! Clients that keep copies of values are not served so: of changes there nobody could tell this node (`tracking`).
+//! Requests of tracking clients are not relayed: this node would get no invalidations (`notify::tracking`).
 
 use super::requests::DeferredRoutes;
 use crate::base::reply_to::{Owner, ReplyTo};
@@ -19,14 +21,14 @@ use protocol::Version;
 use std::time::Duration;
 use stdx::{Mono, NodeId};
 
-/// So long a link is waited for: a node that has failed is failed over by then, or soon.
+/// How long to wait for a link before relaying: a failed node is failed over by then, or soon after.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// How a request goes to its node.
 #[derive(Clone, Copy)]
 pub(crate) enum NextHop {
     Link(SlabId),
-    /// Over the link to a third one.
+    /// Through the link to a third node.
     Relay(SlabId, NodeId),
 }
 
@@ -39,20 +41,20 @@ impl From<SlabId> for NextHop {
 /// A node that is not linked.
 #[derive(Clone, Copy)]
 pub(crate) struct Relay {
-    /// When a link was first missed.
+    /// When the link was first found missing.
     missed: Mono,
-    /// Who passes requests on to it.
+    /// The node that relays requests to it.
     over: Option<NodeId>,
 }
 
 impl Worker {
-    /// Says by which ways commands are sent on: another number, other ways.
+    /// A version that changes whenever the paths of forwarded commands do.
     pub(crate) fn hop_version(&self) -> u64 {
-        // Neither ever falls.
+        // Neither term ever decreases.
         self.routing.version().0 + self.hop_changes
     }
 
-    /// The way to a node for a request whose response is for `reply_to`; `None` if there is none now.
+    /// The next hop to a node for a request of `reply_to`; `None` if there is none now.
     pub(crate) fn next_hop(&mut self, node: NodeId, reply_to: ReplyTo) -> Option<NextHop> {
         if let Some(link) = self.link_to(node) {
             return Some(NextHop::Link(link));
@@ -72,7 +74,7 @@ impl Worker {
         Some(NextHop::Relay(link, node))
     }
 
-    /// Chooses who passes requests on from now: whoever comes after the last one.
+    /// Chooses the next relay node, round-robin after `last`.
     fn begin_relay(&mut self, node: NodeId, last: Option<NodeId>) -> Option<SlabId> {
         let partners = self.routing.map.partners_of(self.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).filter(|other| *other != node).collect();
@@ -99,7 +101,7 @@ impl Worker {
         }
     }
 
-    /// What was to be passed on came back: maybe another one can.
+    /// Tries another relay node after a request was returned.
     pub(crate) fn change_relay(&mut self, node: NodeId) {
         let over = self.relays.get(&node).and_then(|relay| relay.over);
         if over.is_some() {
@@ -107,7 +109,7 @@ impl Worker {
         }
     }
 
-    /// Passes a request on to the node that it is for; refuses it if that is not linked.
+    /// Relays a request to its destination; refuses it if there is no link to that node.
     pub(crate) fn relay_request(
         &mut self,
         from: SlabId,
@@ -134,7 +136,7 @@ impl Worker {
     }
 }
 
-/// The request by which a third node is asked to pass on another.
+/// Wraps a request so that a third node relays it to `node`.
 pub(crate) fn wrapped(node: NodeId, routes: &[frame::Route], request: &Request) -> Request {
     let mut inner = Vec::new();
     frame::encode_request(&mut inner, 0, 0, routes, request);

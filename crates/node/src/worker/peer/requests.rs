@@ -1,4 +1,4 @@
-//! Requests that other nodes forward to this one: run at once, held, refused or waiting for their commits.
+//! Requests forwarded by other nodes: run at once, deferred, refused or waiting for their commits.
 
 use super::rows::find;
 use crate::base::errors::OUT_OF_MEMORY;
@@ -18,16 +18,16 @@ use std::hash::BuildHasherDefault;
 use std::time::Duration;
 use stdx::Mono;
 
-/// Room for a reply that a link keeps for the next one.
+/// Capacity that a link's reply buffer keeps between replies.
 pub(crate) const SCRATCH_KEEP_BYTES: usize = 16 * 1024;
 
-/// How often other nodes are told that their requests are still being worked on, as a share of their time-out.
+/// How many times per request timeout other nodes are told that their requests are still in progress.
 const WORKING_SHARE: u32 = 8;
 
-/// Replies that wait for so many commits, by request id.
+/// Replies and the number of commits that each waits for, by request id.
 pub(crate) type GatedReplies = HashMap<u64, (PendingReply, u32), BuildHasherDefault<IdHasher>>;
 
-/// How a request came that is held.
+/// How a deferred request was routed.
 #[derive(Default)]
 pub(crate) struct DeferredRoutes {
     era: u64,
@@ -44,7 +44,7 @@ impl DeferredRoutes {
 }
 
 impl Worker {
-    /// A request of the peer: run it here, under exactly the reigns it was routed by.
+    /// Runs a peer's request here, only under the primary epochs that it was routed by.
     pub(crate) fn serve_request(
         &mut self,
         link_id: SlabId,
@@ -71,7 +71,7 @@ impl Worker {
             return;
         }
         if is_behind {
-            // It has not been tried, so that is another's.
+            // This request was not tried, so the recorded blocker is another request's.
             self.transactions.take_blocker();
         }
         let request = request.to_request(&routes.routes);
@@ -82,12 +82,12 @@ impl Worker {
         self.defer(request, reply_to, self.deadline_for_link());
     }
 
-    /// When a request of another node is given back: well before the sender gives it up, so that it learns that nothing was executed.
+    /// When a peer's request is returned: well before the sender times out, so it learns that nothing ran.
     pub(crate) fn deadline_for_link(&self) -> Mono {
         self.now + self.shared.config.forward_timeout / 2
     }
 
-    /// The number of the client whose held request this is; 0 unless it has come over a link.
+    /// The client number of this deferred request; 0 unless it came over a link.
     pub(crate) fn client_on_link(&self, reply_to: ReplyTo) -> u32 {
         let Owner::Link(link) = reply_to.owner else { return 0 };
         self.links
@@ -96,7 +96,7 @@ impl Worker {
             .map_or(0, |routes| routes.client)
     }
 
-    /// Tells other nodes which of their requests wait here for transactions or for room, so that they do not take them for lost.
+    /// Tells peers which of their requests wait here for transactions or memory, so they do not time out.
     pub(crate) fn tell_working(&mut self) {
         if self.now < self.working_at {
             return;
@@ -115,13 +115,13 @@ impl Worker {
                 blocked.contains(&(Owner::Link(key), client)) || link.waiting.is_in_transaction(client)
             };
             let deferred = link.deferred_routes.iter().map(|(id, routes)| (*id, routes.client));
-            // Only a node that numbers its clients understands.
+            // Only a node that numbers its clients understands `Status::Working`.
             let mut ids: Vec<u64> = deferred
                 .chain(link.waiting.in_transactions())
                 .filter(|(_, client)| *client != 0 && waits(*client))
                 .map(|(id, _)| id)
                 .collect();
-            // What waits for replicas may wait behind a long record, which is getting on.
+            // A reply that waits for replicas may be behind a long record that is making progress.
             if is_replicating {
                 ids.extend(link.gated.keys());
             }
@@ -156,12 +156,12 @@ impl Worker {
         let command = find(request.scope, args);
         let is_plain = matches!(request.scope, Scope::Keys | Scope::Limited | Scope::Transaction);
         let result = match command {
-            // Of a patient client nothing else is under way.
+            // The client of a long-running script has nothing else in flight.
             _ if !request.scope.is_long_running() && self.overtakes(link_id, routes) => Err(Refusal::Stale),
             _ if is_plain && self.throttles(link_id, routes.client) => {
                 return self.throttle((link_id, reply_to.slot), routes, &[]);
             }
-            // The node that was asked has looked at its own memory only.
+            // The client's node has checked only its own memory.
             Some(command) if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() => {
                 Reply::new(&mut out, request.version).error(OUT_OF_MEMORY);
                 Ok(Outcome::Ready)
@@ -191,7 +191,7 @@ impl Worker {
             return self.throttle((link_id, reply_to.slot), routes, &(out.len() as u64).to_le_bytes());
         }
         let result = match result {
-            // An attempt has found nothing, and its client is not told so yet.
+            // An attempt's empty result is not sent to the client yet, so it need not wait.
             Ok(Outcome::Gated(_)) if out.is_empty() && request.scope != Scope::LastAttempt => {
                 Ok(Outcome::Ready)
             }
@@ -202,14 +202,14 @@ impl Worker {
         is_taken
     }
 
-    /// Refuses a request, and those of its client behind it, until the client's node sends them again. Gives true: it is answered.
+    /// Refuses a request, and its client's later ones, until they are resent. Returns true: it is answered.
     fn throttle(&mut self, (key, id): (SlabId, u64), routes: &DeferredRoutes, body: &[u8]) -> bool {
         self.refuse_client(key, routes.client);
         self.respond(key, id, Status::Throttled, body);
         true
     }
 
-    /// Answers a request that was tried, now or when what it waits for has happened; false if it could not run now.
+    /// Answers an attempted request, now or after its commits; false if it could not run now.
     fn answer_link(
         &mut self,
         (key, id): (SlabId, u64),
@@ -256,11 +256,11 @@ impl Worker {
         }
     }
 
-    /// Tries a held request of a peer again.
+    /// Retries a peer's deferred request.
     pub(crate) fn retry_for_link(&mut self, link_id: SlabId, mut deferred: Deferred) -> Option<Deferred> {
         let (id, timeout) = (deferred.reply_to.slot, self.shared.config.forward_timeout);
         let routes = self.links.get_mut(link_id)?.deferred_routes.remove(&id)?;
-        // For a lock it waits as long as a client of this node would: its sender is told meanwhile.
+        // It waits for a lock as long as a local client would; the sender gets `Status::Working` meanwhile.
         let is_over =
             self.now >= deferred.deadline + deferred.blocker.map_or(Duration::ZERO, |_| timeout / 2);
         match deferred.blocker {
@@ -282,7 +282,7 @@ impl Worker {
         None
     }
 
-    /// A request of a client is about to be refused: so are its later ones, until the sender knows.
+    /// Call before refusing a request: its client's later ones are refused too, until the sender knows.
     fn refuse_client(&mut self, link_id: SlabId, client: u32) {
         if let Some(link) = self.links.get_mut(link_id).filter(|_| client != 0) {
             link.refused_clients.insert(client, link.refusals + 1);
@@ -293,7 +293,7 @@ impl Worker {
     pub(crate) fn overtakes(&mut self, link_id: SlabId, routes: &DeferredRoutes) -> bool {
         let Some(link) = self.links.get_mut(link_id) else { return false };
         let is_unknown = |refusal: &u64| *refusal > routes.era;
-        // A request that is held, or still arriving, may have been sent in an earlier era than this one.
+        // A request that is deferred, or still arriving, may have been sent in an earlier era than this one.
         if link.waiting.is_empty() && !link.inbox.is_receiving() {
             link.refused.retain(|_, refusal| is_unknown(refusal));
             link.refused_clients.retain(|_, refusal| is_unknown(refusal));
@@ -302,7 +302,7 @@ impl Worker {
             || routes.routes.iter().any(|route| link.refused.get(&route.partition).is_some_and(is_unknown))
     }
 
-    /// A request on these partitions is about to be refused, and a later one could be executed before the sender knows.
+    /// Call before refusing a request on these partitions if a later one could run before the sender knows.
     pub(crate) fn remember_refusal(&mut self, link_id: SlabId, routes: &[Route]) {
         if let Some(link) = self.links.get_mut(link_id) {
             let refusal = link.refusals + 1;
@@ -310,13 +310,13 @@ impl Worker {
         }
     }
 
-    /// A request was not executed, and whatever comes behind it on these partitions is not to be either until the sender knows.
+    /// Refuses a request, and all later ones on these partitions until the sender knows.
     pub(crate) fn refuse_for_link(&mut self, link: SlabId, id: u64, routes: &[Route], status: Status) {
         self.remember_refusal(link, routes);
         self.respond(link, id, status, &[]);
     }
 
-    /// The same for a script that takes long: it may come to need any partition.
+    /// Like `refuse_for_link` for a long-running script, which may need any partition.
     pub(crate) fn refuse_long_script(&mut self, link: SlabId, id: u64) {
         let routes: Vec<Route> = self.routing.all().into_iter().map(|id| self.routing.route(id)).collect();
         self.refuse_for_link(link, id, &routes, Status::TakesLong);
@@ -368,7 +368,7 @@ impl Worker {
     }
 }
 
-/// Whether a request counts as failed here. Whether an attempt ends the waiting is up to the node that makes it.
+/// Whether a request counts as failed here. For a blocking attempt, the client's node decides that.
 fn has_failed(scope: Scope, reply: &[u8]) -> bool {
     reply.starts_with(b"-") && !scope.is_attempt()
 }

@@ -1,4 +1,4 @@
-//! Which row of the command table a request of each scope is about: what runs, what it is counted as.
+//! Maps a request of each scope to its command table row, for execution and statistics.
 
 use crate::base::script_caller::CALLER_WORDS;
 use crate::wire::frame::Scope;
@@ -23,9 +23,9 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         Scope::Event | Scope::ShardMessage | Scope::Missed | Scope::Refused | Scope::Wanted => {
             lookup(b"publish")
         }
-        // These are no commands, or for another node to run.
+        // These are not commands, or are for another node to run.
         Scope::Relay | Scope::Transact | Scope::Retired => None,
-        // With some words more than the command has.
+        // These have extra arguments after the command's own.
         Scope::Await | Scope::Cancel | Scope::Limited | Scope::LongRunningLimited => {
             let more = match scope {
                 Scope::Await => 1,

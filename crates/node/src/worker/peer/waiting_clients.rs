@@ -1,4 +1,4 @@
-//! The clients of another node whose requests have not taken effect here yet: later ones of the same client wait behind them.
+//! A peer's clients whose requests have not taken effect here yet: their later requests wait behind those.
 
 use crate::base::slab::IdHasher;
 use std::collections::HashMap;
@@ -7,14 +7,14 @@ use std::hash::BuildHasherDefault;
 
 type ById<V> = HashMap<u64, V, BuildHasherDefault<IdHasher>>;
 
-/// Those of one link, by their numbers.
+/// The waiting clients of one link, by client number.
 #[derive(Default)]
 pub(crate) struct WaitingClients {
-    /// How many requests of each are held, and how many part of a transaction.
+    /// Per client, how many requests are deferred and how many are part of a transaction.
     counts: ById<(u32, u32)>,
-    /// The clients of the latter, by the ids of the requests.
+    /// The client of each request in a transaction, by request id.
     in_transactions: ById<u32>,
-    /// Those of them whose clients were killed.
+    /// Those requests whose clients were killed.
     cancelled: Vec<u64>,
 }
 
@@ -50,7 +50,7 @@ impl WaitingClients {
         self.in_transactions.insert(id, client);
     }
 
-    /// The client of a request was killed; false if that is not part of a transaction.
+    /// Marks a request's client as killed; false if the request is not part of a transaction.
     pub(crate) fn cancel(&mut self, id: u64) -> bool {
         let is_known = self.in_transactions.contains_key(&id);
         if is_known && !self.is_cancelled(id) {
@@ -63,7 +63,7 @@ impl WaitingClients {
         self.cancelled.contains(&id)
     }
 
-    /// A request is answered; whether others of its client have waited for its transaction.
+    /// Removes an answered request; returns whether other requests of its client waited for its transaction.
     #[inline]
     pub(crate) fn answered(&mut self, id: u64) -> bool {
         let client = if self.is_empty() { None } else { self.in_transactions.remove(&id) };
@@ -73,7 +73,7 @@ impl WaitingClients {
         })
     }
 
-    /// Whether any are left.
+    /// Decrements a client's counts; returns whether it has requests left.
     fn take(&mut self, client: u32, (deferred, transactions): (u32, u32)) -> bool {
         let Entry::Occupied(mut counts) = self.counts.entry(u64::from(client)) else { return false };
         *counts.get_mut() = (counts.get().0 - deferred, counts.get().1 - transactions);
