@@ -1,4 +1,4 @@
-//! Commands held back: each is tried again, in order, when something has changed, until its deadline.
+//! Deferred commands: each is retried, in order, when something has changed, until its deadline.
 
 use super::dispatch::Outcome;
 use crate::base::errors::{CLUSTER_DOWN, FENCED, NO_QUORUM};
@@ -15,12 +15,12 @@ use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
 
 impl Worker {
-    /// Tries held commands again, in order. Later ones of the same client wait behind one that is still held.
+    /// Retries deferred commands in order. A client's later commands wait behind one that stays deferred.
     pub(crate) fn retry_deferred(&mut self) {
         if std::mem::take(&mut self.has_come_back) {
             self.sort_deferred();
         }
-        // By who waits: whether its commands may go on in this pass.
+        // Per client: whether its commands may proceed in this pass.
         let mut may_go: HashMap<(Owner, u32), bool> = HashMap::new();
         let mut blocked: HashSet<(Owner, u32)> = HashSet::new();
         for _ in 0..self.deferred.len() {
@@ -31,7 +31,7 @@ impl Worker {
                 && (blocked.contains(&client)
                     || self.links.get(link).is_some_and(|link| link.waiting.is_in_transaction(client.1)))
             {
-                // Its time begins when what is before it has stopped waiting for a transaction.
+                // Its timeout starts once the requests before it have stopped waiting for a transaction.
                 deferred.deadline = self.deadline_for_link();
                 self.deferred.push_back(deferred);
                 continue;
@@ -55,13 +55,13 @@ impl Worker {
                 self.deferred.push_back(deferred);
             }
             if self.deferred.len() > count || is_long_running {
-                // It, or a part that it was split into, is held or waited for: nothing may overtake it.
+                // It, or one of its parts, is deferred or awaited: nothing may overtake it.
                 may_go.insert(client, false);
             }
         }
     }
 
-    /// Puts the commands of each connection in their order: one that has come back may be older than those that were held.
+    /// Restores each connection's order: a returned command may be older than those already deferred.
     fn sort_deferred(&mut self) {
         let mut deferred = std::mem::take(&mut self.deferred);
         deferred.make_contiguous().sort_by_key(|deferred| match self.root(deferred.reply_to) {
@@ -71,7 +71,7 @@ impl Worker {
         self.deferred = deferred;
     }
 
-    /// Whether a command that has come back has to wait for earlier ones of its connection that are under way again.
+    /// Whether a returned command must wait for earlier ones of its connection that are in flight again.
     fn would_overtake_again(&self, deferred: &Deferred) -> bool {
         let Owner::Connection(key) = deferred.reply_to.owner else { return false };
         let Some(Some(connection)) = self.connections.get(key) else { return false };
@@ -91,7 +91,7 @@ impl Worker {
         }
     }
 
-    /// Who waits in the end for what is delivered to `reply_to`, which may be a part of a command.
+    /// The final recipient for `reply_to`, which may be a part of a multi-node command.
     pub(crate) fn root(&self, reply_to: ReplyTo) -> ReplyTo {
         let mut root = reply_to;
         while let Owner::MultiNodeOp(key) = root.owner {
@@ -103,14 +103,14 @@ impl Worker {
         root
     }
 
-    /// Whether an earlier command of a connection has come to take several steps, and is not answered yet.
+    /// Whether an earlier command of the connection now takes several steps and is still unanswered.
     fn is_barred(&self, owner: Owner, slot: u64) -> bool {
         let Owner::Connection(key) = owner else { return false };
         matches!(self.connections.get(key), Some(Some(connection)) if connection.is_barred(slot))
     }
 
-    /// Whether nothing of a connection is under way. A command that came back waits for later ones that were sent
-    /// after it: they come back too, and then all go on in their order.
+    /// Whether a connection has nothing in flight. A returned command waits for those sent after it: they are
+    /// returned too, and then all proceed in order.
     fn is_quiet(&self, owner: Owner) -> bool {
         let Owner::Connection(key) = owner else { return true };
         let in_flight =
@@ -164,7 +164,7 @@ impl Worker {
                 self.deliver_gated(reply_to, out, gates);
                 self.wake_connection(reply_to);
             }
-            // Split by now, and a part of it waits: its place in the connection stays held until all parts are done.
+            // It was split, and a part is deferred: its slot stays deferred until all parts are done.
             Some(Outcome::Deferred) => {
                 if let ReplyTo { owner: Owner::Connection(key), slot, .. } = self.root(reply_to)
                     && let Some(Some(connection)) = self.connections.get_mut(key)

@@ -1,4 +1,4 @@
-//! Deliveries: a reply, a commit or a wake-up goes to whoever waits for it.
+//! Deliveries: a reply, a commit notification or a wake-up goes to its recipient.
 
 use crate::base::errors::unconfirmed;
 use crate::base::reply_to::{Delivery, Owner, ReplyTo};
@@ -9,7 +9,7 @@ use crate::worker::Worker;
 use crate::worker::client::connection::PendingReply;
 
 impl Worker {
-    /// Works through deliveries and connections that may go on, until nothing is left.
+    /// Processes deliveries and ready connections until none is left.
     pub(crate) fn settle(&mut self) {
         loop {
             if let Some((reply_to, delivery)) = self.deliveries.pop_front() {
@@ -19,7 +19,7 @@ impl Worker {
                     self.show(&message);
                 }
             } else if self.retry_unlocked() {
-                // Before connections go on, and take the same locks again.
+                // This runs before connections resume and take the same locks again.
             } else if let Some(key) = self.ready.pop() {
                 self.process(key);
             } else if !self.start_ready() {

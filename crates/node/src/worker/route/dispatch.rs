@@ -1,8 +1,8 @@
 //! Where a command runs: here, on another node, on several, or later.
 //!
-//! One attempt either executes the command, sends it on, makes it a transaction, or finds that it cannot run now. In the last case nothing
-//! has happened yet, so it is held and tried again when the map, the lease or a link has changed, until its deadline.
-//! That is how clients see neither a fail-over nor a migration unless it takes too long.
+//! One attempt executes the command, forwards it, makes it a transaction, or finds that it cannot run now. In
+//! the last case nothing has happened yet, so it is deferred and retried when the map, the lease or a link
+//! has changed, until its deadline. So clients notice a failover or migration only if it takes too long.
 
 mod local;
 
@@ -20,10 +20,10 @@ use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use stdx::{Mono, PartitionId, Random, planted};
 
-/// Most commands held back by one worker; above it they are refused at once.
+/// Most deferred commands per worker; further ones are refused at once.
 const DEFERRED_MAX: usize = 100_000;
 
-/// How a command is to be run, apart from its words.
+/// How a command is to be run, apart from its arguments.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Meta<'a> {
     pub(crate) scope: Scope,
@@ -33,7 +33,7 @@ pub(crate) struct Meta<'a> {
     pub(crate) partitions: &'a [PartitionId],
     /// Where its keys are, in their order, as far as that is known.
     pub(crate) locations: &'a [KeyLocation],
-    /// When it is given up, wherever it waits: kept when it is held or sent again.
+    /// When it times out, wherever it waits; unchanged when it is deferred or resent.
     pub(crate) deadline: Mono,
 }
 
@@ -42,12 +42,12 @@ pub(crate) struct Meta<'a> {
 pub(crate) enum Outcome {
     /// The reply has been written.
     Ready,
-    /// The reply has been written, but must wait for so many commits.
+    /// The reply has been written, but must wait for this many commits.
     Gated(u32),
-    /// The reply will be delivered to the target.
+    /// The reply will be delivered to `reply_to`.
     Elsewhere,
-    /// As `Elsewhere`, but the command, or a part of it, has not been executed or sent yet: nothing that comes after it
-    /// may overtake it.
+    /// Like `Elsewhere`, but the command, or a part of it, has not been executed or sent yet: no later
+    /// command may overtake it.
     Deferred,
 }
 
@@ -67,7 +67,7 @@ impl Meta<'_> {
 }
 
 impl Worker {
-    /// Runs a command, sends it on, or holds it.
+    /// Runs, forwards or defers a command.
     pub(crate) fn submit(
         &mut self,
         command: &'static Command,
@@ -93,7 +93,7 @@ impl Worker {
         Outcome::Deferred
     }
 
-    /// What is known of a command on keys that begins now.
+    /// The `Meta` of a keyed command that starts now.
     pub(crate) fn new_meta(&self, db: u8, version: Version) -> Meta<'static> {
         Meta {
             scope: Scope::Keys,
@@ -106,7 +106,7 @@ impl Worker {
         }
     }
 
-    /// When a command that arrives now is given up.
+    /// When a command that arrives now times out.
     pub(crate) fn deadline(&self) -> Mono {
         self.now + self.shared.config.forward_timeout
     }
@@ -156,7 +156,7 @@ impl Worker {
                 }
                 Err(text) => Some(refuse(&text, meta, out)),
             },
-            // A share that could not run where it was sent: its partitions may have different primaries by now.
+            // A share that returned unexecuted: its partitions may have different primaries by now.
             (Scope::Partitions, Run::Partitions { merge, .. }) => {
                 self.scatter_partitions(command, args, meta, merge, reply_to, out)
             }
@@ -170,7 +170,7 @@ impl Worker {
                 Scope::Keys | Scope::Limited | Scope::LongRunning | Scope::LongRunningLimited,
                 Run::Script(scripted),
             ) => self.attempt_script(command, scripted, args, meta, reply_to, out),
-            // A client that knows the cluster asks every node.
+            // A cluster-aware client asks every node itself.
             (Scope::Keys, Run::Nodes { .. })
                 if self.limits.redirects && command.name.starts_with("pubsub|") =>
             {
@@ -196,7 +196,7 @@ impl Worker {
             ) => self.attempt_routed(command, args, meta, reply_to, out),
             (Scope::Node | Scope::Follow, _) => {
                 match self.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home")) {
-                    // It has come back from there, and this node has run its own part long ago.
+                    // Another node returned its part unexecuted; this node has already run its own.
                     Some(node) => {
                         self.send_to_one_node(node, args, meta, reply_to);
                         Some(Outcome::Elsewhere)
@@ -207,7 +207,7 @@ impl Worker {
             (Scope::Copy, _) => {
                 self.attempt(command, args, &Meta { scope: Scope::Keys, ..*meta }, reply_to, out)
             }
-            // Neither is routed anew: see `come_back`.
+            // These are never rerouted: see `come_back`.
             (
                 Scope::Await
                 | Scope::Cancel
@@ -224,8 +224,8 @@ impl Worker {
         }
     }
 
-    /// Whether a command over these partitions is a transaction. One that only counts runs as one step where one node has them all,
-    /// and a client that knows the cluster asks each node for its own.
+    /// Whether a command over these partitions needs a transaction. Not if it only counts and one node has
+    /// them all, nor if a cluster-aware client asks each node for its own.
     fn needs_transaction(&self, partitions: &[PartitionId], merge: Merge) -> bool {
         let (destination, is_count) =
             (self.routing.destination(partitions), matches!(merge, Merge::Sum | Merge::AnyOne));
@@ -314,7 +314,7 @@ impl Worker {
     }
 }
 
-/// Answers with an error, and nothing has happened.
+/// Answers with an error without executing anything.
 pub(crate) fn refuse(text: &str, meta: &Meta<'_>, out: &mut Vec<u8>) -> Outcome {
     Reply::new(out, meta.version).error(text);
     Outcome::Ready

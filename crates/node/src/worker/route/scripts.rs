@@ -1,4 +1,4 @@
-//! Scripts and functions on their way: from the node that is asked to the primary of their keys.
+//! Routing of scripts and functions, from the client's node to the primary of their keys.
 
 use super::dispatch::{Meta, Outcome};
 use crate::base::reply_to::ReplyTo;
@@ -22,11 +22,11 @@ use protocol::Reply;
 use std::sync::Arc;
 use stdx::PartitionId;
 
-/// In the place of the digest of a script that is not known: no node knows this one either.
+/// Replaces the digest of an unknown script; it matches no script on any node.
 const NO_DIGEST: &[u8] = &[b'-'; DIGEST_CHARS];
 
 impl Worker {
-    /// Tells a node that may have been started just now which scripts every node has.
+    /// Sends the scripts loaded cluster-wide to a node that may have just started.
     pub(crate) fn tell_scripts_to(&mut self, link: SlabId) {
         // One of the workers is enough.
         if self.index != 0 {
@@ -38,7 +38,7 @@ impl Worker {
         }
     }
 
-    /// Runs a script here or sends it on; one that is named by its digest goes as a whole, because the primary may not know it.
+    /// Runs or forwards a script. A digest is replaced by the script's body, which the primary may lack.
     pub(crate) fn attempt_script(
         &mut self,
         command: &'static Command,
@@ -85,14 +85,14 @@ impl Worker {
         }
     }
 
-    /// Where a command without keys runs: at the node that is asked, if that has a partition. From another node a script
-    /// would reach for keys past the commands that its client has sent elsewhere before.
+    /// Where a command without keys runs: on the client's node, if that has a partition. On another node, a
+    /// script's key accesses could overtake its client's earlier commands.
     pub(crate) fn any_partition(&self) -> PartitionId {
         let mut all = (0..self.routing.partitions()).map(PartitionId);
         all.find(|id| self.routing.own_primary_epoch(*id).is_some()).unwrap_or(PartitionId(0))
     }
 
-    /// The libraries as each command of a MULTI will find them, if one of them changes any and a function is called.
+    /// The libraries as each command of a MULTI will see them, if it changes any and then calls a function.
     pub(crate) fn libraries_of(&mut self, entries: &[Entry]) -> Vec<Option<Arc<Libraries>>> {
         let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
         for entry in entries {
@@ -106,7 +106,7 @@ impl Worker {
                     let words: Vec<&[u8]> = words.iter().collect();
                     let before = changed.clone().unwrap_or_else(|| self.shared.libraries.current());
                     let host = NodeHost { libraries: Some(Arc::clone(&before)), ..self.host(None) };
-                    // What is wrong with it is answered in its place, when it runs.
+                    // Any error is reported when the command runs.
                     if let Ok(Plan { change, .. }) = plan(&host, Args::new(&words)) {
                         changed =
                             Some(Arc::new(libraries::changed(&before, change.replaces, change.entries)));
@@ -118,12 +118,12 @@ impl Worker {
         if all.iter().any(Option::is_some) { all } else { Vec::new() }
     }
 
-    /// Whether the script or function of a command says of itself that it writes nothing.
+    /// Whether the script or function of a command has the `no-writes` flag.
     pub(crate) fn declares_no_writes(&self, command: &Command, args: Args<'_>) -> bool {
         self.declared_flags(command, args).is_some_and(|flags| flags.contains(Flags::NO_WRITES))
     }
 
-    /// Whether it has flags, and that is not among them.
+    /// Whether it declares flags, and `no-writes` is not among them.
     pub(crate) fn declares_writes(&self, command: &Command, args: Args<'_>) -> bool {
         may_write(command)
             && self.declared_flags(command, args).is_some_and(|flags| !flags.contains(Flags::NO_WRITES))
@@ -140,7 +140,7 @@ impl Worker {
         }
     }
 
-    /// Looks at a script before it is sent anywhere, in Redis's order, and remembers it.
+    /// Validates a script, in Redis's order, and caches it before it is sent anywhere.
     fn check_script(&self, scripted: Scripted, args: Args<'_>) -> Result<(), String> {
         if scripted.is_by_digest() && args.at(1).len() != DIGEST_CHARS {
             return Err(Refused::NoScript.text().to_owned());
@@ -159,12 +159,12 @@ impl Worker {
         Ok(())
     }
 
-    /// The words behind a script that runs for a user with limited permissions.
+    /// The arguments appended to a script that runs for a user with limited permissions.
     pub(crate) fn caller_words(&mut self, user: &Arc<User>, client: &str) -> Argv {
         Argv::copy_of(&[user.name(), self.script_callers.describe(user), client.as_bytes()])
     }
 
-    /// The same for the user of a connection; nothing if that may do everything.
+    /// `caller_words` for a connection's user; `None` if that user is unrestricted.
     pub(crate) fn caller_of(&mut self, connection: &Connection) -> Option<Argv> {
         let user = &connection.session.user;
         if user.is_unrestricted() {
@@ -174,12 +174,12 @@ impl Worker {
         Some(self.caller_words(user, client.trim_end()))
     }
 
-    /// Gives the scripts of a transaction all that their primary needs to know: the script in place of its digest, and whom
-    /// it runs for; whether that is somebody with limited permissions.
+    /// Gives the scripts of a transaction what their primary needs: the body instead of the digest, and the
+    /// caller. Returns whether the caller has limited permissions.
     pub(crate) fn complete_scripts(&mut self, connection: &Connection, queue: &mut [Queued]) -> bool {
         let (mut caller, mut loaded, mut is_flushed) = (None, Vec::<Script>::new(), false);
         for queued in queue {
-            // These run behind the commands on keys, which must find what they will have done.
+            // These run after the keyed commands, which must nevertheless see their effects.
             match queued.command.name {
                 "script|flush" => (loaded, is_flushed) = (Vec::new(), true),
                 "script|load" => {
@@ -193,7 +193,7 @@ impl Worker {
             let Run::Script(scripted) = queued.command.run else { continue };
             let caller = caller.get_or_insert_with(|| self.caller_of(connection));
             let mut words: Vec<&[u8]> = queued.words.iter().collect();
-            // What is wrong with it is answered in its place, by whoever runs it.
+            // Any error is reported by the node that runs the script.
             let is_sound = self.check_script(scripted, Args::new(&words)).is_ok();
             let known = || self.shared.scripts.lock().get(words[1]).cloned().filter(|_| !is_flushed);
             let queued_before =

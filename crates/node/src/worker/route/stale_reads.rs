@@ -1,10 +1,11 @@
-//! Reads without a quorum, for those who have asked for them (`cluster-on-quorum-loss stale-reads`): from whatever copy there is.
+//! Opt-in reads without a quorum (`cluster-on-quorum-loss stale-reads`), from any available replica.
 //!
-//! Only once the control plane has given the lease up for lost, so that an ordinary fail-over never shows old data. A read is
-//! answered from this node's own copies, or by another node that has a copy of all its keys. Nobody confirms it, so it may miss
-//! writes that were acknowledged elsewhere, and show some that never were.
+//! They start only once the control plane considers the lease lost, so that an ordinary failover never shows
+//! stale data. A read is served from this node's own data, or by another node that holds all its keys. It is
+//! not confirmed, so it may miss writes that were acknowledged elsewhere, and show some that never were.
 //!
-//! Left out are scripts, transactions, what waits for data, and commands over all keys: of those a part would look like the whole.
+//! Scripts, transactions, blocking and whole-keyspace commands are excluded: a partial result would look
+//! complete.
 
 use super::dispatch::{Meta, Outcome, Routes};
 use crate::base::errors::CLUSTER_DOWN;
@@ -25,7 +26,7 @@ pub(crate) fn only_reads(command: &Command) -> bool {
 }
 
 impl Worker {
-    /// Answers a read from copies if nothing better is to be had and that is wanted; `None` if not, or if there are none.
+    /// Serves a stale read; `None` if stale reads are off or do not apply, or if no replica is reachable.
     pub(crate) fn attempt_copies(
         &mut self,
         command: &'static Command,
@@ -49,7 +50,7 @@ impl Worker {
         Some(Outcome::Elsewhere)
     }
 
-    /// Answers a read that another node could not answer from its own copies.
+    /// Serves a stale read for another node that lacks the data.
     pub(crate) fn answer_from_copies(
         &mut self,
         command: &'static Command,
@@ -68,7 +69,7 @@ impl Worker {
         }
     }
 
-    /// Answers a read from this node's copies; false if it does not have them all.
+    /// Reads from this node's data, as primary or replica; false if it lacks one of the partitions.
     pub(crate) fn read_copies(
         &mut self,
         command: &'static Command,
@@ -84,7 +85,7 @@ impl Worker {
         })
     }
 
-    /// The link to a node that has copies of all these partitions, as the last map says.
+    /// The link to a node that holds all these partitions, according to the last map.
     fn link_to_copies(&self, partitions: &[PartitionId]) -> Option<SlabId> {
         let in_sync =
             |id: &PartitionId| self.routing.map.assignment(*id).map(|deferred| &deferred.in_sync[..]);
@@ -94,7 +95,7 @@ impl Worker {
         in_sync(partitions.first()?)?.iter().filter(has_all).find_map(|node| self.link_to(*node))
     }
 
-    /// Whether a request that nobody could run is to be given up at once: without a quorum nobody will, but for reads of copies.
+    /// Whether to fail a returned request at once: without a quorum only stale reads can succeed.
     pub(crate) fn is_hopeless(&self, request: &Request) -> bool {
         if !self.shared.is_cut_off() {
             return false;

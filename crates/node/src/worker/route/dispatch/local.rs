@@ -1,4 +1,4 @@
-//! A request whose partitions are this node's: it runs, and its reply is ready, waits for a commit, or is withheld.
+//! Runs a request on this node's partitions: its reply is ready, waits for a commit, or is withheld.
 
 use super::{Meta, Outcome, refuse};
 use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
@@ -15,7 +15,7 @@ use protocol::Reply;
 use stdx::Random;
 
 impl Worker {
-    /// Runs a request on partitions of this node: as one step, or else as a transaction. `Err` if it was not run.
+    /// Runs a request on local partitions, as one step or else as a transaction. `Err` if it did not run.
     pub(crate) fn run_here(
         &mut self,
         command: &'static Command,
@@ -32,7 +32,7 @@ impl Worker {
                 && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
         };
         match self.run_one_step(command, args, meta, routes, reply_to, out) {
-            // One key is free sooner or later. Several might never be at the same time.
+            // One key is unlocked sooner or later; several might never be unlocked at the same time.
             Err(Refusal::Locked(blocker)) if !has_several_keys() => {
                 self.transactions.note_blocker(blocker);
                 Err(Refusal::Locked(blocker))
@@ -77,7 +77,7 @@ impl Worker {
                 self.take_message(scope, args);
                 return Ok(Outcome::Ready);
             }
-            // A number or a key of each: no reason to lock and unlock for every one.
+            // Each partition yields only a number or a key, so lock them once for all.
             (
                 Scope::Partitions,
                 Run::Partitions { local, merge: merge @ (Merge::Sum | Merge::AnyOne), .. },
@@ -121,7 +121,7 @@ impl Worker {
             (Scope::Cancel, Run::Blocking(_)) => {
                 return self.run_cancel(command, args, meta, routes, reply_to);
             }
-            // It has been run by now.
+            // The request to cancel has already run.
             (Scope::Cancel, _) => return Ok(Outcome::Ready),
             (Scope::Beforehand, Run::Blocking(Blocking { beforehand: Some(beforehand), .. })) => self
                 .executor(meta, reply_to, |executor| {
@@ -143,7 +143,7 @@ impl Worker {
     /// Turns the result of an execution into what happens to its reply.
     fn judge(&mut self, executed: Executed, reply_to: ReplyTo, mark: usize, out: &mut Vec<u8>) -> Outcome {
         if executed.lease_lost {
-            // Read the value, then the clock, then the lease: what was read may be overwritten elsewhere by now.
+            // Values, then clock, then lease: with the lease lost, the values read may be stale.
             out.truncate(mark);
             out.extend_from_slice(if executed.wrote { IN_DOUBT } else { TRY_AGAIN });
             if executed.gates > 0 {
@@ -156,7 +156,7 @@ impl Worker {
         }
     }
 
-    /// Calls `run` with an executor and books what it leaves behind.
+    /// Calls `run` with an executor, then handles its wake-ups, ACL denials and statistics.
     pub(crate) fn executor<T>(
         &mut self,
         meta: &Meta<'_>,
