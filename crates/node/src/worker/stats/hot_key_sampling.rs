@@ -1,4 +1,4 @@
-//! Looking at some of the commands of clients, so many in a second however busy the worker is, to know which keys are hot.
+//! Samples client commands at a fixed rate, whatever the load, to find hot keys.
 
 use crate::worker::Worker;
 use crate::worker::fast_path::parsed_batch::{Argv, ParsedBatch};
@@ -8,25 +8,25 @@ use stdx::{Mono, Random};
 
 /// Samples taken in a second, about.
 const SAMPLES_PER_SECOND: u64 = 4_000;
-/// After so many samples, or so long, it is worked out anew how many commands are passed over.
+/// The sampling interval is recomputed after this many samples, or after `PERIOD`.
 const SAMPLES_MAX: u64 = 500;
 const PERIOD: Duration = Duration::from_millis(100);
 const PASSED_OVER_MAX: u64 = 100_000;
 
-/// Chooses the commands.
+/// Chooses the commands to sample.
 #[derive(Debug, Default)]
 pub(crate) struct Sampler {
-    /// Commands to pass over before the next sample, and how many that are on average.
+    /// Commands to skip before the next sample, and the average interval.
     left: usize,
     every: u64,
-    /// Commands since the last sample, for all of which the next one stands.
+    /// Commands since the last sample: the weight of the next one.
     passed: u64,
     taken: u64,
     since: Mono,
 }
 
 impl Sampler {
-    /// So many commands have run: the place of the one to look at, if any.
+    /// Counts `ran` commands; returns the index of the one to sample, if any.
     #[inline]
     fn pass(&mut self, ran: usize) -> Option<usize> {
         self.passed += ran as u64;
@@ -38,7 +38,7 @@ impl Sampler {
         Some(at)
     }
 
-    /// Chooses the next one; how many commands the present one stands for.
+    /// Schedules the next sample; returns the weight of the current one.
     fn advance(&mut self, now: Mono, random: &mut Random) -> u64 {
         self.taken += 1;
         let elapsed = now.since(self.since);
@@ -47,14 +47,14 @@ impl Sampler {
             self.every = (self.every.max(1) * self.taken / wanted.max(1)).min(PASSED_OVER_MAX);
             (self.taken, self.since) = (0, now);
         }
-        // By chance, or clients that repeat a pattern would always be met at the same place of it.
+        // Randomized, or a client that repeats a pattern would always be sampled at the same point of it.
         self.left = random.below(2 * self.every.max(1) - 1) as usize;
         std::mem::take(&mut self.passed)
     }
 }
 
 impl Worker {
-    /// A run of so many commands from the step `start` on is over.
+    /// Samples a finished batch of `ran` commands from step `start` on.
     #[inline]
     pub(crate) fn sample_run(&mut self, batch: &ParsedBatch, input: &[u8], start: usize, ran: usize) {
         if let Some(at) = self.sampler.pass(ran) {
@@ -65,7 +65,7 @@ impl Worker {
         }
     }
 
-    /// A command is over that was no part of a run.
+    /// Samples a finished command that was not part of a batch.
     #[inline]
     pub(crate) fn sample_command(&mut self, command: &Command, args: Args<'_>) {
         if self.sampler.pass(1).is_some() {
@@ -86,7 +86,7 @@ impl Worker {
 mod tests {
     use super::*;
 
-    /// Samples taken in the tenth second at so many commands in each, which come in runs.
+    /// Number and total weight of the samples in the tenth second, for commands in batches of `run`.
     fn samples(commands_per_second: u64, run: usize) -> (u64, u64) {
         let (mut sampler, mut random, mut now) = (Sampler::default(), Random::seeded(1), Mono(1));
         let (mut taken, mut stood_for) = (0, 0);

@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 const LATENCY_SAMPLES_MAX: usize = 160;
 
 impl Worker {
-    /// Whether so long a command may be worth noting.
+    /// Whether this duration reaches the slow log or latency threshold.
     #[inline]
     pub(crate) fn is_slow(&self, nanos: u64) -> bool {
         let (slow_us, latency_ms) = (self.limits.slowlog_slower_than_us, self.limits.latency_threshold_ms);
@@ -35,7 +35,7 @@ impl Worker {
         }
     }
 
-    /// Statistics and slow log of a command that did not run when it was sent: one of a transaction, or one that has waited for data.
+    /// Updates statistics and the slow log for a command that ran late: in a transaction, or after blocking.
     pub(crate) fn account_late(
         &self,
         connection: SlabId,
