@@ -1,4 +1,4 @@
-//! A worker's part in transactions ([`crate::transaction`]): as their coordinator, as a participant, and in their recovery.
+//! A worker's roles in transactions ([`crate::transaction`]): coordinator, participant and recovery.
 
 mod coordinator;
 mod execution;
@@ -27,7 +27,7 @@ use stdx::hash::mix64;
 
 /// The transactions of one worker.
 pub(super) struct Transactions {
-    /// Of the last attempt that it has coordinated.
+    /// Id of the last attempt that this worker coordinated.
     last_id: TransactionId,
     /// Those that it coordinates; `None` while one is being run.
     groups: Slab<Option<Box<Group>>>,
@@ -37,7 +37,7 @@ pub(super) struct Transactions {
     yielded: VecDeque<SlabId>,
     /// The newest one that names a key, by the key's hash.
     by_key: HashMap<u64, SlabId, BuildHasherDefault<IdHasher>>,
-    /// The one that the next requests of a connection's pipeline may join, and how many have.
+    /// The one that the next requests of a connection's pipeline may join, and how many have joined.
     by_connection: HashMap<SlabId, (SlabId, u32)>,
     interpreters: Interpreters,
     /// Outcome records that no participant needs any more.
@@ -48,9 +48,9 @@ pub(super) struct Transactions {
     recovering: BTreeSet<TransactionId>,
     /// Partitions in which locks that this worker waits for were released.
     unlocked: Vec<PartitionId>,
-    /// Held requests may be able to go on.
+    /// Deferred requests may be able to proceed.
     should_retry: bool,
-    /// What the request that was tried last has met, if that was a lock.
+    /// The lock that blocked the last request tried, if any.
     blocker: Option<Blocker>,
 }
 
@@ -80,7 +80,7 @@ impl Transactions {
         !self.groups.is_empty() || !self.waiting.is_empty()
     }
 
-    /// Whether one that it coordinates has been under way since then.
+    /// Whether a transaction that this worker coordinates has a request that arrived before `since`.
     pub(super) fn has_any_since(&self, since: stdx::Mono) -> bool {
         let is_old = |key| matches!(self.groups.get(key), Some(Some(group)) if group.members.iter().any(|it| it.arrived_at < since));
         self.groups.keys().into_iter().any(is_old)
@@ -96,7 +96,7 @@ impl Transactions {
         self.unlocked.push(partition);
     }
 
-    /// Has held requests tried again before the turn ends.
+    /// Schedules a retry of deferred requests before the turn ends.
     pub(super) fn retry_soon(&mut self) {
         self.should_retry = true;
     }
@@ -105,7 +105,7 @@ impl Transactions {
         self.blocker = Some(blocker);
     }
 
-    /// What the request that was tried last has met, if that was a lock.
+    /// Takes the lock that blocked the last request tried, if any.
     pub(super) fn take_blocker(&mut self) -> Option<Blocker> {
         self.blocker.take()
     }
@@ -129,13 +129,13 @@ impl Worker {
         true
     }
 
-    /// Retries steps and transactions that wait for something that nobody announces.
+    /// Retries the steps and transactions whose wait ends without a notification.
     pub(super) fn retry_transactions(&mut self) {
         self.retry_steps();
         self.start_overdue();
     }
 
-    /// What is due some twenty times a second.
+    /// Periodic maintenance, about twenty times a second.
     pub(super) fn maintain_transactions(&mut self) {
         self.send_heartbeats();
         self.send_forgettable();

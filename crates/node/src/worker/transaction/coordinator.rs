@@ -1,4 +1,4 @@
-//! A coordinator sends the rounds of a transaction, and acts on what comes of them: go on, commit, start again or give up.
+//! The coordinator sends a transaction's rounds and acts on the results: continue, commit, retry or fail.
 
 use super::execution::Pause;
 use super::group::{Attempt, Group, Phase};
@@ -27,20 +27,20 @@ const SLICE: Duration = Duration::from_millis(1);
 /// Longest that the requests of several clients wait for a lock together, or for the scripts among them.
 const SHARED_PATIENCE: Duration = Duration::from_millis(100);
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
-/// How often a request gets new time because an attempt has failed after a long run.
+/// How often a request's deadline may be extended because an attempt failed after a long run.
 const EXTENSIONS_MAX: u8 = 3;
-/// The clocks of two nodes may differ in speed by this share.
+/// The clock rates of two nodes may differ by one part in this many.
 const DRIFT_SHARE: u32 = 10;
 
 /// What is next for a transaction.
 enum Turn {
     Plan,
-    /// The responses of a round with this end have come.
+    /// The responses to a round with this `End` have arrived.
     Responses(End, Vec<Vec<u8>>),
     Wait(Phase),
-    /// The attempt is undone, and another one made if that is of use.
+    /// Roll back the attempt, and retry if that can help.
     Retry(Refused),
-    /// It is undone, and its requests get this reply.
+    /// Roll back, and send this reply to all its requests.
     Fail(Vec<u8>),
     Ended,
 }
@@ -53,7 +53,7 @@ impl Worker {
         self.drive(key, group, turn, self.now + SLICE);
     }
 
-    /// The round of a transaction is over, or one participant has refused it.
+    /// Continues a transaction after its round has finished, or one participant has refused it.
     pub(crate) fn round_ended(&mut self, key: SlabId, responses: Vec<Vec<u8>>) {
         let Some(group) = self.take_group(key) else { return };
         let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
@@ -154,7 +154,7 @@ impl Worker {
         if !self.shared.has_transactions() && rounds.participants.iter().any(|it| it.node != me) {
             return Turn::Fail(UPGRADING.to_vec());
         }
-        // This node first: what it refuses, the others need not hear of.
+        // This node first: if it refuses, the others need not be asked.
         let mut addressed = rounds.addressed(end);
         addressed.sort_by_key(|at| rounds.participants[*at].node != me);
         let asker = client.unwrap_or_else(|| self.discarded_reply());
@@ -241,7 +241,7 @@ impl Worker {
         }
     }
 
-    /// The transaction has committed. If it `is_prepared`, its participants have yet to hear of that.
+    /// Answers the requests of a committed transaction, and notifies its participants if it `is_prepared`.
     fn succeed(&mut self, group: &mut Group, is_prepared: bool) -> Turn {
         if is_prepared {
             self.send_commit(group);
@@ -278,7 +278,7 @@ impl Worker {
         }
     }
 
-    /// The participants have answered a commit. If all have it on their replicas, none will ask for the outcome.
+    /// Handles the responses to a commit. If all participants replicated it, none will ask for the outcome.
     pub(crate) fn commit_ended(
         &mut self,
         id: TransactionId,
@@ -360,7 +360,7 @@ impl Worker {
         self.deliveries.push_back((member.reply_to, Delivery::Bytes(reply)));
     }
 
-    /// Keeps participants from taking a transaction that lasts long for one whose coordinator has failed.
+    /// Sends heartbeats, so that the participants of a long transaction do not presume its coordinator dead.
     pub(super) fn send_heartbeats(&mut self) {
         for key in self.transactions.groups.keys() {
             let Some(mut group) = self.take_group(key) else { continue };
@@ -409,8 +409,8 @@ impl Worker {
     }
 }
 
-/// A participant's response, or what the link says in its place. Only a step that was never run gets TRYAGAIN, or one that has not
-/// written.
+/// Decodes a participant's response, or the link's error in its place. Only a step that never ran, or did not
+/// write, gets TRYAGAIN.
 fn response_of(bytes: &[u8]) -> Response<'_> {
     if bytes == TRY_AGAIN { Response::Refused(Refused::Unavailable) } else { Response::decode(bytes) }
 }

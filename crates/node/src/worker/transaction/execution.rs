@@ -22,7 +22,7 @@ pub(super) enum Pause {
     Round,
     /// A script has used up its time slice.
     Yield,
-    /// A script was killed, or cannot run: the request is undone and answered so.
+    /// A script was killed, or cannot run: the request is rolled back and gets this reply.
     Failed(Vec<u8>),
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Context {
     pub(super) scope: Scope,
     pub(super) reply_to: ReplyTo,
     pub(super) is_full: bool,
-    /// When the attempt began: time stands still for it.
+    /// When the attempt began; all its commands see this time.
     pub(super) wall: Wall,
     /// The end of the time slice.
     pub(super) until: Mono,
@@ -106,7 +106,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Looks at memory, and has the watched keys compared.
+    /// Checks memory, and queues the comparison of the watched keys.
     fn begin_member(&self, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
         if member.needs_room() && member.is_full {
             let prefix = if member.scope == Scope::Transaction { EXEC_REFUSED } else { "" };
@@ -154,7 +154,7 @@ impl Worker {
     }
 }
 
-/// `mode` is the least in which its keys are locked.
+/// `mode` is the weakest mode in which its keys are locked.
 fn context_of(member: &Member, at: usize, mode: Mode, (wall, until): (Wall, Mono)) -> Context {
     let Member { version, touch, scope, reply_to, is_full, .. } = *member;
     let member = u16::try_from(at).expect("a group is small");

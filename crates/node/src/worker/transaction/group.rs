@@ -1,8 +1,8 @@
 //! A transaction at its coordinator: the requests that it carries, and its present attempt.
 //!
-//! A hot key allows one transaction for each round trip. So requests that want a key which a transaction of the same worker is
-//! writing collect in a successor, and run there one after the other. Whatever goes wrong with such a group, but for a
-//! conflict, splits it by client, so that no request fails for the sake of another.
+//! A hot key allows one transaction per round trip. So requests for a key that a transaction of the same
+//! worker is writing collect in a successor, and run there one after the other. Any failure of such a group,
+//! except a conflict, splits it by client, so that no request fails because of another.
 
 use super::member::Member;
 use crate::base::reply_to::ReplyTo;
@@ -17,10 +17,10 @@ use stdx::Mono;
 
 /// Most requests of a group.
 const MEMBERS_MAX: usize = 128;
-/// A group with so many bytes of arguments takes no more.
+/// A group with this many bytes of arguments takes no more requests.
 const BYTES_MAX: usize = 1024 * 1024;
 
-/// Successors that begin with the lock that a transaction has died of.
+/// How many successors first take the lock that aborted a transaction.
 const CONTENDED_SUCCESSORS: u8 = 16;
 
 /// What a transaction waits for.
@@ -41,20 +41,20 @@ pub(crate) enum Phase {
 pub(crate) struct Attempt {
     pub(crate) id: TransactionId,
     pub(crate) began_at: Mono,
-    /// The same in microseconds of the wall clock.
+    /// `began_at` in microseconds of the wall clock.
     pub(crate) began_us: u64,
 
     pub(crate) heartbeat_at: Mono,
     /// It reads without locks.
     pub(crate) is_unlocked: bool,
     pub(crate) rounds: Rounds,
-    /// The participants of the round under way.
+    /// The participants of the current round.
     pub(crate) addressed: SmallVec<[usize; 4]>,
     /// The request that is being planned.
     pub(crate) at: usize,
     /// How long its scripts have run.
     pub(crate) script_time: Duration,
-    /// What they have published: it leaves at commit.
+    /// Messages that its scripts have published; they are sent at commit.
     pub(crate) outgoing: Vec<Outgoing>,
     pub(crate) published: Published,
 }
@@ -63,18 +63,18 @@ pub(crate) struct Attempt {
 pub(crate) struct Group {
     pub(crate) members: Vec<Member>,
     pub(crate) phase: Phase,
-    /// Microseconds of the wall clock when it was made: kept by all attempts, so that it becomes the oldest in the end.
+    /// Creation time in wall-clock microseconds. Retries keep it, so that it eventually becomes the oldest.
     pub(crate) age_us: u64,
     pub(crate) attempt: Attempt,
     /// Reading without locks has failed, or would.
     pub(crate) needs_locks: bool,
-    /// The lock that the last attempt died of. The next one waits for it before it takes any other.
+    /// The lock that aborted the last attempt. The next one waits for it before it takes any other.
     pub(crate) conflict: Option<Conflict>,
-    /// The last such lock, and how many more successors begin with it: they are likely to meet it too.
+    /// The last such lock, and how many more successors take it first: they are likely to conflict too.
     contended: Option<(Conflict, u8)>,
-    /// Scripts lock exclusively what they read: two that read a key and then write it would conflict again and again.
+    /// Scripts lock exclusively what they read: two that read and then write a key would keep conflicting.
     pub(crate) locks_exclusively: bool,
-    /// Attempts that have failed after a long run, and were given new time.
+    /// How often the deadline was extended after an attempt failed after a long run.
     pub(crate) extensions: u8,
     /// Hashes of the keys by which later requests find it.
     pub(crate) keys: SmallVec<[u64; 4]>,
@@ -117,13 +117,13 @@ impl Group {
         self.members.push(member);
     }
 
-    /// An attempt has died of this lock.
+    /// Records the lock that aborted an attempt.
     pub(crate) fn note_conflict(&mut self, conflict: Conflict) {
         (self.conflict, self.contended) = (Some(conflict), Some((conflict, CONTENDED_SUCCESSORS)));
         self.locks_exclusively = true;
     }
 
-    /// Waiting for a contended lock first costs a short round; dying of it undoes all that was done and prepared elsewhere.
+    /// Waiting for a contended lock first costs a short round; aborting on it undoes all work done elsewhere.
     pub(crate) fn inherit_contention(&mut self, predecessor: &Group) {
         let Some((conflict, left @ 1..)) = predecessor.contended else { return };
         if self.phase == Phase::Collecting && self.writes && self.keys.contains(&conflict.key) {
@@ -131,7 +131,7 @@ impl Group {
         }
     }
 
-    /// Who waits for it, if that is one client.
+    /// The recipient of its replies, if all requests are from one client.
     pub(crate) fn client(&self) -> Option<ReplyTo> {
         let first = self.members[0].reply_to;
         self.members[1..].iter().all(|other| other.reply_to.is_same_client(first)).then_some(first)

@@ -20,7 +20,7 @@ use stdx::Mono;
 pub(crate) struct Statement {
     pub(crate) command: &'static Command,
     pub(crate) db: u8,
-    /// Its own arguments, and behind them those of its caller if it has one.
+    /// Its own arguments, followed by those that describe its caller, if any.
     pub(crate) words: Argv,
     pub(crate) has_caller: bool,
     /// The functions as earlier commands of its MULTI will leave them, if they change any.
@@ -29,10 +29,9 @@ pub(crate) struct Statement {
 
 /// A request.
 pub(crate) struct Member {
-    /// Who gets the reply.
     pub(crate) reply_to: ReplyTo,
     pub(crate) arrived_at: Mono,
-    /// From then on it is not started again after a failure.
+    /// After this time it is not retried.
     pub(crate) deadline: Mono,
     pub(crate) scope: Scope,
     pub(crate) version: Version,
@@ -50,7 +49,7 @@ pub(crate) struct Progress {
     pub(crate) has_begun: bool,
     /// Watched keys are being compared.
     pub(crate) comparisons: Vec<Slot>,
-    /// Of the statements that need nothing more.
+    /// The answers of the statements that are fully planned.
     pub(crate) answers: SmallVec<[Answer; 1]>,
     /// The next statement, if it has begun.
     pub(crate) plan: Option<Plan>,
@@ -123,7 +122,7 @@ impl Member {
         self.watches.is_empty() && !self.writes() && self.statements.iter().all(is_cheap)
     }
 
-    /// Whether it may share a transaction with other requests. A WATCH would not notice what earlier ones of them change.
+    /// Whether it may share a transaction with other requests. A WATCH would miss their changes.
     pub(crate) fn may_share(&self) -> bool {
         self.watches.is_empty() && !self.statements.iter().any(|it| it.command.run.is_everywhere())
     }
@@ -147,7 +146,7 @@ impl Member {
         self.statements.iter().map(|it| it.words.len_bytes()).sum()
     }
 
-    /// Its reply, once all operations have run. `count` is told each command of a MULTI with its reply.
+    /// Its reply, once all operations have run. `count` is called with each MULTI command and its reply.
     pub(crate) fn reply(&mut self, rounds: &mut Rounds, mut count: impl FnMut(&Statement, &[u8])) -> Vec<u8> {
         let Progress { mut answers, refusal, .. } = std::mem::take(&mut self.progress);
         if let Some(refusal) = refusal {

@@ -1,4 +1,4 @@
-//! A worker takes the messages of coordinators. A step that has to wait does so here, and holds up nothing else on its link.
+//! Handles coordinators' messages. A step that has to wait does so here, without blocking its link.
 
 use crate::base::argv::ArgvIter;
 use crate::base::reply_to::{Delivery, Owner, ReplyTo};
@@ -18,13 +18,13 @@ use stdx::{Mono, PartitionId};
 /// A step that waits for a lock, a lease, a map or the end of a hand-over.
 pub(super) struct WaitingStep {
     step: Step,
-    /// Its arguments behind the header.
+    /// Its arguments after the header.
     body: Vec<u8>,
     reply_to: ReplyTo,
     until: Mono,
 }
 
-/// What has come of a message: its response and the commits that this waits for.
+/// A message's response, and the number of commits that it waits for.
 type Taken = (Vec<u8>, u32);
 
 impl Worker {
@@ -36,7 +36,7 @@ impl Worker {
         }
     }
 
-    /// A message of this worker. Gives the response, unless that is delivered to `reply_to` later.
+    /// Handles a message from this worker. Returns the response, unless it goes to `reply_to` later.
     pub(super) fn take_local_message(
         &mut self,
         words: &Argv,
@@ -124,7 +124,7 @@ impl Worker {
         Some((Vec::new(), 0))
     }
 
-    /// `None` if it has to wait, and may.
+    /// `None` if the step must wait and has not timed out.
     fn run_step(&mut self, step: &mut Step, body: &[u8], reply_to: ReplyTo, until: Mono) -> Option<Taken> {
         let meta = self.new_meta(0, Version::Resp2);
         let refused = match self.executor(&meta, reply_to, |executor| executor.step(step, body)) {
@@ -160,7 +160,7 @@ impl Worker {
         }
     }
 
-    /// A link is gone: the coordinators at its other end take their transactions for failed.
+    /// Handles a closed link: the coordinators at its other end consider their transactions failed.
     pub(crate) fn lose_coordinators(&mut self, link: SlabId) {
         let place = Some((self.discarded_reply().worker, link));
         self.refuse_steps(|waiting| waiting.step.link == place);

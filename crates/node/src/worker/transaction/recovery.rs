@@ -1,7 +1,7 @@
-//! Participants end the transactions of coordinators that they no longer hear from.
+//! Participants resolve the transactions of coordinators that have gone silent.
 //!
-//! A branch that is not prepared is undone: without its prepare record nothing can have committed. For one that is, the primary
-//! asks every participant, itself included:
+//! An unprepared branch is rolled back: without its prepare record nothing can have committed. For a prepared
+//! one, the primary asks every participant, itself included:
 //!
 //! | votes | outcome |
 //! |---|---|
@@ -9,8 +9,8 @@
 //! | one has no record | abort: it has promised never to prepare |
 //! | some do not answer | ask again |
 //!
-//! "No record" cannot mean "committed and forgotten" to a partition that is still prepared: an outcome is forgotten only when every
-//! participant has it on its replicas. The coordinator says so. Where it does not, the same question finds out.
+//! A prepared partition cannot mistake "committed and forgotten" for "no record": an outcome is forgotten
+//! only once every participant has replicated it, as the coordinator announces or the same query reveals.
 
 use crate::base::reply_to::Owner;
 use crate::base::stats::Counter;
@@ -28,11 +28,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use stdx::{NodeId, PartitionId, planted};
 
-/// A branch that is not prepared is undone when its coordinator has been silent for so long.
+/// An unprepared branch is rolled back when its coordinator has been silent for this long.
 const RUNNING_SILENCE_MAX: Duration = Duration::from_secs(3);
-/// The participants are asked about one that is. That undoes nothing that a slow coordinator has decided.
+/// For a prepared branch, the participants are queried after this long. That never undoes a decision.
 const PREPARED_SILENCE_MAX: Duration = Duration::from_secs(1);
-/// They are asked whether an outcome is still needed when it has been kept for so long.
+/// Age of an outcome record at which the participants are asked whether it is still needed.
 const OUTCOME_AGE_MAX: Duration = Duration::from_secs(2);
 /// Most transactions whose outcomes one worker asks about at a time.
 const OUTCOMES_ASKED_MAX: usize = 1_024;
@@ -46,7 +46,6 @@ pub(crate) struct Recovery {
     participants: Vec<PartitionId>,
 }
 
-/// What a sweep has found.
 #[derive(Default)]
 struct Found {
     silent: Vec<(TransactionId, Route)>,
@@ -54,7 +53,7 @@ struct Found {
 }
 
 impl Worker {
-    /// Looks for branches and outcome records that no coordinator takes care of, in the partitions that this worker replicates.
+    /// Finds orphaned branches and outcome records in the partitions that this worker replicates.
     pub(super) fn sweep_branches(&mut self) {
         let (shared, cells, mut found) =
             (Arc::clone(&self.shared), Arc::clone(&self.cells), Found::default());
@@ -106,7 +105,7 @@ impl Worker {
     fn ask_participants(&mut self, mut recovery: Recovery) {
         recovery.participants.sort_unstable();
         let (id, shares) = (recovery.id, self.routes_by_primary(recovery.participants.iter().copied()));
-        // Those that have no primary are one more part, which gives no vote.
+        // Partitions without a primary form one more part, which gives no vote.
         let kind = scatter_gather::Kind::Recovery(Box::new(recovery));
         let op = self.multi_node_ops.insert(MultiNodeOp::new(
             self.discarded_reply(),
@@ -144,7 +143,7 @@ impl Worker {
             }
         } else if votes.has(Vote::Committed) || (is_complete && !votes.has(Vote::Absent)) {
             self.stat(Counter::TransactionRecoveries, 1);
-            // A partition that has another primary by now is that one's to recover.
+            // A partition that has a new primary by now is recovered by that primary.
             self.executor(&meta, discarded_reply, |executor| executor.commit(*id, routes));
         } else if votes.has(Vote::Absent) {
             self.stat(Counter::TransactionRecoveries, 1);
@@ -167,7 +166,7 @@ impl Worker {
         }
     }
 
-    /// `partitions` ascend.
+    /// `partitions` must be in ascending order.
     fn routes_by_primary(
         &self,
         partitions: impl Iterator<Item = PartitionId>,

@@ -1,4 +1,4 @@
-//! Which transaction a request becomes part of, and when that starts: see [`crate::worker::transaction::group`].
+//! Which transaction a request joins, and when that starts: see [`crate::worker::transaction::group`].
 
 use super::group::{Group, Phase};
 use super::member::{Member, Progress, statements_of};
@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Keys of a request by which it finds others, and is found.
+/// Most keys of a request that are used to match it with other requests.
 const KEYS_MAX: usize = 16;
 /// Longest that a transaction waits for its predecessor. Then the locks decide.
 const QUEUE_TIME_MAX: Duration = Duration::from_millis(50);
@@ -28,7 +28,7 @@ const TOO_MANY: &str = "TRYAGAIN Too many transactions are under way at this nod
 pub(crate) struct Hints {
     /// Why it could not run as one step, if that was tried.
     pub(crate) refusal: Option<Refusal>,
-    /// See [`crate::worker::transaction::member::Statement::libraries`]: one for each command, or none at all.
+    /// One [`crate::worker::transaction::member::Statement::libraries`] for each command, or empty.
     pub(crate) libraries: Vec<Option<Arc<Libraries>>>,
 }
 
@@ -52,7 +52,7 @@ impl Worker {
         let mut member = Member {
             reply_to,
             arrived_at: self.now,
-            // A request of another node has none here.
+            // A peer's request carries no deadline.
             deadline: if matches!(reply_to.owner, Owner::Link(_)) { self.deadline() } else { meta.deadline },
             scope: meta.scope,
             version: meta.version,
@@ -65,7 +65,7 @@ impl Worker {
         member.is_full = member.has_scripts() && self.is_out_of_memory();
         self.stat(Counter::Transactions, 1);
         self.enqueue(member, hints.refusal.is_some());
-        // What follows on the connection must find what it does.
+        // Later commands of the connection must see its effects.
         Outcome::Deferred
     }
 
@@ -74,7 +74,7 @@ impl Worker {
         self.open_group_of(connection).is_some()
     }
 
-    /// The same, and all that the connection waits for is in that transaction.
+    /// Like `has_open_group`, and all deferred commands of the connection are in that transaction.
     pub(crate) fn may_extend_group(&self, conn_id: SlabId, connection: &Connection) -> bool {
         let joined = self.transactions.by_connection.get(&conn_id).map(|(_, joined)| *joined);
         joined == Some(connection.deferred) && self.has_open_group(conn_id)
@@ -150,7 +150,7 @@ impl Worker {
         true
     }
 
-    /// Has those start that have backed off, or have waited long enough for their predecessors.
+    /// Schedules the transactions that have backed off, or have waited long enough for their predecessors.
     pub(super) fn start_overdue(&mut self) {
         for key in self.transactions.groups.keys() {
             let is_due = |group: &Group| match group.phase {

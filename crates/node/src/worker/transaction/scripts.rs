@@ -1,5 +1,5 @@
-//! Scripts in transactions. A worker cannot wait for another node in the middle of Lua, so such a script has a stack of its own and
-//! is suspended there: for the results of a call, and between time slices, in which the worker serves other clients.
+//! Scripts in transactions. A worker cannot wait for another node inside Lua, so such a script has its own
+//! stack and is suspended, for a call's results and between time slices, while other clients are served.
 
 use super::execution::{Context, Pause};
 use crate::base::script_caller;
@@ -18,15 +18,15 @@ use protocol::Reply;
 use smallvec::SmallVec;
 use std::time::Duration;
 
-/// Longest that the scripts of a transaction run, waiting for other nodes apart. Then they are undone.
+/// Longest run time of a transaction's scripts, excluding waits for other nodes; then they are rolled back.
 const RUN_MAX: Duration = Duration::from_secs(60);
-/// A time slice is half as long as the last turn took, within these bounds: other clients wait for a script in proportion to what they
-/// wait anyway, and it gets on however busy the worker is.
+/// A time slice is half as long as the last turn, within these bounds: a script delays other clients in
+/// proportion to their usual wait, and makes progress however busy the worker is.
 const SLICE_MIN: Duration = Duration::from_micros(8);
 const SLICE_MAX: Duration = Duration::from_millis(1);
-/// Operations whose results a script does not need are sent when there are so many bytes of them.
+/// Operations whose results a script does not need are sent once they exceed this many bytes.
 const BLIND_BYTES_MAX: usize = 64 * 1024;
-/// Redis's words, for a script that is killed while it calls a command.
+/// Redis's error for a script that is killed while it calls a command.
 const KILLED: &[u8] = b"-ERR Script killed by user with SCRIPT KILL...\r\n";
 
 impl Worker {
@@ -35,7 +35,7 @@ impl Worker {
         self.transactions.has_yielded()
     }
 
-    /// Gives one of the scripts that run for long its next time slice.
+    /// Gives one long-running script its next time slice.
     pub fn run_background_script(&mut self) {
         let Some(key) = self.transactions.yielded.pop_front() else { return };
         let last_turn_began = self.turn_began;
@@ -44,7 +44,7 @@ impl Worker {
         self.end_turn();
     }
 
-    /// Begins a script, or lets it go on, until it ends or has to wait.
+    /// Starts or resumes a script, until it ends or has to wait.
     pub(super) fn run_suspended(
         &mut self,
         statement: &Statement,
@@ -190,7 +190,7 @@ impl Worker {
         self.take_next(script, attempt, (command, called, first_slot), next)
     }
 
-    /// Goes on with a call whose round is over.
+    /// Continues a call whose round has finished.
     fn go_on_with_call(
         &mut self,
         script: &mut Suspended,
@@ -234,7 +234,7 @@ impl Worker {
         script.end(&self.shared.script_turn, &mut self.transactions.interpreters);
     }
 
-    /// Remembers whether a script has needed its transaction, so that the next time it is not tried as one step in vain.
+    /// Records whether a script needed a transaction, so its next run can skip a futile one-step attempt.
     pub(super) fn note_script_outcome(&self, member: &Member, attempt: &Attempt, was_prepared: bool) {
         if let ([statement], false) = (&member.statements[..], member.scope == Scope::Transaction)
             && let Some(word) = statement.words.iter().nth(1).filter(|_| statement.is_script())
