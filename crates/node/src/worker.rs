@@ -1,8 +1,8 @@
 //! A worker: the part of a node that one thread drives, without the thread.
 //!
-//! A worker owns client connections and its ends of the links to other nodes, and runs their commands to completion
-//! on the shared partitions. Whoever drives it (an epoll loop, the simulator) moves bytes between sockets and the
-//! buffers here, and calls:
+//! A worker owns client connections and its ends of the links to other nodes, and runs their commands to
+//! completion on the shared partitions. Its driver (an event loop or the simulator) moves bytes between
+//! sockets and the buffers here, and calls:
 //!
 //! ```text
 //! turn:  begin_turn(now)  ->  [input(key) + process(key)]*  ->  [link_input + process_link]*  ->  end_turn()
@@ -52,21 +52,21 @@ use stdx::{Mono, NodeId, PartitionId, Random, Wall};
 
 pub use self::peer::links::{LinkPeer, WantedLink};
 
-/// How often peers that have not answered an Attach are asked again.
+/// How often an unanswered Attach is resent to a peer.
 const ATTACH_PERIOD: Duration = Duration::from_millis(20);
-/// How often held commands are tried again when nothing tells us to.
+/// How often deferred commands are retried when no event triggers a retry.
 const RETRY_PERIOD: Duration = Duration::from_millis(5);
-/// How often clients are looked for that were idle too long.
+/// How often to check for idle clients.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
-/// How often timeouts are looked for.
+/// How often to check for timeouts.
 const TIMEOUT_PERIOD: Duration = Duration::from_millis(50);
 
-/// A command held back: not executed, to be tried again.
+/// A command that could not run yet and will be retried.
 pub(crate) struct Deferred {
     request: Request,
     reply_to: ReplyTo,
     deadline: Mono,
-    /// What it has met the last time, if that was a lock.
+    /// The lock that blocked its last attempt, if any.
     blocker: Option<Blocker>,
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct Forward {
     deadline: Mono,
     /// The connection whose command this is a part of.
     part_of: Option<SlabId>,
-    /// For whom it is, if not for the node at the end of the link.
+    /// The destination node, if the peer of the link only relays the request.
     relay: Option<NodeId>,
 }
 
@@ -88,7 +88,7 @@ struct Caller {
     reply: Vec<u8>,
     gates: u32,
     respond: Box<dyn FnOnce(Vec<u8>) + Send>,
-    /// Room for a large reply from another node, unless who asks has some.
+    /// Whether the caller has its own memory for a large reply from another node; else it is reserved here.
     has_room: bool,
     reservation: Option<crate::shared::memory::Reservation>,
 }
@@ -109,7 +109,7 @@ pub struct Worker {
     cells: Arc<PartitionLocks>,
     routing: Arc<Routing>,
     limits: Limits,
-    /// The version of the directives that they are of.
+    /// The configuration version that `limits` was read from.
     limits_version: u64,
     now: Mono,
     wall: Wall,
@@ -122,71 +122,71 @@ pub struct Worker {
     forwards: Slab<Forward>,
     multi_node_ops: Slab<self::multi_node::scatter_gather::MultiNodeOp>,
     transactions: transaction::Transactions,
-    /// Connections whose clients have gone, and whose last commands are still being run.
+    /// Connections whose clients have disconnected and whose last commands are still running.
     departed: Vec<SlabId>,
     callers: Slab<Caller>,
-    /// Requests from outside that CLIENT PAUSE holds back.
+    /// In-process calls suspended by CLIENT PAUSE.
     paused_calls: Vec<crate::base::local_call::Call>,
-    /// Clients whose commands wait for data, in what order their time is over, and by their connections.
+    /// Blocked clients, with indexes by timeout and by connection.
     blocked: Slab<blocking::Blocked>,
     blocked_until: BinaryHeap<Reverse<(Mono, u32, u32)>>,
     blocked_connections: HashMap<SlabId, SlabId>,
-    /// Those that are to try again soon.
+    /// Blocked clients to retry soon.
     blocked_retries: Vec<ReplyTo>,
     deferred: VecDeque<Deferred>,
-    /// Some of them have come back from other nodes since they were tried last.
+    /// Whether other nodes have returned commands unexecuted since `deferred` was last retried.
     has_come_back: bool,
 
-    /// How many parts of split commands, and scripts that take long, are under way to other nodes, by connection.
+    /// Per connection, the number of in-flight parts of split commands and long-running scripts.
     parts_sent: HashMap<SlabId, u32>,
     to_replicate: Vec<PartitionId>,
-    /// Room for commands parsed ahead, used again for every connection.
+    /// Buffer for commands parsed ahead, reused for every connection.
     batch: Option<Box<self::fast_path::parsed_batch::ParsedBatch>>,
-    /// The replies of a run; its room is used again.
+    /// Reused buffer for the replies of a batch.
     replies: self::fast_path::batch::Replies,
     flush: Vec<Flush>,
-    /// Room for whose commits have happened, used again for every link.
+    /// Buffer for the recipients of committed replies, reused for every link.
     released: Vec<ReplyTo>,
-    /// Connections whose output waits for the replies behind it, by when it waits no longer: one queue for each time limit.
+    /// Connections whose output waits for later replies, by flush deadline: one queue per time limit.
     corked: [VecDeque<(Mono, SlabId)>; 2],
     /// Connections to process again.
     ready: Vec<SlabId>,
-    /// Somebody may find data now for which he has waited: he comes before the next command of whoever brought it.
+    /// A blocked client was woken: serve it before the writer's next command.
     has_woken: bool,
-    /// When this turn began; `now` moves on.
+    /// When this turn began; `now` advances during the turn.
     turn_began: Mono,
-    /// Where there is more to run than fitted into this turn, and into the one before.
+    /// Connections and links with work left over from this turn, and from the previous one.
     unfinished: Vec<Flush>,
     overdue: Vec<Flush>,
     deliveries: VecDeque<(ReplyTo, Delivery)>,
     outgoing: Vec<crate::base::subscriptions::Outgoing>,
-    /// What scripts have published, and events, for subscribers on other nodes.
+    /// Keyspace events and messages published by scripts, for subscribers on other nodes.
     published: Published,
-    /// What runs scripts, and for whom.
+    /// The script engine, and the users that scripts run as.
     engine: Option<Box<Runner>>,
     script_callers: Callers,
-    /// What has happened to keys in this turn, while anybody wants to know.
+    /// Keyspace events of this turn, if enabled.
     events: Vec<Event>,
-    /// Clients that keep copies of values, and changes that are to be handed on to those of all nodes.
+    /// Clients with CLIENT TRACKING, and key changes to send to the tracking clients of all nodes.
     trackers: self::notify::tracking::Trackers,
     changes: Vec<Change>,
     waits: Vec<self::client::wait::Wait>,
     /// Connections whose records for CLIENT LIST are out of date.
     active: Vec<SlabId>,
     expiry: self::cron::expiry::Expiry,
-    /// There is more data than the limit allows, and some of it can be evicted.
+    /// Data exceeds the memory limit, and some of it can be evicted.
     is_evicting: bool,
-    /// Memory in transit was short at the last look, and how much unparsed input a connection may have.
+    /// Whether transit memory was over budget at the last check; a connection's limit on unparsed input.
     is_pressed: bool,
     input_bytes_max: usize,
     /// Some partition may be short of `min-replicas-to-write`.
     may_lack_replicas: bool,
     /// Channels whose messages may not have reached other nodes.
     missed: BTreeMap<NodeId, self::peer::missed_messages::Missed>,
-    /// Members that were seen to go down and are down still, with the time.
+    /// Members that went down and are still down, with the time this was noticed.
     fallen: Vec<(NodeId, Mono)>,
     sampler: self::stats::hot_key_sampling::Sampler,
-    /// Generation of the users when connections were looked at last.
+    /// Generation of the ACL users when connections were last checked against them.
     users_seen: u64,
     attach_at: Mono,
     retry_at: Mono,
@@ -270,7 +270,7 @@ impl Worker {
         }
     }
 
-    /// Starts a turn: reads the clocks and takes over a newer map.
+    /// Starts a turn: reads the clocks and picks up a newer cluster map.
     pub fn begin_turn(&mut self) {
         self.now = self.shared.clock.mono();
         self.turn_began = self.now;
@@ -286,7 +286,7 @@ impl Worker {
         }
     }
 
-    /// Ends a turn: settles what became known, sends effects to replicas.
+    /// Ends a turn: handles pending deliveries and sends effects to replicas.
     pub fn end_turn(&mut self) {
         for place in std::mem::take(&mut self.overdue) {
             match place {
@@ -296,7 +296,7 @@ impl Worker {
         }
         self.publish_events();
         self.settle();
-        // What was put off by a delivery or a connection that went on.
+        // Deliveries and resumed connections may have raised more events.
         self.publish_events();
         self.settle();
         self.replicate(false);
@@ -305,8 +305,8 @@ impl Worker {
         self.close_departed();
     }
 
-    /// Replaces the content of `into` by the buffers that may have something to write and the connections that may have
-    /// to be closed; each once.
+    /// Replaces the contents of `into` with the buffers that may have output and the connections that may
+    /// need closing, without duplicates.
     pub fn take_flush(&mut self, into: &mut Vec<Flush>) {
         for flush in &self.flush {
             match flush {
@@ -333,7 +333,7 @@ impl Worker {
         }
         let waits = !self.deferred.is_empty() || !self.waits.is_empty() || self.transactions.is_busy();
         let mut next = if !waits && self.blocked_retries.is_empty() {
-            // Without links there is nobody to attach.
+            // Without links there is no replica to attach.
             if self.peers.is_empty() { self.timeout_at } else { self.timeout_at.min(self.attach_at) }
         } else {
             self.retry_at.min(self.timeout_at)
@@ -345,7 +345,7 @@ impl Worker {
         self.corked.iter().filter_map(VecDeque::front).fold(next, |next, (until, _)| next.min(*until))
     }
 
-    /// Whether the next turn has to come at once: there is more to run than fitted into this one.
+    /// Whether work is left over, so that the next turn must start immediately.
     pub fn has_unfinished(&self) -> bool {
         !self.unfinished.is_empty() || self.has_background_scripts()
     }
@@ -410,7 +410,7 @@ impl Worker {
         self.end_turn();
     }
 
-    /// Takes the mail from other threads.
+    /// Handles messages from other threads.
     pub fn receive_mail(&mut self) {
         self.begin_turn();
         for mail in self.shared.take_mail(self.index) {
@@ -465,7 +465,7 @@ impl Worker {
         self.host_answering(connection, None)
     }
 
-    /// The same for a command that may be answered later.
+    /// Like `host`, for a command that may be answered later.
     fn host_answering(
         &mut self,
         connection: Option<SlabId>,
