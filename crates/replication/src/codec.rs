@@ -1,4 +1,4 @@
-//! Bytes of a [`Message`]: tag, fixed-width little-endian fields, records as they stand in the log.
+//! Encoding of a [`Message`]: tag, fixed-width little-endian fields, and records in the log's format.
 //!
 //! Links are TCP and authenticated, so a message has no checksum of its own; records in a file have one.
 
@@ -32,10 +32,10 @@ impl fmt::Display for CodecError {
 
 impl std::error::Error for CodecError {}
 
-/// Fields of the two messages that there is one of for every write.
+/// Size of the fixed fields of Records and Ack, the two messages sent for every write.
 const OFTEN_BYTES: usize = 1 + 8 + 8 + 8 + 4;
 
-/// They are put together first, and appended at once.
+/// Assembles those fields so that they can be appended with one copy.
 fn often(tag: u8, primary_epoch: Epoch, (stream, counter): (u64, u64), last: u32) -> [u8; OFTEN_BYTES] {
     let mut fields = [0; OFTEN_BYTES];
     fields[0] = tag;
@@ -235,7 +235,7 @@ impl<'a> Reader<'a> {
         Ok(SpanDigest { to: self.u64()?, digest: [self.u64()?, self.u64()?] })
     }
 
-    /// A count and as many of what `read` reads. Memory is taken only for what is there.
+    /// Reads a count, then that many items. The count is not trusted for allocation.
     fn many<T>(&mut self, read: impl Fn(&mut Self) -> Result<T, CodecError>) -> Result<Vec<T>, CodecError> {
         let count = self.u32()?;
         (0..count).map(|_| read(self)).collect()

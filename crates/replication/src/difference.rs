@@ -1,84 +1,84 @@
-//! Syncing a follower by what differs: the primary's side.
+//! Syncing a follower by sending only what differs: the primary's side.
 //!
-//! A copy is walked in one order on both sides (see [`crate::Applier::order`]), cut into *spans* of a few keys. The primary asks
-//! about the next few dozen spans, with a digest of each; the follower says which of them it does not hold in just
-//! that form, and gets those anew. One question is under way at a time.
+//! Both sides scan their keys in the same order (see [`crate::Applier::order`]), cut into *spans* of a few
+//! keys. The primary sends digests of the next few dozen spans; the follower reports which differ, and the
+//! primary resends those. One Compare is in flight at a time.
 //!
-//! Why this is right although records are written and applied all the time: question, records and pieces travel on
-//! one ordered stream. When the follower compares, it has applied exactly the records that the primary had written when it
-//! made the digests. A span that is equal then is equal, and stays so by the records that follow. A span that differs
-//! holds anything (records may have been applied to keys that should not be there), until it is emptied and filled with what
-//! the primary had when it captured the piece, after all records before it. So a key that was removed cannot come back:
-//! either its span is replaced, or it was equal without it. Places not asked about yet may hold anything too.
+//! This is correct under concurrent writes because digests, records and chunks share one ordered stream. When
+//! the follower compares, it has applied exactly the records written before the digests were computed, so an
+//! equal span stays equal under later records. A differing span may hold anything (records may have been
+//! applied to stale keys) until it is emptied and refilled by a chunk, which is captured after all earlier
+//! records. So a deleted key cannot come back: either its span is replaced, or the span was equal without it.
+//! Spans not yet compared may hold anything too.
 //!
-//! It follows that what the follower held before need not be a state that there ever was. A sync that broke off is
-//! simply done again, and finds most spans equal.
+//! Hence the follower's initial data need not be a state that ever existed. An interrupted sync is simply
+//! repeated, and finds most spans equal.
 //!
-//! Left out: a second level of coarser digests. Sums of spans of sixteen keys take 1.5 bytes a key.
+//! Left out: a second level of coarser digests. Digests of sixteen-key spans take 1.5 bytes per key.
 
 use crate::ChunkSource;
 use std::collections::VecDeque;
 use stdx::hash::mix64;
 use stdx::{Cursor, Epoch};
 
-/// Where a walk ends.
+/// The position at which a scan ends.
 pub(crate) const END: u64 = u64::MAX;
 
-/// From one place in the order up to another, which is not in it.
+/// A half-open range of positions in the key order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Span {
-    /// Its first place.
+    /// Start, inclusive.
     pub from: u64,
-    /// The place behind it.
+    /// End, exclusive.
     pub to: u64,
 }
 
-/// What a primary holds in a span that begins where the one before ends.
+/// The primary's digest of a span that starts where the previous one ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SpanDigest {
-    /// The place behind it.
+    /// End, exclusive.
     pub to: u64,
-    /// Equal for two copies if their content is.
+    /// Equal on two nodes if the span's content is.
     pub digest: [u64; 2],
 }
 
-/// Makes the digests of one sync unlike those of any other: a collision, should there ever be one, does not last.
+/// Gives each sync different digests, so that a collision does not recur in the next sync.
 pub(crate) fn salt(primary_epoch: Epoch, stream: u64) -> u64 {
     mix64(primary_epoch.0 ^ mix64(stream))
 }
 
-/// A sync that compares.
+/// State of a sync by digest comparison.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Difference {
     /// How far the follower has compared.
     reached: u64,
-    /// The question under way: where each span ends, and the bytes in it.
+    /// The Compare in flight: each span's end and size in bytes.
     asked: Vec<(u64, u64)>,
-    /// Spans to be sent anew.
+    /// Spans to resend.
     differing: VecDeque<Span>,
-    /// How much of the first of them has been sent, if a part has.
+    /// Progress within the first of them, if it is partly sent.
     sent: Option<Cursor>,
 }
 
 /// What is to be sent next.
 pub(crate) enum Next {
-    /// Nothing: an answer is awaited.
+    /// Nothing until the follower answers.
     Wait,
-    /// A question.
+    /// A Compare message.
     Ask { from: u64, spans: Vec<SpanDigest> },
-    /// A piece of what differs.
+    /// A chunk of a differing span.
     Replace { span: Span, effects: Vec<u8> },
-    /// That this was all.
+    /// The final chunk.
     End,
 }
 
 impl Difference {
-    /// What comes next; it counts as sent.
+    /// Returns the next thing to send, and counts it as sent.
     pub(crate) fn next(&mut self, source: &mut dyn ChunkSource, salt: u64) -> Next {
         if let Some(span) = self.differing.front() {
             let at = self.sent.unwrap_or(Cursor::at(span.from));
             let (effects, next) = source.chunk(at, span.to);
-            // What a piece has beyond the span is no reason to empty anything there.
+            // A chunk may have keys beyond the span; nothing there must be cleared.
             let to = next.map_or(span.to, |next| next.place.min(span.to));
             let span = Span { from: at.place.min(to), to };
             self.sent = next;
@@ -101,7 +101,7 @@ impl Difference {
         Next::Ask { from, spans }
     }
 
-    /// Takes an answer: the bytes that need not be sent. `None` if it does not answer the question, or there is none.
+    /// Handles an answer and returns the bytes saved; `None` if it matches no Compare in flight.
     pub(crate) fn answered(&mut self, reached: u64, spans: &[Span]) -> Option<u64> {
         let end = self.asked.last()?.0;
         let mut at = self.reached;
@@ -130,7 +130,7 @@ impl Difference {
 mod tests {
     use super::*;
 
-    /// Spans of ten places up to 40; a piece has at most three places.
+    /// Spans of ten positions up to 40; a chunk covers at most three positions.
     struct Places;
 
     impl ChunkSource for Places {

@@ -1,4 +1,4 @@
-//! A follower: applies the primary's stream to its copy and says how far it got.
+//! A follower: applies the primary's stream to its store and acknowledges its progress.
 
 use crate::difference::{Span, SpanDigest, salt};
 use crate::log::Log;
@@ -8,28 +8,26 @@ use stdx::{Epoch, Seq, planted};
 
 /// The store behind a follower.
 pub trait Applier {
-    /// How the keys held are ordered, for comparing: copies with one number have every key at the same place. 0 if
-    /// nothing is held.
+    /// Identifies the key order: stores with equal numbers have each key at the same position. 0 if empty.
     fn order(&self) -> u64;
-    /// A copy comes now, in pieces with the records after `at` between them. Drops everything, unless it is to `keep` what
-    /// will be compared; what [`crate::ChunkSource::append_unordered`] brings is dropped even then.
+    /// Starts a sync: chunks follow, interleaved with the records after `at`. Drops all data unless `keep`
+    /// retains it for comparison; data from [`crate::ChunkSource::append_unordered`] is always dropped.
     fn begin(&mut self, at: Seq, keep: bool);
-    /// Compares what is held with these spans, which follow each other from `from` on: how far it came, at least a little, and
-    /// where they differ. What is held there will be replaced; what is equal belongs to the copy as it is now.
+    /// Compares the store with consecutive spans starting at `from`. Returns the position reached (always
+    /// past `from`) and the spans that differ. Those will be replaced; equal spans count as synced.
     fn compare(&mut self, from: u64, spans: &[SpanDigest], salt: u64) -> (u64, Vec<Span>);
     /// Applies the effects of a record; false if they are corrupt.
     fn record(&mut self, seq: Seq, effects: &[u8]) -> bool;
-    /// Removes what `replaces` covers and applies a piece of the copy, which is complete if this is the last; false if it
-    /// is corrupt.
+    /// Clears the span `replaces` and applies a chunk; the last one completes the sync. False if corrupt.
     fn chunk(&mut self, replaces: Option<Span>, effects: &[u8], is_last: bool) -> bool;
 }
 
-/// How whole the follower's copy is.
+/// Whether the follower's data is complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stage {
-    /// A whole copy up to its last record.
+    /// Complete up to its last record.
     Usable,
-    /// A sync is under way; the copy must not be offered to anybody.
+    /// A sync is in progress; the data must not be used.
     Syncing,
 }
 
@@ -37,30 +35,30 @@ pub enum Stage {
 #[derive(Debug)]
 pub struct Follower {
     primary_epoch: Epoch,
-    /// The stream it listens to: the one attached last.
+    /// The current stream: the one attached last.
     stream: u64,
-    /// It has complained about the stream and ignores the rest of it.
+    /// It has reported the stream as broken and ignores the rest of it.
     broken: bool,
     stage: Stage,
     log: Log,
     committed: u64,
-    /// What has arrived of a record that comes in parts.
+    /// The parts of a long record received so far.
     parts: Vec<u8>,
 }
 
 impl Follower {
-    /// Follows the primary of `primary_epoch`, starting from a copy that ends with `log`.
+    /// Follows the primary of `primary_epoch`, starting from data that ends with `log`.
     pub fn new(primary_epoch: Epoch, log: Log, stage: Stage) -> Follower {
         let committed = log.base_counter();
         Follower { primary_epoch, stream: 0, broken: false, stage, log, committed, parts: Vec::new() }
     }
 
-    /// The reign this follower obeys.
+    /// The primary epoch that this follower accepts.
     pub fn primary_epoch(&self) -> Epoch {
         self.primary_epoch
     }
 
-    /// How whole the copy is.
+    /// Whether its data is complete.
     pub fn stage(&self) -> Stage {
         self.stage
     }
@@ -75,9 +73,9 @@ impl Follower {
         (self.log, self.stage)
     }
 
-    /// Takes one message of the primary and returns the answer, if it wants one.
+    /// Handles one message from the primary and returns the answer, if one is due.
     pub fn step(&mut self, message: Message<'_>, copy: &mut dyn Applier) -> Option<Message<'static>> {
-        // Answers to a primary find nobody: this partition has another role here now.
+        // Ignore answers meant for a primary: this node no longer has that role.
         let (theirs, stream) = message.sent_by_primary()?;
         if theirs < self.primary_epoch && !planted("skip-the-fence") {
             return Some(Message::Fenced { primary_epoch: self.primary_epoch });
@@ -90,7 +88,7 @@ impl Follower {
             return Some(self.position(copy));
         }
         if stream > self.stream {
-            // Attached before this node, in the same reign, lost the role and got it again.
+            // Attached before this node lost and regained the role within one primary epoch.
             self.stream = stream;
             return self.complain(copy);
         }
@@ -124,7 +122,7 @@ impl Follower {
         }
     }
 
-    /// The stream does not fit the copy: says so once and waits to be attached anew.
+    /// Reports once that the stream does not fit the data, then waits for a new Attach.
     fn complain(&mut self, copy: &dyn Applier) -> Option<Message<'static>> {
         (self.broken, self.parts) = (true, Vec::new());
         Some(self.position(copy))
@@ -142,7 +140,7 @@ impl Follower {
                 continue;
             }
             if seq.counter > expected {
-                // A hole. What is held is as whole as before, and may be all that is left if the primary dies now.
+                // A gap. Keep the data usable: it is intact, and may be all that is left if the primary dies.
                 return self.complain(copy);
             }
             if !copy.record(seq, effects) {
@@ -179,12 +177,12 @@ impl Follower {
         Some(self.ack(0))
     }
 
-    /// Bytes of records that it keeps because they may not be committed, or have not arrived whole.
+    /// Bytes of records kept because they may be uncommitted or are only partly received.
     pub fn kept_bytes(&self) -> usize {
         self.log.bytes() + self.parts.capacity()
     }
 
-    /// Gives up a copy that is not whole yet: the primary has to begin anew.
+    /// Abandons an unfinished sync; the primary has to start over.
     pub fn give_up_copy(&mut self, copy: &mut dyn Applier) -> Option<Message<'static>> {
         copy.begin(self.log.last(), false);
         self.stage = Stage::Syncing;

@@ -2,11 +2,11 @@
 //!
 //! # The protocol
 //!
-//! A partition has one primary per *reign*: the epoch at which its present primary took over. Changes of the
-//! in-sync set raise the partition's epoch but not its reign, so they do not disturb running streams. Every
-//! message carries the reign: a lower one is refused as [`Message::Fenced`], a higher one as
-//! [`Message::Behind`] until the receiver's map has caught up. An Attach carries the epoch too, and is answered
-//! the same way by whoever knows only an earlier one.
+//! A partition has one primary per *primary epoch*: the epoch at which its current primary took over. Changes
+//! of the in-sync set raise the partition's epoch but not its primary epoch, so they do not disturb running
+//! streams. Every message carries the primary epoch: a lower one is refused as [`Message::Fenced`], a higher
+//! one as [`Message::Behind`] until the receiver's map has caught up. An Attach carries the epoch too, and a
+//! node that knows only an earlier one also answers Behind.
 //!
 //! ```text
 //! primary                                   follower
@@ -23,31 +23,31 @@
 //!   |-- Chunk{replaces: span}, ... -----------> |   at the end an empty Chunk
 //! ```
 //!
-//! Each Attach opens a new numbered stream, and both ends ignore messages of any other, so that what a broken link
-//! still delivers late does no harm. A follower that finds a hole or corruption complains once, with an unasked
-//! Position, and ignores the rest of the stream.
+//! Each Attach opens a new numbered stream, and both ends ignore messages of any other, so late deliveries
+//! from a broken link do no harm. A follower that finds a gap or corruption reports it once, with an
+//! unsolicited Position, and ignores the rest of the stream.
 //!
-//! Chunks and live records travel on one ordered stream, each captured under the partition's lock after every
-//! earlier record was sent. A record that touches a key whose chunk has not come yet may leave a partial value
-//! behind; the chunk, captured later, replaces it whole. A removal of such a key is simply true when its chunk
-//! is captured. So no tombstones are needed, and a sync never stops the writers.
+//! Chunks and live records share one ordered stream; a chunk is captured under the partition's lock after
+//! every earlier record was sent. A record for a key whose chunk has not arrived yet may leave a partial
+//! value; the chunk, captured later, replaces it. If the record deletes the key, the later chunk simply lacks
+//! it. So no tombstones are needed, and a sync never blocks writers.
 //!
-//! The same holds for a follower that keeps what it has, whatever that is: see `difference`.
+//! The same holds for a follower that keeps its existing data, whatever that is: see `difference`.
 //!
-//! A record that is longer than a message travels as [`Message::RecordPart`]s, straight from the log. Each is acknowledged, so the
-//! primary sees progress, and other partitions use the link in between.
+//! A record longer than a message is sent as [`Message::RecordPart`]s, straight from the log. Each is
+//! acknowledged, so the primary sees progress, and other partitions use the link in between.
 //!
-//! A record is *committed* once every required peer has acknowledged it. Required are the peers of the committed
-//! in-sync set, and a learner from the moment its promotion is prepared. The promotion is proposed once everything
-//! written by that moment is committed: whenever it takes effect, the learner has all that was ever acknowledged.
+//! A record is *committed* once every required peer has acknowledged it. Required are the committed in-sync
+//! set, and a learner from the moment its promotion is prepared. The promotion is proposed once all earlier
+//! writes are committed, so whenever it takes effect the learner has every acknowledged write.
 //!
-//! A new primary does not know how far its predecessor had committed. It keeps the records that may be unconfirmed,
-//! counts them as such, and its peers, whose copies are a prefix of its own or a little ahead, confirm or diverge.
+//! A new primary does not know how far its predecessor had committed. It treats the records it still keeps as
+//! unconfirmed; its peers, whose logs are a prefix of its own or slightly ahead, confirm or diverge.
 //!
 //! # Left out
 //!
-//! Which records a diverged follower (one whose log is not a prefix of the primary's) has that the primary has not:
-//! its copy is compared and corrected as any other.
+//! Finding the extra records of a diverged follower (one whose log is not a prefix of the primary's): its
+//! data is compared and corrected like any other follower's.
 
 mod codec;
 mod difference;
@@ -65,13 +65,13 @@ pub use message::Message;
 pub use primary::{ChunkSource, Peer, Primary, Stage, Syncs};
 pub use records::Records;
 
-/// Most bytes of records a partition keeps for peers that no reply waits for; a peer further back syncs anew.
+/// Most record bytes a partition keeps for peers that no reply waits for; a peer further behind resyncs.
 pub const LOG_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// About how many bytes of effects one sync chunk carries.
 pub const CHUNK_BYTES: usize = 64 * 1024;
 /// Chunks a primary sends to one peer before it waits for an acknowledgement.
 pub const CHUNKS_IN_FLIGHT_MAX: u32 = 2;
-/// The same while the partition is written faster than those would carry: a copy has to catch up with a queue that grows.
+/// The chunk window while writes outpace the normal one: a sync has to catch up with a growing queue.
 pub const CHUNKS_IN_PURSUIT_MAX: u32 = 64;
 /// Most bytes of records in one message.
 pub const RECORDS_BYTES_MAX: usize = 1024 * 1024;

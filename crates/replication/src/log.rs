@@ -1,14 +1,14 @@
 //! The recent records of a partition, kept until every peer has them.
 //!
-//! They are kept as the bytes that travel, one behind the other: a write copies its effects once into the log, and
-//! whatever is sent to a peer is a slice of it. A record costs no allocation of its own.
+//! They are stored contiguously in wire format: a write copies its effects into the log once, and peers are
+//! sent slices of it. A record needs no allocation of its own.
 
 use crate::records::{Records, put_record};
 use std::collections::VecDeque;
 use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Epoch, Seq, planted};
 
-/// Room that an empty log keeps: there is one log per partition.
+/// Capacity that an empty log retains; small, because there is one log per partition.
 pub(crate) const RETAINED_BYTES_MAX: usize = 4 * 1024;
 
 /// A run of consecutive records: `base` is the sequence just before the first one kept.
@@ -18,9 +18,9 @@ pub struct Log {
     /// Encoded records; those before `head` are dropped already.
     bytes: Vec<u8>,
     head: usize,
-    /// Bytes that have ever been in front of `bytes[0]`.
+    /// Offset of `bytes[0]` from the first byte ever logged.
     gone: u64,
-    /// Of each record kept, whose counters follow each other: its epoch, and where it ends counted from the log's first byte ever.
+    /// Per record kept, in counter order: its epoch, and its end offset from the first byte ever logged.
     entries: VecDeque<Entry>,
 }
 
@@ -66,7 +66,7 @@ impl Log {
         self.entries.push_back(Entry { epoch: seq.epoch, end: self.gone + self.bytes.len() as u64 });
     }
 
-    /// The same for one that is encoded already. An empty log takes it without a copy.
+    /// Appends an already encoded record. An empty log takes it without copying.
     pub(crate) fn push_encoded(&mut self, seq: Seq, record: Vec<u8>) {
         debug_assert_eq!(seq.counter, self.last().counter + 1);
         if self.bytes.is_empty() {
@@ -78,7 +78,7 @@ impl Log {
         self.entries.push_back(Entry { epoch: seq.epoch, end: self.gone + self.bytes.len() as u64 });
     }
 
-    /// Room for a long record: first that of dropped ones, then a quarter more at least. Doubling would take several times what is kept.
+    /// Makes space for a long record, growing by a quarter at least: doubling would waste too much memory.
     #[cold]
     fn make_room(&mut self, bytes: usize) {
         if self.bytes.capacity() - self.bytes.len() < bytes {
@@ -88,8 +88,8 @@ impl Log {
         }
     }
 
-    /// Drops the oldest records up to `counter` while there are more than [`crate::LOG_BYTES_MAX`], but never the newest: however large
-    /// it is, peers that keep up get it.
+    /// Drops the oldest records up to `counter` while the log exceeds [`crate::LOG_BYTES_MAX`], but never the
+    /// newest: however large it is, peers that keep up get it.
     #[inline]
     pub(crate) fn limit(&mut self, counter: u64) {
         if self.bytes() > crate::LOG_BYTES_MAX {
@@ -97,7 +97,7 @@ impl Log {
         }
     }
 
-    /// Notes that `seq` was written although nobody will ask for its record.
+    /// Advances to `seq` without keeping its record, which no peer will need.
     pub fn skip_to(&mut self, seq: Seq) {
         if self.entries.is_empty() {
             self.base = seq;
@@ -111,7 +111,7 @@ impl Log {
         self.trim_above(counter, 0);
     }
 
-    /// The same, as long as more than `bytes` bytes of records are kept.
+    /// Like [`Log::trim`], but only while more than `bytes` bytes of records are kept.
     pub(crate) fn trim_above(&mut self, counter: u64, bytes: usize) {
         while self.base.counter < counter && !self.entries.is_empty() && (bytes == 0 || self.bytes() > bytes)
         {
@@ -120,7 +120,7 @@ impl Log {
         self.tidy();
     }
 
-    /// Whether a follower whose last record is `seq` holds a prefix of this log that can be continued from it.
+    /// Whether a follower whose last record is `seq` holds a prefix of this log and can resume from it.
     pub fn continues(&self, seq: Seq) -> bool {
         if seq == self.base || (seq.counter > self.last().counter && planted("keep-what-was-not-agreed")) {
             return true;
@@ -135,8 +135,8 @@ impl Log {
         self.some_after(counter, usize::MAX).map(|(records, _)| records)
     }
 
-    /// As [`Log::after`], but no more than `bytes_max` bytes of them, or one record if that is larger; and the counter of
-    /// the last of them.
+    /// Like [`Log::after`], limited to `bytes_max` bytes but at least one record; with the last one's
+    /// counter.
     pub(crate) fn some_after(&self, counter: u64, bytes_max: usize) -> Option<(Records<'_>, u64)> {
         let skip = usize::try_from(counter.checked_sub(self.base.counter)?).ok()?;
         if skip > self.entries.len() {
@@ -164,7 +164,7 @@ impl Log {
         }
     }
 
-    /// Takes dropped bytes out, when that moves fewer bytes than it frees.
+    /// Compacts the buffer when that moves fewer bytes than it frees.
     fn tidy(&mut self) {
         if self.head == self.bytes.len() {
             self.gone += self.head as u64;
@@ -176,7 +176,7 @@ impl Log {
             self.gone += self.head as u64;
             self.bytes.drain(..self.head);
             self.head = 0;
-            // A follower keeps its last record if that is small: it must not keep the room of a large one before it.
+            // A follower keeps a small last record, but must not keep the capacity of an earlier large one.
             let needed = self.bytes.len().max(RETAINED_BYTES_MAX);
             if self.bytes.capacity() > 4 * needed {
                 self.bytes.shrink_to(2 * needed);
@@ -238,7 +238,7 @@ mod tests {
         assert!(log.bytes.capacity() <= 2 * RETAINED_BYTES_MAX, "{}", log.bytes.capacity());
     }
 
-    /// Against a list of records, while bytes are taken out in front at changing moments.
+    /// Compares with a plain list of records, while the buffer is compacted at random times.
     #[test]
     fn keeps_what_it_should_through_every_compaction() {
         let mut random = stdx::Random::seeded(7);

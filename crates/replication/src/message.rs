@@ -1,33 +1,32 @@
-//! What a primary and a follower of one partition say to each other.
+//! Messages between the primary and a follower of one partition.
 
 use crate::difference::{Span, SpanDigest};
 use crate::records::Records;
 use std::borrow::Cow;
 use stdx::{Epoch, Seq};
 
-/// One message about one partition; the link's frame says which partition. Records and chunks are borrowed from the log
-/// or the frame that holds them.
+/// One message about one partition; the link's frame names the partition. Records and chunks are borrowed
+/// from the log or the frame that holds them.
 ///
-/// An Attach opens a stream with a number that its primary never used before in its reign. Everything after it, both
-/// ways, carries that number, and whatever carries another is ignored: a link that is replaced may still deliver what
-/// was sent on it, at either end, after its successor has delivered newer messages.
+/// An Attach opens a stream whose number is unique within the primary epoch. All later messages, in both
+/// directions, carry that number, and any other is ignored: a replaced link may still deliver old messages,
+/// at either end, after its successor has delivered newer ones.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message<'a> {
-    /// Primary: where are you? Only who knows the map of `epoch` may say.
+    /// Primary: asks for the follower's position. Only a node that has the map of `epoch` may answer.
     ///
-    /// In an older map the receiver may have a copy that it drops when it learns of the maps between: it was removed, and
-    /// added again.
+    /// With an older map, it may hold data that it drops on learning that it was removed and re-added.
     Attach {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
-        /// Of the partition in the sender's map.
+        /// The partition's epoch in the sender's map.
         epoch: Epoch,
     },
     /// Primary: consecutive records of the log.
     Records {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
@@ -38,19 +37,19 @@ pub enum Message<'a> {
     },
     /// Primary: the next bytes of one long record.
     RecordPart {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// Bytes of the record that come after these.
         left: u64,
-        /// A part of the record as it stands in [`Records`].
+        /// A part of the record, encoded as in [`Records`].
         bytes: Cow<'a, [u8]>,
     },
-    /// Primary: drop what you hold, or `keep` it to be compared and corrected; a copy follows that is complete as of `at`
-    /// plus the records after it.
+    /// Primary: starts a sync. The follower drops its data, or with `keep` retains it for comparison. The
+    /// chunks that follow are complete as of `at` plus the records after it.
     SyncBegin {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
@@ -59,33 +58,33 @@ pub enum Message<'a> {
         /// Whether spans are compared before they are sent.
         keep: bool,
     },
-    /// Primary: this is what I hold after the last record that I sent, from `from` on. Where do you differ?
+    /// Primary: digests of its data as of the last record sent. The follower reports which spans differ.
     Compare {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// Where the first span begins.
         from: u64,
-        /// Spans that follow each other.
+        /// Consecutive spans.
         spans: Vec<SpanDigest>,
     },
-    /// Primary: a piece of the store as effects.
+    /// Primary: a part of the store, encoded as effects.
     Chunk {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
-        /// Where everything is to be removed first.
+        /// The span to clear first.
         replaces: Option<Span>,
         /// Encoded effects.
         effects: Cow<'a, [u8]>,
-        /// Whether this is the last piece.
+        /// Whether this is the last chunk.
         done: bool,
     },
-    /// Follower: my copy ends at `last`; `usable` says whether it is a whole one, `order` how its keys are ordered.
+    /// Follower: where its data ends, whether it is complete, and how its keys are ordered.
     Position {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
@@ -100,34 +99,34 @@ pub enum Message<'a> {
     },
     /// Follower: the answer to a Compare.
     Differing {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
-        /// How far was compared.
+        /// The position up to which it has compared.
         reached: u64,
-        /// Where the copies differ, in order.
+        /// The spans that differ, in order.
         spans: Vec<Span>,
     },
     /// Follower: applied everything up to `counter`.
     Ack {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
         /// Counter of the last record applied.
         counter: u64,
-        /// Chunks this answers.
+        /// Number of chunks acknowledged.
         chunks: u32,
     },
-    /// Follower: your reign is over; mine is this.
+    /// Follower: the primary's epoch is stale.
     Fenced {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
     },
-    /// Follower: ask again, for I have not seen your reign yet or have no room for a copy; mine is this.
+    /// Follower: retry later; it has not seen this primary epoch yet, or lacks memory for a sync.
     Behind {
-        /// Reign of the sender.
+        /// The sender's primary epoch.
         primary_epoch: Epoch,
         /// Stream it belongs to.
         stream: u64,
@@ -135,7 +134,7 @@ pub enum Message<'a> {
 }
 
 impl Message<'_> {
-    /// Reign and stream of a message that a primary sends; `None` for an answer.
+    /// Primary epoch and stream of a message that a primary sends; `None` for an answer.
     pub fn sent_by_primary(&self) -> Option<(Epoch, u64)> {
         match self {
             Message::Attach { primary_epoch, stream, .. }
@@ -152,7 +151,7 @@ impl Message<'_> {
         }
     }
 
-    /// The same message, independent of what it was borrowed from.
+    /// Converts to a message that owns its data.
     pub fn into_owned(self) -> Message<'static> {
         match self {
             Message::Records { primary_epoch, stream, committed, records } => {

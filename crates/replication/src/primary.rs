@@ -8,15 +8,15 @@ use crate::message::Message;
 use crate::records::Records;
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq, planted};
 
-/// The store behind a primary, read in pieces.
+/// The store behind a primary, read in chunks.
 pub trait ChunkSource {
-    /// Encodes a piece that starts at `cursor` and returns it with where the next one starts, `None` if that was all before
-    /// `to`. It may have keys from there on, too.
+    /// Encodes a chunk from `cursor` on and returns it with the next cursor, or `None` if it reached `to`.
+    /// The chunk may include keys beyond `to`.
     fn chunk(&mut self, cursor: Cursor, to: u64) -> (Vec<u8>, Option<Cursor>);
-    /// Appends what belongs to a copy but has no place in the order of keys. It is never compared: the last piece of every copy has
-    /// all of it.
+    /// Appends data that has no position in the key order. It is never compared: the last chunk of every sync
+    /// carries all of it.
     fn append_unordered(&mut self, _effects: &mut Vec<u8>) {}
-    /// A piece of a whole copy from `cursor` on, and where the next one starts; `None` after the last.
+    /// A chunk of a full sync from `cursor` on, and the next cursor; `None` after the last chunk.
     fn piece(&mut self, cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
         let (mut effects, next) = self.chunk(cursor, crate::difference::END);
         if next.is_none() {
@@ -26,21 +26,21 @@ pub trait ChunkSource {
     }
     /// As [`crate::Applier::order`].
     fn order(&self) -> u64;
-    /// A few spans that follow each other from `from` on, and the bytes of what is in each. At least one; the last of all
+    /// Digests and sizes in bytes of one or more consecutive spans starting at `from`. The store's last span
     /// ends at `u64::MAX`.
     fn digests(&mut self, from: u64, salt: u64) -> Vec<(SpanDigest, u64)>;
 }
 
-/// How peers came to be up to date since [`Primary::take_syncs`] was called last.
+/// Sync statistics since the last [`Primary::take_syncs`].
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Syncs {
     /// Peers that lagged behind and got only the records they lacked.
     pub by_backlog: u64,
-    /// Peers with which copies are compared.
+    /// Peers synced by digest comparison.
     pub by_difference: u64,
-    /// Peers that get a whole copy.
+    /// Peers that got a full sync.
     pub whole: u64,
-    /// Bytes sent for comparing and copying, live records apart.
+    /// Bytes sent as digests and chunks, excluding live records.
     pub bytes_sent: u64,
     /// Bytes of keys and values that were found to be equal and not sent.
     pub bytes_spared: u64,
@@ -56,7 +56,7 @@ impl std::ops::AddAssign for Syncs {
     }
 }
 
-/// Where a peer stands.
+/// A peer's replication state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stage {
     /// Nothing known: an Attach has to be sent.
@@ -76,7 +76,7 @@ pub enum Stage {
     },
     /// Receives live records.
     Streaming,
-    /// Required but not continuable: has to leave the in-sync set, or not to join it, before it may be synced anew.
+    /// Required, but cannot resume from the log: it may resync only once it is no longer required.
     Diverged,
 }
 
@@ -89,7 +89,7 @@ pub struct Peer {
     pub required: bool,
     /// Whether the map counts it as in sync.
     pub in_sync: bool,
-    /// Where it stands.
+    /// Its replication state.
     pub stage: Stage,
     /// Counter of the last record sent.
     pub sent: u64,
@@ -103,17 +103,17 @@ pub struct Peer {
     stream: u64,
     /// The next Attach waits for the retry timer.
     awaits_retry: bool,
-    /// As the peer said when it was attached.
+    /// The key order that the peer reported when it was attached.
     order: u64,
     /// While it syncs by comparing.
     difference: Option<Box<Difference>>,
-    /// While it syncs: bytes of chunks that are due for the records sent between them.
+    /// While it syncs: chunk bytes due in proportion to the live records sent meanwhile.
     owed_bytes: usize,
-    /// At most so many bytes of records it keeps because it has not been told that they are committed.
+    /// Upper bound on the record bytes it keeps because it does not know that they are committed.
     kept_bytes: usize,
-    /// Bytes that have been sent of the next record, if that travels in parts.
+    /// Bytes already sent of the next record, if that is sent in parts.
     part_sent: usize,
-    /// What it has last been told is committed, between parts.
+    /// The committed counter last sent to it between parts.
     told_committed: u64,
 }
 
@@ -121,28 +121,28 @@ pub struct Peer {
 #[derive(Debug)]
 pub struct Primary {
     primary_epoch: Epoch,
-    /// Of the map that the peers are from.
+    /// Epoch of the map that the peers come from.
     epoch: Epoch,
     log: Log,
     committed: u64,
-    /// Counter up to which records are on this node's own disk, if nothing is committed before it is there.
+    /// Counter up to which records are on the local disk, if commits wait for the disk.
     durable: Option<u64>,
-    /// Bytes of records that are kept for whoever comes back soon.
+    /// Bytes of records kept for followers that reconnect soon.
     backlog_bytes: usize,
     /// No record is dropped before it is committed, because replies wait for that.
     keeps_unconfirmed: bool,
-    /// Longer records travel in parts of this size, if the peers understand that.
+    /// Longer records are sent in parts of this size, if the peers support that.
     part_bytes: Option<usize>,
     peers: Vec<Peer>,
-    /// Streams attached so far, to whatever peer.
+    /// Streams attached so far, over all peers.
     streams: u64,
     fenced: bool,
     syncs: Syncs,
 }
 
 impl Primary {
-    /// Takes over in `primary_epoch` with a whole copy that ends with `log`. Records that the log still keeps are not known to
-    /// be committed: [`Primary::set_peers`] says who else must have them, and has to be called next.
+    /// Takes over in `primary_epoch` with complete data that ends with `log`. Records still in the log are
+    /// not known to be committed: call [`Primary::set_peers`] next to say which peers must have them.
     pub fn new(primary_epoch: Epoch, log: Log) -> Primary {
         let committed = log.base_counter();
         Primary {
@@ -161,12 +161,12 @@ impl Primary {
         }
     }
 
-    /// Keeps so many bytes of records for followers that come back after a while, with or without peers now.
+    /// Keeps `bytes` of records for followers that reconnect later, even if there are no peers now.
     pub fn keep_backlog(&mut self, bytes: usize) {
         self.backlog_bytes = bytes;
     }
 
-    /// Keeps records until they are committed, however many there are: the caller bounds them by making writers wait.
+    /// Keeps all records until they are committed; the caller bounds them by making writers wait.
     pub fn keep_unconfirmed(&mut self) {
         self.keeps_unconfirmed = true;
     }
@@ -181,7 +181,7 @@ impl Primary {
         self.log.bytes().saturating_sub(self.backlog_bytes)
     }
 
-    /// Keeps no more records for learners that have made no progress since `since`; they will sync anew.
+    /// Stops keeping records for learners that have made no progress since `since`; they will resync.
     pub fn drop_stalled_learners(&mut self, since: Mono) {
         let last = self.log.last().counter;
         let is_stalled = |peer: &&mut Peer| !peer.required && peer.sent < last && peer.progress_at < since;
@@ -189,7 +189,7 @@ impl Primary {
         self.advance();
     }
 
-    /// From now on, nothing is committed before [`Primary::durable`] has said that it is on this node's own disk.
+    /// From now on, a record commits only after [`Primary::durable`] reports it on the local disk.
     pub fn require_disk(&mut self) {
         self.durable.get_or_insert(self.committed);
     }
@@ -207,7 +207,7 @@ impl Primary {
         self.log.after(self.committed.max(self.log.base_counter())).unwrap_or_default()
     }
 
-    /// The reign of this primary.
+    /// The epoch in which this primary took over.
     pub fn primary_epoch(&self) -> Epoch {
         self.primary_epoch
     }
@@ -227,22 +227,22 @@ impl Primary {
         &self.peers
     }
 
-    /// What has come since the last call.
+    /// Returns and resets the sync statistics.
     pub fn take_syncs(&mut self) -> Syncs {
         std::mem::take(&mut self.syncs)
     }
 
-    /// Whether a peer told us that our reign is over.
+    /// Whether a peer has reported a newer primary epoch.
     pub fn is_fenced(&self) -> bool {
         self.fenced
     }
 
-    /// Whether there is anybody to send records to.
+    /// Whether there is any peer to send records to.
     pub fn has_peers(&self) -> bool {
         !self.peers.is_empty()
     }
 
-    /// Gives up the role; the log is what the next role starts from: of what is committed it keeps nothing.
+    /// Gives up the role. Returns the log, without its committed records, for the next role to start from.
     pub fn into_log(mut self) -> Log {
         if planted("truncate-by-watermark") {
             return Log::starting_after(Seq { epoch: self.primary_epoch, counter: self.committed });
@@ -253,8 +253,8 @@ impl Primary {
 
     /// Sets the peers to what the map of `epoch` says: `in_sync` and `learners`, both without this node.
     ///
-    /// Maps may be skipped. A peer that only learns now may then have been removed and added again, and have dropped
-    /// its copy: what it acknowledged before counts for nothing. One in sync cannot, since promotions are ours.
+    /// Maps may be skipped. A learner may then have been removed and added again, and have dropped its data,
+    /// so its earlier acknowledgements are void. An in-sync peer cannot, since only this primary promotes.
     pub fn set_peers(&mut self, epoch: Epoch, in_sync: &[NodeId], learners: &[NodeId], now: Mono) {
         let skipped = epoch.0 > self.epoch.0 + 1;
         self.epoch = epoch;
@@ -294,9 +294,9 @@ impl Primary {
         self.advance();
     }
 
-    /// Requires a learner's acknowledgements from now on, since its promotion is about to be proposed. Returns what
-    /// [`Primary::has_confirmed`] has to be true of first: from then on the learner has whatever has been acknowledged
-    /// to a client, and may be chosen to succeed. `None` if it is not a learner that has caught up.
+    /// Requires a learner's acknowledgements from now on, ahead of proposing its promotion. Returns the
+    /// counter for which [`Primary::has_confirmed`] must hold first: the learner then has every write
+    /// acknowledged to a client, and may become primary. `None` if it is not a learner that has caught up.
     pub fn require(&mut self, node: NodeId) -> Option<u64> {
         let peer = self.peers.iter().position(|peer| peer.node == node)?;
         let caught_up = self.has_caught_up(&self.peers[peer]);
@@ -306,7 +306,7 @@ impl Primary {
         })
     }
 
-    /// Whether what a peer lacks is on its way and soon there.
+    /// Whether a peer is streaming and only slightly behind.
     fn has_caught_up(&self, peer: &Peer) -> bool {
         let lag = || self.log.after(peer.acked).map_or(usize::MAX, |records| records.len_bytes());
         // One record may be of any size.
@@ -319,7 +319,7 @@ impl Primary {
         self.committed >= counter && self.peers.iter().any(|peer| peer.node == node && peer.acked >= counter)
     }
 
-    /// Whether `node` has everything up to `counter`, be that committed or not.
+    /// Whether `node` has everything up to `counter`, committed or not.
     pub fn has_received(&self, node: NodeId, counter: u64) -> bool {
         self.peers
             .iter()
@@ -342,7 +342,7 @@ impl Primary {
         self.advance();
     }
 
-    /// Appends a record and returns its counter. `effects` are not looked at when there is neither a peer nor a backlog.
+    /// Appends a record and returns its counter. `effects` is ignored without peers and backlog.
     pub fn append(&mut self, effects: &[u8], now: Mono) -> u64 {
         let last = self.log.last();
         let seq = Seq { epoch: self.primary_epoch, counter: last.counter + 1 };
@@ -355,7 +355,7 @@ impl Primary {
         }
         let mut awaited = self.durable.is_some();
         for peer in &mut self.peers {
-            // Whoever is not there has had its time since it went.
+            // Only an idle, streaming peer's timer restarts; a lost peer's runs from when it was lost.
             if peer.acked >= last.counter && peer.stage == Stage::Streaming {
                 peer.progress_at = now;
             }
@@ -363,14 +363,14 @@ impl Primary {
         }
         self.log.push(seq, effects);
         self.log.limit(if self.keeps_unconfirmed { self.committed } else { u64::MAX });
-        // Where somebody has to confirm it, a new record commits nothing.
+        // If a peer or the disk has to confirm it, a new record commits nothing.
         if !awaited {
             self.advance();
         }
         seq.counter
     }
 
-    /// The link to `node` was lost or came up anew: whatever was in flight is gone.
+    /// The link to `node` was lost or re-established: whatever was in flight is gone.
     pub fn detach(&mut self, node: NodeId, now: Mono) {
         if let Some(peer) = self.peers.iter_mut().find(|peer| peer.node == node) {
             if peer.stage == Stage::Streaming {
@@ -380,7 +380,7 @@ impl Primary {
         }
     }
 
-    /// Takes one answer of a peer.
+    /// Handles one answer from a peer.
     pub fn step(&mut self, from: NodeId, message: Message<'_>, now: Mono) {
         let primary_epoch = self.primary_epoch;
         let Some(index) = self.peers.iter().position(|peer| peer.node == from) else { return };
@@ -419,7 +419,7 @@ impl Primary {
         let continuable = usable && self.log.continues(last);
         let peer = &mut self.peers[index];
         if peer.stage != Stage::Attaching {
-            // Unasked: the follower cannot make sense of the stream. Where it really stands decides what comes next.
+            // Unsolicited: the follower found the stream broken. Attach again to learn its position.
             peer.retry_later();
             return;
         }
@@ -440,7 +440,7 @@ impl Primary {
         }
     }
 
-    /// The answer to a question about spans.
+    /// Handles the answer to a Compare.
     fn differing(&mut self, index: usize, reached: u64, spans: &[Span], now: Mono) {
         let peer = &mut self.peers[index];
         if !matches!(peer.stage, Stage::Syncing { begun: true, .. }) {
@@ -452,7 +452,7 @@ impl Primary {
                 peer.progress_at = now;
                 self.syncs.bytes_spared += bytes;
             }
-            // No answer to what was asked: begin anew.
+            // It does not match the Compare in flight: start over.
             None => peer.retry_later(),
         }
     }
@@ -498,17 +498,17 @@ impl Primary {
 }
 
 impl Peer {
-    /// Whether it keeps so much that it is worth a message to say that all is `committed`. Else the next records say so, if any come.
+    /// Whether it keeps enough records to merit a separate commit notice; else the next records carry it.
     pub fn awaits_commit(&self, committed: u64) -> bool {
         self.kept_bytes > RETAINED_BYTES_MAX && committed >= self.sent
     }
 
-    /// Whether it keeps so much that it is told at once.
+    /// Whether it keeps so many records that the commit notice is sent at once.
     pub fn keeps_much(&self, committed: u64) -> bool {
         self.kept_bytes > KEPT_BYTES_MAX && committed >= self.sent
     }
 
-    /// Whatever is in flight is gone or of no use; to be attached again at the next retry.
+    /// Abandons whatever is in flight; the peer is attached again at the next retry.
     fn retry_later(&mut self) {
         if self.stage != Stage::Diverged {
             (self.stage, self.awaits_retry) = (Stage::Detached, true);
@@ -516,8 +516,8 @@ impl Peer {
     }
 }
 
-/// How many bytes of records a learner may lack when its promotion is proposed: its acknowledgements are required from then
-/// on. Where clients write without a pause some are always on their way.
+/// Most record bytes that a learner may lack when its promotion is proposed, which makes its acknowledgements
+/// required. Under continuous writes some are always in flight.
 const PROMOTION_LAG_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of committed records that a peer may keep until the next timer.
 const KEPT_BYTES_MAX: usize = 64 * 1024;

@@ -1,5 +1,5 @@
-//! Consecutive records as bytes, as they stand in the log and on the wire: for each one its sequence (epoch, counter), the
-//! length of its effects, all little-endian and of fixed width, and the effects.
+//! Consecutive records in the format of the log and the wire. Each has its sequence (epoch, counter) and the
+//! length of its effects, all little-endian and of fixed width, followed by the effects.
 //!
 //! Links are TCP and authenticated, so there is no checksum; records in a file have one.
 
@@ -10,22 +10,22 @@ use stdx::{Epoch, Seq};
 /// Bytes in front of the effects of a record.
 pub(crate) const RECORD_HEADER_BYTES: usize = 8 + 8 + 4;
 
-/// Room for records grows by doubling up to here.
+/// The record buffer grows by doubling up to this size.
 const DOUBLED_BYTES_MAX: usize = 64 * 1024;
 
-/// Encoded records of which every length is known to fit.
+/// Encoded records whose lengths are known to be valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Records<'a> {
     bytes: Cow<'a, [u8]>,
 }
 
 impl<'a> Records<'a> {
-    /// Bytes that were encoded here.
+    /// Wraps bytes that this node encoded.
     pub(crate) fn encoded(bytes: &'a [u8]) -> Records<'a> {
         Records { bytes: Cow::Borrowed(bytes) }
     }
 
-    /// Bytes that came from elsewhere.
+    /// Validates bytes received from another node.
     pub(crate) fn checked(bytes: &'a [u8]) -> Result<Records<'a>, CodecError> {
         let mut rest = bytes;
         while !rest.is_empty() {
@@ -49,17 +49,17 @@ impl<'a> Records<'a> {
         })
     }
 
-    /// Bytes of all, their headers included.
+    /// Total size, including headers.
     pub fn len_bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// The same, independent of where they were borrowed from.
+    /// Converts to records that own their bytes.
     pub fn into_owned(self) -> Records<'static> {
         Records { bytes: Cow::Owned(self.bytes.into_owned()) }
     }
 
-    /// As they travel.
+    /// The wire encoding.
     pub(crate) fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -75,7 +75,7 @@ pub(crate) fn put_record(out: &mut Vec<u8>, seq: Seq, effects: &[u8]) {
     counter.copy_from_slice(&seq.counter.to_le_bytes());
     length.copy_from_slice(&len.to_le_bytes());
     if out.capacity() - out.len() < RECORD_HEADER_BYTES + effects.len() {
-        // By an eighth: a small record behind a huge one must not double the room.
+        // Grow by an eighth: a small record after a huge one must not double the buffer.
         out.reserve_exact(
             (RECORD_HEADER_BYTES + effects.len()).max(out.len() / 8).max(out.len().min(DOUBLED_BYTES_MAX)),
         );
@@ -89,7 +89,7 @@ pub(crate) fn only_record(bytes: &[u8]) -> Option<(Seq, &[u8])> {
     split_record(bytes).filter(|(.., rest)| rest.is_empty()).map(|(seq, effects, _)| (seq, effects))
 }
 
-/// The first record and what comes behind it; `None` at the end, or if it is cut short.
+/// The first record and the remaining bytes; `None` at the end, or if it is truncated.
 fn split_record(bytes: &[u8]) -> Option<(Seq, &[u8], &[u8])> {
     let (epoch, rest) = bytes.split_first_chunk()?;
     let (counter, rest) = rest.split_first_chunk()?;

@@ -1,11 +1,11 @@
-//! A partition's copies on a few nodes under random writes, lost links, fail-overs, promotions and removals.
+//! A partition's replicas under random writes, lost links, failovers, promotions and removals.
 //!
-//! The test plays the map and the links. Maps reach nodes late and one by one. A link keeps order, but one that was
-//! replaced may still deliver to the follower what was on its way, after newer bytes of its successor. Checked all the
-//! time: what is committed is on every required peer, no committed write is ever missing at the primary of the newest
-//! reign, and a copy that calls itself whole is exactly the primary's state at the record it names.
+//! The test plays the map and the links. Maps reach nodes late and one by one. A link keeps order, but a
+//! replaced one may still deliver old messages after newer ones of its successor. Checked all the time: what
+//! is committed is on every required peer, no committed write is ever missing at the newest primary, and a
+//! replica that reports complete data has exactly the primary's state at the record it names.
 //!
-//! That these checks see something is checked too: mistakes are planted in the syncs that compare, and each has to be found.
+//! The checks are tested too: bugs are planted in the syncs that compare, and each has to be found.
 
 // long file: one simulator, whose parts are of no use without each other.
 
@@ -147,7 +147,7 @@ struct Node {
     role: Role,
     /// Epoch of the map it has seen.
     epoch: u64,
-    /// The last record of a whole copy that it keeps without a role.
+    /// The last record of complete data that it keeps without a role.
     unowned: Option<Seq>,
 }
 
@@ -273,7 +273,7 @@ impl World {
         }
     }
 
-    /// The primary of the newest reign, once it knows that it is.
+    /// The primary of the newest primary epoch, once it knows that it is.
     fn ruler(&mut self) -> Option<(usize, &mut Primary, &mut Partition)> {
         let (index, primary_epoch) = (self.map.primary, Epoch(self.map.primary_epoch));
         let node = &mut self.nodes[index];
@@ -330,8 +330,8 @@ impl World {
         self.written.push((seq, key, value));
     }
 
-    /// As [`Sim::write`], with a change of a collection beside the string: any kind under any of three keys, so that many meet
-    /// another kind, or one that is gone.
+    /// Like `write`, but also changes a collection: any type under any of three keys, so that many writes
+    /// meet another type, or a deleted key.
     fn write_collection(&mut self, index: usize, name: &str, text: &str) {
         let (now, value) = (self.now(), self.value);
         let key = format!("c{}", value % 3);
@@ -423,7 +423,7 @@ impl World {
                 Role::Follower(follower) => {
                     let (primary_epoch, last) = (follower.primary_epoch(), follower.last());
                     let answer = follower.step(message, &mut Copy(&mut node.store, self.mistake));
-                    // Rule 2: another reign changes nothing, and is told so.
+                    // Rule 2: a message of another primary epoch changes nothing, and is refused.
                     if theirs != primary_epoch {
                         assert_eq!(follower.last(), last);
                         let refused = match answer {
@@ -497,7 +497,7 @@ impl World {
         }
     }
 
-    /// Proposes the promotion under way once it is safe.
+    /// Proposes the pending promotion once it is safe.
     fn promote(&mut self) {
         let Some((node, barrier)) = self.promotion else { return };
         let Some((_, primary, _)) = self.ruler() else { return };
@@ -596,7 +596,7 @@ impl World {
         }
     }
 
-    /// As a coordinator does: an in-sync peer that cannot be continued has to leave, and may come back to learn.
+    /// As a coordinator does: an in-sync peer that cannot resume has to leave, and may return as a learner.
     fn drop_diverged(&mut self) {
         let Some((_, primary, _)) = self.ruler() else { return };
         let diverged =

@@ -1,4 +1,4 @@
-//! A copy of a queue that grows while it is sent comes to an end.
+//! The sync of a queue that grows while it is sent still finishes.
 
 use replication::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, ChunkSource, Log, Message, Primary, SpanDigest, Stage};
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq};
@@ -7,7 +7,7 @@ const PEER: NodeId = NodeId(2);
 const PRIMARY_EPOCH: Epoch = Epoch(5);
 const NOW: Mono = Mono(0);
 
-/// So many chunks long.
+/// Its length in chunks.
 struct Queue(u64);
 
 impl ChunkSource for Queue {

@@ -209,7 +209,7 @@ fn a_learner_that_was_removed_and_added_again_unseen_starts_over() {
     primary.set_peers(Epoch(8), &[], &[PEER], NOW);
     assert_eq!((primary.require(PEER), stage(&primary, PEER)), (None, Stage::Detached));
 
-    // At its end: a new follower hears a stream that it never attached to.
+    // At the follower: a new one receives a stream that it never attached to.
     let (mut follower, mut copy) =
         (Follower::new(PRIMARY_EPOCH, Log::default(), FollowerStage::Usable), Tally::default());
     let answer = follower.step(records(1, 0, vec![record(5, 2, b"x")]), &mut copy);
@@ -278,7 +278,7 @@ fn rule_5_a_new_primary_does_not_take_its_own_log_for_committed() {
     send_to_peers(&mut primary, false);
     primary.step(PEER, position(1, seq(4, 3), true), NOW);
     assert_eq!(primary.committed(), 1);
-    // A peer that lacks some of them is continued, not copied anew.
+    // A peer that lacks some of them resumes without a full sync.
     primary.step(OTHER, position(2, seq(4, 1), true), NOW);
     assert_eq!((stage(&primary, OTHER), primary.committed()), (Stage::Streaming, 1));
     send_to_peers(&mut primary, false);

@@ -1,4 +1,4 @@
-//! What a primary sends to a peer: records from its log, or a copy in chunks.
+//! What a primary sends to a peer: records from its log, or the chunks of a sync.
 
 use super::{ChunkSource, Peer, Primary, Stage, Syncs};
 use crate::difference::{Next, salt};
@@ -8,14 +8,14 @@ use crate::records::Records;
 use crate::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, CHUNKS_IN_PURSUIT_MAX, RECORDS_BYTES_MAX};
 use stdx::{Cursor, Epoch, NodeId};
 
-/// Bytes of chunks that go with each byte of records, and how many may be due: they are taken under the partition's lock.
+/// Chunk bytes due per record byte, and their cap: chunks are captured under the partition's lock.
 const PURSUIT_FACTOR: usize = 2;
 const OWED_BYTES_MAX: usize = PURSUIT_FACTOR * RECORDS_BYTES_MAX;
 
 impl Primary {
-    /// Sends what can be sent. `attach` allows to attach peers again that could not be attached or were lost; new ones
-    /// are attached at once. An Attach is sent once: its answer comes, or the link is lost and [`Primary::detach`] called.
-    /// `send` is false for records that a peer cannot be sent now: they come again with the next call, as long as they are kept.
+    /// Sends what can be sent. `attach` allows retrying lost or refused peers; new ones are attached at once.
+    /// An Attach is sent once: either it is answered, or the link is lost and [`Primary::detach`] is called.
+    /// If `send` returns false for records, the next call offers them again, as long as they are kept.
     pub fn send_to_peers(
         &mut self,
         source: &mut dyn ChunkSource,
@@ -48,7 +48,7 @@ impl Primary {
                 }
                 Stage::Syncing { begun: true, .. } => {
                     send_records(&self.log, peer, (primary_epoch, committed), part_bytes, send);
-                    // A piece is taken of what there is after all records, so it may not overtake any.
+                    // A chunk reflects all records written so far, so it must not overtake any.
                     if peer.sent == last.counter {
                         send_copy(peer, primary_epoch, source, syncs, send);
                     }
@@ -61,7 +61,7 @@ impl Primary {
                         sent_all: false,
                     };
                     peer.sent = last.counter;
-                    // Whatever it holds, as long as it is in the same order: only what is equal will be left as it is.
+                    // Any data in the same key order can be compared: only equal spans are kept.
                     let keep = peer.order != 0 && peer.order == source.order();
                     peer.difference = keep.then(Box::default);
                     *(if keep { &mut syncs.by_difference } else { &mut syncs.whole }) += 1;
@@ -87,7 +87,7 @@ fn send_records(
     while peer.sent < last {
         let Some((records, newest)) = log.some_after(peer.sent, part_bytes.unwrap_or(RECORDS_BYTES_MAX))
         else {
-            // Further behind than the log is kept.
+            // The log no longer has the records that it needs.
             peer.stage = if peer.required { Stage::Diverged } else { Stage::Detached };
             peer.awaits_retry = true;
             return;
@@ -112,7 +112,7 @@ fn send_records(
     }
 }
 
-/// Sends what the link takes of one long record; true once that is all of it.
+/// Sends as much of one long record as the link accepts; true once all of it is sent.
 fn send_parts(
     record: &[u8],
     peer: &mut Peer,
@@ -120,7 +120,7 @@ fn send_parts(
     part_bytes: usize,
     send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
 ) -> bool {
-    // Parts do not say what is committed, and the peer keeps all records until it knows.
+    // Parts carry no committed counter, and the peer keeps all records until it gets one.
     let notice =
         Message::Records { primary_epoch, stream: peer.stream, committed, records: Records::default() };
     if committed > peer.told_committed && send(peer.node, notice) {
@@ -140,7 +140,7 @@ fn send_parts(
     true
 }
 
-/// Sends what the peer can take of a copy: pieces of everything, or questions and pieces of what differs.
+/// Continues a sync as far as the window allows: all chunks, or digests and the chunks that differ.
 fn send_copy(
     peer: &mut Peer,
     primary_epoch: Epoch,
