@@ -1,11 +1,11 @@
-//! What a worker spends on the commands that `redis-benchmark` sends by default, without sockets: 50 connections with 16
-//! commands each, keys, members and values named as it names them.
+//! What a worker spends on the commands that `redis-benchmark` sends by default, without sockets: 50
+//! connections with 16 commands each, with the same names of keys, members and values.
 //!
-//! `cargo bench -p node --bench commands`. Names that end in `-r` have a random number of 100,000 for `__rand_int__`, as with that
-//! option; without it every command has the same words. All figures are per command.
+//! `cargo bench -p node --bench commands`. Names ending in `-r` use one of 100,000 random numbers for
+//! `__rand_int__`, like that option; otherwise all commands are identical. Results are per command.
 //!
-//! Instructions do not depend on what else the machine does. One turn of 800 commands is counted by `valgrind --tool=callgrind
-//! --collect-atstart=no --toggle-collect='*measured*' BENCH --bench --test NAME`.
+//! Instruction counts do not depend on machine load. One turn of 800 commands is counted by `valgrind
+//! --tool=callgrind --collect-atstart=no --toggle-collect='*measured*' BENCH --bench --test NAME`.
 
 use criterion::{BatchSize, Criterion, Throughput};
 use mimalloc::MiMalloc;
@@ -29,7 +29,7 @@ const TURNS_BEFORE: usize = 10;
 /// More elements than any LRANGE wants.
 const ELEMENTS: usize = 1_000;
 
-/// One test: its name, what makes room for it to take from, and what it sends.
+/// One test: its name, the command that fills the key it pops from, and what it sends.
 struct Test(&'static str, Option<&'static str>, &'static str);
 
 const MSET: &str = "MSET key:__rand_int__ xxx key:__rand_int__ xxx key:__rand_int__ xxx key:__rand_int__ xxx \
@@ -61,7 +61,7 @@ const TESTS: &[Test] = &[
     Test("MSET -r", None, MSET),
 ];
 
-/// What a connection sends at once: so many commands of one kind.
+/// One connection's pipeline of commands of one kind.
 fn input(template: &str, random: Option<&mut Random>) -> Vec<u8> {
     let mut input = Vec::new();
     let mut random = random;
@@ -98,7 +98,7 @@ fn turn(worker: &mut Worker, connections: &[SlabId], inputs: &[Vec<u8>]) {
     }
 }
 
-/// A turn that is measured, under a name of its own for those who count instructions.
+/// A measured turn, as a separate function so that its instructions can be counted.
 #[inline(never)]
 fn measured(worker: &mut Worker, connections: &[SlabId], inputs: &[Vec<u8>]) {
     turn(worker, connections, inputs);

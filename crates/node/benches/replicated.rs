@@ -1,7 +1,8 @@
 //! What three nodes spend together on a write that two of them confirm, without sockets.
 //!
-//! `cargo bench -p node --bench replicated`. SET of keys of 16 bytes and values of 64, in random order, over the connections of
-//! one node of three that keep two copies: two thirds are forwarded. All figures are per command, of all nodes together.
+//! `cargo bench -p node --bench replicated`. SET of 16-byte keys and 64-byte values in random order, sent to
+//! one of three nodes with replication factor 2: two thirds are forwarded. Results are per command, summed
+//! over all nodes.
 
 use criterion::{BatchSize, Criterion, Throughput};
 use linked::Linked;

@@ -1,7 +1,7 @@
 //! What a worker spends on a command, without sockets: from the bytes of a request to the bytes of its reply.
 //!
-//! `cargo bench -p node`. A node that is alone, with one worker and a million keys of 16 bytes with values of 64; keys are
-//! asked for in random order. All figures are per command, those of MGET per key, those of expiry per key removed: by one
+//! `cargo bench -p node`. A single node with one worker and a million 16-byte keys with 64-byte values,
+//! accessed in random order. Results are per command, for MGET per key, and for expiry per key removed in one
 //! slice, which is what a client may have to wait for.
 
 use criterion::{BatchSize, Criterion, Throughput};

@@ -1,10 +1,10 @@
 //! Runs one command on partitions this node is primary of: lock, check, run, log, unlock.
 //!
-//! The order of checks is what the guarantees rest on. Under the locks: this node is the primary, in the reign the
-//! command was routed under, no hand-over is under way, and no transaction has locked its keys.
-//! Before running: the lease holds. After running: the
-//! clock is read again and the lease checked against it (read the value, then the clock, then the lease), so that a
-//! process that was paused in the middle never answers with a value that was overwritten elsewhere meanwhile.
+//! The guarantees rest on the order of checks. Under the locks: this node is the primary, in the primary
+//! epoch that the command was routed under, no hand-over is in progress, and no transaction has locked its
+//! keys. Before running: the lease holds. After running: the clock is read again and the lease checked
+//! against it (value, then clock, then lease), so that a process that was paused midway never answers with a
+//! value that has since been overwritten elsewhere.
 
 mod admission;
 mod blocking;
@@ -40,11 +40,11 @@ use store::eviction::Policy;
 /// Why a command was not run. Nothing has happened; it may be tried again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
-    /// This node is not the primary under that reign; the routes are out of date.
+    /// This node is not the primary under that primary epoch; the routes are out of date.
     Stale,
     /// The map of this node is older than the one the command was routed by.
     Behind,
-    /// No lease, or a hand-over is under way: soon.
+    /// No lease, or a hand-over is in progress; retry soon.
     NotNow,
     /// A transaction has locked one of its keys. This worker is woken when that ends.
     Locked(Blocker),
@@ -52,13 +52,13 @@ pub(crate) enum Refusal {
     NeedsTransaction,
 }
 
-/// What running a command has led to.
+/// The outcome of running a command.
 #[derive(Debug, Default)]
 pub(crate) struct Executed {
-    /// Commits the reply has to wait for: the target was registered with so many partitions.
+    /// Number of partitions whose commits the reply has to wait for.
     pub(crate) gates: u32,
-    /// The lease ran out while the command ran: its reply must not be given. A read may be repeated, a write may or
-    /// may not survive.
+    /// The lease expired while the command ran, so its reply must not be sent. A read may be retried; a write
+    /// may or may not survive.
     pub(crate) lease_lost: bool,
     /// Whether the command changed anything.
     pub(crate) wrote: bool,
@@ -75,52 +75,52 @@ pub(crate) struct Executor<'a> {
     pub(crate) policy: Policy,
     pub(crate) now: Mono,
     pub(crate) wall: Wall,
-    /// Outside of attempts, a command that may wait for data and finds none says so.
+    /// Outside of attempts, a blocking command that finds no data replies at once.
     pub(crate) scope: Scope,
-    /// Who waits for the commit.
+    /// Where the reply goes after the commit.
     pub(crate) reply_to: ReplyTo,
     /// Partitions that have something to send; the caller hands them to their workers.
     pub(crate) to_replicate: &'a mut Vec<PartitionId>,
-    /// No client waits for what is logged: it goes to the replicas with the next record, or with all that lags, on a timer.
+    /// No client waits for these records: replicas get them with the next record, or on a timer.
     pub(crate) defers_replication: bool,
     /// Whether a reply waits for the commit of what it wrote or saw.
     pub(crate) waits_for_replicas: bool,
-    /// Whether anybody wants to know what happens to keys, and what has.
+    /// Whether keyspace events are wanted, and those collected.
     pub(crate) notes_events: bool,
     pub(crate) events: &'a mut Vec<Event>,
-    /// Whether effects are encoded even if no replica and no disk wants them.
+    /// Whether effects are encoded even if no replica or journal needs them.
     pub(crate) encodes: bool,
-    /// The command that has made the effects which are being applied.
+    /// The command that produced the effects being applied.
     pub(crate) origin: Option<&'static Command>,
     /// Workers that wait for locks which were released, each with the partition.
     pub(crate) unlocked: &'a mut Vec<(u16, PartitionId)>,
-    /// What runs scripts, made when it is first needed.
+    /// The script interpreter, created on first use.
     pub(crate) engine: &'a mut Option<Box<Runner>>,
     /// Messages for subscribers here, and what scripts have published for those on other nodes.
     pub(crate) outgoing: &'a mut Vec<Outgoing>,
     pub(crate) published: &'a mut Published,
-    /// What scripts were not allowed to do.
+    /// ACL denials in scripts.
     pub(crate) refused: &'a mut Vec<Refused>,
-    /// Clients who wait for data and may find some now.
+    /// Blocked clients that may find data now.
     pub(crate) woken: &'a mut Vec<ReplyTo>,
-    /// Whether reads are counted, and their misses told.
+    /// Whether hits and misses are counted.
     pub(crate) counts_lookups: bool,
     /// Hits and misses of reads.
     pub(crate) lookups: &'a mut (u64, u64),
     /// Where commands are counted.
     pub(crate) stats: &'a Stats,
-    /// When a command of a transaction is slow.
+    /// The limits in force, such as the slow log threshold.
     pub(crate) limits: &'a Limits,
 }
 
-/// The commands of a transaction; gives back database and name of every key they name, without a name for all of a database.
-/// `None` if they have to run as a transaction.
+/// Runs the commands of a MULTI. Returns the database and name of every key they use (no name: the whole
+/// database), or `None` if they have to run as a distributed transaction.
 type TogetherFn<'f, 'a> =
     dyn FnMut(&mut Executor<'a>, &mut Reached<'a>) -> Option<Vec<(u8, Option<Vec<u8>>)>> + 'f;
 
 impl<'a> Executor<'a> {
-    /// Runs a `Read` or `Write` on the partitions of its keys. `routes` are sorted by partition, without doubles;
-    /// `locations` may say where the keys are.
+    /// Runs a `Read` or `Write` on the partitions of its keys. `routes` are sorted by partition, without
+    /// duplicates; `locations` may give the keys' locations.
     pub(crate) fn keys(
         &mut self,
         command: &Command,
@@ -161,8 +161,7 @@ impl<'a> Executor<'a> {
         Ok(self.finish(locked, executed))
     }
 
-    /// Runs a read on the copies that this node has of these partitions, whatever its role and without a lease; false if one is
-    /// missing.
+    /// Runs a stale read on local data, in any role and without a lease; false if some data is incomplete.
     pub(crate) fn copies(
         &mut self,
         command: &Command,
@@ -195,8 +194,8 @@ impl<'a> Executor<'a> {
         })
     }
 
-    /// Whether each of several partitions could run a command now, for one that locks them one after the other and
-    /// cannot be taken back once begun.
+    /// Checks that all these partitions could run a command now. For a command that locks them one at a time
+    /// and cannot be undone once started.
     pub(crate) fn check(&self, routes: &[Route]) -> Result<(), Refusal> {
         routes.iter().try_for_each(|route| {
             let mut locked = self.lock(&[*route])?;
@@ -215,7 +214,7 @@ impl<'a> Executor<'a> {
         })
     }
 
-    /// The same for many partitions at once, where none takes long.
+    /// Like [`Executor::partition`] for many partitions at once, where none takes long.
     pub(crate) fn partitions(
         &mut self,
         local: commands::table::PartitionFn,
@@ -254,8 +253,8 @@ impl<'a> Executor<'a> {
         Ok(self.finish(locked, executed))
     }
 
-    /// Runs several commands as one: a transaction. `body` runs each of them by [`Executor::run`], or as a script if the node's
-    /// turn was waited for.
+    /// Runs the commands of a MULTI atomically. `body` runs each with [`Executor::run`], or as a script if
+    /// the caller holds the node's script turn.
     pub(crate) fn together(
         &mut self,
         routes: &[Route],
@@ -287,7 +286,7 @@ impl<'a> Executor<'a> {
         Ok(self.finish(reached.locked, executed))
     }
 
-    /// Notes a command of a transaction in the slow log if it is due there. Its client may be that of another node.
+    /// Adds a command of a transaction to the slow log if it qualifies. Its client may be on another node.
     pub(crate) fn log_if_slow(&self, command: &Command, args: Args<'_>, nanos: u64) {
         let (limits, micros) = (self.limits, nanos / 1_000);
         let threshold = limits.slowlog_slower_than_us;
@@ -296,7 +295,7 @@ impl<'a> Executor<'a> {
         }
     }
 
-    /// Counts a command that was part of a script or a transaction like one of its own. Gives the nanoseconds it took.
+    /// Counts a command of a script or transaction in the statistics; returns the nanoseconds it took.
     pub(crate) fn count(&self, command: &Command, started: Mono, reply: &[u8]) -> u64 {
         let nanos = self.shared.clock.mono().0 - started.0;
         self.stats.ran(command.index(), 1, nanos, u64::from(reply.starts_with(b"-")));
@@ -346,7 +345,7 @@ impl<'a> Executor<'a> {
                 self.lookups.0 += hits;
                 self.lookups.1 += misses;
             }
-            // What a transaction or a script has changed so far.
+            // The transaction or script has already changed too much.
             Run::Write(_) if accesses.iter().any(|a| a.record.bytes().len() > COPIED_BYTES_MAX) => {
                 reply.error(TOO_MUCH);
             }
@@ -362,7 +361,7 @@ impl<'a> Executor<'a> {
             }
             Run::Fanout { local, .. } => self.run((command, local), accesses, placed, args, reply),
             Run::Blocking(blocking) => {
-                // Who does not wait is told of wrong arguments all the same.
+                // Validate the timeout even where the command cannot block.
                 if !self.scope.is_attempt()
                     && let Err(text) = (blocking.wait)(args)
                 {
@@ -389,8 +388,8 @@ impl<'a> Executor<'a> {
         }
     }
 
-    /// Runs a command of a transaction on the partitions of its keys; on all that are held, if nobody can tell from its
-    /// words which those are.
+    /// Runs a command of a transaction on the partitions of its keys, or on all locked partitions if its
+    /// arguments do not name the keys.
     pub(crate) fn run_on_held(
         &mut self,
         command: &Command,
@@ -412,7 +411,7 @@ impl<'a> Executor<'a> {
         self.run_on((command, &command.run), &mut states, &[], args, reply);
     }
 
-    /// SCAN where every partition is held.
+    /// SCAN with every partition locked.
     fn scan<'g>(&self, accesses: &'g mut [Access<'g>], args: Args<'_>, reply: &mut Reply<'_>) {
         let request = match scan::parse_scan(args) {
             Ok(request) => request,
@@ -438,8 +437,8 @@ impl<'a> Executor<'a> {
         cells.lock(routes).ok_or(Refusal::Behind)
     }
 
-    /// Logs what was written and registers the reply with every partition whose commits it has to wait for; `seen` names
-    /// the counter of what it read.
+    /// Logs the writes and registers the reply with every partition whose commit it has to wait for. `seen`
+    /// gives the counter of the newest uncommitted write that the command read.
     pub(crate) fn close(
         &mut self,
         states: &mut [LockedState<'_>],
@@ -450,7 +449,7 @@ impl<'a> Executor<'a> {
         // A command on all partitions leaves most of them as they were, with nothing to wait for.
         let is_concerned = |at: &usize| !states[*at].1.touched.is_empty() || !states[*at].1.is_settled();
         let mut order: SmallVec<[usize; 2]> = (0..states.len()).filter(is_concerned).collect();
-        // What goes from one partition to another is logged there first: a crash in between leaves it twice, not nowhere.
+        // Log a move at its destination first: a crash in between duplicates the data instead of losing it.
         if order.len() > 1 {
             order.sort_by_cached_key(|at| states[*at].1.only_loses());
         }
@@ -471,7 +470,7 @@ impl<'a> Executor<'a> {
                     state.blocked.wake(&state.store, self.wall, self.woken);
                 }
             }
-            // What was written last comes after everything that was seen.
+            // A new record is later than everything that the command read.
             counters[at] = wrote.unwrap_or_else(|| if state.is_settled() { 0 } else { seen(*id, state) });
         }
         if self.waits_for_replicas {
@@ -493,7 +492,7 @@ impl<'a> Executor<'a> {
         }
     }
 
-    /// Unlocks and looks at the lease.
+    /// Unlocks and checks the lease again.
     pub(crate) fn finish(&mut self, locked: Locked<'_>, mut executed: Executed) -> Executed {
         drop(locked);
         executed.garbage.drain(..).for_each(|garbage| self.shared.free(garbage));
@@ -504,7 +503,7 @@ impl<'a> Executor<'a> {
     }
 }
 
-/// What is known of the keys: `locations` are theirs, in their order, or nothing is.
+/// Pairs the keys with their `locations`, which are in key order or empty.
 fn place<'k>(
     routes: &[Route],
     locations: &[KeyLocation],
@@ -517,7 +516,7 @@ fn place<'k>(
     keys.zip(locations).map_while(place).collect()
 }
 
-/// `encodes`: somebody wants the effects even if no replica and no disk does.
+/// `encodes`: encode the effects even if no replica or journal needs them.
 pub(crate) fn access<'s>(id: PartitionId, state: &'s mut State, encodes: bool) -> Access<'s> {
     let log = encodes || state.is_logged();
     let State { store, record, touched, .. } = state;

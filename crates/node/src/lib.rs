@@ -10,10 +10,11 @@
 //!        +--- commit gate <--- acknowledgements of replicas and of the Journal
 //! ```
 //!
-//! A [`Worker`] is driven by one thread at a time and shares the partitions with the others through [`Shared`].
-//! Must not know sockets, files or threads: the `net` crate brings those, and so does the simulator.
+//! A [`Worker`] is driven by one thread at a time and shares the partitions with other workers through
+//! [`Shared`]. Must not know sockets, files or threads: the `net` crate or the simulator supplies those.
 //!
-//! The modules are layers, and each uses only those before it: `base`, `wire`, `partition`, `shared`, `transaction`, `execute`, `worker`.
+//! The modules are layers, and each uses only those before it: `base`, `wire`, `partition`, `shared`,
+//! `transaction`, `execute`, `worker`.
 
 mod base;
 mod execute;

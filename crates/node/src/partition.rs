@@ -1,7 +1,7 @@
-//! One partition on this node: its store, its role, and who waits for its commits.
+//! One partition on this node: its store, its role, and the replies that wait for its commits.
 //!
-//! Everything about a partition lives behind one lock, so that a command, its effect record, its place in the log
-//! and the registration of the waiting reply are one step. Methods here assume the lock is held.
+//! One lock guards all of a partition's state, so that a command, its effect record, its place in the log and
+//! the registration of the waiting reply are one step. Methods here assume that the lock is held.
 
 pub(crate) mod blocked_clients;
 pub(crate) mod branch;
@@ -36,21 +36,21 @@ use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq, Wall, planted};
 use store::{Garbage, Partition};
 
-/// Memory of a watched key up to which its content is taken down, in bytes: WATCH takes as long as reading it.
+/// Largest watched key, in bytes, of which a digest is taken: that costs as much as reading it.
 const WATCHED_BYTES_MAX: usize = 16 * 1024;
-/// Unconfirmed writes among which a reader looks for that of its key.
+/// Most unconfirmed writes that a read searches for its key.
 const WRITES_LOOKED_AT_MAX: usize = 64;
 
-/// What a command has to look at before it runs, beside role and reign.
+/// What a command has to check before it runs, besides role and primary epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AccessState {
     /// Nothing.
     Open,
-    /// Whether a hand-over is under way, and whether transactions have locked its keys.
+    /// Whether a hand-over is in progress, and whether transactions have locked its keys.
     Guarded,
 }
 
-/// What this node is to the partition, with the state that goes with it.
+/// This node's role for the partition, with the state that goes with it.
 pub(crate) enum Role {
     /// Nothing: the store is empty.
     None,
@@ -60,10 +60,10 @@ pub(crate) enum Role {
     Follower { follower: Follower, primary: NodeId },
 }
 
-/// The state behind the lock. What every command looks at comes first, within one cache line.
+/// The state behind the lock. Fields that every command reads come first, within one cache line.
 #[repr(C)]
 pub(crate) struct State {
-    /// Reign of the assignment this state reflects.
+    /// Primary epoch of the assignment this state reflects.
     pub(crate) primary_epoch: Epoch,
     /// Follows from `is_handing_over` and `branches`.
     pub(crate) access_state: AccessState,
@@ -75,7 +75,7 @@ pub(crate) struct State {
     pub(crate) touched: Vec<Touched>,
     /// When keys have changed last.
     pub(crate) change_times: ChangeTimes,
-    /// Commands are held, and transactions drained.
+    /// Commands are deferred, and transactions drained.
     pub(crate) is_handing_over: bool,
     /// What transactions have done and locked here.
     pub(crate) branches: Box<Branches>,
@@ -87,29 +87,29 @@ pub(crate) struct State {
     waiters: VecDeque<Waiter>,
     /// Keys that transactions watch.
     watches: Watches,
-    /// Already in its worker's list of partitions to pump.
+    /// Already in its worker's replication queue.
     pub(crate) is_replication_queued: bool,
-    /// The evictor is told of its keys.
+    /// Its keys are reported to the evictor.
     pub(crate) watched: bool,
-    /// Where changes are kept across restarts, if they are.
+    /// Its journal, if the node has persistence.
     pub(crate) kept: Option<Kept>,
-    /// Records that were written and are awaited on the disk: the journal's position behind each, and its counter.
+    /// Records that are not durable yet: the journal position after each, and its counter.
     awaited: VecDeque<(u64, u64)>,
-    /// Clients whose commands wait for data.
+    /// Clients blocked on its keys.
     pub(crate) blocked: BlockedClients,
-    /// Changes that nobody has been told of, while anybody wants to be.
+    /// Invalidations not sent yet; `Some` while any client tracks keys.
     pub(crate) invalidations: Option<Box<PendingInvalidations>>,
-    /// A copy that is being made.
+    /// The snapshot in progress.
     pub(crate) copying: Option<Copying>,
-    /// The last record of a whole copy that is held without a role: restored at the start, or left when the role ended and
-    /// likely to be wanted again.
+    /// The last record of complete data that is held without a role: restored at startup, or kept when the
+    /// role ended because it is likely to be needed again.
     unowned: Option<Seq>,
     /// Where the bytes of the store are counted, and how many are.
     pub(crate) meter: Arc<DataMeter>,
     pub(crate) counted_bytes: u64,
     /// The store was empty when the primary attached it last.
     pub(crate) is_new_copy: bool,
-    /// What a copy took that had to be given up for want of room.
+    /// Size that the data had reached when a sync was abandoned for lack of memory.
     pub(crate) given_up_bytes: u64,
 }
 
@@ -128,7 +128,7 @@ pub(crate) struct Aftermath {
     pub(crate) unconfirmed: Vec<(ReplyTo, bool)>,
     /// Replies whose writes are committed after all.
     pub(crate) released: Vec<ReplyTo>,
-    /// Clients who wait for data that will come to another node.
+    /// Blocked clients that have to retry at the new primary.
     pub(crate) woken: Vec<ReplyTo>,
     /// Data to drop.
     pub(crate) garbage: Option<Garbage>,
@@ -183,7 +183,7 @@ impl State {
         }
     }
 
-    /// Whether the data held is a whole copy; `None` if there is none.
+    /// Whether the data held is complete; `None` if there is none.
     pub(crate) fn is_whole(&self) -> Option<bool> {
         match &self.role {
             Role::None => self.unowned.map(|_| true),
@@ -192,17 +192,17 @@ impl State {
         }
     }
 
-    /// Whether this node has a role here, and with it a whole copy.
+    /// Whether this node has a role here, and complete data.
     pub(crate) fn has_whole_copy(&self) -> bool {
         !matches!(self.role, Role::None) && self.is_whole() == Some(true)
     }
 
-    /// The data was restored at the start, as it was after `at`.
+    /// Notes that the data was restored at startup, as of record `at`.
     pub(crate) fn restored(&mut self, born: Epoch, at: Seq) {
         (self.born, self.unowned) = (born, Some(at));
     }
 
-    /// Drops a copy that is held without a role; what is to be freed, if there was one.
+    /// Drops data that is held without a role, if any, and returns it to be freed.
     pub(crate) fn drop_unowned(&mut self) -> Option<Garbage> {
         self.unowned.take()?;
         self.copying = None;
@@ -221,7 +221,7 @@ impl State {
         }
     }
 
-    /// Whether it may run a command that was routed under `primary_epoch`, the lease apart.
+    /// Whether it may run a command routed under `primary_epoch`, not checking the lease.
     #[inline]
     pub(crate) fn serves(&self, primary_epoch: Epoch) -> bool {
         self.primary_epoch == primary_epoch
@@ -229,7 +229,7 @@ impl State {
             && matches!(self.role, Role::Primary(_))
     }
 
-    /// Whether any key may be read that was routed under `primary_epoch`, the lease apart, and the reply needs to wait for nothing.
+    /// Like [`State::serves`], and with nothing uncommitted that a read would have to wait for.
     #[inline(always)]
     pub(crate) fn is_open_to_reads(&self, primary_epoch: Option<Epoch>) -> bool {
         primary_epoch.is_some_and(|primary_epoch| self.serves(primary_epoch)) && self.is_settled()
@@ -254,13 +254,13 @@ impl State {
         self.kept.is_some() || matches!(&self.role, Role::Primary(primary) if primary.has_peers())
     }
 
-    /// Whether effects have to be encoded: somebody wants them.
+    /// Whether effects have to be encoded: for the journal, a snapshot, replicas or invalidations.
     #[inline]
     pub(crate) fn is_logged(&self) -> bool {
         self.kept.is_some() || self.copying.is_some() || self.has_peers()
     }
 
-    /// Whether there is anybody to tell of changes: replicas, or clients that keep copies of values.
+    /// Whether changes have to be sent on: to replicas, or to tracking clients.
     #[inline]
     pub(crate) fn has_peers(&self) -> bool {
         matches!(&self.role, Role::Primary(primary) if primary.has_peers() || self.invalidations.is_some())
@@ -284,7 +284,7 @@ impl State {
         if self.touched.is_empty() { None } else { Some(self.log(now)) }
     }
 
-    /// Whether the command that has just run only takes away here.
+    /// Whether the command that has just run only removes data here.
     pub(crate) fn only_loses(&self) -> bool {
         !self.touched.is_empty()
             && effect::decode(self.record.bytes())
@@ -302,7 +302,7 @@ impl State {
             let Kept { journal, partition, .. } = kept;
             let confirms = journal.confirms();
             if confirms && self.awaited.is_empty() {
-                // Before the record: once it is there it may be durable at any time, and whoever tells so has to come by here.
+                // Register first: once appended, the record may become durable at any time.
                 kept.awaits();
             }
             let position = journal.record(*partition, primary.last(), record.bytes());
@@ -333,7 +333,7 @@ impl State {
         counter
     }
 
-    /// Takes a message of another node about this partition and returns the answer, if any.
+    /// Handles a primary's message about this partition and returns the answer, if any.
     pub(crate) fn follow(&mut self, message: Message<'_>, now: Wall) -> Option<Message<'static>> {
         let (theirs, stream) = message.sent_by_primary()?;
         if matches!(message, Message::Attach { epoch, .. } if epoch > self.epoch)
@@ -352,7 +352,7 @@ impl State {
         }
     }
 
-    /// Drops a copy that is not whole yet; the answer tells the primary.
+    /// Abandons an unfinished sync and drops its data; the answer informs the primary.
     pub(crate) fn give_up_copy(&mut self, now: Wall) -> Option<Message<'static>> {
         self.given_up_bytes = self.store.memory_bytes();
         let State { store, role: Role::Follower { follower, .. }, born, kept, copying, .. } = self else {
@@ -370,12 +370,12 @@ impl State {
         }
     }
 
-    /// Applies effects that were kept; false if they are corrupt.
+    /// Applies effects from the journal; false if they are corrupt.
     pub(crate) fn apply_all(&mut self, effects: &[u8], now: Wall) -> bool {
         apply_all(&mut self.store, effects, now)
     }
 
-    /// A piece of a whole copy from `cursor` on, and where the next one starts.
+    /// A chunk of the partition's data from `cursor` on, and the next cursor.
     pub(crate) fn piece(&mut self, cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
         self.hide_branches();
         Chunks { store: &self.store }.piece(cursor)
@@ -410,7 +410,7 @@ impl State {
         if token.primary_epoch != self.primary_epoch && planted("forget-what-was-watched") {
             return true;
         }
-        // A new primary does not know which keys the records since then have changed, and perhaps changed back.
+        // A new primary does not know which keys later records changed, and perhaps changed back.
         let last = self.last();
         if token.primary_epoch != self.primary_epoch
             && (last.counter != token.counter || last.epoch > token.primary_epoch)
@@ -423,8 +423,8 @@ impl State {
                 let exists = self.store.peek(db, key, hash, now).is_some();
                 changed <= token.counter && exists != (token.content == Some(0))
             }
-            // The watch is forgotten, or nothing was written since another primary was told of it: the key may still have expired.
-            // What it holds decides.
+            // The watch was dropped, or was set at an earlier primary with no write since. The key may still
+            // have expired, so compare its content.
             None => token.content.is_some() && token.content == self.content_of(db, key, now),
         }
     }
@@ -434,20 +434,20 @@ impl State {
     }
 }
 
-/// What WATCH remembers of a key: the reign and the log position at which it was watched.
+/// What WATCH remembers of a key: the primary epoch and the log position at which it was watched.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct WatchToken {
-    /// Reign of the primary that gave the token.
+    /// Primary epoch in which the token was issued.
     pub primary_epoch: Epoch,
     /// Last record written when the key was watched.
     pub counter: u64,
-    /// Digest of what the key held then, by which a later primary tells whether it has changed. 0: nothing, and expiring counts as a change;
-    /// `None`: it was too large, and then a change of primaries aborts the transaction.
+    /// Digest of the key's content, by which a later primary detects changes. 0: the key did not exist
+    /// (expiry counts as a change). `None`: it was too large, so a change of primary aborts the transaction.
     pub content: Option<u64>,
 }
 
-/// Notes the keys of records that a new primary has taken over but cannot know to be committed: another in-sync
-/// replica may lack them and succeed next, so nobody may see them before it has confirmed them.
+/// Notes the keys of inherited records that a new primary cannot know to be committed. Another in-sync
+/// replica may lack them and become primary next, so no client may see them until it has confirmed them.
 fn note_uncommitted(primary: &Primary, store: &Partition, uncommitted: &mut VecDeque<(u64, u8, u64)>) {
     for (seq, effects) in primary.unconfirmed().iter() {
         for effect in effect::decode(effects).flatten() {

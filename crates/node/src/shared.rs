@@ -69,7 +69,7 @@ pub struct NodeConfig {
     pub workers: usize,
     /// Whether a reply waits for every in-sync replica (`acks insync`).
     pub wait_for_in_sync: bool,
-    /// Longest a forwarded or held command may take.
+    /// Longest a forwarded or deferred command may take.
     pub forward_timeout: Duration,
     /// RESP port, for INFO.
     pub resp_port: u16,
@@ -92,7 +92,7 @@ pub(crate) struct ClientRecord {
     pub(crate) connection: SlabId,
     pub(crate) is_authenticated: bool,
     pub(crate) info: ClientInfo,
-    /// The moment that `info` is of.
+    /// When `info` was taken.
     pub(crate) described: Mono,
 }
 
@@ -109,7 +109,7 @@ pub(crate) struct Paused {
 pub struct Shared {
     pub(crate) config: NodeConfig,
     pub(crate) clock: Clock,
-    /// Nanoseconds of the wall clock when the monotonic one stood at 0.
+    /// The wall clock, in nanoseconds, when the monotonic clock read 0.
     pub(crate) wall_origin: u64,
     pub(crate) platform: Arc<dyn Platform>,
     pub(crate) lease: Lease,
@@ -120,38 +120,39 @@ pub struct Shared {
     pub(crate) clients: Mutex<BTreeMap<u64, ClientRecord>>,
     pub(crate) slowlog: Mutex<Slowlog>,
     pub(crate) latency_events: Mutex<BTreeMap<String, LatencyEvent>>,
-    /// By worker; the last are those of reads that no worker runs, of which there were so many.
+    /// By worker; the last entry is for reads outside the workers, which `reads_outside` counts.
     pub(crate) hot_keys: Vec<Mutex<HotKeys>>,
     pub(crate) reads_outside: AtomicU64,
     pub(crate) big_keys: Mutex<BigKeys>,
     pub(crate) paused: Mutex<Option<Paused>>,
     pub(crate) is_paused: AtomicBool,
-    /// Clients that listen to commands (MONITOR), and whether there are any.
+    /// MONITOR clients, and whether there are any.
     pub(crate) monitors: Mutex<Vec<Subscriber>>,
     pub(crate) is_monitored: AtomicBool,
     pub(crate) is_loading: AtomicBool,
-    /// Which keyspace events are published, and those that have happened and are not published yet: noted under the lock under which
-    /// the key has changed.
+    /// Which keyspace events are enabled, and those not published yet. An event is recorded under the lock
+    /// under which its key changed.
     pub(crate) events: AtomicU32,
     pub(crate) happened: Mutex<Vec<Event>>,
-    /// When the events that are published were asked for, in microseconds of the wall clock at the node that was asked. Held while they change.
+    /// When the enabled events were configured, in wall-clock microseconds of the node that got the CONFIG
+    /// SET. Locked while they change.
     pub(crate) events_asked_at: Mutex<u64>,
     /// How often directives were changed while the server runs.
     pub(crate) limits_version: AtomicU64,
-    /// Who is told of changes of keys.
+    /// Receivers of key changes, for client-side caching.
     pub(crate) listeners: Listeners,
-    /// The scripts that are remembered, and the one that runs.
+    /// The script cache, and the running scripts.
     pub(crate) scripts: Mutex<Scripts>,
     pub(crate) script_turn: ScriptTurn,
-    /// Whether any partition may have clients who wait for data.
+    /// Whether any partition may have blocked clients.
     pub(crate) has_blocked: AtomicBool,
-    /// Connections whose commands wait for data, by worker.
+    /// Blocked connections, by worker.
     pub(crate) blocked: Mutex<HashSet<(u16, SlabId)>>,
     pub(crate) is_fenced: AtomicBool,
-    /// The node is about to stop: its coordinator hands over everything that another node has too.
+    /// The node is about to stop: its coordinator hands over every partition that has a replica.
     pub(crate) hands_over_all: AtomicBool,
     pub(crate) started: Mono,
-    /// All members have transactions.
+    /// All members support transactions.
     has_transactions: AtomicBool,
     /// All members have flow control on links, and replace slow replicas.
     has_flow_control: AtomicBool,
@@ -163,11 +164,11 @@ pub struct Shared {
     hash_key: u64,
     hash_seed: AtomicU64,
     pub(crate) partitions: RwLock<Arc<PartitionLocks>>,
-    /// The cluster that the partitions are of.
+    /// Id of the cluster that the partitions belong to.
     cells_of: AtomicU64,
     routing: RwLock<Arc<Routing>>,
     routing_version: AtomicU64,
-    /// The map has no other member: nobody could take over, so no lease is needed.
+    /// The map has no other member: no node could take over, so no lease is needed.
     pub(crate) is_sole_member: AtomicBool,
     /// There has been no lease for so long that the quorum must be lost, or out of reach.
     is_cut_off: AtomicBool,
@@ -183,7 +184,7 @@ pub struct Shared {
     pub(crate) durable_up_to: AtomicU64,
     /// Until when, in monotonic nanoseconds, expiry counts as behind.
     pub(crate) expiry_behind_until: AtomicU64,
-    /// Held while partitions are told of it.
+    /// Held while partitions are notified of a new durable position.
     pub(crate) telling: Mutex<()>,
 }
 
@@ -210,8 +211,8 @@ pub(crate) struct Slowlog {
 impl Shared {
     /// A node that knows no cluster yet.
     ///
-    /// Keys are hashed under a seed made of `hash_key` and the cluster's id. All nodes of a cluster need the same: a SCAN
-    /// walks in the order of hashes, from one node's copy of a partition to another's when it moves.
+    /// Keys are hashed with a seed made of `hash_key` and the cluster's id. All nodes need the same seed:
+    /// SCAN goes in hash order, and its cursor must stay valid when a partition moves to another node.
     pub fn new(config: NodeConfig, clock: Clock, platform: Arc<dyn Platform>, hash_key: u64) -> Arc<Shared> {
         let mailbox = || Mailbox {
             turn_at: AtomicU64::new(0),
@@ -309,7 +310,7 @@ impl Shared {
         Arc::clone(&self.routing.read().map)
     }
 
-    /// How the workers are called to their mail.
+    /// Sets how a worker is woken for its mail.
     pub fn set_waker(&self, worker: usize, waker: Waker) {
         *self.mailboxes[worker].waker.write() = Some(waker);
     }
@@ -319,8 +320,8 @@ impl Shared {
         self.lease.holds(now) || self.is_sole_member.load(Ordering::Acquire) || planted("serve-without-lease")
     }
 
-    /// Whether the lease is given up for lost: commands are refused at once then instead of held, and reads answered from
-    /// copies where that is wanted.
+    /// Sets whether the lease is considered lost. Commands are then refused at once instead of deferred, and
+    /// stale reads are served if they are enabled.
     pub fn set_cut_off(&self, is_cut_off: bool) {
         if self.is_cut_off.swap(is_cut_off, Ordering::AcqRel) != is_cut_off {
             if is_cut_off {
@@ -334,8 +335,7 @@ impl Shared {
         self.is_cut_off.load(Ordering::Acquire)
     }
 
-    /// The same at `after`, a reading of the clock from after a command: what the command saw may be overwritten elsewhere by
-    /// now.
+    /// Whether the lease still held at `after`, a time after a command ran; if not, its reads may be stale.
     pub(crate) fn may_still_serve(&self, after: Mono) -> bool {
         self.lease.has_lasted(after) || self.may_serve(after) || planted("check-the-lease-first")
     }
@@ -361,8 +361,8 @@ impl Shared {
         self.is_fenced.load(Ordering::SeqCst)
     }
 
-    /// GET at once, on the caller's thread: the value, or that there is none. `None` if this node cannot answer by
-    /// itself now (not the primary, no lease, an unconfirmed write); then [`Shared::call`] does.
+    /// Runs GET on the caller's thread. `None` if this node cannot answer by itself now (not the primary, no
+    /// lease, an unconfirmed write); use [`Shared::call`] then.
     pub fn read_now(&self, db: u8, key: &[u8]) -> Option<Option<Vec<u8>>> {
         let started = self.clock.mono();
         let (routing, cells) = (self.routing(), self.cells());
@@ -422,12 +422,12 @@ impl Shared {
         }
     }
 
-    /// Tells every worker to look again at what it holds back (the lease or a pause has changed).
+    /// Makes every worker retry its deferred commands (the lease or a pause has changed).
     pub fn changed(&self) {
         (0..self.mailboxes.len()).for_each(|worker| self.post(worker, Mail::Changed));
     }
 
-    /// Runs a command for somebody outside the workers.
+    /// Runs a command for a caller outside the workers.
     pub fn call(&self, worker: usize, call: crate::base::local_call::Call) {
         self.post(worker % self.mailboxes.len(), Mail::Call(call));
     }
@@ -444,7 +444,7 @@ impl Shared {
         }
     }
 
-    /// What keys are hashed under.
+    /// The seed of key hashes.
     #[inline]
     pub(crate) fn hash_seed(&self) -> u64 {
         self.hash_seed.load(Ordering::Relaxed)
@@ -492,7 +492,7 @@ impl Shared {
         self.mailboxes[worker].turn_at.store(now.0, Ordering::Relaxed);
     }
 
-    /// How long a worker has been in its turn: one that has nothing to do begins one several times a second.
+    /// How long a worker has been in its current turn; an idle one starts several per second.
     pub fn turn_time(&self, worker: usize, now: Mono) -> Duration {
         match self.mailboxes[worker].turn_at.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
@@ -500,7 +500,7 @@ impl Shared {
         }
     }
 
-    /// The same of the worker that is busiest.
+    /// The longest [`Shared::turn_time`] of all workers.
     pub fn longest_turn(&self, now: Mono) -> Duration {
         (0..self.mailboxes.len()).map(|worker| self.turn_time(worker, now)).max().unwrap_or_default()
     }

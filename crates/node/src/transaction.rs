@@ -1,12 +1,12 @@
-//! Transactions: one mechanism for every request that cannot run as one step under the mutexes of its partitions.
+//! Transactions: one mechanism for every request that cannot run as one step under its partitions' mutexes.
 //!
-//! That is a command, MULTI or script whose keys have several primaries, one that writes to several partitions (each has its own
-//! log and replicas), one with several keys that meets a lock, and a script that runs for long.
+//! That is a command, MULTI or script whose keys have several primaries, one that writes to several
+//! partitions (each has its own log and replicas), a multi-key one that meets a lock, or a long script.
 //!
 //! ```text
 //!  coordinator (a worker)                        participants (the primaries of the partitions)
 //!     |-- Step: operations ------------------------> lock keys, execute, keep undo and effects
-//!     |<------------------------------ results --|   (as often as later operations depend on earlier results)
+//!     |<------------------------------ results --|   (repeated while operations depend on results)
 //!     |-- Step: operations, Prepare ---------------> log a prepare record in each partition
 //!     |<--------------- once replicas confirm ---|
 //!   reply to the client: the transaction has committed
@@ -14,25 +14,25 @@
 //!     |-- Forget, in batches ----------------------> remove the outcome record
 //! ```
 //!
-//! **Isolation** is strict two-phase locking of keys ([`locks`]). Conflicts are settled by age (wait-die): the younger
-//! transaction is undone and starts again with its former age, unseen by its client. A read of several keys first tries without
-//! locks, and counts if no key has changed for as long as the round trip took ([`changes`]).
+//! **Isolation** is strict two-phase locking of keys (`partition::key_locks`). Conflicts are settled by age
+//! (wait-die): the younger transaction is undone and restarts with its former age, unseen by its client. A
+//! multi-key read first tries without locks, and is valid if no key has changed for as long as the round trip
+//! took (`partition::change_times`).
 //!
-//! **Atomicity.** The prepare records are the decision, as in Sinfonia: a transaction has committed if and only if every
-//! participant has one confirmed by its replicas. The coordinator keeps no log. It aborts only before it has asked for a prepare,
-//! or when a participant has refused one. A participant that is left with an undecided prepare asks all others, and one that has none
-//! promises never to make one (`worker::transaction::recovery`).
+//! **Atomicity.** The prepare records are the decision, as in Sinfonia: a transaction has committed if and
+//! only if every participant has one confirmed by its replicas. The coordinator keeps no log. It aborts only
+//! before it has asked for a prepare, or when a participant has refused one. A participant with an undecided
+//! prepare asks all others; one that has none promises never to make one (`worker::transaction::recovery`).
 //!
-//! What a transaction has done in one partition is its *branch* ([`branch`]). Its changes are in the primary's store, hidden by
-//! locks, and reach log and replicas only at commit. Undo logs therefore never leave the primary.
+//! A transaction's work in one partition is its *branch* (`partition::branch`). Its changes are in the
+//! primary's store, hidden by locks, and are replicated only at commit, so undo logs never leave the primary.
 //!
-//! Requests of one worker that want the same keys run as one transaction, one after the other ([`group`]): they share locks,
-//! prepare and commit.
+//! Requests of one worker for the same keys run in sequence as one transaction
+//! (`worker::transaction::group`): they share locks, prepare and commit.
 //!
 //! # Left out
 //!
-//! Deadlock detection: wait-die needs none. Recovery of keyspace events: those of a transaction that a new primary commits are
-//! not published.
+//! Deadlock detection (wait-die needs none), and keyspace events of a transaction that a new primary commits.
 
 pub(crate) mod message;
 pub(crate) mod multi;

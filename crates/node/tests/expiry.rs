@@ -1,4 +1,4 @@
-//! Many keys with one deadline go in slices, and the worker asks to be called again until none is left.
+//! Many keys with one expiry time are removed in slices; the worker asks for turns until none is left.
 
 mod single;
 

@@ -1,5 +1,5 @@
-//! What a node gives to its journal is enough to be what it was, nobody is told of what the journal may still lose, and a
-//! copy that is taken while commands run is the partition as it was at its end.
+//! The journal is enough to restore a node, no client sees what the journal may still lose, and a snapshot
+//! taken while commands run is the partition as it was at its end.
 
 #[allow(dead_code)]
 mod single;
@@ -184,7 +184,7 @@ fn who_applies_a_map_takes_no_news_of_the_disk_from_anybody() {
     let shared = Arc::clone(&node.shared);
     let ended = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        // As whoever applies maps: tells what was known before.
+        // Like the thread that applies maps: repeats the position that is already known.
         scope.spawn(|| {
             while !ended.load(Ordering::Relaxed) {
                 shared.journal_is_durable(0);
@@ -366,7 +366,7 @@ fn a_copy_taken_while_commands_run_is_the_partition_at_its_end() {
 #[test]
 fn what_is_too_much_for_a_record_is_refused_before_it_is_done() {
     let mut node = Node::start(&Book::new(false), &BTreeMap::new());
-    // Half of it is a byte at the end of zeros; whoever keeps copies gets all of it whenever it has another name.
+    // Half of it is one byte after zeros; replicas get the whole value whenever it is renamed.
     let replies = node.run(&[
         "SETRANGE {k}a 536870911 x",
         "MULTI",

@@ -1,9 +1,9 @@
 //! Pipelines give what their commands give one by one.
 //!
-//! What has arrived together is parsed together, warmed up, and run in ways that depend on what stands next to it: by a
-//! known shape, without a context, from a guessed slot, on another node. None of that may show. Random programs run three times:
-//! each command in a turn of its own, all in few large inputs, and cut at random bytes; with one worker (one lock for all
-//! partitions), with two (a lock for each), and over three nodes that keep two copies.
+//! Commands that arrive together are parsed and prefetched together, and how each runs depends on its
+//! neighbours: by a known shape, without a context, from a guessed slot, on another node. None of that may
+//! show. Random programs run three times: one command per turn, in a few large inputs, and cut at random
+//! bytes; with one worker (one lock), two (a lock per partition), and three nodes (replication factor 2).
 
 mod linked;
 mod single;
@@ -45,7 +45,7 @@ fn replies(workers: usize, input: &[u8], mut next_len: impl FnMut() -> usize) ->
     replies
 }
 
-/// The same from three nodes, and how many keys they hold in the end, copies included.
+/// The replies of three nodes, and how many keys they hold in the end, replicas included.
 fn replies_of_three(input: &[u8], mut next_len: impl FnMut() -> usize) -> (Vec<u8>, u64) {
     let mut nodes = Linked::new(Clock::manual(Wall(1_700_000_000_000)), 3, 2);
     let key = nodes.workers[0].accept(String::new(), String::new(), 0).expect("there is room");
@@ -177,7 +177,7 @@ fn clients_with_one_command_each_are_answered_as_one_client_with_all() {
 
 #[test]
 fn a_guess_that_became_wrong_is_only_a_guess() {
-    // Warmed up together, and moved about by what runs in between.
+    // Prefetched together, and moved by what runs in between.
     let mut input = Vec::new();
     for round in 0..40 {
         for number in 0..30 {

@@ -1,11 +1,11 @@
-//! The words of a command, owned, in the form that they have on a link.
+//! The arguments of a command, owned, in the encoding used on links.
 
 use smallvec::SmallVec;
 
-/// Bytes of words that need no allocation: a SET of a short value and all that is smaller.
+/// Inline capacity: a SET of a short value, or anything smaller, needs no allocation.
 const WORDS_INLINE_BYTES: usize = 120;
 
-/// Owned words of a command, together: `length u32, bytes` each.
+/// Owned arguments of a command in one buffer: `length u32, bytes` each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Argv {
     pub(crate) count: u32,
@@ -23,7 +23,7 @@ impl Argv {
         copy
     }
 
-    /// Appends one word.
+    /// Appends one argument.
     pub fn push(&mut self, word: &[u8]) {
         let len = u32::try_from(word.len()).expect("a word is shorter than 4 GiB");
         self.bytes.extend_from_slice(&len.to_le_bytes());
@@ -31,13 +31,13 @@ impl Argv {
         self.count += 1;
     }
 
-    /// Appends those of another.
+    /// Appends all arguments of `other`.
     pub(crate) fn append(&mut self, other: &Argv) {
         self.bytes.extend_from_slice(&other.bytes);
         self.count += other.count;
     }
 
-    /// The words, borrowed.
+    /// The arguments, borrowed.
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
         ArgvIter { bytes: &self.bytes }
     }

@@ -12,24 +12,24 @@ pub(crate) fn unconfirmed(wrote: bool) -> &'static [u8] {
 /// The reply to a command that found no primary in time.
 pub(crate) const CLUSTER_DOWN: &[u8] = b"-CLUSTERDOWN The partition has no primary that can serve now\r\n";
 
-/// The same of a node whose own disk is to blame.
+/// Like `CLUSTER_DOWN`, when this node's own disk is the cause.
 pub(crate) const FENCED: &[u8] =
     b"-CLUSTERDOWN This node serves no more because its disk has failed or is full, and no other has the partition: see its log\r\n";
 
-/// The reply to any command while no quorum is to be had.
+/// The reply to any command while there is no quorum.
 pub(crate) const NO_QUORUM: &[u8] =
     b"-CLUSTERDOWN This node has no contact with a quorum of the cluster and serves nothing until it has\r\n";
 
-/// Redis's words.
+/// The reply while a script runs too long; the text is Redis's.
 pub(crate) const BUSY: &[u8] =
     b"-BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n";
 
-/// The reply to a request over several nodes while some node is of a release without transactions.
+/// The reply to a multi-node request while some node runs a release without transactions.
 pub(crate) const UPGRADING: &[u8] =
     b"-TRYAGAIN Commands with keys on several nodes are refused until all nodes of the cluster are upgraded\r\n";
 
-/// The error of a command that needs room where there is none.
+/// The error for a command that needs memory when `maxmemory` is reached.
 pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
-/// The reply to a read that was not answered in time, or that saw what was never confirmed.
+/// The reply to a read that timed out, or that saw a write that was never confirmed.
 pub(crate) const TRY_AGAIN: &[u8] = b"-TRYAGAIN The node that owns the key could not answer in time\r\n";

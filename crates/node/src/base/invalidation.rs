@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) struct Change {
     /// The key; `None` if it may be any.
     pub(crate) key: Option<Box<[u8]>>,
-    /// Whose command it was, if that is known.
+    /// The client whose command caused it, if known.
     pub(crate) by: Option<ReplyTo>,
 }
 
@@ -23,10 +23,10 @@ impl Change {
     }
 }
 
-/// Keys that a client may no longer trust its copies of, or `None`: any.
+/// Keys that a client must drop from its cache; `None` means all.
 pub(crate) type Invalidation = Option<Arc<[Vec<u8>]>>;
 
-/// What INFO says of a worker's tracking clients.
+/// INFO statistics of a worker's tracking clients.
 #[derive(Debug, Default)]
 pub(crate) struct Figures {
     pub(crate) clients: AtomicU64,
@@ -36,7 +36,7 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    /// Replaces them.
+    /// Overwrites all values.
     pub(crate) fn set(&self, clients: usize, (keys, items): (u64, u64), prefixes: usize) {
         self.clients.store(clients as u64, Ordering::Relaxed);
         self.keys.store(keys, Ordering::Relaxed);

@@ -1,18 +1,18 @@
 //! Whether this node may serve what the map says it owns.
 //!
-//! Rule 3 of the design: a primary serves only under a lease granted through the Raft leader. The control plane
-//! keeps the [`cluster::lease::LeaseHolder`]; what the data plane needs of it is one number, the instant at which the
-//! lease ends. A sole member needs none, because nobody else could take over from it.
+//! A primary serves only under a lease granted through the Raft leader (design rule 3). The control plane
+//! keeps the [`cluster::lease::LeaseHolder`]; the data plane needs only the instant at which the lease
+//! expires. A sole member needs no lease, because no other node could take over from it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use stdx::Mono;
 
-/// So long before the end of a lease nothing is begun any more. A command that the end overtakes is in doubt, while one that has
-/// not begun only waits for the next lease.
+/// No command starts this close to the lease's expiry. A command still running at expiry is in doubt, while
+/// one that has not started only waits for the next lease.
 const LAST_CALL: Duration = Duration::from_millis(10);
 
-/// The end of the lease; shared by all workers.
+/// The lease's expiry time; shared by all workers.
 #[derive(Debug, Default)]
 pub struct Lease {
     until_ns: AtomicU64,
@@ -34,12 +34,12 @@ impl Lease {
         self.has_lasted(now + LAST_CALL)
     }
 
-    /// Whether it has not ended by `now`.
+    /// Whether it has not expired by `now`.
     pub(crate) fn has_lasted(&self, now: Mono) -> bool {
         now.0 < self.until_ns.load(Ordering::Acquire)
     }
 
-    /// Its end, zero if there is none.
+    /// Its expiry time; zero if there is no lease.
     pub fn until(&self) -> Mono {
         Mono(self.until_ns.load(Ordering::Acquire))
     }

@@ -1,4 +1,4 @@
-//! The replies of several primaries or nodes become one.
+//! Merging the replies of several primaries or nodes into one.
 
 use commands::Merge;
 use commands::generic::scan;
@@ -6,23 +6,23 @@ use protocol::{Reply, Value};
 use std::collections::BTreeMap;
 use stdx::PartitionId;
 
-/// A step that several primaries take together.
+/// One SCAN step that spans several primaries.
 pub(crate) struct ScanPlan {
     /// The last partition of each part.
     pub(crate) lasts: Vec<PartitionId>,
-    /// Where the walk goes on if all of them were finished.
+    /// The cursor to return if all parts were scanned to their end.
     pub(crate) next: u64,
     pub(crate) partitions: u16,
 }
 
 impl ScanPlan {
-    /// Writes what was found up to the first partition that was not finished; what is behind it, the next step finds again.
+    /// Writes the keys found up to the first unfinished partition; the next step finds the rest again.
     pub(crate) fn merge(&self, parts: &[Vec<u8>], reply: &mut Reply<'_>) {
         let (mut next, mut found) = (u64::MAX, Vec::new());
         for (last, part) in self.lasts.iter().zip(parts) {
             let decoded = protocol::decode(part);
             let Ok(Some((Value::Array(items), _))) = decoded else {
-                // An error, as it is.
+                // Pass an error through.
                 return reply.raw(part);
             };
             let mut items = items.into_iter();
@@ -46,7 +46,7 @@ impl ScanPlan {
     }
 }
 
-/// Merges encoded replies. `lenient` leaves out parts that are errors, unless all are; otherwise the first error is the reply.
+/// Merges encoded replies. The first error becomes the reply; with `lenient`, only if all parts failed.
 pub(crate) fn merge_parts(
     merge: Merge,
     parts: &[Vec<u8>],
@@ -96,7 +96,7 @@ pub(crate) fn merge_parts(
     }
 }
 
-/// Appends the elements of an array or a map to those of another, if there is one.
+/// Appends the elements of the array or map `more` to `whole`, or replaces `whole` if it is empty.
 pub(crate) fn append_elements(whole: &mut Vec<u8>, more: Vec<u8>) {
     let head = |reply: &[u8]| {
         let end = reply.iter().position(|byte| *byte == b'\n')? + 1;
@@ -133,7 +133,7 @@ fn per_key(values: Vec<Value>, places: &[Vec<usize>]) -> Value {
     Value::Array(all)
 }
 
-/// Pairs of the greatest sums, `most` of them.
+/// Sums the numbers by name and returns the `most` largest pairs.
 fn greatest(values: Vec<Value>, most: usize) -> Value {
     let mut sums = BTreeMap::new();
     for part in values.into_iter().map(elements) {

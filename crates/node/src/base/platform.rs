@@ -1,7 +1,7 @@
 //! What a node asks of the process around it: configuration, secrets, process facts.
 //!
-//! The node has no files, sockets or threads. The `hypercache` crate implements this trait with the directive table
-//! and the operating system; the simulator and tests give a small one of their own.
+//! The node has no files, sockets or threads. The `hypercache` crate implements this trait with the directive
+//! table and the operating system; the simulator and tests have their own small implementations.
 
 use super::proposal::ProposalAnswer;
 use super::slab::SlabId;
@@ -16,7 +16,7 @@ use stdx::NodeId;
 use store::Garbage;
 use store::eviction::Policy;
 
-/// The surroundings of a node.
+/// The process services that a node uses.
 pub trait Platform: Send + Sync {
     /// Every directive as (name, value).
     fn config(&self) -> Vec<(String, String)>;
@@ -24,7 +24,7 @@ pub trait Platform: Send + Sync {
     fn config_set(&self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError>;
     /// Writes the configuration back to its file.
     fn config_rewrite(&self) -> Result<(), String>;
-    /// The users of this node's configuration, which it begins with.
+    /// The initial users, from this node's configuration.
     fn first_users(&self) -> Users {
         Users::default()
     }
@@ -32,15 +32,15 @@ pub trait Platform: Send + Sync {
     fn all_channels_by_default(&self) -> bool {
         false
     }
-    /// The file of users (`aclfile`), if there is one.
+    /// The ACL file (`aclfile`), if there is one.
     fn users_file(&self) -> Option<String> {
         None
     }
-    /// Reads that file; the error is the system's.
+    /// Reads the ACL file; the error is the operating system's.
     fn read_users(&self) -> Result<Vec<u8>, String> {
         Err("there is no file".to_owned())
     }
-    /// Replaces the content of that file, all of it or nothing.
+    /// Replaces the content of the ACL file atomically.
     fn save_users(&self, _text: &[u8]) -> Result<(), String> {
         Err("there is no file".to_owned())
     }
@@ -52,48 +52,48 @@ pub trait Platform: Send + Sync {
     fn memory_used(&self) -> Option<u64> {
         None
     }
-    /// From now on `memory_used` leaves out what the calling thread allocates, or counts it again: copies for a save are
-    /// gone soon, and no key is to be evicted for them.
+    /// Excludes the calling thread's allocations from `memory_used`, or includes them again: snapshot buffers
+    /// are short-lived and must not cause evictions.
     fn set_apart(&self, _is_apart: bool) {}
     /// Adds what only the process knows: its memory, processor time, ports, Raft and gossip state.
     fn complete_info(&self, info: &mut InfoData);
     /// What gossip thinks of a member.
     fn health(&self, node: NodeId) -> NodeHealth;
-    /// Begins to save all data to disk. Whoever wants to know is told when it has ended, by another thread.
+    /// Starts saving all data to disk. Another thread calls `ended` when the save has finished.
     fn save(&self, ended: Option<Ended>) -> Result<(), SaveError>;
-    /// Begins to stop the process, perhaps after a save; `asker` is told if it does not stop after all.
+    /// Starts a shutdown, perhaps after a save; `asker` is called if the process does not stop after all.
     fn shutdown(&self, mode: ShutdownMode, asker: Option<Ended>);
-    /// Takes a shutdown back; false if none is under way.
+    /// Aborts a shutdown; false if none is in progress.
     fn abort_shutdown(&self) -> bool;
-    /// Frees what is slow to free; elsewhere, if there is another thread for it.
+    /// Frees a large value, on the lazy-free thread if there is one.
     fn discard(&self, garbage: Garbage) {
         drop(garbage);
     }
-    /// Bytes that were discarded and are not free yet.
+    /// Bytes discarded but not freed yet.
     fn discarded_bytes(&self) -> u64 {
         0
     }
-    /// Leaves the processor to whoever frees them, for a moment.
+    /// Briefly yields the processor to the lazy-free thread.
     fn yield_to_freeing(&self) {}
-    /// How much memory lies idle; `None` if nothing is to be done about that.
+    /// Current fragmentation; `None` if defragmentation does not apply.
     fn fragmentation(&self) -> Option<Fragmentation> {
         None
     }
     /// Gives free memory back to the system.
     fn purge_memory(&self);
-    /// What the allocator says of itself, if it says anything.
+    /// The allocator's own statistics, if it has any.
     fn memory_report(&self) -> Option<String> {
         None
     }
-    /// Keeps the calling thread from everything else; there need not be one.
+    /// Blocks the calling thread for the given time; may do nothing where there are no threads.
     fn stand_still(&self, _time: Duration) {}
 }
 
-/// Told how something has ended that took long; an error's text follows `ERR `, and one without
-/// text leaves the client without a reply.
+/// Callback for the result of a long operation. An error's text follows `ERR `; an empty one leaves the
+/// client without a reply.
 pub type Ended = Box<dyn FnOnce(Result<(), String>) + Send>;
 
-/// What a client or another node has sent and nobody has read yet.
+/// Input from a client or another node that no worker has read yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Unread<'a> {
     /// The worker that will read it.
@@ -107,18 +107,18 @@ pub struct Unread<'a> {
 /// Memory that is resident and not allocated.
 #[derive(Clone, Copy, Debug)]
 pub struct Fragmentation {
-    /// So much.
+    /// Its size.
     pub bytes: u64,
-    /// So much is worth moving all keys for.
+    /// The size from which moving all keys pays off.
     pub threshold_bytes: u64,
 }
 
-/// More bytes than these may wait for a client only for so many seconds; 0 bytes: no limit.
+/// A soft limit on a client's output buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct SoftLimit {
-    /// So many bytes.
+    /// Size that may be exceeded only temporarily; 0: no limit.
     pub bytes: usize,
-    /// So long.
+    /// How long it may be exceeded.
     pub seconds: u64,
 }
 
@@ -127,7 +127,7 @@ pub struct SoftLimit {
 pub struct Limits {
     /// Most client connections.
     pub clients_max: usize,
-    /// Whether clients of other machines are refused as long as the default user needs no password.
+    /// Whether remote clients are refused while the default user needs no password.
     pub protected: bool,
     /// Commands slower than this many microseconds are logged; negative: none.
     pub slowlog_slower_than_us: i64,
@@ -143,41 +143,41 @@ pub struct Limits {
     pub output_bytes_max_normal: usize,
     /// Most unsent bytes of a subscriber; 0: no limit.
     pub output_bytes_max_pubsub: usize,
-    /// What a normal client may have unsent for a while.
+    /// Soft output limit of a normal client.
     pub output_soft_normal: SoftLimit,
-    /// The same of a subscriber.
+    /// Soft output limit of a subscriber.
     pub output_soft_pubsub: SoftLimit,
     /// Most bytes of data and overhead; 0: no limit.
     pub memory_bytes_max: u64,
-    /// What happens there.
+    /// The eviction policy at that limit.
     pub eviction: Policy,
     /// Most bytes in transit (`maxmemory-clients`); 0: it follows from `memory_bytes_max`.
     pub transit_bytes_max: u64,
-    /// Long frames and records travel between nodes in pieces of this size.
+    /// Long frames and records are sent between nodes in pieces of this size.
     pub piece_bytes: usize,
     /// Writes to a partition with fewer good replicas are refused.
     pub replicas_min: usize,
     /// A replica that has held up writes for longer is not a good one.
     pub replica_lag_max: Duration,
-    /// What this node wants to become of a partition whose last in-sync copy is lost.
+    /// This node's policy for a partition whose last in-sync replica is lost.
     pub on_last_copy_lost: LastCopyPolicy,
-    /// How long a node near that limit waits for a member that is down, before it makes up for its copies.
+    /// How long a node near its memory limit waits for a down member before replacing its replicas.
     pub copy_delay: Duration,
-    /// Idle clients are closed after so many seconds; 0: never.
+    /// Idle clients are closed after this many seconds; 0: never.
     pub idle_seconds_max: u64,
-    /// Entries of the log of what was refused.
+    /// Entries of the ACL log.
     pub acl_log_len_max: usize,
     /// Which keyspace events are published.
     pub events: Events,
-    /// Who may send DEBUG.
+    /// Which clients may send DEBUG.
     pub debug: DebugAccess,
-    /// Most keys remembered for clients that keep copies of values; 0: no limit.
+    /// Most keys tracked for client-side caching; 0: no limit.
     pub tracked_keys_max: u64,
-    /// Whether reads are answered from any copy while there is no quorum.
+    /// Whether any replica may answer reads while there is no quorum.
     pub stale_reads: bool,
-    /// Whether clients are sent to the primary of a key, in place of its answer.
+    /// Whether clients are redirected to a key's primary instead of having commands forwarded.
     pub redirects: bool,
-    /// Every command takes effect only after the earlier ones of its connection (`pipeline-order strict`).
+    /// Each command takes effect only after its connection's earlier ones (`pipeline-order strict`).
     pub has_strict_pipelines: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What the cluster agrees on for clients, users and libraries, as this node proposes and follows it.
+//! Proposing and applying changes to the tables that Raft replicates: ACL users and function libraries.
 
 use cluster::map::{AgreedTable, AgreedUpdate, MapCommand};
 use commands::acl::{User, Users};
@@ -8,40 +8,40 @@ use std::sync::Arc;
 /// What became of a proposal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ProposalOutcome {
-    /// Agreed on.
+    /// Committed.
     Agreed,
-    /// What it was worked out from had changed meanwhile.
+    /// The table version that it was based on has changed.
     Stale,
-    /// Not agreed on, or not known to be; why.
+    /// Not committed, or not known to be; with the reason.
     Failed(String),
 }
 
 /// Gets the outcome of a proposal, exactly once, on any thread.
 pub type ProposalAnswer = Box<dyn FnOnce(ProposalOutcome) + Send>;
 
-/// A change as it is proposed; it was worked out from the version `expected`.
+/// The Raft command for a change that is based on table version `expected`.
 pub(crate) fn command_of(change: &Change, expected: u64) -> MapCommand {
     let own = |(name, text): &(Vec<u8>, Option<Vec<u8>>)| (encode(name), text.as_deref().map(encode));
     let entries = change.entries.iter().map(own).collect();
     match change.subject {
         Subject::Users => MapCommand::SetUsers(AgreedUpdate { expected, replaces: change.replaces, entries }),
         Subject::Libraries => {
-            // No node has libraries of its own, and so nothing that would have to be taken out.
+            // No node has libraries of its own, so the first change can replace the whole table.
             let replaces = change.replaces || expected == 0;
             MapCommand::SetLibraries(AgreedUpdate { expected, replaces, entries })
         }
     }
 }
 
-/// Makes these all users of the cluster, if its table still has the version `expected`.
+/// The command that replaces all users of the cluster, if the table still has version `expected`.
 pub fn replace_users(users: &Users, expected: u64) -> MapCommand {
     let described = |user: &Arc<User>| (user.name().to_vec(), Some(user.rules()));
     let entries = users.iter().map(described).collect();
     command_of(&Change { subject: Subject::Users, replaces: true, entries }, expected)
 }
 
-/// What has to be done to the entries of `before` to have those of `table`: names with texts, or `None` for one that goes. With
-/// true, all that is there goes first.
+/// The changes that turn `before` into `table`: names with their texts, or `None` for a removal. If the flag
+/// is true, all existing entries are removed first.
 pub(crate) fn difference(before: &AgreedTable, table: &AgreedTable) -> (bool, Entries) {
     let is_whole = table.whole_since > before.version;
     let gone = before.entries.keys().filter(|name| !table.entries.contains_key(*name));

@@ -2,7 +2,7 @@
 
 use super::slab::SlabId;
 
-/// Who waits for a reply.
+/// What a reply is destined for.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Owner {
     /// A client connection; the slot is its place in the connection's order of replies.
@@ -13,7 +13,7 @@ pub(crate) enum Owner {
     MultiNodeOp(SlabId),
     /// A caller outside the workers (HTTP, embedded); the slot is unused.
     Call(SlabId),
-    /// A client whose command waits for data; the slot is the round of its attempts.
+    /// A blocked client; the slot is the number of its attempt.
     Blocked(SlabId),
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct ReplyTo {
 }
 
 impl ReplyTo {
-    /// Whether both are of one client. Over a link, each request is of another.
+    /// Whether both belong to one client. On a link, each request counts as a different client.
     pub(crate) fn is_same_client(self, other: ReplyTo) -> bool {
         self.owner == other.owner && (self.slot == other.slot || !matches!(self.owner, Owner::Link(_)))
     }
@@ -39,14 +39,14 @@ pub(crate) enum Delivery {
     Bytes(Vec<u8>),
     /// One of the commits it waited for has happened.
     Released,
-    /// One of them never will: what was written may or may not survive, what was read must not be told.
+    /// A commit never will: a write may or may not survive, and a read's result must not be sent.
     Unconfirmed {
         /// Whether the command wrote.
         wrote: bool,
     },
 }
 
-/// What a client that waits for data gets when there may be some: nothing, so that it tries again.
+/// The empty delivery that makes a blocked client retry when there may be data.
 pub(crate) fn wakes(reply_to: ReplyTo) -> (ReplyTo, Delivery) {
     (reply_to, Delivery::Bytes(Vec::new()))
 }

@@ -1,12 +1,12 @@
-//! Whoever a script runs for, if that is a user with limited permissions.
+//! The user that a script runs as, if that user has limited permissions.
 //!
-//! What a script calls is checked where it runs, and that may be another node than the one where the user is known. So such a
-//! script travels with three words more: the user's name, its permissions and the client, for the log of what was refused.
+//! A script's commands are checked where it runs, which may not be the node that knows the user. So three
+//! extra arguments are forwarded with it: the user's name, its permissions, and the client for the ACL log.
 
 use commands::acl::{User, described};
 use std::sync::Arc;
 
-/// How many words a script has behind its own if it runs for somebody.
+/// Number of extra arguments appended to a script that runs as a restricted user.
 pub(crate) const CALLER_WORDS: usize = 3;
 
 /// A user with limited permissions, and its connection.
@@ -17,7 +17,7 @@ pub(crate) struct Caller {
     pub(crate) client: String,
 }
 
-/// The last user that was described, and the last description that was read: a client that runs scripts runs many.
+/// Caches the last user encoded and the last one decoded: a client that runs scripts runs many.
 #[derive(Default)]
 pub(crate) struct Callers {
     written: Option<(Arc<User>, Vec<u8>)>,
@@ -33,7 +33,7 @@ impl Callers {
         self.written.as_ref().map_or(&[], |(_, text)| text)
     }
 
-    /// The caller that the words behind a script tell of.
+    /// Decodes the caller from a script's extra arguments.
     pub(crate) fn read(&mut self, words: &[&[u8]]) -> Caller {
         let [name, permissions, client] = words else {
             return Caller { user: Arc::new(User::new(b"", false)), client: String::new() };
@@ -42,7 +42,7 @@ impl Callers {
         let user = match self.read.as_ref().filter(|read| is_known(read)) {
             Some((_, user)) => Arc::clone(user),
             None => {
-                // From a version that knows more: better nothing than too much.
+                // Rules from a newer version: grant nothing rather than too much.
                 let user = described(name, permissions, false).unwrap_or_else(|_| User::new(name, false));
                 let user = Arc::new(user);
                 self.read = Some((permissions.to_vec(), Arc::clone(&user)));
@@ -53,7 +53,7 @@ impl Callers {
     }
 }
 
-/// A script's own words, and those behind them.
+/// Splits a script's own arguments from the appended ones.
 pub(crate) fn split<'w, 'a>(words: &'w [&'a [u8]], has_caller: bool) -> (&'w [&'a [u8]], &'w [&'a [u8]]) {
     let behind = if has_caller { CALLER_WORDS.min(words.len()) } else { 0 };
     words.split_at(words.len() - behind)

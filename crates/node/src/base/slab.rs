@@ -1,17 +1,17 @@
-//! Ids that outlive what they name: a slab whose indexes carry a generation.
+//! A slab whose ids carry a generation, so that a stale id never finds a later entry.
 
 use std::hash::Hasher;
 
-/// A place in a slab, with the generation that tells a reused place from the one meant.
+/// A slab index, with a generation that detects reuse of the index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct SlabId {
     /// Index in the slab.
     pub index: u32,
-    /// Running number of the occupant.
+    /// Serial number of the entry.
     pub generation: u32,
 }
 
-/// For keys that are ids of requests or nodes, or hashes already: one multiplication spreads them well enough.
+/// A cheap hasher for keys that are request ids, node ids or already hashes.
 #[derive(Default)]
 pub(crate) struct IdHasher(u64);
 
@@ -49,7 +49,7 @@ impl<T> Slab<T> {
         SlabId { index: u32::try_from(index).expect("fewer than 2^32 entries"), generation: self.generation }
     }
 
-    /// The key of what is inserted next.
+    /// The id that the next insert will return.
     pub(crate) fn next_key(&self) -> SlabId {
         let index = u32::try_from(self.slab.vacant_key()).expect("fewer than 2^32 entries");
         SlabId { index, generation: self.generation.wrapping_add(1) }

@@ -1,7 +1,7 @@
 //! Counters and histograms.
 //!
-//! Each worker has its own set, written by nobody else, so that counting costs an uncontended add; whoever reads
-//! them adds the sets up. `CONFIG RESETSTAT` does not write to them either: it remembers what to subtract.
+//! Each worker alone writes its own set, so counting costs an uncontended add; readers sum the sets.
+//! `CONFIG RESETSTAT` does not write to them either: it stores a baseline to subtract.
 
 use commands::acl::Reason;
 use commands::info::CommandStats;
@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Buckets of a latency histogram: four per power of two of nanoseconds, so a bound is within 25% of the value.
+/// Buckets of a latency histogram: four per power of two nanoseconds, so bounds are within 25%.
 pub const BUCKETS: usize = 160;
 const STEPS_PER_OCTAVE_LOG2: u32 = 2;
 
@@ -37,37 +37,37 @@ pub enum Counter {
     Hits,
     /// Reads that did not.
     Misses,
-    /// Keys removed at their deadline.
+    /// Keys removed because they expired.
     Expired,
-    /// Keys removed to make room.
+    /// Keys evicted to free memory.
     Evicted,
     /// Keys moved to another place in memory.
     Defragmented,
-    /// Commands sent on to another node.
+    /// Commands forwarded to another node.
     Forwarded,
-    /// Commands held back for a while: no lease, no primary, a hand-over.
+    /// Commands deferred: no lease, no primary, or a hand-over.
     HeldBack,
     /// Replies answered INDOUBT.
     InDoubt,
-    /// Reads answered from a copy without a quorum.
+    /// Reads answered from local data without a quorum.
     StaleReads,
-    /// Partitions copied whole to a peer.
+    /// Full syncs of a partition to a peer.
     FullSyncs,
     /// Partitions of which a peer that lagged behind got only the records it lacked.
     BacklogSyncs,
-    /// Partitions compared with a peer's copy, of which only what differs was sent.
+    /// Partition syncs by digest comparison, which send only what differs.
     DifferenceSyncs,
-    /// Bytes sent for copying and comparing partitions, live records apart.
+    /// Bytes sent for syncs, excluding live records.
     SyncBytes,
     /// Bytes of keys and values that a peer was found to hold already.
     SyncBytesSpared,
     /// Requests that have run as transactions which this node has coordinated.
     Transactions,
-    /// Rounds of messages to their participants, those apart that this node answered at once.
+    /// Rounds of messages to participants, excluding those that this node answered at once.
     TransactionRounds,
     /// Commands and steps that have waited for a lock, or steps for a primary.
     TransactionWaits,
-    /// Attempts that were undone and not the last.
+    /// Transaction attempts that were rolled back and retried.
     TransactionRetries,
     /// Transactions that participants have ended without their coordinators.
     TransactionRecoveries,
@@ -77,7 +77,7 @@ pub enum Counter {
     DeniedAuthentications,
     /// Commands that their users may not run.
     DeniedCommands,
-    /// Commands with keys that their users may not use so.
+    /// Commands refused because of key permissions.
     DeniedKeys,
     /// Commands with channels that their users may not use.
     DeniedChannels,
@@ -85,9 +85,9 @@ pub enum Counter {
     OutputLimitCloses,
     /// Clients closed because memory in transit was short.
     EvictedClients,
-    /// Partitions that were seen to lose their last in-sync copy.
+    /// Partitions that were seen to lose their last in-sync replica.
     LastCopiesLost,
-    /// Copies that were dropped because their partitions began empty.
+    /// Older replicas that were dropped because their partitions restarted empty.
     OlderCopiesDiscarded,
     /// Read events handled.
     Reads,
@@ -143,8 +143,8 @@ impl Stats {
     /// Adds to a counter.
     #[inline]
     pub fn add(&self, counter: Counter, by: u64) {
-        // A plain add: no other worker writes here, so nothing can be lost between load and store. The control
-        // plane counts in a set of its own.
+        // No other thread writes here, so a plain load and store loses nothing. The control plane has its own
+        // set.
         let cell = &self.counters[counter as usize];
         cell.store(cell.load(Relaxed).wrapping_add(by), Relaxed);
     }
@@ -154,7 +154,7 @@ impl Stats {
         self.counters[counter as usize].load(Relaxed)
     }
 
-    /// Notes that a command ran `calls` times, for so long each time, and how often it answered with an error.
+    /// Records `calls` runs of a command, of `nanos` each, of which `failed` answered with an error.
     #[inline]
     pub fn ran(&self, command: usize, calls: u64, nanos: u64, failed: u64) {
         let cell = &self.commands[command];
@@ -243,7 +243,7 @@ impl AllStats {
 
     /// A counter over all workers since the last reset.
     pub fn total(&self, counter: Counter) -> u64 {
-        // What is read under the lock is no less than any baseline.
+        // Read under the lock, the sum cannot be less than the baseline.
         let baseline = self.baseline.lock();
         self.raw(counter as usize) - baseline.as_ref().map_or(0, |base| base.counters[counter as usize])
     }
@@ -390,7 +390,7 @@ pub fn percentile_ns(buckets: &[u64], share: f64) -> u64 {
     0
 }
 
-/// What counts a refusal.
+/// The counter for an ACL denial.
 pub(crate) fn denied(reason: Reason) -> Counter {
     match reason {
         Reason::Auth => Counter::DeniedAuthentications,

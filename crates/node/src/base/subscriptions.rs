@@ -1,7 +1,7 @@
-//! Who listens to what on this node.
+//! The Pub/Sub subscriptions of this node.
 //!
-//! One registry for all workers: a publisher looks up the subscribers and hands each worker its share. A worker
-//! renders the message for its own subscribers, since only it knows their protocol versions.
+//! One registry serves all workers: a publisher looks up the subscribers and hands each worker its share. A
+//! worker encodes the message for its own subscribers, since only it knows their protocol versions.
 
 use super::argv::Argv;
 use super::slab::SlabId;
@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// A subscriber's place.
+/// A subscriber's worker and connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Subscriber {
     pub(crate) worker: u16,
@@ -29,7 +29,7 @@ pub(crate) struct Outgoing {
     pub(crate) message: Arc<[u8]>,
 }
 
-/// Messages for subscribers on other nodes: channels and messages in turns.
+/// Messages for subscribers on other nodes, as alternating channels and payloads.
 #[derive(Debug, Default)]
 pub(crate) struct Published {
     pub(crate) channels: Argv,
@@ -86,7 +86,7 @@ impl Registry {
         }
     }
 
-    /// Everybody on this node who gets a message published on `channel`.
+    /// The subscribers on this node that get a message published on `channel`.
     pub(crate) fn receivers(&self, kind: ChannelKind, channel: &[u8], message: &[u8]) -> Vec<Outgoing> {
         let mut out = Vec::new();
         let mut channel_copy: Option<Arc<[u8]>> = None;

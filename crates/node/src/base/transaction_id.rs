@@ -32,7 +32,7 @@ pub(crate) enum Mode {
 }
 
 impl Mode {
-    /// The mode that a command needs for its keys. A write takes all of them exclusively: it removes an expired source, too.
+    /// The lock mode for a command's keys. A write locks all exclusively: it may delete an expired source.
     pub(crate) fn of(command: &Command) -> Mode {
         let writes = match command.run {
             Run::Script(scripted) => !scripted.is_read_only(),

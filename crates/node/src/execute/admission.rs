@@ -11,14 +11,14 @@ use commands::{Args, Command, Flags};
 use stdx::{PartitionId, planted};
 
 impl Executor<'_> {
-    /// Whether the partitions of `routes` may run a command: right reign, primary, no hand-over, a lease.
+    /// Whether these partitions may run a command: primary in the right epoch, no hand-over, a lease.
     pub(crate) fn admit(&self, routes: &[Route], states: &[LockedState<'_>]) -> Result<(), Refusal> {
         self.is_primary(routes, states)?;
         let is_handing_over = states.iter().any(|(_, state)| state.is_handing_over);
         if !is_handing_over && self.shared.may_serve(self.now) { Ok(()) } else { Err(Refusal::NotNow) }
     }
 
-    /// Whether this node is the primary that the routes mean.
+    /// Whether this node is the primary in the routes' primary epochs.
     pub(crate) fn is_primary(&self, routes: &[Route], states: &[LockedState<'_>]) -> Result<(), Refusal> {
         if states.len() != routes.len() {
             return Err(Refusal::Behind);

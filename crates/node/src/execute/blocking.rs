@@ -1,4 +1,4 @@
-//! Commands that wait for data, under the locks of their partitions: who stands in line, and whose turn it is.
+//! Blocking commands under their partitions' locks: queueing clients, and serving them in order.
 
 use super::{Executor, Refusal, access};
 use crate::base::reply_to::ReplyTo;
@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use stdx::PartitionId;
 
 impl Executor<'_> {
-    /// Has `client` wait for the keys of a command, unless it might find something now: then true.
+    /// Blocks `client` on the keys of a command; returns true instead if it might find data now.
     pub(crate) fn await_data(
         &mut self,
         command: &Command,
@@ -36,8 +36,8 @@ impl Executor<'_> {
         Ok(false)
     }
 
-    /// Whether this is an attempt that finds nothing without being run: others come first, or its client is waiting already and
-    /// there is nothing of the kind that it waits for.
+    /// Whether this attempt can be skipped: other clients come first, or its client is already blocked and
+    /// there is no value of the type that it waits for.
     pub(crate) fn is_in_vain(
         &self,
         (command, blocking): (&Command, &Blocking),
@@ -50,8 +50,8 @@ impl Executor<'_> {
         self.scope.is_reattempt() && blocking.kind.is_some() && !self.is_ready(blocking, args, states)
     }
 
-    /// Notes that a consumer of a group has come for what it was woken for. Unlike the elements of a list, that is not kept from one that
-    /// has just begun: its first attempt also makes it a consumer, or tells it what is wrong.
+    /// Notes that a woken consumer of a group has retried. Unlike with lists, a new consumer is not held
+    /// back: its first attempt also creates the consumer, or returns an error.
     pub(crate) fn note_consumer(
         &self,
         (command, blocking): (&Command, &Blocking),
@@ -74,8 +74,8 @@ impl Executor<'_> {
         (blocking.ready)(&mut context, args)
     }
 
-    /// Whether an attempt finds something that nobody was woken for: who has come later waits, as he would have if the others had been
-    /// served at once.
+    /// Whether an attempt may take data that no other client was woken for. A later client waits, as it would
+    /// if the earlier ones had been served at once.
     pub(crate) fn may_take(&self, command: &Command, args: Args<'_>, states: &mut [LockedState<'_>]) -> bool {
         if states.iter().all(|(_, state)| state.blocked.is_empty()) {
             return true;

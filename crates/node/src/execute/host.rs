@@ -30,7 +30,7 @@ use stdx::{Mono, PartitionId, Slot, Wall};
 pub(crate) struct NodeHost<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) worker: u16,
-    /// The connection that asks; `None` for a request of another node or of HTTP.
+    /// The calling connection; `None` for a request from another node or over HTTP.
     pub(crate) connection: Option<SlabId>,
     /// Messages published by the command, for the worker to hand on.
     pub(crate) outgoing: &'a mut Vec<Outgoing>,
@@ -38,11 +38,11 @@ pub(crate) struct NodeHost<'a> {
     /// What another thread needs to answer the client later, and whether it will.
     pub(crate) later: Option<(&'a Arc<Shared>, ReplyTo, Version)>,
     pub(crate) is_late: bool,
-    /// The partitions that a script holds which asks this.
+    /// The partitions that the calling script has locked.
     pub(crate) held: Option<RefCell<&'a mut dyn LockedStates>>,
-    /// The time at which a script stands that asks.
+    /// What TIME returns in the calling script.
     pub(crate) script_time_us: Option<u64>,
-    /// The libraries as earlier commands of a MULTI will leave them, in place of those that the cluster has.
+    /// The libraries as earlier commands of a MULTI will leave them; overrides the cluster's.
     pub(crate) libraries: Option<Arc<scripting::Libraries>>,
 }
 
@@ -75,7 +75,7 @@ impl<'a> NodeHost<'a> {
 }
 
 impl NodeHost<'_> {
-    /// Looks at the state of a partition, which is locked for that time unless whoever asks has done so.
+    /// Visits the state of a partition, locking it unless the calling script already has.
     fn with_state(&self, id: PartitionId, look: impl FnOnce(&mut State)) {
         if let Some(held) = &self.held
             && let Some(state) = held.borrow_mut().held(id)
@@ -95,7 +95,7 @@ impl NodeHost<'_> {
         figures
     }
 
-    /// Visits the keys of database 0 in `slot` that this node holds, until `visit` says no.
+    /// Visits the keys of database 0 in `slot` that this node holds, until `visit` returns false.
     fn scan_slot(&self, slot: Slot, visit: &mut dyn FnMut(&[u8]) -> bool) {
         const SCAN_STEP: usize = 256;
         let partitions = self.shared.cells().len();
@@ -126,7 +126,7 @@ impl NodeHost<'_> {
         Some(Subscriber { worker: self.worker, connection: self.connection? })
     }
 
-    /// Answers the command in its turn once it is known how something has ended.
+    /// A callback that answers the command, in order, once a long operation has finished.
     fn answer_later(&self) -> Option<Ended> {
         let (shared, reply_to, version) = self.later?;
         let shared = Arc::clone(shared);
@@ -191,7 +191,7 @@ impl Host for NodeHost<'_> {
     }
 
     fn cluster_enabled(&self) -> bool {
-        // Clients see one server, unless they are to be redirected; those that ask for CLUSTER SLOTS get it in any case.
+        // Clients see a standalone server unless redirects are on; CLUSTER SLOTS works either way.
         self.shared.platform.limits().redirects
     }
 
@@ -215,7 +215,7 @@ impl Host for NodeHost<'_> {
         if pairs.iter().any(|(name, _)| *name == "notify-keyspace-events") {
             *asked_at = self.shared.clock.wall_us().max(asked_at.saturating_add(1));
             self.shared.refresh_events();
-            // Each worker has links of its own, on which the next write of this client must not come first.
+            // Each worker has its own links; this client's next write must not overtake the change on them.
             (0..self.shared.config.workers).for_each(|worker| self.shared.post(worker, Mail::WantEvents));
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Commands while somebody wants to know what happens to keys (`notify-keyspace-events`).
+//! Running commands while keyspace events are enabled (`notify-keyspace-events`).
 
 use super::Executor;
 use commands::events::{Before, Event, events_of};
@@ -23,7 +23,7 @@ impl Executor<'_> {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {
-        // A key whose time is over has expired, also where the command would merely overwrite it.
+        // An expired key raises its event even if the command would merely overwrite it.
         context.noting_effects(
             |context| keys_of(command, args).for_each(|key| context.bury_expired(key)),
             |effects| events_of(command, args, effects, self.events),

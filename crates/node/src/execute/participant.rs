@@ -1,7 +1,7 @@
-//! A participant runs the operations of a step: each locks its keys and executes in the transaction's branches.
+//! A participant runs the operations of a step: each locks its keys and executes in the transaction's branch.
 //!
-//! An operation that has to wait has done nothing but take some of its locks, and is run again. The mutexes of partitions are held
-//! for one operation at a time.
+//! An operation that has to wait has only taken some of its locks, and is run again. Partition mutexes are
+//! held for one operation at a time.
 
 mod ending;
 
@@ -27,7 +27,7 @@ use stdx::{PartitionId, Random, Wall, planted};
 /// Why a step has stopped before its end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Stop {
-    /// For a lock, or else for a lease, a newer map or the end of a hand-over.
+    /// It waits for a lock or, with `None`, for a lease, a newer map or the end of a hand-over.
     Wait(Option<Blocker>),
     Refused(Refused),
 }
@@ -37,19 +37,19 @@ const UNAVAILABLE: Stop = Stop::Refused(Refused::Unavailable);
 /// A key, or all keys, of a partition.
 type Lock = (PartitionId, u64);
 
-/// A step, and how far it has come.
+/// A step and its progress.
 pub(crate) struct Step {
     pub(crate) header: Header,
     pub(crate) routes: SmallVec<[Route; 1]>,
     /// The worker and the link that it came over.
     pub(crate) link: Option<(u16, SlabId)>,
-    /// Who asks, by member, as the queues of blocked clients know them; the last one stands for all further members.
+    /// Each member's client, as the blocked-client queues know it; the last also covers further members.
     pub(crate) clients: SmallVec<[ReplyTo; 1]>,
     /// Bytes of its operations that have been run.
     done_bytes: usize,
     /// What it has read without locks, with the database.
     unlocked: SmallVec<[(Lock, u8); 4]>,
-    /// The operation that runs is a write.
+    /// Whether the current operation is a write.
     is_write: bool,
     /// Its reply so far.
     pub(crate) out: Vec<u8>,
@@ -85,7 +85,7 @@ impl Step {
 }
 
 impl Executor<'_> {
-    /// Runs what is left of a step whose arguments behind the header are `body`. Gives the commits that its reply waits for.
+    /// Runs the rest of a step; `body` follows its header. Returns how many commits its reply waits for.
     pub(crate) fn step(&mut self, step: &mut Step, body: &[u8]) -> Result<u32, Stop> {
         if self.cells.len() == 0 {
             // This node has no map yet.
@@ -133,7 +133,7 @@ impl Executor<'_> {
                 return self.with_locks(step, &[(partition, key)], operation.mode, |_, _, _| {});
             }
             Action::Watch => return self.compare_watched(step, operation.mode, first, rest),
-            // Their key is where these rows have theirs.
+            // These commands take their key at the same argument position.
             Action::Fetch => (row(b"dump"), arguments, None),
             Action::Apply => (row(b"restore"), arguments, None),
             Action::RunWithCopies if !rest.is_empty() => (find(rest)?, rest, Some(*first)),
@@ -231,7 +231,7 @@ impl Executor<'_> {
                 executor.run_on((command, &command.run), states, &[], args, reply);
             });
         };
-        // All locks first. Then one mutex at a time: KEYS takes long, and the control plane needs them too.
+        // Take all locks, then one mutex at a time: KEYS is slow, and the control plane needs the mutexes.
         self.with_locks(step, &locks, operation.mode, |_, _, _| {})?;
         let mut gather = Gather::new(Random::system());
         for lock in locks {
@@ -268,7 +268,7 @@ impl Executor<'_> {
         let mut states = locked.states(&routes);
         self.admit_step(&step.header, &routes, &states)?;
         if step.is_write && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now)) {
-            // An older coordinator would not understand, and starts again.
+            // An older coordinator does not know this refusal; make it start again.
             return Err(if self.shared.has_flow_control() || step.link.is_none() {
                 Stop::Refused(Refused::NoReplicas)
             } else {
@@ -290,7 +290,7 @@ impl Executor<'_> {
         body(self, &mut states, &mut step.out);
         (self.wall, self.encodes) = (wall, encodes);
         states.iter_mut().for_each(|(_, state)| state.leave_branch(id));
-        // Those of copies are made by the primaries that apply their effects.
+        // Events for copied keys are raised by the primaries that apply their effects.
         for event in self.events.drain(..) {
             let partition = PartitionId::of_key(&event.key, self.cells.len());
             let state = states.iter_mut().find(|(other, _)| *other == partition);
@@ -331,8 +331,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Whether a transaction may work in these partitions now. One that has a branch may go on while the partition is drained for
-    /// a hand-over; others make way unless they have much to lose.
+    /// Whether a transaction may work in these partitions now. During a hand-over, one that has a branch may
+    /// continue; others are refused, except long-running ones, which wait.
     fn admit_step(&self, header: &Header, routes: &[Route], states: &[LockedState<'_>]) -> Result<(), Stop> {
         match self.is_primary(routes, states) {
             Ok(()) => {}

@@ -1,9 +1,10 @@
 //! Scripts and functions on this node.
 //!
-//! A script is first tried as one step, whose effects are one record. It begins with the partitions of the keys that it declares and takes
-//! others of this node as it comes to need them, which is safe because one such script runs on a node at a time. If it needs a key of
-//! another node, meets a lock, writes to several partitions that have replicas or a log, or runs for more than [`INLINE_MAX`], it is undone
-//! and starts again as a transaction ([`Suspended`]). Either way every command that it calls has the events of any other.
+//! A script is first tried as one step, whose effects are one record. It starts with the partitions of its
+//! declared keys and locks other local ones on demand, which is safe because a node runs one such script at a
+//! time. If it needs a key of another node, meets a lock, writes to several partitions that have replicas or
+//! a log, or runs longer than [`INLINE_MAX`], it is undone and restarts as a transaction ([`Suspended`]).
+//! Either way its commands raise the usual keyspace events.
 
 mod fiber;
 mod host;
@@ -30,15 +31,15 @@ use parking_lot::MutexGuard;
 use protocol::Reply;
 use std::sync::Arc;
 
-/// Longest that a script runs as one step, with its thread and its partitions for itself.
+/// Longest that a script may run as one step, blocking its thread and its partitions.
 pub(crate) const INLINE_MAX: std::time::Duration = std::time::Duration::from_millis(10);
-/// For so many microseconds TIME stands still in a script.
+/// How long TIME stays frozen in a script, in microseconds.
 const TIME_FROZEN_US: u64 = 100_000;
 
 /// What runs scripts and functions on one thread.
 pub(crate) struct Runner {
     engine: Engine,
-    /// Those that the engine's functions were last compared with.
+    /// The libraries that the engine's cached functions were last checked against.
     libraries: Arc<Libraries>,
 }
 
@@ -58,7 +59,7 @@ impl Runner {
         let outcome = match code {
             Code::Script(script) => self.engine.eval(script, keys, arguments, host),
             Code::Function(library, at) => {
-                // Those that are there no longer are forgotten.
+                // Drop the functions of libraries that no longer exist.
                 if !Arc::ptr_eq(&libraries, &self.libraries) {
                     self.engine.keep_functions(&libraries);
                     self.libraries = libraries;
@@ -73,7 +74,7 @@ impl Runner {
     }
 }
 
-/// What TIME answers in a script that began at `began_us`. As in Redis it stands still at first, and goes on in a script that takes long.
+/// TIME in a script that began at `began_us`: frozen at first, as in Redis, then live if it runs long.
 pub(crate) fn time_us(began_us: u64, clock: &stdx::Clock) -> u64 {
     let now_us = clock.wall_us();
     if now_us.abs_diff(began_us) < TIME_FROZEN_US { began_us } else { now_us }
@@ -82,15 +83,15 @@ pub(crate) fn time_us(began_us: u64, clock: &stdx::Clock) -> u64 {
 /// A command that runs a script.
 pub(crate) struct ScriptCall<'w> {
     pub(crate) command: &'static Command,
-    /// Its own words.
+    /// Its own arguments, without the appended caller.
     pub(crate) words: &'w [&'w [u8]],
-    /// For whom it runs, unless that user may do everything.
+    /// The user that it runs as; `None` if unrestricted.
     pub(crate) caller: Option<&'w Caller>,
-    /// There is no room for more data.
+    /// The node is at `maxmemory`.
     pub(crate) is_full: bool,
 }
 
-/// What a run has led to, apart from its reply.
+/// The outcome of a run, apart from its reply.
 #[derive(Default)]
 pub(crate) struct Ran {
     /// It needs a transaction, and has to be undone.
@@ -107,15 +108,15 @@ impl Ran {
     }
 }
 
-/// What runs.
+/// A script or a function.
 pub(crate) enum Code {
     Script(Script),
-    /// The place of the function among those of its library.
+    /// A library and the function's index in it.
     Function(Arc<Library>, usize),
 }
 
 impl Code {
-    /// What it declares about itself; `None` for a script that says nothing, which is judged by its commands alone.
+    /// Its declared flags; `None` for a script without any, which is checked command by command.
     fn flags(&self) -> Option<Flags> {
         match self {
             Code::Script(script) => script.flags(),
@@ -127,12 +128,12 @@ impl Code {
         matches!(self, Code::Function(..))
     }
 
-    /// It says of itself that it writes, and so is refused as a whole while there is no room.
+    /// Whether its flags allow writes, so that it is refused as a whole at `maxmemory`.
     pub(crate) fn declares_writes(&self) -> bool {
         self.flags().is_some_and(|flags| !flags.contains(Flags::NO_WRITES))
     }
 
-    /// It runs although there is no room for more data, and may add some.
+    /// Whether it may run, and add data, at `maxmemory`.
     pub(crate) fn allows_full(&self) -> bool {
         self.flags().is_some_and(|flags| flags.contains(Flags::ALLOW_OOM))
     }
@@ -175,18 +176,18 @@ impl<'a> Executor<'a> {
         Ok(self.finish(reached.locked, executed))
     }
 
-    /// Waits until no other script runs on this node. No partition must be held.
+    /// Waits until no other script runs on this node. The caller must hold no partition lock.
     pub(crate) fn wait_for_turn(&mut self) -> MutexGuard<'a, ()> {
         let shared: &'a Shared = self.shared;
         shared.script_turn.try_begin().unwrap_or_else(|| {
             let turn = shared.script_turn.wait();
-            // That may have been long.
+            // The wait may have been long.
             (self.now, self.wall) = (shared.clock.mono(), shared.clock.wall());
             turn
         })
     }
 
-    /// Runs a script as one step, and answers. The node's turn must have been waited for.
+    /// Runs a script as one step and writes its reply. The caller must hold the node's script turn.
     pub(crate) fn run_script(
         &mut self,
         call: &ScriptCall<'_>,
@@ -214,7 +215,7 @@ impl<'a> Executor<'a> {
     }
 }
 
-/// What is to run, with its keys and arguments, unless it may not run now.
+/// Looks up the code, keys and arguments of a call, or returns why it may not run now.
 pub(crate) fn prepare<'w>(
     shared: &Shared,
     libraries: &Libraries,
@@ -222,7 +223,7 @@ pub(crate) fn prepare<'w>(
     args: Args<'w>,
     is_full: bool,
 ) -> Result<Prepared<'w>, String> {
-    // What cannot be a digest is known before the keys are counted.
+    // A malformed digest is reported before the key count is checked.
     if scripted.is_by_digest() && args.at(1).len() != DIGEST_CHARS {
         return Err(Refused::NoScript.text().to_owned());
     }
@@ -260,8 +261,8 @@ fn script_of(shared: &Shared, scripted: Scripted, word: &[u8]) -> Result<Script,
     Script::new(word).map_err(|error| String::from_utf8_lossy(error.text()).into_owned())
 }
 
-/// Why code that declares these flags may not run now (`scriptPrepareForRun` of Redis). Whoever runs commands is never stale,
-/// and keys of several slots are no matter where one node has them.
+/// Why code with these flags may not run now (Redis's `scriptPrepareForRun`). A node that runs commands is
+/// never stale, and keys of several slots are allowed.
 fn refusal(shared: &Shared, scripted: Scripted, flags: Flags, is_full: bool) -> Option<Refused> {
     let writes = !flags.contains(Flags::NO_WRITES);
     if flags.contains(Flags::NO_CLUSTER) && shared.map().members.len() > 1 {

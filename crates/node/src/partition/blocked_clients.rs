@@ -1,10 +1,11 @@
-//! Clients of one partition whose commands wait for data, by the keys they wait for.
+//! The blocked clients of one partition, by the keys they wait for.
 //!
-//! A client stands in the queue of each of its keys, in the order in which clients began to wait. When a key changes and
-//! has something to take, the first who takes is woken: it tries again, which changes the key and wakes the next, or stands
-//! in line anew, at its old place, if somebody else was faster. The consumers of a stream take turns in the same way, in each group by
-//! themselves. What only reads is woken by every change but those of consumers. The queues live under the partition's lock and do not
-//! move with it: when this node is the primary no longer, all are woken and look for the next one.
+//! A client is queued on each of its keys, in the order in which clients blocked. When a key changes and has
+//! data, the first client that pops is woken. It retries, which changes the key and wakes the next; if
+//! another client was faster, it is queued again at its old position. Stream consumers take turns likewise,
+//! per group. Clients that only read are woken by every change except those made by consumers. The queues are
+//! under the partition's lock and do not migrate: when this node stops being primary, all clients are woken
+//! and look for the new one.
 
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::SlabId;
@@ -19,28 +20,28 @@ use store::{Group, Partition, Stream, ValueRef};
 
 /// Database and hash of a key.
 type Place = (u8, u64);
-/// Those who take turns: the consumers of one group of a key, or else all who take from it.
+/// Clients that take turns: the consumers of one group of a key, or else all that pop from it.
 type Line = (Place, Option<Arc<[u8]>>);
 
-/// Who waits in one partition.
+/// The blocked clients of one partition.
 #[derive(Default)]
 pub(crate) struct BlockedClients {
     queues: HashMap<Place, Queue>,
-    /// Awaited keys that have changed since anybody was woken.
+    /// Awaited keys that have changed since the last wake-up.
     changed: Vec<Place>,
-    /// What those who were woken are to find; no line is here without any.
+    /// Elements reserved for woken clients; no entry is empty.
     promises: HashMap<Line, Vec<Promise>>,
 }
 
-/// An element of a key that is there for somebody who is on his way: others who would wait for it do so behind him.
+/// An element reserved for a woken client that has not retried yet; later clients queue behind it.
 struct Promise {
     who: ReplyTo,
-    /// It was there at the last sweep already; at the next one he has not come.
+    /// It existed at the last sweep; the next one drops it.
     is_old: bool,
 }
 
 impl Promise {
-    /// A client that was woken asks anew, so only who asks is the same.
+    /// A woken client sends a new request, so the slot is not compared.
     fn is_to(&self, who: ReplyTo) -> bool {
         (self.who.worker, self.who.owner) == (who.worker, who.owner)
     }
@@ -57,13 +58,13 @@ struct Queue {
 pub(crate) struct Client {
     /// When it began to wait, in nanoseconds of the wall clock of the node that it is connected to.
     since: u64,
-    /// Who is told.
+    /// Where the wake-up goes.
     reply_to: ReplyTo,
     /// Whether it takes what it finds.
     takes: bool,
     /// The consumer group that it reads for.
     group: Option<Arc<[u8]>>,
-    /// What it waits for, if it does not want to know of anything else.
+    /// The type that it waits for; `None` if any change concerns it.
     kind: Option<Kind>,
 }
 
@@ -80,7 +81,7 @@ impl BlockedClients {
         self.queues.is_empty() && self.promises.is_empty()
     }
 
-    /// Whether `who` may take what this key has: because it was woken for that, or nobody was who has not come yet.
+    /// Whether `who` may pop from this key: it was woken for it, or no woken client is outstanding.
     pub(crate) fn may_take(&mut self, place: Place, who: ReplyTo) -> bool {
         let line = (place, None);
         let Some(promises) = self.promises.get_mut(&line) else { return true };
@@ -93,7 +94,7 @@ impl BlockedClients {
         was_woken
     }
 
-    /// A consumer that was woken has come. Others of its group may ask over the same link, and are still on their way.
+    /// A woken consumer has retried. Drops one reservation only: others may share its link.
     pub(crate) fn has_come(&mut self, place: Place, group: &[u8], who: ReplyTo) {
         let line = (place, Some(group.into()));
         let Some(promises) = self.promises.get_mut(&line) else { return };
@@ -105,7 +106,7 @@ impl BlockedClients {
         }
     }
 
-    /// How many keys are waited for, and how many of them by somebody who wants to know that they are gone.
+    /// Number of awaited keys, and of those with a client that is to be woken if the key is deleted.
     pub(crate) fn keys(&self) -> (u64, u64) {
         let is_missed = |queue: &&Queue| queue.clients.iter().any(|client| client.kind.is_none());
         (self.queues.len() as u64, self.queues.values().filter(is_missed).count() as u64)
@@ -119,7 +120,7 @@ impl BlockedClients {
         queue.clients.insert(at, client);
     }
 
-    /// A client waits for a key no longer.
+    /// Removes a client from a key's queue.
     pub(crate) fn remove(&mut self, place: Place, reply_to: ReplyTo) {
         if let Some(queue) = self.queues.get_mut(&place) {
             queue.clients.retain(|client| client.reply_to != reply_to);
@@ -129,7 +130,7 @@ impl BlockedClients {
         }
     }
 
-    /// Those who were told over a link that is gone wait no longer.
+    /// Removes the clients that blocked over a link that is gone.
     pub(crate) fn forget_link(&mut self, worker: u16, link: SlabId) {
         self.keep_promises(|Promise { who, .. }| (who.worker, who.owner) != (worker, Owner::Link(link)));
         self.queues.retain(|_, queue| {
@@ -151,7 +152,7 @@ impl BlockedClients {
         }
     }
 
-    /// Takes those out of the queues of changed keys who may find something now.
+    /// Dequeues the clients of changed keys that may find data now.
     pub(crate) fn wake(&mut self, store: &Partition, now: Wall, woken: &mut Vec<ReplyTo>) {
         let mut changed = std::mem::take(&mut self.changed);
         for place in changed.drain(..) {
@@ -160,10 +161,10 @@ impl BlockedClients {
         self.changed = changed;
     }
 
-    /// Takes those out of the queues who take something that is there: whoever was woken for it has not come.
+    /// Wakes the next clients for data whose woken client never retried.
     pub(crate) fn sweep(&mut self, store: &Partition, now: Wall, woken: &mut Vec<ReplyTo>) {
         self.keep_promises(|promise| !std::mem::replace(&mut promise.is_old, true));
-        // Who was woken a moment ago is still on his way.
+        // A client that was woken a moment ago may still retry.
         let promised: HashSet<Place> = self.promises.keys().map(|(place, _)| *place).collect();
         let places: Vec<Place> =
             self.queues.keys().copied().filter(|place| !promised.contains(place)).collect();
@@ -172,7 +173,7 @@ impl BlockedClients {
         }
     }
 
-    /// Takes all of them out.
+    /// Dequeues all clients.
     pub(crate) fn wake_all(&mut self, woken: &mut Vec<ReplyTo>) {
         self.changed.clear();
         self.promises.clear();
@@ -234,12 +235,12 @@ impl BlockedClients {
     }
 }
 
-/// Where the entries begin that were not delivered to a group, if there are any.
+/// The first id not yet delivered to a group, if there are such entries.
 fn first_new(stream: &Stream, group: &Group) -> Option<StreamId> {
     group.last_id().next().filter(|first| stream.newest_id() >= Some(*first))
 }
 
-/// Which of the kinds that are waited for a value is.
+/// The type of a value, if clients can block on it.
 fn kind_of(value: &ValueRef<'_>) -> Option<Kind> {
     match value {
         ValueRef::List(_) => Some(Kind::List),
@@ -339,7 +340,7 @@ mod tests {
         blocked.has_come(place, b"a", client(1, false).reply_to);
         assert!(change(&mut store, &mut blocked, read(b"a", 1)).is_empty(), "11 is still on its way");
         assert_eq!(change(&mut store, &mut blocked, append(2)), [2, 12]);
-        // 2 never comes.
+        // Client 2 never retries.
         let mut woken = Vec::new();
         blocked.sweep(&store, NOW, &mut woken);
         assert!(woken.is_empty());

@@ -1,10 +1,10 @@
 //! Branches: what transactions have done in one partition, at its primary.
 //!
-//! A branch's changes are in the store and nowhere else until it commits. Whatever reads the store without looking at locks
-//! (a copy for a replica or a snapshot, a stale read) has them undone first; they are applied again when the branch goes on.
+//! Until it commits, a branch's changes are only in the store. They are undone before any read that ignores
+//! locks (a sync, a snapshot, a stale read), and applied again when the branch continues.
 //!
-//! Prepare and outcome records are part of the partition's replicated state ([`effect::TransactionRecord`]). A new primary
-//! makes a branch of every prepare record that it finds, and locks the whole partition until they are decided.
+//! Prepare and outcome records are replicated with the partition ([`effect::TransactionRecord`]). A new
+//! primary opens a branch for each prepare record, and locks the whole partition until they are decided.
 
 use super::State;
 use super::key_locks::{ALL_KEYS, LockTable};
@@ -19,7 +19,7 @@ use std::time::Duration;
 use stdx::{Mono, PartitionId, Wall, planted};
 use store::Undo;
 
-/// A fence is kept so long: no step is under way for longer to a primary that keeps its lease.
+/// How long a fence is kept: no step stays in flight longer to a primary that keeps its lease.
 const FENCE_LIFE: Duration = Duration::from_secs(3_600);
 
 /// One transaction in one partition.
@@ -27,11 +27,11 @@ pub(crate) struct Branch {
     pub(crate) id: TransactionId,
     pub(crate) is_prepared: bool,
     pub(crate) opened_at: Mono,
-    /// When its coordinator was heard last; `None` once that is known to be out of reach.
+    /// Last contact with its coordinator; `None` once that is known to be unreachable.
     pub(crate) heard_at: Option<Mono>,
-    /// The worker and the link over which its coordinator was heard.
+    /// The worker and the link of that contact.
     pub(crate) link: Option<(u16, SlabId)>,
-    /// Time stands still for a transaction: a key does not expire between two of its operations.
+    /// The transaction's frozen time: a key does not expire between two of its operations.
     wall: Wall,
     /// `None` while its effects are not in the store.
     undo: Option<Undo>,
@@ -148,7 +148,7 @@ impl State {
         }
     }
 
-    /// What changes until [`State::leave_branch`] belongs to this transaction. Gives the time at which it stands.
+    /// Attributes changes to this transaction until [`State::leave_branch`]. Returns its frozen time.
     pub(crate) fn enter_branch(&mut self, id: TransactionId) -> Option<Wall> {
         let branch = self.branches.get_mut(id)?;
         let is_applied = branch.undo.is_some();
@@ -189,8 +189,8 @@ impl State {
         self.log(now);
     }
 
-    /// Ends a branch. Its effects are left as those of a command that has just run, behind them its outcome record if it was
-    /// prepared. Gives its keyspace events. Its locks are still held.
+    /// Commits a branch and returns its keyspace events. Its effects are left pending like those of a command
+    /// that has just run, followed by its outcome record if it was prepared. Its locks are still held.
     pub(crate) fn commit(&mut self, id: TransactionId, now: Mono) -> Vec<Event> {
         let Some(mut branch) = self.branches.take(id) else { return Vec::new() };
         match branch.undo.take() {
@@ -225,20 +225,20 @@ impl State {
         self.refresh_access_state();
     }
 
-    /// The same for one that is not prepared and whose coordinator does not know of it: it must not go on as if nothing were lost.
+    /// Aborts an unprepared branch without its coordinator's knowledge, and refuses its later steps.
     pub(crate) fn abort_and_fence(&mut self, id: TransactionId, now: Mono) {
         self.abort(id, now);
         self.branches.fence(id, now);
     }
 
-    /// What this partition says to a participant that recovers. It holds once the last record of the log is confirmed.
+    /// This partition's vote for a recovering participant; valid once the last log record is confirmed.
     pub(crate) fn vote(&mut self, id: TransactionId, now: Mono) -> Vote {
         match self.store.transaction(id.to_bytes()).map(TransactionRecord::decode) {
             Some(Ok(TransactionRecord { prepared: Some(_), .. })) => Vote::Prepared,
             Some(Ok(_)) => Vote::Committed,
             None | Some(Err(_)) => {
                 self.abort_and_fence(id, now);
-                // A replica may have a prepare record of the former primary. It cannot confirm this one, and so cannot succeed.
+                // A replica with a former primary's prepare record cannot confirm this, so cannot take over.
                 self.set_record(id, &[]);
                 self.log(now);
                 Vote::Absent
@@ -258,7 +258,7 @@ impl State {
         Some(TransactionRecord::decode(self.store.transaction(id.to_bytes())?).ok()?.participants)
     }
 
-    /// This node is the primary no longer: only the records stay.
+    /// This node is no longer the primary: only the records stay.
     pub(crate) fn drop_branches(&mut self) {
         self.hide_branches();
         *self.branches = Branches::default();

@@ -1,7 +1,7 @@
-//! When the keys of a partition changed last, by a few bits of their hashes: what lets a read of several nodes do without locks.
+//! When a partition's keys last changed, by hash bucket; this lets multi-node reads run without locks.
 //!
-//! A time here may be too late, which costs a reader another round, but never too early. The clock reading that a write has at
-//! hand may be from before its command arrived. So a write only sets a bit, and the time is filled in from a later reading.
+//! A time here may be too late, which costs a reader another round, but never too early. A write's clock
+//! reading may predate its command's arrival, so it only sets a bit; a later reading fills in the time.
 
 use commands::context::TOUCHED_ALL;
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl ChangeTimes {
         }
     }
 
-    /// For how long at least the key of this hash, or every key, has been as it is.
+    /// A lower bound on how long the key of this hash, or every key, has been unchanged.
     pub(crate) fn unchanged_for(&mut self, hash: u64, now: Mono) -> Duration {
         self.stamp(|| now);
         let Some(times) = &self.times else { return Duration::ZERO };

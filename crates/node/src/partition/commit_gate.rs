@@ -1,4 +1,5 @@
-//! The commit gate: a reply waits until all that its command wrote, or saw, is with the in-sync replicas and, where that is promised, on the disk.
+//! The commit gate: a reply waits until all that its command wrote or read is on the in-sync replicas and,
+//! with `appendfsync always`, on disk.
 
 use super::{Role, State, WRITES_LOOKED_AT_MAX, Waiter};
 use crate::base::reply_to::ReplyTo;
@@ -12,7 +13,7 @@ impl State {
         self.uncommitted.is_empty()
     }
 
-    /// The counter that a reply which saw the key of this hash has to wait for; 0 if nothing uncommitted touches it.
+    /// The counter that a read of this key hash has to wait for; 0 if no uncommitted write touches it.
     #[inline]
     pub(crate) fn dirty_counter(&self, db: u8, hash: u64) -> u64 {
         if self.uncommitted.is_empty() || planted("read-uncommitted") {
@@ -24,13 +25,13 @@ impl State {
     fn newest_write(&self, db: u8, hash: u64) -> u64 {
         let touches =
             |&(_, d, h): &(u64, u8, u64)| d == db && (h == hash || h == commands::context::TOUCHED_ALL);
-        // Beyond the latest writes a reply waits for all: thousands of reads would else look through thousands of writes each.
+        // Search only the latest writes and wait for all older ones, to bound the cost of a read.
         let mut latest = self.uncommitted.iter().rev().enumerate();
         let found = latest.find(|(steps, write)| *steps == WRITES_LOOKED_AT_MAX || touches(write));
         found.map_or(0, |(_, &(counter, ..))| counter)
     }
 
-    /// The counter that a reply which saw all keys of a database has to wait for; 0 if all of them are committed.
+    /// The counter that a read of a whole database has to wait for; 0 if all its writes are committed.
     pub(crate) fn dirty_counter_of_all(&self, db: u8) -> u64 {
         self.uncommitted.iter().rev().find(|&&(_, d, _)| d == db).map_or(0, |&(counter, ..)| counter)
     }
@@ -60,7 +61,7 @@ impl State {
         true
     }
 
-    /// Takes an answer of a peer; the replies it releases go to `released`.
+    /// Handles a peer's answer; the replies it releases go to `released`.
     pub(crate) fn peer_says(
         &mut self,
         from: NodeId,
@@ -98,7 +99,7 @@ impl State {
         }
     }
 
-    /// Gives up every reply that waits for a commit: whose it is, and whether its command wrote.
+    /// Drains the replies that wait for a commit, each with whether its command wrote.
     pub(crate) fn give_up_replies(&mut self) -> impl Iterator<Item = (ReplyTo, bool)> {
         self.waiters.drain(..).map(|waiter| (waiter.reply_to, waiter.wrote))
     }

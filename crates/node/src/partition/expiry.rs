@@ -1,4 +1,4 @@
-//! Expiry in one partition: what is due is removed by effects, as one record.
+//! Active expiry in one partition: expired keys are removed by effects, as one record.
 
 use super::State;
 use commands::context::Touched;
@@ -8,7 +8,7 @@ use stdx::{Mono, Wall};
 use store::DueFields;
 
 impl State {
-    /// Removes at most `budget` keys whose deadline has passed, as one record; how many.
+    /// Removes at most `budget` expired keys, as one record; returns how many.
     pub(crate) fn expire(
         &mut self,
         wall: Wall,
@@ -35,7 +35,7 @@ impl State {
         due.len()
     }
 
-    /// Removes at most `budget` fields of hashes whose deadline has passed, as one record; how many. A hash goes with its last field.
+    /// Likewise for expired hash fields. A hash is removed with its last field.
     pub(crate) fn expire_fields(
         &mut self,
         wall: Wall,

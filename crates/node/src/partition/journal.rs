@@ -1,7 +1,7 @@
-//! Where a node's effects are kept across its restarts, as the partitions see it.
+//! The interface through which partitions persist their effects.
 //!
-//! Every change of a partition goes to the journal under the partition's lock, so the journal has them in their order. What
-//! a restart finds of a partition is what came since it was last emptied or copied. A node without a journal keeps nothing.
+//! Every change goes to the journal under the partition's lock, so the journal has them in order. A restart
+//! restores what came since the partition was last emptied or fully synced. No journal, no persistence.
 
 use crate::base::slab::SlabId;
 use parking_lot::Mutex;
@@ -9,30 +9,30 @@ use replication::Message;
 use std::sync::Arc;
 use stdx::{Epoch, PartitionId, Seq};
 
-/// Takes what has to be kept. Calls are brief and never wait for a disk.
+/// Receives what has to be persisted. Calls are short and never wait for the disk.
 pub trait Journal: Send + Sync {
-    /// The partitions are those of this cluster, which has so many: called first.
+    /// Sets the cluster's id and its number of partitions; called first.
     fn cluster(&self, cluster_id: u64, partitions: u16);
-    /// The partition begins empty after `at`, in the life that began in `born`; what the journal has of it is void.
+    /// The partition restarts empty after `at`, with data born in `born`; its earlier entries are void.
     fn emptied(&self, partition: PartitionId, born: Epoch, at: Seq);
-    /// A copy of the partition as it was after `at` comes in pieces; what the journal has of it is void. Until
-    /// [`Journal::copy_ended`] there is no whole copy. Records after `at` come in between.
+    /// A sync of the partition as of `at` begins; its earlier entries are void. The data is incomplete until
+    /// [`Journal::copy_ended`]. Records after `at` are interleaved with the chunks.
     fn copy_begun(&self, partition: PartitionId, born: Epoch, at: Seq);
-    /// A piece of the copy: effects.
+    /// A chunk of the sync, as effects.
     fn copy_piece(&self, partition: PartitionId, effects: &[u8]);
-    /// The copy is whole.
+    /// The sync is complete.
     fn copy_ended(&self, partition: PartitionId);
-    /// This node holds the partition no longer; what the journal has of it is void.
+    /// This node no longer holds the partition; its earlier entries are void.
     fn dropped(&self, partition: PartitionId);
-    /// A record that was written or applied. The position behind it, for [`Shared::journal_is_durable`].
+    /// Appends a record. Returns the position after it, for [`Shared::journal_is_durable`].
     fn record(&self, partition: PartitionId, seq: Seq, effects: &[u8]) -> u64;
-    /// The position behind all that was given so far.
+    /// The position after everything appended so far.
     fn position(&self) -> u64;
-    /// Whether nobody may be told of a record before it is durable (`appendfsync always`).
+    /// Whether a record must be durable before it is acknowledged (`appendfsync always`).
     fn confirms(&self) -> bool;
 }
 
-/// An answer to a primary that may leave once the journal is durable up to a position.
+/// An answer to a primary, deferred until the journal is durable up to a position.
 pub(crate) struct HeldAnswer {
     pub(crate) position: u64,
     pub(crate) worker: usize,
@@ -41,7 +41,7 @@ pub(crate) struct HeldAnswer {
     pub(crate) answer: Message<'static>,
 }
 
-/// A partition's line to the journal.
+/// A partition's handle to the journal.
 pub(crate) struct Kept {
     pub(crate) journal: Arc<dyn Journal>,
     pub(crate) partition: PartitionId,
@@ -50,16 +50,16 @@ pub(crate) struct Kept {
     awaiting: Arc<Awaiting>,
 }
 
-/// Partitions that await something from the disk: those to be told when it is durable.
+/// Partitions to notify when the journal becomes durable.
 #[derive(Default)]
 pub(crate) struct Awaiting(pub(crate) Mutex<Vec<PartitionId>>);
 
-/// Those bytes of all partitions together, like Redis's `repl-backlog-size`. Only a node with a journal
-/// and with others in its cluster keeps any: its records are encoded anyway.
+/// Total backlog of all partitions, like Redis's `repl-backlog-size`. Only a node with a journal and with
+/// peers keeps one: its records are encoded anyway.
 const BACKLOG_BYTES_ALL: usize = 8 * 1024 * 1024;
 
 impl Kept {
-    /// The line of one of so many partitions.
+    /// The handle for one of `partitions` partitions.
     pub(crate) fn new(
         journal: &Arc<dyn Journal>,
         awaiting: &Arc<Awaiting>,
@@ -71,15 +71,15 @@ impl Kept {
         Kept { journal, partition, backlog_bytes, awaiting }
     }
 
-    /// The partition awaits something, and did not before.
+    /// Registers the partition to be notified; for its first record that waits for the disk.
     pub(crate) fn awaits(&self) {
         self.awaiting.0.lock().push(self.partition);
     }
 }
 
-/// What a partition keeps for a copy that is being made of it.
+/// What a partition keeps for a snapshot in progress.
 #[derive(Default)]
 pub(crate) struct Copying {
-    /// Effects since the last piece.
+    /// Effects since the last chunk.
     pub(crate) written: Vec<u8>,
 }

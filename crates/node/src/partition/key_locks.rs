@@ -2,12 +2,12 @@
 //!
 //! A key is known by its hash, in whatever database; [`ALL_KEYS`] stands for the whole partition.
 //!
-//! **No deadlock** (wait-die): a transaction that holds locks waits only for younger ones, and for those that need no further
-//! lock. Otherwise it is told to start again. One that holds nothing may wait for any.
+//! **No deadlock** (wait-die): a transaction that holds locks waits only for younger ones, and for those that
+//! need no further lock. Otherwise it has to restart. One that holds nothing may wait for any.
 //!
-//! **No starvation.** Requests wait at their workers, and leave only a mark here. A release wakes every worker with a mark, which
-//! removes its marks and retries. Until then a transaction does not take a lock that an older mark asks for. Commands outside of
-//! transactions take no locks and ignore marks; their own marks count as the oldest.
+//! **No starvation.** Requests wait at their workers and leave only a mark here. A release wakes every worker
+//! with a mark, which removes its marks and retries. Until then no transaction takes a lock that an older
+//! mark wants. Commands outside transactions take no locks and ignore marks; their own count as oldest.
 
 use crate::base::errors::BUSY;
 use crate::base::slab::IdHasher;
@@ -20,12 +20,12 @@ use stdx::{Mono, planted};
 
 /// In the place of a key's hash: every key of the partition.
 pub(crate) const ALL_KEYS: u64 = commands::context::TOUCHED_ALL;
-/// A mark that no retry has renewed for so long is of a request that has ended.
+/// A mark that no retry has renewed for this long belongs to a request that has ended.
 const MARK_LIFE: Duration = Duration::from_millis(100);
-/// Entries that an empty table keeps room for.
+/// Capacity that an empty table retains.
 const ENTRIES_KEPT_MAX: usize = 16;
 
-/// Decides conflicts: the smaller one is older. Microseconds of the coordinator's wall clock, then the attempt.
+/// Decides conflicts; smaller is older. The coordinator's wall clock in microseconds, then the attempt.
 pub(crate) type Age = (u64, TransactionId);
 
 /// A transaction that asks for a lock.
@@ -34,16 +34,16 @@ pub(crate) struct Requester {
     pub(crate) age: Age,
     /// It may hold locks, here or elsewhere.
     pub(crate) holds_locks: bool,
-    /// It has run for long, and is not undone for the sake of a request that only waits.
+    /// It is long-running, and is not restarted for the sake of a request that only waits.
     pub(crate) is_long: bool,
 }
 
 /// What a request waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Blocker {
-    /// A transaction that still executes: if for long, a script.
+    /// A transaction that is still executing; if that takes long, it is a script.
     Running,
-    /// One whose outcome is on its way, or other requests that wait.
+    /// A prepared transaction, or other waiting requests.
     Ending,
 }
 
@@ -52,7 +52,7 @@ pub(crate) enum Blocker {
 pub(crate) enum Denial {
     /// The requester's worker is woken when it is worth trying again.
     Wait(Blocker),
-    /// Waiting might be a deadlock.
+    /// Waiting could deadlock.
     Restart,
 }
 
@@ -81,7 +81,7 @@ struct Mark {
 
 type Holders = SmallVec<[(TransactionId, Mode); 1]>;
 
-/// Who holds what, and who waits.
+/// Lock holders and waiters.
 #[derive(Default)]
 pub(crate) struct LockTable {
     holders: HashMap<u64, Holders, BuildHasherDefault<IdHasher>>,
@@ -100,7 +100,7 @@ impl LockTable {
         !self.owners.is_empty() && self.conflicts(key, Mode::Exclusive, None).next().is_some()
     }
 
-    /// Whether a command outside of transactions may use a key now. If not, `worker` is woken when that may have changed.
+    /// Whether a command outside of transactions may use a key now. If not, `worker` is woken to retry.
     pub(crate) fn check(&mut self, key: u64, mode: Mode, worker: u16, now: Mono) -> Result<(), Blocker> {
         let Some(blocker) = blocker_among(self.conflicts(key, mode, None)) else { return Ok(()) };
         self.mark((key, mode), Age::default(), (worker, now), false);
@@ -188,7 +188,7 @@ impl LockTable {
         self.wake(|_| true, wake);
     }
 
-    /// A worker is about to retry all that it has waiting; names the workers that have waited only for that.
+    /// Removes the marks of a worker that is about to retry, and wakes the workers that waited for that.
     pub(crate) fn unmark(&mut self, worker: u16, wake: impl FnMut(u16)) {
         self.marks.retain(|mark| mark.worker != worker);
         self.wake(|mark| mark.follows, wake);
@@ -201,7 +201,7 @@ impl LockTable {
         }
     }
 
-    /// The transactions but `own` whose locks exclude this one.
+    /// The transactions other than `own` whose locks conflict with this one.
     fn conflicts(&self, key: u64, mode: Mode, own: Option<TransactionId>) -> impl Iterator<Item = &Owner> {
         let of = |key: u64| self.holders.get(&key).map_or(&[][..], |holders| &holders[..]);
         let (of_key, of_all) =
@@ -236,7 +236,7 @@ fn blocker_among<'a>(owners: impl Iterator<Item = &'a Owner>) -> Option<Blocker>
     Some(if are_prepared { Blocker::Ending } else { Blocker::Running })
 }
 
-/// The reply to a command that has waited for a lock in vain.
+/// The reply to a command that timed out waiting for a lock.
 pub(crate) fn locked_out(blocker: Blocker) -> &'static [u8] {
     match blocker {
         Blocker::Running => BUSY,

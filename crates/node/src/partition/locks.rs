@@ -1,11 +1,11 @@
 //! The partitions of a node and their locks.
 //!
-//! A lock guards a *group* of neighbouring partitions. With several workers a group is one partition, so that they
-//! rarely meet. With one worker all partitions are one group: nobody else wants the lock except for moments, and the
-//! worker keeps it for a whole batch of commands instead of paying for an atomic exchange per command and stage.
+//! A lock guards a *group* of neighbouring partitions. With several workers a group is one partition, so they
+//! rarely contend. With one worker all partitions are one group: other threads need the lock only briefly,
+//! and the worker keeps it for a whole batch instead of paying for an atomic exchange per command and stage.
 //!
-//! Nobody waits for a lock while holding another, but for one: the script that has the node's turn may take partitions as it
-//! comes to need them ([`PartitionLocks::lock_more`]). So no two threads ever wait for each other.
+//! No thread waits for a lock while holding another, except the one script that holds the node's script turn,
+//! which locks partitions on demand ([`PartitionLocks::lock_more`]). So there is no deadlock.
 
 use super::State;
 use crate::wire::frame::Route;
@@ -37,18 +37,18 @@ pub(crate) struct StateLock<'a> {
 }
 
 impl<'a> StateLock<'a> {
-    /// Waits for the state. Whoever holds one partition's must not ask for another's: see [`PartitionLocks::lock`].
+    /// Waits for the lock. The caller must hold no other partition: see [`PartitionLocks::lock`].
     pub(crate) fn lock(self) -> MappedMutexGuard<'a, State> {
         MutexGuard::map(self.group.lock(), |states| &mut states[self.index])
     }
 
-    /// The state, unless somebody else has it: for work that can be done later as well. A script or a command on a large value may have it for
-    /// long.
+    /// The state, unless another thread has it locked: for work that can be postponed. A script or a command
+    /// on a large value may hold the lock for long.
     pub(crate) fn try_lock(self) -> Option<MappedMutexGuard<'a, State>> {
         Some(MutexGuard::map(self.group.try_lock()?, |states| &mut states[self.index]))
     }
 
-    /// The same, but waits for so long.
+    /// Like `try_lock`, but waits up to `patience`.
     pub(crate) fn try_lock_for(self, patience: Duration) -> Option<MappedMutexGuard<'a, State>> {
         if patience.is_zero() {
             return self.try_lock();
@@ -58,7 +58,7 @@ impl<'a> StateLock<'a> {
 }
 
 impl PartitionLocks {
-    /// `len` empty partitions (a power of two, or none) for so many workers.
+    /// `len` empty partitions (a power of two, or none), grouped for `workers` workers.
     pub(crate) fn new(len: u16, hash_seed: u64, workers: usize) -> PartitionLocks {
         let group_len = if workers == 1 { usize::from(len).max(1) } else { 1 };
         let mut states = (0..len).map(|number| {
@@ -92,7 +92,7 @@ impl PartitionLocks {
         (id >> self.group_bits, id & ((1 << self.group_bits) - 1))
     }
 
-    /// All states at once, if they are one group and nobody else has its lock.
+    /// All states at once, if they are one group and its lock is free.
     pub(crate) fn try_lock_all(&self) -> Option<Group<'_>> {
         match &*self.groups {
             [all] => all.try_lock(),
@@ -100,7 +100,7 @@ impl PartitionLocks {
         }
     }
 
-    /// Locks partitions that are named in any order, and any number of times, unless somebody else has one of them.
+    /// Locks partitions given in any order, repeats allowed; `None` if another thread holds one.
     pub(crate) fn try_lock_each(&self, ids: impl Iterator<Item = PartitionId>) -> Option<LockedEach<'_>> {
         let mut locked = LockedEach { groups: SmallVec::new(), places: SmallVec::new() };
         for (group, index) in ids.map(|id| self.place(id)) {
@@ -129,7 +129,7 @@ impl PartitionLocks {
         if wanted.last().is_some_and(|last| *last >= self.groups.len()) {
             return None;
         }
-        // The one to wait for: whichever was taken when it was tried.
+        // Wait only for the lock that was busy at the last try.
         let mut awaited = 0;
         loop {
             let mut first = wanted.get(awaited).map(|group| self.groups[*group].lock());
@@ -150,7 +150,7 @@ impl PartitionLocks {
         }
     }
 
-    /// Locks one more partition, whatever is held already: only for the script that has the node's turn.
+    /// Locks one more partition out of order; only for the script that holds the node's script turn.
     pub(crate) fn lock_more<'a>(&'a self, locked: &mut Locked<'a>, route: Route) {
         let group = self.place(route.partition).0;
         if let Err(at) = locked.groups.binary_search_by_key(&group, |(held, _)| *held)
@@ -218,7 +218,7 @@ impl Locked<'_> {
     }
 }
 
-/// Partitions that somebody has locked, for whoever looks at all of them meanwhile.
+/// Partitions that the caller has already locked, for code that visits all partitions meanwhile.
 pub(crate) trait LockedStates {
     /// The state of a partition, if it is among them.
     fn held(&mut self, id: PartitionId) -> Option<&mut State>;
@@ -230,14 +230,14 @@ impl LockedStates for Locked<'_> {
     }
 }
 
-/// A lock that stays with whoever goes from partition to partition, as long as the group is the same.
+/// A guard that is kept from one partition to the next as long as they are in the same group.
 #[derive(Default)]
 pub(crate) struct CachedGuard<'a> {
     held: Option<(usize, Group<'a>)>,
 }
 
 impl<'a> CachedGuard<'a> {
-    /// The state of a partition; waits for its lock if that is another than before, which is given up first.
+    /// The state of a partition. If it is in another group, releases the old lock and waits for the new.
     #[inline]
     pub(crate) fn go(&mut self, cells: &'a PartitionLocks, id: PartitionId) -> Option<&mut State> {
         let (group, index) = cells.place(id);
@@ -256,7 +256,7 @@ impl<'a> CachedGuard<'a> {
         Some(&mut held.1)
     }
 
-    /// As [`CachedGuard::go`], but does not wait: `None` if somebody else has the lock.
+    /// Like [`CachedGuard::go`], but does not wait: `None` if another thread has the lock.
     #[inline]
     pub(crate) fn try_go(&mut self, cells: &'a PartitionLocks, id: PartitionId) -> Option<&mut State> {
         let (group, index) = cells.place(id);

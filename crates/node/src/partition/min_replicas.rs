@@ -1,13 +1,13 @@
 //! `min-replicas-to-write`: writes to a partition with too few good replicas are refused.
 //!
-//! The node that is asked refuses by its map. The primary knows better, and looks under the partition's lock: a request that it has to
-//! refuse goes the way of a transaction, so that nothing of it is executed anywhere.
+//! The receiving node checks its map; the primary checks again, under the partition's lock. A request that it
+//! has to refuse is rerun as a transaction, so that no part of it is executed anywhere.
 
 use super::{Role, State};
 use crate::base::platform::Limits;
 use stdx::{Mono, planted};
 
-/// Redis's words.
+/// The error text, as in Redis.
 pub(crate) const NO_REPLICAS: &str = "NOREPLICAS Not enough good replicas to write.";
 
 impl State {

@@ -3,7 +3,7 @@
 use crate::base::invalidation::Change;
 use crate::base::reply_to::ReplyTo;
 
-/// Changes of one partition that nobody has been told of.
+/// Changes of one partition for which no invalidation has been sent yet.
 #[derive(Debug, Default)]
 pub(crate) struct PendingInvalidations {
     changes: Vec<Change>,
@@ -24,12 +24,12 @@ impl PendingInvalidations {
         }
     }
 
-    /// Says whose command the last record was of.
+    /// Sets the client whose command wrote the last record.
     pub(crate) fn made_by(&mut self, reply_to: ReplyTo) {
         self.changes[self.last..].iter_mut().for_each(|change| change.by = Some(reply_to));
     }
 
-    /// Moves all of them behind others.
+    /// Moves all of them to the end of `into`.
     pub(crate) fn take(&mut self, into: &mut Vec<Change>) {
         self.last = 0;
         into.append(&mut self.changes);

@@ -1,12 +1,10 @@
-//! A partition's data as the replication of it sees them: what a follower's stream changes, and what a primary's copies are
-//! read from.
+//! A partition's store as replication sees it: the target of a follower's stream, and the source of syncs.
 //!
-//! A follower's journal gets a whole copy in every sync, also where the copy that it holds is compared and corrected: what is
-//! equal it writes from its own memory in the moment in which that is known. So the journal needs to know nothing of
-//! comparing. What it holds was captured piece by piece with the records between them, as in any other copy, and until
-//! its end it says that there is no whole one.
+//! A follower's journal gets all of the data in every sync, even one by comparison: the follower writes each
+//! span from its own memory as soon as it is found equal. So the journal knows nothing of comparing. It sees
+//! chunks with records in between, as in a full sync, and counts the data as incomplete until the end.
 //!
-//! Transaction records are not compared. The follower drops its own when a sync begins, and the last piece brings the primary's.
+//! Transaction records are not compared: a sync drops the follower's, and its last chunk has the primary's.
 
 use super::journal::{Copying, Kept};
 use effect::{Cause, Effect, RecordBuilder};
@@ -14,16 +12,16 @@ use replication::{Applier, ChunkSource, Span, SpanDigest};
 use stdx::{Cursor, Epoch, Seq, Wall, planted};
 use store::{PLACE_END, Partition};
 
-/// A span that is compared has so many keys, or a few more.
+/// Target number of keys in a compared span; it may have a few more.
 const SPAN_KEYS: usize = 16;
-/// Or fewer, if they and their values take so many bytes.
+/// A span ends earlier once its keys and values take this many bytes.
 const SPAN_BYTES: usize = 4 * 1024;
-/// Spans of one question, all of which are walked under the partition's lock.
+/// Most spans in one Compare, all of which are scanned under the partition's lock.
 const QUESTION_SPANS_MAX: usize = 64;
-/// Or fewer, if what is in them takes so many bytes.
+/// A Compare ends earlier once its spans hold this many bytes.
 const QUESTION_BYTES_MAX: usize = 256 * 1024;
-/// Keys that a follower walks for one answer, and the most that one piece makes it remove. Larger than a question, so that
-/// it is answered whole where the copies are alike.
+/// Most keys that a follower scans for one answer, or removes for one chunk. Larger than a Compare, so that
+/// one is answered in full where the data is similar.
 const ANSWER_KEYS_MAX: usize = 2 * SPAN_KEYS * QUESTION_SPANS_MAX;
 
 /// The data of a follower.
@@ -162,7 +160,7 @@ impl ChunkSource for Chunks<'_> {
     }
 }
 
-/// In what order keys are walked; 0 if there are none, so that an empty side means a whole copy.
+/// Identifies the key order; 0 without keys, so that an empty side gets a full sync.
 fn order(store: &Partition) -> u64 {
     if store.is_empty() { 0 } else { store.order() }
 }

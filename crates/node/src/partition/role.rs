@@ -1,4 +1,4 @@
-//! Changes of role: what becomes of a partition's data, log and waiting replies when the map gives it a new assignment.
+//! Role changes: what a new assignment does to a partition's data, log and waiting replies.
 
 use super::journal::Kept;
 use super::watched_keys::Watches;
@@ -8,9 +8,9 @@ use replication::{Follower, FollowerStage, Log, Primary};
 use stdx::{Epoch, Mono, NodeId, Wall, planted};
 
 impl State {
-    /// Moves to what the map says. Called for every partition whose epoch has changed. `keep`: where there is no role any
-    /// more, a whole copy is held for when there is one again. A node that `is_alone` in its cluster keeps no backlog: nobody
-    /// could come back for it.
+    /// Applies a new assignment; called for every partition whose epoch has changed. With `keep`, complete
+    /// data is retained when the role ends, for a later role. A node that `is_alone` in its cluster keeps no
+    /// backlog: no follower could reconnect.
     pub(crate) fn assign(
         &mut self,
         me: NodeId,
@@ -93,7 +93,7 @@ impl State {
         self.watches = Watches::default();
         let partial = next == MapRole::Primary && stage == FollowerStage::Syncing;
         if partial && !void {
-            // The map never gives a partition to a copy that it does not know to be whole.
+            // The map never makes a node primary unless its data is known to be complete.
             tracing::error!(primary_epoch = %to.reign, "became primary with a partial copy, which is dropped");
         }
         if void || partial || (next == MapRole::None && stage == FollowerStage::Syncing) {

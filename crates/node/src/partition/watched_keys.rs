@@ -1,18 +1,18 @@
 //! Keys of one partition that transactions watch, and when each has changed last.
 //!
-//! Nobody says when a watch ends, so keys are forgotten by age: of the last [`KEYS_MAX`] none is. Whether one that is forgotten has changed is told by
-//! what it holds.
+//! The primary never learns that a watch has ended, so keys are dropped by age; the last [`KEYS_MAX`] always
+//! stay. For a dropped key, its content decides whether it has changed.
 
 use commands::context::{TOUCHED_ALL, Touched};
 use std::collections::HashMap;
 
-/// Keys watched last that are remembered; twice as many may be.
+/// How many recently watched keys are always remembered; up to twice as many may be.
 const KEYS_MAX: usize = 512;
 
 /// Database and hash of a key.
 type Place = (u8, u64);
 
-/// The watched keys, each with a counter behind which it has not changed.
+/// The watched keys, each with a counter after which it has not changed.
 #[derive(Default)]
 pub(crate) struct Watches {
     recent: HashMap<Place, u64>,
@@ -25,8 +25,8 @@ impl Watches {
         self.recent.is_empty()
     }
 
-    /// From now on changes of this key are noted. `last` is the counter of the partition's last record: it may have changed a key that
-    /// was forgotten.
+    /// Starts recording changes of this key. `last` is the counter of the partition's last record, which may
+    /// have changed a key that was dropped.
     pub(crate) fn add(&mut self, place: Place, last: u64) {
         if self.recent.contains_key(&place) {
             return;
@@ -38,7 +38,7 @@ impl Watches {
         self.recent.insert(place, changed);
     }
 
-    /// The counter behind which a key has not changed; `None` if it is forgotten.
+    /// The counter after which a key has not changed; `None` if it was dropped.
     pub(crate) fn changed(&self, place: Place) -> Option<u64> {
         self.recent.get(&place).or_else(|| self.former.get(&place)).copied()
     }

@@ -1,7 +1,7 @@
 //! Which keys take most memory, and how much those of one prefix take together.
 //!
-//! A walk over all partitions that this node is primary of, a few keys at a time, begins anew whenever it has come to its end. What is told
-//! is what the last whole walk has found, or before there was one, what the first has found so far.
+//! A repeated scan covers all partitions that this node is primary of, a few keys at a time. Reports show the
+//! last complete scan or, before there is one, what the first has found so far.
 
 use super::Shared;
 use std::cmp::Reverse;
@@ -10,24 +10,24 @@ use std::time::Duration;
 use stdx::PartitionId;
 use stdx::limits::DATABASES;
 
-/// Between two steps, and between two walks.
+/// Pauses between two steps, and between two scans.
 const BETWEEN_STEPS: Duration = Duration::from_millis(10);
 const BETWEEN_WALKS: Duration = Duration::from_secs(10);
-/// After a walk that has met no key.
+/// Pause after a scan that found no key.
 const WITHOUT_KEYS: Duration = Duration::from_secs(1);
 /// Keys of one step, some 10 us under the lock of their partition.
 const STEP_KEYS: usize = 64;
-/// Places without keys that a step passes over.
+/// Most empty positions that a step skips.
 const STEP_PLACES_MAX: usize = 1_024;
-/// Largest keys that are remembered, and prefixes; of further prefixes the keys count to none.
+/// How many largest keys and prefixes are kept; keys of further prefixes count to the empty one.
 const KEYS_MAX: usize = 128;
 const PREFIXES_MAX: usize = 4_096;
-/// Longer keys are not remembered, and longer prefixes are none.
+/// Longer keys are not listed, and longer prefixes count as the empty one.
 const KEY_BYTES_MAX: usize = 1_024;
 /// A prefix ends with the first of these.
 const SEPARATOR: u8 = b':';
 
-/// What a walk has found.
+/// What a scan has found.
 #[derive(Default)]
 struct Found {
     largest: BinaryHeap<Reverse<(u64, Vec<u8>)>>,
@@ -58,10 +58,10 @@ impl Found {
     }
 }
 
-/// The walk and what it has found.
+/// The scan and its results.
 #[derive(Default)]
 pub(crate) struct BigKeys {
-    /// Partition, database and place in it where it goes on.
+    /// Partition, database and cursor at which it resumes.
     next: (u16, u8, u64),
     finding: Found,
     found: Option<Found>,
@@ -74,7 +74,7 @@ impl BigKeys {
 }
 
 impl Shared {
-    /// Looks at the next few keys of this node; how long to rest before the next: to be called as long as the node runs.
+    /// Scans the next few keys and returns how long to pause. Call it for as long as the node runs.
     pub fn look_for_big_keys(&self) -> Duration {
         let (cells, now) = (self.cells(), self.clock.wall());
         let mut walk = self.big_keys.lock();

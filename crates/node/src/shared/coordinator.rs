@@ -1,14 +1,14 @@
-//! What a primary asks of the map: promotions of learners that caught up, hand-overs to the ring's choice, and relief from
-//! in-sync replicas that stopped confirming.
+//! The map changes that a primary proposes: promoting learners that have caught up, handing partitions over
+//! to the ring's choice, and dropping in-sync replicas that have stopped confirming.
 //!
-//! Slow is not failed. Such a replica is dropped only while another remains. The last one is reported as slow, and writes wait until it
-//! recovers, a learner has taken its place, or the leader has declared it failed.
+//! Slow is not failed. Such a replica is dropped only while another remains. The last one is reported as
+//! slow, and writes wait until it recovers, a learner replaces it, or the leader declares it failed.
 //!
-//! Sans-I/O: the control plane calls [`Coordinator::next`], proposes the changes through Raft and reports with
-//! [`Coordinator::resolved`]. Every change is a compare-and-set on its partition's epoch, so the only question after a
-//! lost answer is whether it can still be applied: no longer, once the map shows a higher epoch. Until then the
-//! precautions taken for it stay in force (a promoted learner is required, a partition handed over is held), and an
-//! `Assert` is proposed to force the epoch on.
+//! Sans-I/O: the control plane calls [`Coordinator::next`], proposes the changes through Raft and reports
+//! with [`Coordinator::resolved`]. Every change is a compare-and-set on its partition's epoch, so one whose
+//! answer was lost can be applied only until the map shows a higher epoch. Until then its precautions stay in
+//! force (a promoted learner is required, commands for a partition being handed over are deferred), and an
+//! `Assert` is proposed to raise the epoch.
 
 use super::Shared;
 use cluster::map::{Applied, Assignment, ClusterMap, PartitionChange, PartitionOp, SlowReplica};
@@ -18,24 +18,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId, planted};
 
-/// Partitions handed over in one batch: held for one Raft commit.
+/// Partitions handed over in one batch; their commands are deferred for one Raft commit.
 const HAND_OVERS_PER_BATCH: usize = 16;
-/// Pause between batches of hand-overs, so that clients are never held twice in a row for long.
+/// Pause between batches of hand-overs, so that clients are not delayed twice in a row for long.
 const HAND_OVER_PERIOD: Duration = Duration::from_millis(20);
-/// Longest a partition is held before its hand-over is given up, if it has not been proposed yet.
+/// Longest a prepared change may wait to be proposed before it is abandoned.
 const DRAIN_MAX: Duration = Duration::from_millis(50);
-/// Pause after a hand-over that was given up: its clients were held for nothing, and soon would be again.
+/// Pause after an abandoned hand-over: its clients were delayed for nothing, and soon would be again.
 const GIVEN_UP_PERIOD: Duration = Duration::from_millis(500);
-/// An in-sync replica that confirms nothing for so long while something is unconfirmed is slow.
+/// An in-sync replica that confirms nothing for this long while records are unconfirmed is slow.
 const LAG_MAX: Duration = Duration::from_millis(1_500);
-/// One that stays slow for so long without being replaced is given up. A node with a stuck worker gives its lease up before that.
+/// A replica that stays slow this long is given up. A node with a stuck worker drops its lease sooner.
 const SLOW_MAX: Duration = Duration::from_secs(10);
 /// A worker that has been in one turn for longer reads no acknowledgements.
 const LONG_TURN: Duration = Duration::from_millis(500);
 /// How often the map is looked through for promotions and lagging replicas.
 const LOOK_PERIOD: Duration = Duration::from_millis(20);
 
-/// A change that has been prepared and whose fate is not known.
+/// A change that has been prepared and whose outcome is not known.
 #[derive(Clone, Copy, Debug)]
 struct Pending {
     expected: Epoch,
@@ -53,14 +53,14 @@ pub struct Coordinator {
     shared: Arc<Shared>,
     pending: BTreeMap<PartitionId, Pending>,
     outstanding: bool,
-    /// The answer to the last batch was given under this version of the map: nothing is decided before it is seen.
+    /// Map version of the last batch's answer: nothing new is proposed before this node has seen it.
     answered_at: MapVersion,
     asked_at: Mono,
     looked_at: Mono,
-    /// No hand-overs are begun before.
+    /// No hand-over starts before this time.
     hand_over_from: Mono,
-    /// No replica is blamed before for being silent: without a lease, or with a busy worker, this node is the one that was not there,
-    /// and may have to leave its partitions to the very replica that it misses.
+    /// No silent replica is blamed before this time: without a lease, or with a busy worker, this node was
+    /// the unresponsive one, and may have to leave its partitions to that very replica.
     drop_from: Mono,
     /// Replicas that the map calls slow: since when, and what they had confirmed then.
     slow: BTreeMap<PartitionId, (Mono, u64)>,
@@ -87,7 +87,7 @@ impl Coordinator {
     pub fn next(&mut self, now: Mono) -> Vec<PartitionChange> {
         let map = self.shared.map();
         let is_absent = !self.shared.may_serve(now) || self.shared.longest_turn(now) > LONG_TURN;
-        // Looks are frequent, unless the process has stood still or this thread has waited for a long command.
+        // Calls are frequent, unless the process was paused or this thread waited for a long command.
         if (is_absent || now.since(self.asked_at) > LAG_MAX) && !planted("drop-without-lease") {
             self.drop_from = now + LAG_MAX;
             self.slow.values_mut().for_each(|(since, _)| *since = now);
@@ -137,7 +137,7 @@ impl Coordinator {
     /// The batch was answered, or its answer was lost (`Err`).
     pub fn resolved(&mut self, result: Result<Applied, ()>) {
         self.outstanding = false;
-        // Each change is settled by the map itself, see `forget_decided`; a refusal means the map has moved on.
+        // The map itself settles each change (`forget_decided`); a refusal means that it has moved on.
         if let Ok(applied) = result {
             self.answered_at = self.answered_at.max(applied.version);
         }
@@ -153,7 +153,7 @@ impl Coordinator {
             })
             .map(|(id, _)| *id)
             .collect();
-        // `apply_map` has ended the hold and set the required peers by what the map says now.
+        // `apply_map` has already ended the hand-over and set the required peers from the new map.
         for partition in decided {
             self.pending.remove(&partition);
         }
@@ -175,7 +175,7 @@ impl Coordinator {
                 continue;
             }
             let Some(primary) = state.primary() else { continue };
-            // First whoever holds up the writes: a promotion waits for them too, and would be given up and tried again for ever.
+            // Stalled replicas first: a promotion waits for them too, and would time out and retry forever.
             let relief = diverged(primary)
                 .map(PartitionOp::DropInSync)
                 .or_else(|| self.relief(cell.id, assignment, primary, now));
@@ -193,7 +193,7 @@ impl Coordinator {
         }
     }
 
-    /// What is to be done about a replica that confirms nothing, or does again.
+    /// The change to propose for a replica that has stopped confirming, or has recovered.
     fn relief(
         &mut self,
         id: PartitionId,
@@ -266,8 +266,8 @@ impl Coordinator {
         }
     }
 
-    /// A hand-over is proposed once transactions have ended and everything written is confirmed by all required replicas; a promotion, once
-    /// everything is that was written before the learner was one of them, by the learner too.
+    /// A hand-over is ready once transactions have ended and all required replicas have confirmed all writes;
+    /// a promotion, once they and the learner have confirmed all writes from before it became required.
     fn is_prepared(&self, partition: PartitionId, pending: &Pending) -> bool {
         let cells = self.shared.cells();
         let Some(cell) = cells.get(partition) else { return false };
@@ -300,7 +300,7 @@ impl Coordinator {
     }
 }
 
-/// An in-sync replica that cannot be continued: it has records of the last reign that this primary never had.
+/// An in-sync replica that cannot resume: it has records of the previous primary that this one lacks.
 fn diverged(primary: &replication::Primary) -> Option<NodeId> {
     let mut in_sync = primary.peers().iter().filter(|peer| peer.in_sync);
     in_sync.find(|peer| peer.stage == replication::Stage::Diverged).map(|peer| peer.node)

@@ -7,9 +7,9 @@ use store::DefragCursor;
 /// Where a node's defragmentation is.
 #[derive(Default)]
 pub(crate) struct Defrag {
-    /// Of the pass under way.
+    /// Position of the pass in progress.
     pub(crate) next: Option<(PartitionId, DefragCursor)>,
-    /// The least fragmentation since the last pass began, in bytes: what passes do not help against.
+    /// The least fragmentation since the last pass began, in bytes: what passes cannot reclaim.
     pub(crate) stubborn_bytes: u64,
     /// When the last pass has ended.
     pub(crate) ended: Mono,

@@ -20,10 +20,10 @@ impl Shared {
         *self.journal.write() = Some(journal);
     }
 
-    /// The journal is durable up to `position`, or up to where it was said to be before: whoever waits for that goes on.
+    /// The journal is durable up to `position` (or an earlier, higher one): releases what waited for it.
     pub fn journal_is_durable(&self, position: u64) {
-        // One at a time: whoever takes the partitions that await something has to know how far the journal is by then, or
-        // it puts them back and nobody comes by again until the next write.
+        // One caller at a time: the thread that takes the waiting partitions must know the latest position,
+        // or it puts them back and they wait until the next write.
         let _telling = self.telling.lock();
         let position = self.durable_up_to.fetch_max(position, Ordering::AcqRel).max(position);
         let mut released = Vec::new();
@@ -42,7 +42,7 @@ impl Shared {
         }
     }
 
-    /// Keeps an answer until the journal is durable up to its position.
+    /// Defers an answer until the journal is durable up to its position.
     pub(crate) fn hold_answer(&self, answer: HeldAnswer) {
         let mut held = self.held_answers.lock();
         let is_durable = held.is_empty() && self.durable_up_to.load(Ordering::Acquire) >= answer.position;
@@ -56,13 +56,13 @@ impl Shared {
         held.insert(at, answer);
     }
 
-    /// Before the first map: makes the partitions of a cluster, so that what was kept of them can be restored.
+    /// Before the first map: creates a cluster's partitions, so that their data can be restored.
     pub fn restore_cluster(&self, cluster_id: u64, partitions: u16) {
         self.make_cells(cluster_id, partitions);
     }
 
-    /// Before the first map: applies effects that were kept of a partition; false if they are corrupt. `now` is when their
-    /// keys count as used.
+    /// Before the first map: applies persisted effects to a partition; false if they are corrupt. `now`
+    /// becomes their keys' last access time.
     pub fn restore(&self, partition: PartitionId, effects: &[u8], now: Wall) -> bool {
         let cells = self.partitions.read();
         let Some(cell) = cells.get(partition) else { return false };
@@ -74,7 +74,7 @@ impl Shared {
         applied
     }
 
-    /// Before the first map: effects of a partition will be restored soon. Brings the place of the first key closer.
+    /// Before the first map: prefetches the first key of effects that will be restored soon.
     pub fn restore_soon(&self, partition: PartitionId, effects: &[u8]) {
         let cells = self.partitions.read();
         if let Some(cell) = cells.get(partition)
@@ -97,7 +97,7 @@ impl Shared {
         }
     }
 
-    /// Before the first map: the partition is restored as it was after `at`, in the life that began in `born`.
+    /// Before the first map: marks the partition as restored up to `at`, with data born in `born`.
     pub fn restored(&self, partition: PartitionId, born: Epoch, at: Seq) {
         if let Some(cell) = self.cells().get(partition) {
             cell.state.lock().restored(born, at);

@@ -1,8 +1,8 @@
-//! Eviction on a node: the evictor chooses among the keys that this node is primary of, and removals are effects.
+//! Eviction: the evictor chooses among the keys that this node is primary of, and removals are effects.
 //!
-//! Replicas never evict by themselves: they hear of removals as of any other change (rule 10 of the design). A node counts
-//! all that it holds against its limit, copies of others' partitions too, and makes room among what it may change. What keeps
-//! those copies from crowding out its own keys is [`crate::shared::memory_budget`].
+//! Replicas never evict by themselves: they receive removals like any other change (design rule 10). A node
+//! counts all its data against its limit, replicas included, but evicts only as primary.
+//! [`crate::shared::memory_budget`] keeps the replicas from crowding out its own keys.
 
 use super::Shared;
 use crate::partition::locks::PartitionLocks;
@@ -18,11 +18,11 @@ use stdx::{Mono, PartitionId, Wall};
 use store::Partition;
 use store::eviction::{Evictor, Group, Partitions, Policy, Scope, Token};
 
-/// Keys evicted at a time. Then a command may go on if the limit is nearly kept; the rest is evicted between commands.
+/// Keys evicted in one batch. If usage is then near the limit, the rest is evicted between commands.
 const EVICTIONS_MAX: usize = 256;
-/// Nearly: by this share of it.
+/// Near the limit means at most `limit / EXCESS_SHARE` above it.
 const EXCESS_SHARE: u64 = 128;
-/// Keys that the evictor is told of at a time, when the policy or a role is new.
+/// Keys registered with the evictor at a time, after a change of policy or role.
 const ENROLLED_KEYS_MAX: usize = 512;
 
 /// The node's evictor.
@@ -30,36 +30,36 @@ pub(crate) struct Eviction {
     evictor: Mutex<Evictor>,
     /// Whether the policy evicts at all.
     is_on: AtomicBool,
-    /// Partitions with keys that the evictor does not know yet. Who holds this waits for no partition.
+    /// Partitions with unregistered keys. A thread that holds this lock must not wait for a partition.
     enrolling: Mutex<VecDeque<PartitionId>>,
     /// Whether there are any.
     is_enrolling: AtomicBool,
-    /// Keys are evicted above so many bytes for the sake of replicas: see [`crate::shared::memory_budget`].
+    /// Keys are evicted above this size for the sake of replicas: see [`crate::shared::memory_budget`].
     pub(crate) allowed_bytes: AtomicU64,
 }
 
-/// How making room went.
+/// The result of trying to free memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Room {
-    /// There is room, or as much was made as one command may wait for.
+    /// There is enough memory, or as much was freed as one command may wait for.
     Enough,
-    /// Much is missing until what has been removed is freed.
+    /// There will be enough once removed values have been freed.
     Soon,
-    /// There is none to be made.
+    /// No memory can be freed.
     None,
 }
 
-/// What came of trying to evict a key.
+/// The result of trying to evict a key.
 enum Attempt {
-    /// There is room without it, or will be.
+    /// There is enough memory without it, or will be.
     Needless(Room),
-    /// It is gone; the partition, if it has something to send now.
+    /// It was evicted; with the partition if that has to be queued for replication.
     Evicted(Option<PartitionId>),
-    /// It could not be, here and now, and has lost its place in the order; another may.
+    /// It cannot be evicted now, and has lost its place in the order; another key may be.
     GivenBack,
     /// None was found in the time that one choice may take.
     NotThisOne,
-    /// There is none that may.
+    /// No evictable key is left.
     NothingLeft,
 }
 
@@ -84,7 +84,7 @@ impl Partitions for Evictable<'_> {
     }
 
     fn with<R>(&mut self, id: PartitionId, f: impl FnOnce(&mut Partition) -> R) -> Option<R> {
-        // Also one that is being handed over: the evictor would take its keys for gone if it did not see them.
+        // Include partitions being handed over, or the evictor would take their keys for deleted.
         let mut state = self.0.get(id)?.state.lock();
         state.watched.then(|| f(&mut state.store))
     }
@@ -106,7 +106,7 @@ impl State {
         if !self.may_evict() {
             return false;
         }
-        // It may have lost its deadline since the evictor looked at it.
+        // Its TTL may have been removed since the evictor looked at it.
         let has_deadline = || self.store.facts(token, wall).is_some_and(|facts| facts.expires);
         if matches!(policy, Policy::Evict(Scope::Volatile, _)) && !has_deadline() {
             return false;
@@ -129,7 +129,7 @@ impl State {
         true
     }
 
-    /// Tells the evictor of this partition's keys, or no longer does, by its role.
+    /// Starts or stops reporting this partition's keys to the evictor, according to its role.
     fn tell(&mut self, id: PartitionId, evictor: &Evictor, eviction: &Eviction) {
         let watched = evictor.policy() != Policy::NoEviction && matches!(self.role, Role::Primary(_));
         if watched || self.watched {
@@ -165,7 +165,7 @@ impl Shared {
         }
     }
 
-    /// A partition may have become one whose keys may be evicted, or ceased to be.
+    /// Updates a partition's eviction hooks after a possible change of role.
     pub(crate) fn watch_by_role(&self, id: PartitionId) {
         let evictor = self.eviction.evictor.lock();
         let is_on = self.eviction.is_on.load(Ordering::Acquire);
@@ -177,12 +177,12 @@ impl Shared {
         }
     }
 
-    /// Whether there are keys that the evictor has not been told of.
+    /// Whether some keys are not registered with the evictor yet.
     pub(crate) fn is_enrolling(&self) -> bool {
         self.eviction.is_enrolling.load(Ordering::Acquire)
     }
 
-    /// Tells the evictor of a few of them. All at once would hold up a failover, and all clients, for a second for every ten million.
+    /// Registers a few keys. All at once would stall a failover and all clients: 1 s per ten million.
     pub(crate) fn enrol(&self) {
         let cells = self.cells();
         let mut enrolling = self.eviction.enrolling.lock();
@@ -200,7 +200,7 @@ impl Shared {
         self.digest_evictions();
     }
 
-    /// Lets the evictor take in what partitions told it, if nobody else is at it.
+    /// Lets the evictor process the partitions' reports, unless another thread has it locked.
     pub(crate) fn digest_evictions(&self) {
         if self.eviction.is_on.load(Ordering::Acquire)
             && let Some(mut evictor) = self.eviction.evictor.try_lock()
@@ -217,13 +217,13 @@ impl Shared {
         }
     }
 
-    /// What the calling thread allocates counts no longer against `maxmemory`, or does again; see [`crate::Platform::set_apart`].
+    /// Excludes this thread's allocations from `maxmemory`, or not: see [`crate::Platform::set_apart`].
     pub fn set_apart(&self, is_apart: bool) {
         self.platform.set_apart(is_apart);
     }
 
-    /// Evicts keys until no more than `limit` bytes are in use, or nearly so; for not much longer than `patience`. `evicted` is
-    /// called after each, without any lock, with the partition if it has something to send now.
+    /// Evicts keys until about `limit` bytes at most are in use, for not much longer than `patience`. Calls
+    /// `evicted` after each, with no lock held, with the partition if it has to be queued for replication.
     pub(crate) fn make_room(
         &self,
         limit: u64,
@@ -233,11 +233,11 @@ impl Shared {
         if !self.eviction.is_on.load(Ordering::Acquire) || !self.may_serve(now) {
             return self.room_at_hand(limit);
         }
-        // Most of the time the first keys make room enough, and the time is of no interest.
+        // Usually the first batch frees enough, so the clock is read only later.
         let mut until = None;
         let is_near = || self.memory_kept() <= limit + limit / EXCESS_SHARE;
         loop {
-            // So there are more keys to choose from than go.
+            // Register keys faster than they are evicted, so that there is a choice.
             let is_enrolling = self.is_enrolling();
             if is_enrolling {
                 self.enrol();
@@ -250,7 +250,7 @@ impl Shared {
                         count += 1;
                         evicted(to_replicate);
                     }
-                    // While a transaction has all keys locked, trying on would only make the oldest keys the newest.
+                    // If a transaction has locked all keys, going on only makes the oldest keys the newest.
                     Attempt::GivenBack if is_near() => return Room::Enough,
                     Attempt::GivenBack | Attempt::NotThisOne => {}
                     Attempt::NothingLeft if is_enrolling => return Room::Enough,
@@ -265,7 +265,7 @@ impl Shared {
         }
     }
 
-    /// The room that there is without evicting. For what has been removed and is not freed yet nothing is evicted, and nothing refused.
+    /// The memory state without evicting. Bytes waiting for lazy free cause no eviction and no refusal.
     pub(crate) fn room_at_hand(&self, limit: u64) -> Room {
         match limit.checked_sub(self.memory_kept()) {
             None => Room::None,
@@ -300,7 +300,7 @@ impl Shared {
         let queue = state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true);
         let garbage = state.store.take_garbage();
         drop((state, events));
-        // The next to evict has to find it counted as good as free.
+        // Before unlocking the evictor: the next eviction must count these bytes as freed.
         self.free(garbage);
         Attempt::Evicted(queue.then_some(cell.id))
     }

@@ -1,8 +1,8 @@
-//! Which keys are asked for most: every worker counts a sample of what its clients ask for.
+//! Hot keys: every worker counts a sample of the keys that its clients access.
 //!
-//! The counters are those of Space-Saving (Metwally, Agrawal, El Abbadi, 2005): a key without one takes over the least, and what that had
-//! counted becomes its error. Only what is beyond the error is reported, so that a key that comes by once is not taken for a hot one.
-//! Counts fade, to a third in ten seconds, and so tell of a rate.
+//! The algorithm is Space-Saving (Metwally, Agrawal, El Abbadi, 2005): a key without a counter takes over the
+//! smallest, whose count becomes its error. Only the count beyond the error is reported, so a key that is
+//! seen once does not look hot. Counts decay to about a third in ten seconds, and so measure a rate.
 
 use super::Shared;
 use std::collections::HashMap;
@@ -15,9 +15,9 @@ use stdx::hash::{hash64, mix64};
 const COUNTERS: usize = 128;
 /// Longer keys are not counted.
 const KEY_BYTES_MAX: usize = 1_024;
-/// In this time a count fades to 1/e of itself.
+/// Time in which a count decays to 1/e.
 const FADING: Duration = Duration::from_secs(10);
-/// Counts are faded in steps of at least this.
+/// Counts decay in steps of at least this long.
 const FADING_STEP: Duration = Duration::from_millis(100);
 
 struct Counter {
@@ -35,7 +35,7 @@ pub(crate) struct HotKeys {
 }
 
 impl HotKeys {
-    /// A sampled command that asked for `key` and stands for so many.
+    /// Counts a sampled access to `key` that stands for `commands` commands.
     pub(crate) fn add(&mut self, key: &[u8], commands: f64, now: Mono) {
         if key.len() > KEY_BYTES_MAX {
             return;
@@ -57,7 +57,7 @@ impl HotKeys {
         *least = counter;
     }
 
-    /// The keys with how often each is asked for in a second, at least.
+    /// The keys, each with a lower bound on its accesses per second.
     pub(crate) fn rates(&mut self, now: Mono) -> impl Iterator<Item = (&[u8], f64)> {
         self.fade(now);
         self.counters
@@ -79,14 +79,14 @@ impl HotKeys {
     }
 }
 
-/// Of reads that no worker runs, one in so many is counted.
+/// Sampling interval for reads outside the workers.
 const READS_PER_SAMPLE: u64 = 64;
 
 impl Shared {
-    /// A key was read by somebody outside the workers.
+    /// Samples a read by a caller outside the workers.
     pub(crate) fn sample_outside(&self, key: &[u8], now: Mono) {
         let read = self.reads_outside.fetch_add(1, Ordering::Relaxed);
-        // Not every 64th, or clients that repeat a pattern would always be met at the same place of it.
+        // Not every 64th: a client that repeats a pattern would always be sampled at the same point.
         if mix64(read).is_multiple_of(READS_PER_SAMPLE)
             && let Some(outside) = self.hot_keys.last()
         {
@@ -124,7 +124,7 @@ mod tests {
         let (mut hot, mut random, mut now) = (HotKeys::default(), Random::seeded(1), Mono(1));
         for _ in 0..60_000 {
             now = now + Duration::from_millis(1);
-            // One command of a thousand in a second is for each of two keys in turn, the others are for a million.
+            // At 1,000 samples a second, two keys get 10% and 5%; the rest spread over a million keys.
             let key = match random.below(10) {
                 0 => "first".to_owned(),
                 1 if random.below(2) == 0 => "second".to_owned(),

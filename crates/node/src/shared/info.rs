@@ -1,4 +1,4 @@
-//! The figures of a node and its view of the cluster, as INFO and CLUSTER show them.
+//! A node's statistics and its view of the cluster, as INFO and CLUSTER show them.
 
 use super::Shared;
 use super::routing::Routing;
@@ -101,7 +101,7 @@ impl Shared {
         stats.pubsub_shard_channels = self.registry.len(ChannelKind::Shard);
     }
 
-    /// What is remembered of clients that keep copies of values.
+    /// Statistics of client-side caching, summed over the workers.
     pub(crate) fn tracking_info(&self) -> TrackingInfo {
         self.listeners.figures.iter().fold(TrackingInfo::default(), |mut total, worker| {
             total.clients += worker.clients.load(Ordering::Relaxed);
@@ -112,7 +112,7 @@ impl Shared {
         })
     }
 
-    /// How peers of this node came to be up to date.
+    /// Statistics of the syncs that this node has sent.
     pub fn syncs(&self) -> SyncInfo {
         let total = |counter| self.stats.total(counter);
         SyncInfo {
@@ -151,7 +151,7 @@ impl Shared {
     pub(crate) fn cluster_view(&self, offset: u64) -> ClusterView {
         let routing = self.routing();
         let map = &routing.map;
-        // Clients have no business with a witness.
+        // Witnesses are hidden from clients.
         let members: Vec<_> = map.members.values().filter(|member| !member.is_witness()).collect();
         let index_of = |node: NodeId| members.iter().position(|other| other.node == node);
         let nodes = members.iter().map(|member| {
@@ -175,8 +175,8 @@ impl Shared {
         let ranges = map.iter().filter_map(|(partition, assignment)| {
             let (first, last) = partition.slots(map.partitions);
             let primary = index_of(routing.primary(partition)?)?;
-            // A cluster client gives every node one role: it would take a node that is primary of some slots for a
-            // mere replica if it saw it listed as one of others. So only nodes that own nothing are listed as such.
+            // A cluster client gives each node one role: it would take a primary for a mere replica if it
+            // were listed as a replica of other slots. So only nodes that own nothing are listed as replicas.
             let is_primary = |node: &NodeId| map.assignments.iter().any(|a| a.primary == Some(*node));
             let replicas =
                 assignment.replicas().filter(|node| !is_primary(node)).filter_map(index_of).collect();

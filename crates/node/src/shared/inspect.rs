@@ -1,10 +1,10 @@
-//! What checks of a whole cluster want to know of a node at one moment.
+//! A node's current state, for cluster-wide invariant checks.
 
 use super::Shared;
 use stdx::{Epoch, PartitionId};
 
 impl Shared {
-    /// Partitions whose commands this node would run now, each with the reign in which it would.
+    /// Partitions whose commands this node would run now, each with its primary epoch.
     pub fn serves_now(&self) -> Vec<(PartitionId, Epoch)> {
         if !self.may_serve(self.clock.mono()) {
             return Vec::new();

@@ -6,8 +6,7 @@ use crate::base::reply_to::{Delivery, ReplyTo};
 use std::sync::atomic::Ordering;
 
 impl Shared {
-    /// This node serves nothing any more, whatever map and lease say, until it is started again: what it acknowledged would not
-    /// be kept.
+    /// Stops serving until a restart, whatever map and lease say: acknowledged writes would not be durable.
     pub fn fence(&self) {
         self.is_fenced.store(true, Ordering::SeqCst);
         self.lease.revoke();
@@ -16,7 +15,7 @@ impl Shared {
         self.changed();
     }
 
-    /// Tells clients whose replies wait for replicas or the disk that they wait in vain.
+    /// Fails the replies that wait for replicas or the disk as unconfirmed.
     pub(crate) fn give_up_replies(&self) {
         let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = (0..self.config.workers).map(|_| Vec::new()).collect();
         for cell in self.cells().iter() {

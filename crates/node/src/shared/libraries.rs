@@ -1,7 +1,7 @@
 //! The libraries of functions that the cluster has agreed on, as this node runs them.
 //!
-//! What nodes agree on is a library's text: what its code has registered, and the code. So nobody runs code to follow the map; an
-//! engine loads a library when it first calls a function of it.
+//! Nodes agree on a library's text: its code and the functions that it registers. So applying a map runs no
+//! code; an engine loads a library when it first calls one of its functions.
 
 use crate::base::proposal::difference;
 use cluster::map::AgreedTable;
@@ -20,7 +20,7 @@ const LOAD_MAX: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(crate) struct LibraryState {
     libraries: RwLock<Arc<Libraries>>,
-    /// What of the map is in `libraries`.
+    /// The version of the map's table that `libraries` reflects.
     agreed: Mutex<AgreedTable>,
 }
 
@@ -34,7 +34,7 @@ impl LibraryState {
         self.agreed.lock().version
     }
 
-    /// Takes over what the cluster has agreed on.
+    /// Applies the cluster's table, if it is newer.
     pub(crate) fn follow(&self, table: &AgreedTable) {
         let mut agreed = self.agreed.lock();
         if table.version <= agreed.version {
@@ -47,7 +47,7 @@ impl LibraryState {
     }
 }
 
-/// The libraries after these changes. With `is_whole` all that is there goes first.
+/// The libraries after these changes. With `is_whole`, all existing ones are removed first.
 pub(crate) fn changed(before: &Libraries, is_whole: bool, changes: commands::agree::Entries) -> Libraries {
     let mut libraries = if is_whole { Libraries::new() } else { before.clone() };
     changes.iter().for_each(|(name, _)| {

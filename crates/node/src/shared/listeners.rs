@@ -1,4 +1,4 @@
-//! The workers and links that are sent every change of a key, for `CLIENT TRACKING` (docs/design/0013-tracking.md).
+//! The workers and links that get every key change, for `CLIENT TRACKING` (docs/design/0013-tracking.md).
 
 use super::Shared;
 use crate::base::invalidation::Figures;
@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Who is told of all changes: a worker of this node for its own clients, or the other end of one of its links.
+/// A receiver of all changes: a local worker for its own clients, or the other end of one of its links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Listener {
     pub(crate) worker: u16,
@@ -22,12 +22,12 @@ pub(crate) struct Listeners {
     all: RwLock<SmallVec<[Listener; 4]>>,
     /// Whether partitions that are made from now on note changes.
     has_any: AtomicBool,
-    /// What INFO says of the clients that keep copies, by worker.
+    /// INFO statistics of tracking clients, by worker.
     pub(crate) figures: Vec<Figures>,
 }
 
 impl Listeners {
-    /// None, on a node of so many workers.
+    /// No listeners, on a node with `workers` workers.
     pub(crate) fn new(workers: usize) -> Listeners {
         let figures = (0..workers).map(|_| Figures::default()).collect();
         Listeners { all: RwLock::default(), has_any: AtomicBool::new(false), figures }
@@ -37,7 +37,7 @@ impl Listeners {
         self.all.read().clone()
     }
 
-    /// Whether anybody listens.
+    /// Whether there is any listener.
     pub(crate) fn has_any(&self) -> bool {
         self.has_any.load(Ordering::Relaxed)
     }
@@ -49,7 +49,7 @@ impl Listeners {
 }
 
 impl Shared {
-    /// From when this returns on, `listener` is told of every change, or no longer.
+    /// Starts or stops sending every change to `listener`; in effect once this returns.
     pub(crate) fn listen(&self, listener: Listener, on: bool) {
         let mut all = self.listeners.all.write();
         let had_any = !all.is_empty();
@@ -60,7 +60,7 @@ impl Shared {
         if had_any != all.is_empty() {
             return;
         }
-        // First this, then the partitions: those that are made meanwhile look at it.
+        // Set the flag first: partitions that are created meanwhile read it.
         self.listeners.has_any.store(on, Ordering::SeqCst);
         let set = |cell: Cell<'_>| cell.state.lock().invalidations = on.then(Box::default);
         self.cells().iter().for_each(set);

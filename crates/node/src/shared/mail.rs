@@ -15,39 +15,39 @@ pub(crate) enum Mail {
     Replicate(stdx::PartitionId),
     /// Locks that requests of this worker wait for were released in the partition.
     Unlocked(stdx::PartitionId),
-    /// The map, the lease or a pause changed: look at what is held.
+    /// The map, the lease or a pause changed: retry deferred commands.
     Changed,
     /// Messages for subscribers on this worker.
     Publish(Vec<crate::base::subscriptions::Outgoing>),
     /// Changes of keys, for this worker's clients or for the other end of one of its links.
     Changes(Option<SlabId>, std::sync::Arc<[crate::base::invalidation::Change]>),
-    /// What a client of another connection may no longer trust, for the one that is told in its place.
+    /// An invalidation for the connection that a tracking client redirects to.
     Invalidation(SlabId, crate::base::invalidation::Invalidation),
-    /// A command for a client that listens to commands.
+    /// A line for a MONITOR client.
     Monitor(SlabId, std::sync::Arc<[u8]>),
-    /// A connection has got the room that it has waited for.
+    /// A connection's memory reservation was granted.
     Resume(SlabId),
-    /// A held request has.
+    /// A deferred request's memory reservation was granted.
     RetryDeferred,
-    /// A long request on a link has.
+    /// The memory reservation of a long request on a link was granted.
     Admit(SlabId),
     /// Close a connection.
     Kill(SlabId),
-    /// Tell the other nodes which keyspace events are wanted.
+    /// Send the other nodes the keyspace events that are enabled.
     WantEvents,
-    /// Tell them that this node wants to stop, and waits for them to take its last copies.
+    /// Ask the other nodes to replicate the partitions that only this stopping node has.
     AskForCopies,
-    /// Another node has said so.
+    /// Another node has asked for that.
     TakeCopies,
-    /// End the waiting of a connection's command.
+    /// Unblock a connection (`CLIENT UNBLOCK`).
     Unblock(SlabId, commands::host::Unblock),
     /// A proposal to change users or libraries was answered.
     Agreed(Box<self::Answered>),
-    /// Run a request for somebody outside.
+    /// Run a request for a caller outside the workers.
     Call(crate::base::local_call::Call),
     /// The member is gone from the map or is another incarnation now: drop links to it.
     Forget(NodeId),
-    /// An answer to a primary may leave.
+    /// A deferred answer to a primary may be sent.
     Answer {
         /// Over which link.
         link: SlabId,
@@ -61,7 +61,7 @@ pub(crate) enum Mail {
 /// A proposal that has been answered.
 pub(crate) struct Answered {
     pub(crate) outcome: ProposalOutcome,
-    /// What it was about, and the version that it makes.
+    /// Its table, and the version that it produces.
     pub(crate) agreed: (Subject, u64),
     /// The command, to be planned anew.
     pub(crate) request: Request,

@@ -1,9 +1,9 @@
-//! What a node's memory is used for: data, overhead, or transit. Only the first two make keys go.
+//! Memory accounting: data, overhead, or transit. Only the first two cause evictions.
 //!
-//! Partitions and the evictor count the data. The allocator counts everything, so all the rest is overhead (connections, scripts,
-//! statistics) or in transit (requests, replies, records, transactions). What tells those two apart is that overhead lasts: it is
-//! the least that the rest has been for a second, without the buffers that workers know of. No buffer has to be counted as it changes,
-//! and none can be forgotten. Why so: `docs/design/0020-memory-in-a-cluster.md`.
+//! Partitions and the evictor count the data. The allocator counts everything, so the rest is overhead
+//! (connections, scripts, statistics) or in transit (requests, replies, records, transactions). Overhead is
+//! what lasts: the minimum of the rest over a second, less the buffers that workers know of. So no buffer has
+//! to be counted as it changes, and none can be missed. See `docs/design/0020-memory-in-a-cluster.md`.
 
 mod reservations;
 
@@ -21,40 +21,40 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use stdx::{Mono, planted};
 
-/// A request or reply above this size is large: it may have to wait for room.
+/// A request or reply above this size is large: it may have to wait for memory.
 pub const LARGE_BYTES: usize = 256 * 1024;
-/// A client that holds memory which others wait for, and neither sends nor reads for so long, is disconnected.
+/// A client that holds memory that others wait for is disconnected after stalling this long.
 pub const STALL_MAX: Duration = Duration::from_secs(5);
 /// The budget for memory in transit is this share of `maxmemory`, but at least the minimum.
 const BUDGET_SHARE: u64 = 50;
 const BUDGET_BYTES_MIN: u64 = 1024 * 1024;
-/// Up to this share is added while data leaves it free. As much again is for what cannot wait, such as messages for subscribers.
+/// Up to this share is added while data leaves it free; as much again for what cannot wait, like Pub/Sub.
 const BORROWED_SHARE: u64 = 8;
 /// Requests that pass slow holders of reservations have this share of the ceiling.
 const PASSING_SHARE: u64 = 4;
-/// For so long memory has to be in use to count as overhead.
+/// How long memory has to be in use to count as overhead.
 const OVERHEAD_WINDOW: Duration = Duration::from_secs(1);
-/// A known buffer may stand for so many: a request is also kept by its link, a reply by its slot.
+/// Copies that a known buffer may have: a request is also kept by its link, a reply by its slot.
 const COPIES: u64 = 2;
-/// A transaction that has been open for so long may have any amount of state.
+/// A transaction that has been open this long may have any amount of state.
 pub(crate) const LONG_TRANSACTION: Duration = Duration::from_millis(250);
-/// While memory is short, no records are kept for a learner that has made no progress for so long.
+/// While memory is short, no records are kept for a learner that has been stalled this long.
 const LEARNER_STALL_MAX: Duration = Duration::from_millis(500);
 
-/// The accounts of a node.
+/// The memory accounting of a node.
 pub(crate) struct Memory {
     pub(crate) data: Arc<DataMeter>,
     pub(crate) evictor_bytes: AtomicU64,
     overhead_bytes: AtomicU64,
     /// Lower bounds of the overhead within the window.
     samples: Mutex<VecDeque<(Mono, u64)>>,
-    /// What each worker has found in its buffers; `u64::MAX` if that cannot be said.
+    /// Bytes in each worker's buffers; `u64::MAX` if unknown.
     buffered_bytes: Box<[AtomicU64]>,
     /// `maxmemory` and `maxmemory-clients`.
     limit: AtomicU64,
     transit_limit: AtomicU64,
-    /// Those of this node's clients, and those of requests that other nodes forward. A client keeps its room while its request waits
-    /// for room at another node: with one queue for both, two nodes could wait for each other.
+    /// Separate queues for local clients and forwarded requests. A client keeps its reservation while its
+    /// request waits for one at another node: with a single queue, two nodes could deadlock.
     client_reservations: Arc<Reservations>,
     peer_reservations: Arc<Reservations>,
 }
@@ -95,7 +95,7 @@ impl Memory {
 }
 
 impl Shared {
-    /// Takes over the limits of memory.
+    /// Applies the memory limits.
     pub(crate) fn set_memory_limits(&self, limits: &Limits) {
         self.memory.limit.store(limits.memory_bytes_max, Relaxed);
         self.memory.transit_limit.store(limits.transit_bytes_max, Relaxed);
@@ -129,13 +129,13 @@ impl Shared {
         self.transit_bytes_beside(self.memory.data.bytes.load(Relaxed))
     }
 
-    /// Memory in transit if partitions hold so much.
+    /// Memory in transit, given that partitions hold `data_bytes`.
     pub(crate) fn transit_bytes_beside(&self, data_bytes: u64) -> u64 {
         let others = self.memory.evictor_bytes.load(Relaxed) + self.memory.overhead_bytes.load(Relaxed);
         self.memory_allocated().saturating_sub(data_bytes + others)
     }
 
-    /// How much may be in transit before those who cause more wait; `u64::MAX` without a limit.
+    /// How much may be in transit before clients have to wait; `u64::MAX` without a limit.
     pub fn transit_budget(&self) -> u64 {
         match (self.memory.transit_limit.load(Relaxed), self.memory.limit.load(Relaxed)) {
             (0, 0) => u64::MAX,
@@ -147,8 +147,8 @@ impl Shared {
         }
     }
 
-    /// How much may be in transit before clients that cannot be made to wait are disconnected. Room that is reserved beyond the
-    /// budget comes on top.
+    /// How much may be in transit before clients that cannot be made to wait are disconnected. Reservations
+    /// beyond the budget come on top.
     pub(crate) fn transit_ceiling(&self) -> u64 {
         let more = match self.memory.transit_limit.load(Relaxed) {
             0 => self.memory.limit.load(Relaxed) / BORROWED_SHARE,
@@ -157,14 +157,14 @@ impl Shared {
         self.transit_budget().saturating_add(more)
     }
 
-    /// By how much more than that is in transit.
+    /// Bytes in transit above that ceiling.
     pub(crate) fn bytes_above_ceiling(&self) -> u64 {
         let beyond_budget = self.memory.reserved_bytes().saturating_sub(self.transit_budget());
         self.transit_bytes().saturating_sub(self.transit_ceiling().saturating_add(beyond_budget))
     }
 
-    /// Whether more may be read from a client that can only go on once it has sent everything: up to the ceiling, and without
-    /// `maxmemory-clients` as long as data leaves memory free.
+    /// Whether more may be read from a client that can only continue once it has sent everything: up to the
+    /// ceiling, and without `maxmemory-clients` as long as data leaves memory free.
     pub(crate) fn has_room_for_input(&self) -> bool {
         let free = match self.memory.transit_limit.load(Relaxed) {
             0 => self.memory.limit.load(Relaxed).saturating_sub(self.memory_kept()),
@@ -173,13 +173,13 @@ impl Shared {
         self.transit_bytes().saturating_sub(self.memory.reserved_bytes()) <= self.transit_ceiling().max(free)
     }
 
-    /// Asks for room for a large request or reply that takes so many bytes with all its copies; `None` if there is plenty. `waker`
-    /// is called if it is granted later.
+    /// Reserves `bytes` for a large request or reply, all its copies included; `None` if there is plenty of
+    /// memory. `waker` is called if the reservation is granted later.
     pub fn reserve(&self, bytes: u64, waker: impl FnOnce() -> Waker) -> Option<Reservation> {
         self.reserve_in(&self.memory.client_reservations, bytes, waker)
     }
 
-    /// The same for a request that another node forwards.
+    /// Like [`Shared::reserve`], for a request that another node forwards.
     pub(crate) fn reserve_for_peer(&self, bytes: u64, waker: impl FnOnce() -> Waker) -> Option<Reservation> {
         self.reserve_in(&self.memory.peer_reservations, bytes, waker)
     }
@@ -190,7 +190,7 @@ impl Shared {
         bytes: u64,
         waker: impl FnOnce() -> Waker,
     ) -> Option<Reservation> {
-        // So many may come at once without a reservation.
+        // This many requests may arrive at once without a reservation.
         const UNRESERVED_SHARE: u64 = 16;
         let budget = self.transit_budget();
         if budget == u64::MAX {
@@ -203,13 +203,13 @@ impl Shared {
         Some(queue.request(bytes, waker(), budget.saturating_sub(transit)))
     }
 
-    /// Counts all partitions, which catches what no write has told of, and estimates the overhead anew. Some twenty times a second.
+    /// Recounts all partitions, to catch unreported changes, and estimates the overhead. Runs at ~20 Hz.
     pub(crate) fn survey_memory(&self, now: Mono) {
         let is_short = self.transit_bytes() > self.transit_budget();
         let workers = self.memory.buffered_bytes.iter().map(|bytes| bytes.load(Relaxed));
         let mut buffered = workers.fold(self.memory.reserved_bytes(), u64::saturating_add);
         for cell in self.cells().iter() {
-            // A long command has it, and may have any amount of memory for that.
+            // A long command holds the lock, and may use any amount of memory.
             let Some(mut state) = cell.state.try_lock_for(Duration::from_millis(1)) else {
                 buffered = u64::MAX;
                 break;

@@ -1,9 +1,10 @@
-//! How much memory a primary may use so that its replicas have room too.
+//! How much memory a primary may use so that its data also fits on its replicas.
 //!
-//! A node counts its copies of others' partitions against `maxmemory`, and can evict only its own keys. Where nodes hold the same partitions,
-//! the one with a little less room would evict for all of them until it had no key left. So every node keeps a *reserve* for its own keys. A
-//! primary that evicts tells its replicas what it uses, each answers what it may use, and it keeps to the least of the answers as far as its own
-//! reserve allows. Why this way: `docs/design/0020-memory-in-a-cluster.md`.
+//! A node counts its replicas against `maxmemory`, but can evict only its own keys. Where nodes hold the same
+//! partitions, the one with slightly less memory would evict for all of them until it had no key left. So
+//! every node keeps a *reserve* for its own keys. A primary that evicts sends its usage to its replicas, each
+//! answers with a budget, and it keeps to the smallest as far as its own reserve allows. See
+//! `docs/design/0020-memory-in-a-cluster.md`.
 
 use super::Shared;
 use crate::base::platform::Limits;
@@ -12,22 +13,22 @@ use std::time::Duration;
 use store::Partition;
 use store::eviction::{Policy, Scope};
 
-/// The reserve, in percent of what a node's own keys would have if all partitions that it holds were equally large.
+/// The reserve, in percent of what a node's own keys would get if its partitions were equally large.
 const RESERVE_PERCENT: u64 = 75;
-/// A replica that is down to its reserve wants this share of its limit free, for its own keys to grow into.
+/// A replica that is down to its reserve wants this share of its limit free for its own keys to grow.
 const HEADROOM_SHARE: u64 = 64;
-/// Longest wait for a partition: a script may hold it, and the question will come again.
+/// Longest wait for a partition: a script may hold it, and the primary will ask again.
 const LOCK_PATIENCE: Duration = Duration::from_millis(1);
 
 impl Shared {
-    /// As a replica: what a primary may use that `uses` so much. `None` if that cannot be said now.
+    /// As a replica: the budget for a primary that now `uses` this much. `None` if unknown at present.
     pub(crate) fn memory_budget(&self, uses: u64, limits: &Limits) -> Option<u64> {
         let limit = limits.memory_bytes_max;
         if limit == 0 {
             return Some(u64::MAX);
         }
         let mut needed = self.memory_at_reserve(limits)?.min(self.memory_kept());
-        // What it has kept from before a restart gets no smaller, whatever a primary evicts.
+        // Data kept from before a restart does not shrink, whatever a primary evicts.
         let cells = self.cells();
         for id in &self.routing().awaited {
             needed = needed
@@ -36,7 +37,7 @@ impl Shared {
         Some(uses.saturating_add(limit - limit / HEADROOM_SHARE).saturating_sub(needed))
     }
 
-    /// What this node would use if its own keys took just their reserve. `None` while a script holds partitions.
+    /// This node's usage if its own keys took just their reserve. `None` while a script holds partitions.
     pub(crate) fn memory_at_reserve(&self, limits: &Limits) -> Option<u64> {
         let (routing, cells) = (self.routing(), self.cells());
         let (mut all_bytes, mut own_bytes, mut own) = (0, 0, 0);

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use stdx::Wall;
 
 impl Shared {
-    /// Shows a command to everybody who listens: in the words of MONITOR it is `from` there.
+    /// Sends a command to all MONITOR clients; `from` is its origin as MONITOR prints it.
     #[inline]
     pub(crate) fn show_command(&self, now: Wall, db: u8, from: &str, (command, args): (&Command, Args<'_>)) {
         if self.is_monitored.load(Ordering::Acquire) && monitor::shows(command) {

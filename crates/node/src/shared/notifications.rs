@@ -1,4 +1,4 @@
-//! What all workers share beside partitions: which events are wanted, and where garbage goes.
+//! Shared state beside partitions: keyspace events, shutdown, `CLIENT PAUSE` and lazy free.
 
 use super::mail::Mail;
 use super::{Paused, Shared};
@@ -17,7 +17,7 @@ impl Shared {
         Events::from_bits(self.events.load(Ordering::Relaxed))
     }
 
-    /// Takes over what the configuration says about them.
+    /// Reloads the enabled events from the configuration.
     pub(crate) fn refresh_events(&self) {
         let events = self.platform.limits().events;
         self.events.store(events.bits(), Ordering::Relaxed);
@@ -26,19 +26,19 @@ impl Shared {
         }
     }
 
-    /// Notes events to be published, in the order in which the keys have changed: their partitions must be locked.
+    /// Queues events for publishing. Their partitions must be locked, to keep the order of changes.
     pub(crate) fn note_events(&self, events: &mut Vec<Event>) {
         if !events.is_empty() {
             self.happened.lock().append(events);
         }
     }
 
-    /// Has full nodes take copies without waiting for a member that is down, for this one wants to stop and has the last.
+    /// Asks full nodes to take replicas without waiting for a down member: this stopping node has the last.
     pub fn ask_for_copies(&self) {
         self.post(0, Mail::AskForCopies);
     }
 
-    /// From now on the node's [`crate::Coordinator`] hands over everything that another node has too, for this one is about to stop.
+    /// Makes the [`crate::Coordinator`] hand over every partition that has a replica, before shutdown.
     pub fn hand_over_all(&self) {
         self.hands_over_all.store(true, Ordering::Release);
     }
@@ -48,7 +48,7 @@ impl Shared {
         self.hands_over_all.load(Ordering::Acquire)
     }
 
-    /// Begins a `CLIENT PAUSE`, or has the one in force last longer or hold back more.
+    /// Begins a `CLIENT PAUSE`, or extends the time or scope of the current one.
     pub(crate) fn pause(&self, until: Mono, what: Pause, now: Mono) {
         let mut paused = self.paused.lock();
         match paused.as_mut().filter(|present| present.until > now) {
@@ -62,7 +62,7 @@ impl Shared {
         self.changed();
     }
 
-    /// Ends it.
+    /// Ends a `CLIENT PAUSE`.
     pub(crate) fn unpause(&self) {
         let mut paused = self.paused.lock();
         *paused = None;
@@ -80,7 +80,7 @@ impl Shared {
         waiting
     }
 
-    /// Ends a pause whose time is over.
+    /// Ends a pause that has expired.
     pub(crate) fn end_pause(&self, now: Mono) {
         let mut present = self.paused.lock();
         if present.take_if(|paused| paused.until <= now).is_some() {

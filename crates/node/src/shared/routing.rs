@@ -1,4 +1,4 @@
-//! The routing table: for every partition who its primary is, flattened from the cluster map for the hot path.
+//! The routing table: the primary of every partition, flattened from the cluster map for the hot path.
 
 use crate::wire::frame::Route;
 use cluster::map::{Assignment, ClusterMap, MemberState, Role};
@@ -11,7 +11,7 @@ use stdx::{Epoch, MapVersion, NodeId, PartitionId};
 pub(crate) enum Destination {
     /// This node is the primary of all of them.
     Here,
-    /// That node is.
+    /// That node is the primary of all of them.
     There(NodeId),
     /// At least one has no primary that is alive.
     Nowhere,
@@ -28,13 +28,13 @@ pub(crate) struct Routing {
     pub(crate) held: Vec<PartitionId>,
     /// Those in which it has none yet, although the ring wants it there.
     pub(crate) awaited: Vec<PartitionId>,
-    /// Nodes that have, or are getting, copies of partitions that this node is primary of.
+    /// Replicas and learners of the partitions that this node is primary of.
     pub(crate) followers: BTreeSet<NodeId>,
     /// Some member is down.
     pub(crate) has_absent: bool,
     primaries: Vec<Option<NodeId>>,
     primary_epochs: Vec<Epoch>,
-    /// The reign, where this node is primary.
+    /// The primary epoch, where this node is primary.
     own: Vec<Option<Epoch>>,
 }
 
@@ -84,7 +84,7 @@ impl Routing {
         }
     }
 
-    /// The reign of a partition that this node is primary of.
+    /// The primary epoch of a partition that this node is primary of.
     #[inline]
     pub(crate) fn own_primary_epoch(&self, partition: PartitionId) -> Option<Epoch> {
         self.own.get(usize::from(partition.0)).copied().flatten()

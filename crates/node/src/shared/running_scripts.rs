@@ -1,7 +1,7 @@
-//! The scripts that run, for whoever asks about them or wants to end them.
+//! The running scripts, for clients that list or kill them.
 //!
-//! One script that runs as one step has the node's turn at a time; those of transactions go on beside it. Each of these shows itself when it has been
-//! running for a while: most are over before anybody could ask.
+//! Only one script at a time runs as one step: it holds the node's *script turn*. Scripts in transactions run
+//! beside it, and register here only after a while: most end before a client could ask.
 
 use commands::host::RunningScript;
 use parking_lot::{Mutex, MutexGuard};
@@ -19,17 +19,17 @@ struct Running {
     is_killed: bool,
 }
 
-/// Whose turn it is.
+/// The node's script turn, and the registered scripts.
 #[derive(Default)]
 pub(crate) struct ScriptTurn {
     turn: Mutex<()>,
-    /// In the order in which they were shown.
+    /// In order of registration.
     running: Mutex<Vec<Running>>,
     last_id: AtomicU64,
 }
 
 impl ScriptTurn {
-    /// The turn, if nobody has it.
+    /// Takes the turn if it is free.
     pub(crate) fn try_begin(&self) -> Option<MutexGuard<'_, ()>> {
         self.turn.try_lock()
     }
@@ -39,7 +39,7 @@ impl ScriptTurn {
         self.turn.lock()
     }
 
-    /// Shows a script, or what is new about it; whether it is to end. `shown` is its number.
+    /// Registers a script unless `shown` already has its id; returns whether it was killed.
     pub(crate) fn show(
         &self,
         shown: &mut Option<u64>,
@@ -58,7 +58,7 @@ impl ScriptTurn {
         false
     }
 
-    /// It is over, if it was shown.
+    /// Unregisters a script, if it was registered.
     pub(crate) fn end(&self, shown: Option<u64>) {
         if let Some(id) = shown {
             self.running.lock().retain(|running| running.id != id);
@@ -94,14 +94,14 @@ impl ScriptTurn {
 mod tests {
     use super::*;
 
-    /// A script that is shown for the first time.
+    /// Registers a new script.
     fn show(turn: &ScriptTurn, name: &[u8], is_function: bool) -> Option<u64> {
         let mut shown = None;
         assert!(!turn.show(&mut shown, (name, is_function), &[b"FCALL"], Mono(5)));
         shown
     }
 
-    /// Whether it is to end.
+    /// Whether it was killed.
     fn is_killed(turn: &ScriptTurn, mut shown: Option<u64>) -> bool {
         turn.show(&mut shown, (b"", false), &[], Mono(5))
     }

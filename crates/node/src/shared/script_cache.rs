@@ -1,4 +1,4 @@
-//! The scripts that a node remembers, and their log.
+//! A node's script cache, and the log output of scripts.
 
 use ::scripting::{Level, Script, ScriptError, Sha};
 use std::collections::{HashMap, HashSet};
@@ -7,21 +7,21 @@ use stdx::hash::hash64;
 /// Characters of a SHA1 digest in hexadecimal.
 pub(crate) const DIGEST_CHARS: usize = 40;
 
-/// Most scripts that are remembered; above it all are forgotten, and clients send them anew.
+/// Most cached scripts; above it the cache is flushed, and clients send them again.
 const SCRIPTS_MAX: usize = 10_000;
 
-/// The scripts that a node remembers.
+/// The script cache.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
     by_digest: HashMap<Sha, Script>,
-    /// The same by the addresses of their texts, which stay where they are: a script that was found by its digest is found by its text without
-    /// a look at that.
+    /// Index by the address of the text, which never moves: a script that was found by its digest is found
+    /// again by its text without reading that.
     by_address: HashMap<usize, Script>,
-    /// Digests by a hash of the text that is made in no time.
+    /// Digests by a fast hash of the text.
     by_text: HashMap<u64, Sha>,
     /// Digests of those that `SCRIPT LOAD` brought, which are on every node.
     loaded: HashSet<Sha>,
-    /// The same hashes of texts, and of names of functions, that have needed a transaction the last time.
+    /// Fast hashes of the scripts and function names whose last run needed a transaction.
     transactional: HashSet<u64>,
 }
 
@@ -29,10 +29,10 @@ pub(crate) struct Scripts {
 const TEXT_SEED: u64 = 0x7363_7269_7074_7321;
 
 impl Scripts {
-    /// Remembers a script.
+    /// Caches a script.
     ///
     /// # Errors
-    /// When its first line is no line of a script.
+    /// When its shebang line is invalid.
     pub(crate) fn add(&mut self, body: &[u8]) -> Result<Script, ScriptError> {
         let script = Script::new(body)?;
         if self.by_digest.len() >= SCRIPTS_MAX {
@@ -45,7 +45,7 @@ impl Scripts {
         Ok(script)
     }
 
-    /// Remembers a script that every node has.
+    /// Caches a script that every node has.
     ///
     /// # Errors
     /// As [`Scripts::add`].
@@ -89,7 +89,7 @@ impl Scripts {
         };
     }
 
-    /// Whether it has the last time: then it is not tried as one step.
+    /// Whether its last run needed a transaction: then it is not tried as one step.
     pub(crate) fn is_transactional(&self, word: &[u8]) -> bool {
         !self.transactional.is_empty() && self.transactional.contains(&hash64(TEXT_SEED, word))
     }
@@ -103,7 +103,7 @@ impl Scripts {
     }
 }
 
-/// Writes what a script has to say to the node's log.
+/// Writes a script's message to the node's log.
 pub(crate) fn log(level: Level, text: &[u8]) {
     let text = one_line(text);
     match level {

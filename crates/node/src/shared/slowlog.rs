@@ -12,8 +12,7 @@ const SLOWLOG_ARGUMENTS_MAX: usize = 32;
 const SLOWLOG_ARGUMENT_BYTES_MAX: usize = 128;
 
 impl Shared {
-    /// Adds a command to the slow log, which has `len_max` entries at most: when it ran, for how many microseconds, and for the client with
-    /// this address and name.
+    /// Adds a command, with its time, duration and client, to the slow log of at most `len_max` entries.
     pub(crate) fn log_slow(
         &self,
         (command, args): (&Command, Args<'_>),

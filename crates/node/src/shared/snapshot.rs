@@ -1,7 +1,7 @@
-//! A copy of a partition that is made while commands run, for a snapshot.
+//! A snapshot of a partition that is taken while commands run.
 //!
-//! It is taken piece by piece, and what is written meanwhile goes between the pieces: all of it, applied in order, is the partition as it
-//! was at the end. Pieces are handed out as they are taken, because one partition may be all that a node holds.
+//! Applied in order, its chunks and the writes between them give the partition as it was at the end. Chunks
+//! are handed out as they are taken, because one partition may be all of a node's data.
 
 use super::Shared;
 use crate::partition::journal::Copying;
@@ -9,10 +9,10 @@ use crate::partition::locks::PartitionLocks;
 use std::sync::Arc;
 use stdx::{Cursor, Epoch, PartitionId};
 
-/// How much of the rest is taken for what was written meanwhile: more than as much, or a queue that grows would have no end.
+/// Chunk bytes taken per call, in percent of the bytes written meanwhile; above 100, to catch up.
 const CATCH_UP_PERCENT: usize = 150;
 
-/// Why there is no copy of a partition.
+/// Why a partition cannot be snapshotted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoCopy {
     /// This node holds nothing of it.
@@ -21,21 +21,21 @@ pub enum NoCopy {
     NotNow,
 }
 
-/// A copy under way; dropping it gives it up. Of one partition there may be one at a time.
+/// A snapshot in progress; dropping it cancels it. A partition may have one at a time.
 pub struct LiveCopy {
     cells: Arc<PartitionLocks>,
     partition: PartitionId,
     born: Epoch,
-    /// Where the next piece begins, if there is one.
+    /// Where the next chunk begins, if there is one.
     cursor: Option<Cursor>,
     written_bytes: usize,
 }
 
 impl Shared {
-    /// Begins a copy of a partition.
+    /// Begins a snapshot of a partition.
     ///
     /// # Errors
-    /// When this node has no whole copy itself.
+    /// When this node does not have the partition's complete data.
     pub fn begin_copy(&self, partition: PartitionId) -> Result<LiveCopy, NoCopy> {
         let cells = self.cells();
         let mut state = cells.get(partition).ok_or(NoCopy::NotHeld)?.state.lock();
@@ -48,10 +48,10 @@ impl Shared {
         Ok(LiveCopy { cells, partition, born, cursor: Some(Cursor::default()), written_bytes: 0 })
     }
 
-    /// All pieces of a copy of a partition at once.
+    /// All chunks of a partition's snapshot at once.
     ///
     /// # Errors
-    /// When this node has no whole copy itself, or loses it meanwhile.
+    /// When this node does not have the partition's complete data, or loses it meanwhile.
     pub fn copy_partition(&self, partition: PartitionId) -> Result<Vec<Vec<u8>>, NoCopy> {
         let (mut copy, mut pieces) = (self.begin_copy(partition)?, Vec::new());
         while !copy.is_complete() {
@@ -62,27 +62,27 @@ impl Shared {
 }
 
 impl LiveCopy {
-    /// The epoch in which the partition's life began.
+    /// The epoch in which the partition's data began.
     pub fn born(&self) -> Epoch {
         self.born
     }
 
-    /// Whether the last piece was taken.
+    /// Whether the last chunk was taken.
     pub fn is_complete(&self) -> bool {
         self.cursor.is_none()
     }
 
-    /// Bytes that commands have added to the pieces so far.
+    /// Bytes that concurrent writes have added to the snapshot so far.
     pub fn written_bytes(&self) -> usize {
         self.written_bytes
     }
 
-    /// The next pieces, encoded effects: what was written since the last call, and half as much again of the rest, so that the copy gets on
-    /// however seldom this is called. Holds the partition's lock for one piece at a time. With the last one `at_end` is called under the lock,
-    /// in the moment as of which the copy has the partition.
+    /// The next chunks, as encoded effects: the writes since the last call, and 1.5 times as much of the
+    /// remaining data, so the snapshot advances however seldom this is called. Locks the partition for one
+    /// chunk at a time. With the last, `at_end` runs under the lock, at the snapshot's point in time.
     ///
     /// # Errors
-    /// When the partition has changed roles or begun anew since the copy was begun: all its pieces are void.
+    /// When the partition has changed roles or restarted empty meanwhile: all chunks so far are void.
     pub fn take(&mut self, at_end: impl FnOnce()) -> Result<Vec<Vec<u8>>, NoCopy> {
         let cell = self.cells.get(self.partition).ok_or(NoCopy::NotHeld)?;
         let (mut pieces, mut taken_bytes, mut owed_bytes) = (Vec::new(), 0, None);

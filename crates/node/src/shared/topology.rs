@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stdx::{Epoch, NodeId, PartitionId, Seq};
 
-/// What is to be told to the clients of each worker.
+/// Deliveries for the clients of each worker.
 type Letters = [Vec<(ReplyTo, Delivery)>];
 
 impl Shared {
@@ -29,7 +29,7 @@ impl Shared {
         self.make_cells(map.cluster_id, map.partitions);
         let before = self.map();
         let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
-        // From the first moment on in which there is somebody who could take over, a lease is needed.
+        // A lease is needed as soon as there is another node that could take over.
         let is_sole = map.is_sole_member(self.me());
         if !is_sole {
             self.is_sole_member.store(false, Ordering::Release);
@@ -41,7 +41,7 @@ impl Shared {
         *self.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
         self.is_sole_member.store(is_sole, Ordering::SeqCst);
         if self.is_fenced() {
-            // Perhaps since a moment ago.
+            // Checked after the store, since the node may have been fenced concurrently.
             self.is_sole_member.store(false, Ordering::SeqCst);
         }
         self.routing_version.store(map.version.0, Ordering::Release);
@@ -76,7 +76,7 @@ impl Shared {
             if before.assignment(cell.id).is_some_and(is_same)
                 && keep == may_be_wanted(before, self.me(), cell.id)
             {
-                // It may be held for long, by a script, and nothing may depend on that: without the newest map there is no lease.
+                // Skip the lock: a script may hold it for long, and the lease needs the newest map.
                 continue;
             }
             let mut state = cell.state.lock();
@@ -114,7 +114,7 @@ impl Shared {
         }
     }
 
-    /// The whole copies that this node keeps without a role: partition, the epoch in which it began, and the last record.
+    /// Complete data that this node keeps without a role: partition, epoch of birth, and last record.
     pub fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         let cells = self.cells();
         let copy = |cell: crate::partition::locks::Cell<'_>| {
@@ -140,8 +140,8 @@ impl Shared {
     }
 }
 
-/// Whether this node, where it has no role in a partition, is likely to get one, so that what it holds is worth keeping: the ring
-/// wants it there, it is taken for down and will register again, or the partition is lost.
+/// Whether this node is likely to regain a role in a partition, so that its data is worth keeping: the ring
+/// wants it there, it is marked down and will register again, or the partition is lost.
 fn may_be_wanted(map: &ClusterMap, me: NodeId, partition: PartitionId) -> bool {
     match map.member(me).map(|member| member.state) {
         None | Some(MemberState::Down) => true,

@@ -1,4 +1,4 @@
-//! Figures of what a node holds: sums over its partitions, taken when somebody asks.
+//! Totals of what a node holds: sums over its partitions, computed on demand.
 
 use super::Shared;
 use crate::partition::{Role, State};
@@ -26,7 +26,7 @@ impl Shared {
         self.cells().iter().map(|cell| cell.state.lock().store.memory_bytes()).sum()
     }
 
-    /// What the filters of the partitions are that this node is primary of. Counted as they change: takes no walk.
+    /// Filter totals over the partitions this node is primary of. Kept up to date, so no keys are scanned.
     pub fn filters_as_primary(&self) -> FilterTotals {
         self.fold_primaries(FilterTotals::default(), |mut totals, state| {
             totals += state.store.filter_totals();
@@ -34,14 +34,14 @@ impl Shared {
         })
     }
 
-    /// For every peer: the most records it lags behind in any one partition, and partitions not streaming to it.
+    /// Per peer: the most records it lags in any one partition, and partitions not streaming to it.
     pub fn replication_lag(&self) -> BTreeMap<NodeId, (u64, usize)> {
         let mut lags = Lags::new();
         self.cells().iter().for_each(|cell| add_lag(&mut lags, &mut cell.state.lock()));
         lags
     }
 
-    /// Whom this node copies its partitions to.
+    /// The replicas of this node's partitions, for INFO.
     pub(crate) fn replication(&self, figures: &Figures) -> ReplicationInfo {
         let (routing, offset) = (self.routing(), figures.offset);
         let replica = |(node, (lag, detached)): (&NodeId, &(u64, usize))| {
@@ -79,16 +79,16 @@ fn add_lag(lags: &mut Lags, state: &mut State) {
 /// What INFO says of the partitions, added up.
 #[derive(Debug, Default)]
 pub(crate) struct Figures {
-    /// Keys in each database of which this node is primary, and those among them that have a deadline.
+    /// Per database: the keys that this node is primary of, and those of them with a TTL.
     pub(crate) keys: [(u64, u64); stdx::limits::DATABASES as usize],
     /// Bytes of keys, values and tables, whatever the role.
     pub(crate) data_bytes: u64,
     /// Records written (as primary) or applied (as follower).
     pub(crate) offset: u64,
     pub(crate) lags: Lags,
-    /// Keys that clients wait for, and those among them whose end they wait for as well.
+    /// Keys that clients block on, and those of them whose deletion also unblocks a client.
     pub(crate) blocking_keys: (u64, u64),
-    /// Its locks and records; the counters are not of partitions.
+    /// Locks and records only; the counters are not kept per partition.
     pub(crate) transactions: commands::info::TransactionsInfo,
 }
 

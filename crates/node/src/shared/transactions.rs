@@ -1,4 +1,4 @@
-//! What the workers of a node share about transactions: whether the cluster has them, and where some are under way.
+//! Shared transaction state: whether the cluster supports them, and which partitions have some.
 
 use super::Shared;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +19,7 @@ impl Shared {
         self.has_transactions.load(Ordering::Relaxed)
     }
 
-    /// Whether a write to several partitions has to be a transaction: a failure could keep the record of one and lose another's.
+    /// Whether a write to several partitions needs a transaction, lest a failure keep only part of it.
     pub(crate) fn needs_prepare(&self) -> bool {
         self.has_transactions()
             && (!self.is_sole_member.load(Ordering::Acquire) || self.journal.read().is_some())
@@ -33,13 +33,13 @@ impl Shared {
         }
     }
 
-    /// It has none. Its mutex must be held.
+    /// A partition has no branch or outcome record. Its mutex must be held.
     pub(crate) fn note_no_transactions(&self, partition: PartitionId) {
         let (word, bit) = self.bit_of(partition);
         word.fetch_and(!bit, Ordering::Relaxed);
     }
 
-    /// The partitions that may have some, ascending.
+    /// The partitions that may have branches or outcome records, ascending.
     pub(crate) fn partitions_with_transactions(&self) -> impl Iterator<Item = PartitionId> {
         let words = (0..).zip(&self.transacting).map(|(at, word)| (at, word.load(Ordering::Relaxed)));
         words.filter(|(_, bits)| *bits != 0).flat_map(|(at, bits)| {

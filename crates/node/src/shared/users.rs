@@ -1,7 +1,7 @@
 //! The users of this node: those of its configuration, and over them what the cluster has agreed on.
 //!
-//! Readers keep an immutable table. A change replaces it and raises the *generation*, which every connection compares
-//! before it runs something: so nobody runs anything under permissions that have been taken away, and looking costs one load.
+//! Readers keep an immutable table. A change replaces it and raises the *generation*, which a connection
+//! checks before each command: no client runs under revoked permissions, and the check costs one load.
 
 use super::Shared;
 use crate::base::proposal::difference;
@@ -12,14 +12,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Users and the log of what was refused.
+/// Users and the ACL log.
 pub(crate) struct UserState {
     generation: AtomicU64,
-    /// Before this one only the users of the configuration were known: who came in by what the cluster has changed has to
-    /// authenticate.
+    /// Before this generation only the configured users were known: a client that was admitted under rules
+    /// that the cluster has changed has to authenticate.
     informed_at: AtomicU64,
     users: RwLock<Arc<Users>>,
-    /// What of the map is in `users`.
+    /// The version of the map's table that `users` reflects.
     agreed: Mutex<AgreedTable>,
     pub(crate) log: Mutex<AclLog>,
 }
@@ -50,24 +50,24 @@ impl UserState {
         self.agreed.lock().version
     }
 
-    /// Whether the cluster has agreed on the default user, so that this node's configuration does not count for it.
+    /// Whether the cluster has agreed on the default user, which then overrides this node's configuration.
     pub(crate) fn default_is_agreed(&self) -> bool {
         let agreed = self.agreed.lock();
         agreed.whole_since > 0 || agreed.entries.contains_key("default")
     }
 
-    /// Whether the node had not heard of the cluster's users in that generation.
+    /// Whether the node did not know the cluster's users yet in that generation.
     pub(crate) fn was_uninformed(&self, generation: u64) -> bool {
         generation < self.informed_at.load(Ordering::Acquire)
     }
 
-    /// Takes over what the cluster has agreed on, as the first thing that this process hears of it; see [`UserState::follow`].
+    /// Like [`UserState::follow`], for the first table that this process receives.
     pub(crate) fn follow_first(&self, table: &AgreedTable) {
         self.informed_at.store(self.generation() + u64::from(!table.is_untouched()), Ordering::Release);
         self.follow(table);
     }
 
-    /// Takes over what the cluster has agreed on; whether anything is new.
+    /// Applies the cluster's table; returns whether it was newer.
     pub(crate) fn follow(&self, table: &AgreedTable) -> bool {
         let mut agreed = self.agreed.lock();
         if table.version <= agreed.version {
@@ -80,7 +80,7 @@ impl UserState {
                 None => {
                     users.remove(&name);
                 }
-                // From a version that knows more: better nothing than too much.
+                // Rules from a newer version: grant nothing rather than too much.
                 Some(text) if users.put_described(&name, &text).is_err() => {
                     users.put(User::new(&name, false));
                 }
@@ -113,7 +113,7 @@ impl Shared {
         self.users.log.lock().add(refused, self.clock.wall(), entries_max);
     }
 
-    /// Whether protected mode keeps out a client from there: see [`Limits::protected`](crate::Limits::protected).
+    /// Whether protected mode refuses this address: see [`Limits::protected`](crate::Limits::protected).
     pub fn refuses(&self, peer: IpAddr) -> bool {
         !peer.to_canonical().is_loopback()
             && self.users().default_user().is_open()

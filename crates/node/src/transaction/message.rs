@@ -1,14 +1,14 @@
-//! What coordinators and participants tell each other: the arguments of a request of `Scope::Transact`, and its reply.
+//! Messages between coordinators and participants: the arguments and reply of a `Scope::Transact` request.
 //!
 //! ```text
 //! argument 0   kind u8 | id 16 | age u64 | flags u8 | patience in ms u32 | elapsed ms u32   (little-endian)
 //! of a step    argument 1: the participants, u16 each; then for each operation
-//!              kind u8 | database u8 | flags u8 | member u16 | count u32, and so many arguments
+//!              kind u8 | database u8 | flags u8 | member u16 | count u32, and `count` arguments
 //! of Forget    for each record: id 16 | partition u16
 //! reply        code u8 | for a step that ran: unchanged for ns u64, and one argument for each operation
 //! ```
 //!
-//! The routes of the frame name the partitions that a message is about. A reply that begins with `-` is an error of the link.
+//! The frame's routes name the partitions concerned. A reply that begins with `-` is a link error.
 
 use crate::base::argv::{Argv, ArgvIter};
 use crate::base::transaction_id::{Mode, TransactionId};
@@ -88,23 +88,23 @@ pub(crate) struct Header {
     pub(crate) needs_room: bool,
     /// How long the step may wait.
     pub(crate) patience: Duration,
-    /// How long the attempt has been under way. Its operations see the time at which it began.
+    /// How long the attempt has been running. Its operations see the time at which it began.
     pub(crate) elapsed: Duration,
 }
 
 impl Header {
-    /// Of a message that is no step.
+    /// The header of a message that is not a step.
     pub(crate) fn of(kind: Kind, id: TransactionId) -> Header {
         let (holds_locks, has_all_locks, needs_room, patience, elapsed) = Default::default();
         Header { kind, id, age_us: 0, holds_locks, has_all_locks, needs_room, patience, elapsed }
     }
 
-    /// Whether the attempt has lasted so long that it is not undone for the sake of a hand-over or a waiting request.
+    /// Whether the attempt has run so long that it is not undone for a hand-over or a waiting request.
     pub(crate) fn is_long(&self) -> bool {
         self.elapsed >= LONG
     }
 
-    /// A message that has nothing more yet.
+    /// A new message with only this header.
     pub(crate) fn message(&self) -> Argv {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0] = place_in(&KINDS, self.kind);
@@ -147,13 +147,13 @@ pub(crate) enum Action {
     Watch,
     /// Runs a command as MULTI would.
     Run,
-    /// The same with copies of the keys that other nodes have, which come first; see [`crate::transaction::operands`].
+    /// Like `Run`, preceded by copies of other nodes' keys; see [`crate::transaction::operands`].
     RunWithCopies,
     /// Runs a blocking command. The result is empty if there is nothing.
     Try,
-    /// The same for a client that would block, and so comes after those that were woken.
+    /// Like `Try`, for a client that would block, and so comes after those that were woken.
     Attempt,
-    /// The same for a client that has blocked.
+    /// Like `Attempt`, for a client that has blocked.
     Reattempt,
     LastAttempt,
     /// Runs a read for a client that would block. The result is empty if others were woken for the key.
@@ -193,7 +193,7 @@ pub(crate) struct Operation {
     /// It looks at a key for a command that writes, which counts no hits and misses.
     pub(crate) is_uncounted: bool,
 
-    /// Which request of the group it is of.
+    /// Which request of the group it belongs to.
     pub(crate) member: u16,
 }
 
@@ -213,7 +213,7 @@ impl Operation {
         arguments.iter().for_each(|argument| out.push(argument));
     }
 
-    /// Takes the next one with its arguments, of which it has at least one.
+    /// Decodes the next operation and its arguments, of which there is at least one.
     pub(crate) fn decode<'a>(words: &mut ArgvIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
         let ([action, db, flags, low, high], count) = words.next()?.split_first_chunk()?;
         let [is_exclusive, is_resp3, touch, is_uncounted] = flags_of(*flags);
@@ -257,9 +257,9 @@ impl Conflict {
 /// Why a participant has not done what it was asked for, and never will.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refused {
-    /// Waiting might have been a deadlock.
+    /// Waiting could have deadlocked.
     Conflict(Conflict),
-    /// It has waited for a lock for as long as it might.
+    /// It timed out waiting for a lock.
     TimedOut(Blocker),
     /// A read without locks has met one, or a change.
     NeedsLocks,

@@ -15,11 +15,11 @@ pub(crate) struct Watched {
     pub(crate) token: WatchToken,
 }
 
-/// A token on the wire: reign, counter, whether the content is known, and its digest.
+/// A token on the wire: primary epoch, counter, whether the content is known, and its digest.
 const TOKEN_BYTES: usize = 25;
 
-/// Transaction on the wire, as words: number of watches; per watch its token and key; per command a header with its
-/// database, whether it is a script with a caller, and its number of words; and the words.
+/// A MULTI on the wire, as arguments: the number of watches; each watch's token and key; then for each
+/// command a header (database, whether it is a script with a caller, argument count) and its arguments.
 pub(crate) struct WirePlan<'a> {
     pub(crate) watches: Vec<(u8, &'a [u8], WatchToken)>,
     pub(crate) commands: Vec<WireCommand<'a>>,
@@ -29,12 +29,12 @@ pub(crate) struct WireCommand<'a> {
     pub(crate) db: u8,
     pub(crate) has_caller: bool,
     pub(crate) words: &'a [&'a [u8]],
-    /// What its own words are.
+    /// The command that its own arguments name.
     pub(crate) command: Result<&'static Command, FindError>,
 }
 
 impl<'a> WireCommand<'a> {
-    /// The command of these words, of which there is at least one.
+    /// Looks up the command of these arguments, of which there is at least one.
     pub(crate) fn new(db: u8, has_caller: bool, words: &'a [&'a [u8]]) -> WireCommand<'a> {
         let command = commands::find(Args::new(script_caller::split(words, has_caller).0));
         WireCommand { db, has_caller, words, command }

@@ -1,7 +1,7 @@
 //! Commands that run on copies of keys which other nodes have.
 //!
-//! The copies are the effects that set the keys ([`commands::across::fetch`]), made under locks that the transaction still
-//! holds. What a command changes in them goes back to their primaries as effects.
+//! A copy is the effect that would set the key ([`commands::across::fetch`]), taken under a lock that the
+//! transaction still holds. A command's changes to the copies go back to their primaries as effects.
 
 use commands::context::Touched;
 use commands::{Access, Args, Command, ReadCtx, Run, WriteCtx};
@@ -19,8 +19,8 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    /// One for each of `ids`, which ascend, with the copies that belong to it in a cluster of so many partitions. `None` if
-    /// these are corrupt, or belong to none.
+    /// One for each of the ascending `ids`, filled with the copies that belong to it. `None` if the copies
+    /// are corrupt, or belong to none of them.
     pub(crate) fn filled(
         ids: impl Iterator<Item = PartitionId>,
         copies: &[u8],
@@ -80,7 +80,7 @@ impl Scratch {
     }
 }
 
-/// The reply and the effects in the result of a command that ran with copies: the effects stand last, and behind them their length.
+/// Splits the result of a command that ran with copies. Its layout: reply, effects, length of the effects.
 pub(crate) fn split_result(result: &[u8]) -> Option<(&[u8], &[u8])> {
     let (rest, len) = result.split_last_chunk()?;
     rest.split_at_checked(rest.len().checked_sub(usize::try_from(u64::from_le_bytes(*len)).ok()?)?)

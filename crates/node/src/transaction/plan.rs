@@ -4,9 +4,9 @@
 //! |---|---|
 //! | has one primary | itself |
 //! | works on any subset of its keys (MGET, DEL), or on all keys | itself, on each primary's share |
-//! | moves one element (LMOVE, SMOVE) | a look at both keys, then a push and a pop: [`moves`] |
+//! | moves one element (LMOVE, SMOVE) | a read of both keys, then a push and a pop: [`moves`] |
 //! | takes from, or reads, whichever key has something (BLPOP, XREAD) | itself, key by key: [`each`] |
-//! | any other | the small operands go to the primary of the large ones, and the effects back: [`copies`] |
+//! | any other | small operands go to the primary of the large ones, and the effects back: [`copies`] |
 
 mod copies;
 mod each;
@@ -182,7 +182,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Each primary runs the command on its keys, which come with so many arguments each.
+    /// Each primary runs the command on its keys, which come with `group` arguments each.
     fn fan_out(&mut self, participants: &[usize], group: usize, merge: Merge) -> Next {
         let (args, mut slots, mut places) = (self.args, SmallVec::new(), Vec::new());
         for participant in 0..self.rounds.participants.len() {

@@ -1,7 +1,7 @@
-//! A coordinator's view of one attempt: its participants, the operations of the next round, and the results so far.
+//! A coordinator's view of one attempt: its participants, the next round's operations, and the results.
 //!
-//! Operations are only collected until a result is needed. So requests whose parts do not depend on each other are one round,
-//! which ends with the prepare.
+//! Operations are collected until a result is needed. So a request whose parts do not depend on each other
+//! takes one round, which ends with the prepare.
 
 use super::message::{End, Header, Kind, Operation, encode_partitions};
 use crate::base::argv::{Argv, ArgvIter};
@@ -17,9 +17,9 @@ pub(crate) type Slot = usize;
 /// A node that is primary of partitions of the transaction.
 pub(crate) struct Participant {
     pub(crate) node: NodeId,
-    /// Ascending, each under the reign in which it was first used.
+    /// Ascending, each under the primary epoch in which it was first used.
     pub(crate) routes: SmallVec<[Route; 1]>,
-    /// Those of the next round, or of the one under way.
+    /// Those of the next round, or of the one in flight.
     operations: Argv,
     slots: SmallVec<[Option<Slot>; 4]>,
     has_room: bool,
@@ -57,7 +57,7 @@ impl Rounds {
         known.map(|it| it.node).or_else(|| routing.primary(partition))
     }
 
-    /// Makes a partition part of the transaction, which has to lock something there; gives the place of its participant.
+    /// Adds a partition, in which the transaction must then lock something; returns its participant's index.
     pub(crate) fn include(&mut self, routing: &Routing, partition: PartitionId) -> usize {
         if let Some(at) = self.participants.iter().position(|it| it.place_of(partition).is_ok()) {
             return at;
@@ -82,7 +82,7 @@ impl Rounds {
         self.results.len() - 1
     }
 
-    /// The same for one whose result is known, or of no interest.
+    /// Like [`Rounds::push`], but discards the result.
     pub(crate) fn push_blind(&mut self, participant: usize, operation: Operation, arguments: &[&[u8]]) {
         self.add(participant, operation, arguments, None);
     }

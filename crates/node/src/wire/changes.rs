@@ -1,8 +1,8 @@
-//! What has changed, on its way to those who keep copies of values (`CLIENT TRACKING`).
+//! Frames that report key changes to nodes with tracking clients (`CLIENT TRACKING`).
 //!
-//! While anybody listens, every partition notes the names of the keys that its records change, under the lock under which they
-//! change. The worker that replicates the partition hands them to the [`Listener`]s: workers of this node that have tracking clients,
-//! and links over which workers of other nodes have asked for it. What the protocol rests on is in `docs/design`.
+//! While there is a listener, every partition records the keys that it changes, under its lock. The worker
+//! that replicates the partition hands them to the listeners (`shared::listeners`): local workers that have
+//! tracking clients, and links over which other nodes have subscribed. See `docs/design/0013-tracking.md`.
 
 use super::frame::Malformed;
 use crate::base::invalidation::Change;
@@ -15,15 +15,15 @@ const CHANGES: u8 = 4;
 const LISTEN: u8 = 5;
 /// The length that stands for all keys.
 const ALL_KEYS: u32 = u32::MAX;
-/// Who has more bytes than this to read hears of each further batch only that anything may have changed.
+/// With more unsent bytes than this, each further batch is replaced by "all keys have changed".
 pub(crate) const UNSENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// What a frame says about changes.
 #[derive(Debug)]
 pub(crate) enum Message<'a> {
-    /// These have happened, encoded.
+    /// Encoded changes.
     Happened(&'a [u8]),
-    /// The other end wants to know of them, or no longer.
+    /// The other end subscribes to changes, or unsubscribes.
     Listen(bool),
 }
 
@@ -43,8 +43,8 @@ pub(crate) fn encode_listen(out: &mut Vec<u8>, on: bool) {
     frame::end(out, start);
 }
 
-/// Appends a frame of changes to what is sent over the link `key` of a worker: of each the id of the request over that link that
-/// made it, or 0, and the key.
+/// Appends a frame of changes for a worker's link `key`. Each has the id of the request on that link that
+/// caused it, or 0, and the key.
 pub(crate) fn encode(out: &mut Vec<u8>, (worker, key): (u16, SlabId), changes: &[Change]) {
     let anything = [Change { key: None, by: None }];
     let changes = if out.len() > UNSENT_BYTES_MAX { &anything[..] } else { changes };
@@ -63,10 +63,10 @@ pub(crate) fn encode(out: &mut Vec<u8>, (worker, key): (u16, SlabId), changes: &
     frame::end(out, start);
 }
 
-/// Changes as another node tells them.
+/// Changes received from another node.
 pub(crate) type Heard<'a> = Vec<(u64, Option<&'a [u8]>)>;
 
-/// The changes of a frame: of each the id of the request that made it, or 0, and the key, or `None` for any.
+/// Decodes changes: the id of the request that caused each, or 0, and its key, or `None` for all.
 pub(crate) fn decode(mut bytes: &[u8]) -> Result<Heard<'_>, Malformed> {
     let mut changes = Vec::new();
     while let Some((id, rest)) = bytes.split_first_chunk::<8>() {

@@ -1,24 +1,24 @@
 //! Frames on a link between two nodes: `length u32 | kind u8 | body`, little-endian.
 //!
-//! A link is one TCP connection, opened by HTTP Upgrade and authenticated before the first frame. The node that
-//! opened it sends requests and, for partitions it is primary of, replication messages; the other side answers both
-//! on the same link. Requests are multiplexed by id and answered in any order.
+//! A link is one TCP connection, opened by HTTP Upgrade and authenticated before the first frame. The node
+//! that opened it sends requests and, for partitions it is primary of, replication messages; the other side
+//! answers both on the same link. Requests are multiplexed by id and answered in any order.
 //!
-//! A request carries, for every partition it touches, the reign under which the sender routed it. The receiver
-//! executes only under exactly that reign: a lower one is answered `Stale` (not executed, safe to route anew), a
-//! higher one waits until the receiver's map has caught up.
+//! A request carries, for every partition it touches, the primary epoch under which the sender routed it. The
+//! receiver executes it only under that epoch: a lower one is answered `Stale` (not executed, safe to route
+//! again), a higher one waits until the receiver's map has caught up.
 //!
-//! Requests of one connection on one key must never overtake each other. While its reign is up to date they are executed
-//! in the order of the link; once it is not, all of them are refused. What is left are requests on several partitions,
-//! refused because of one, and requests given back because they waited too long: a later request on their other
-//! partitions could still be executed. So every request carries the *era* of its link: how many refusals the sender has
-//! received on it. The receiver remembers the partitions and the number of such a refusal, and refuses whatever touches them
-//! too, until the sender has shown, by its era, that it knows.
+//! Requests of one connection on one key must never overtake each other. While the primary epoch is current
+//! they run in link order; once it is not, all are refused. That leaves requests on several partitions that
+//! are refused because of one, and requests returned because they waited too long: a later request on their
+//! other partitions could still run. So every request carries its link's *era*: how many refusals the sender
+//! has received on it. The receiver remembers the partitions and the number of such a refusal, and refuses
+//! whatever touches them until the era shows that the sender has seen it.
 //!
-//! Once all nodes have transactions, the upper bits of the era number the client that a request is of. A request that has to wait
-//! then holds up only the later ones of its client, and one that is refused has those refused as well.
+//! Once all nodes support transactions, the upper bits of the era identify the request's client. A request
+//! that waits or is refused then affects only the later requests of the same client.
 //!
-//! Once all have flow control, a long request or response travels in pieces, between which other frames pass (`worker::outbox`).
+//! With flow control, long frames are sent in pieces, so that others can pass (`worker::peer::outbox`).
 
 mod decode;
 mod scope;
@@ -33,8 +33,8 @@ use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Epoch, PartitionId};
 
-/// Largest frame a node accepts: the reply to a command goes in one. Its length has four bytes; the greatest that they
-/// can say are no frame's, and show that the peer speaks something else.
+/// Largest frame a node accepts; a command's reply must fit in one. The length field has four bytes, and its
+/// highest values are invalid: they show that the peer speaks another protocol.
 pub(crate) const FRAME_BYTES_MAX: usize = 15 << 28;
 
 const REQUEST: u8 = 1;
@@ -44,14 +44,14 @@ const PIECE: u8 = 9;
 
 /// The scope of commands on keys, in a request frame.
 const KEYS: u8 = 0;
-/// Bytes of a request frame of one route before its words.
+/// Bytes before the arguments in a request frame with one route.
 const SINGLE_KEY_HEADER_BYTES: usize = 4 + 1 + 8 + 8 + 3 + 4 + 10 + 4;
 /// What is answered in place of a reply that is longer than a frame.
 const TOO_LONG: &[u8] = b"-ERR the reply is too long to be sent from node to node\r\n";
 /// Bytes of a response frame before its reply.
 pub(crate) const RESPONSE_HEADER_BYTES: usize = 4 + 1 + 8 + 1;
 
-/// No frame is so long: in a piece it says that the rest will not come.
+/// An impossible length: in a piece it means that the rest will not come.
 pub(crate) const WITHDRAWN: u32 = u32::MAX;
 
 /// Bits of the era's field that are the era; those above number the client.
@@ -69,12 +69,12 @@ pub(crate) fn split_era(field: u64) -> (u64, u32) {
     (field & ((1 << ERA_BITS) - 1), (field >> ERA_BITS) as u32)
 }
 
-/// One partition a request touches, and the reign under which it was routed.
+/// One partition a request touches, and the primary epoch under which it was routed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Route {
     /// The partition.
     pub partition: PartitionId,
-    /// Reign of its primary as the sender knew it.
+    /// Its primary epoch as the sender knew it.
     pub primary_epoch: Epoch,
 }
 
@@ -85,15 +85,16 @@ pub(crate) enum Status {
     Done,
     /// Not executed: the routes are out of date.
     Stale,
-    /// Not executed: a script that needs keys of other nodes as well. Only a release without transactions says so.
+    /// Not executed: a script also needs other nodes' keys. Sent only by releases without transactions.
     Elsewhere,
-    /// Not executed: a script that takes long, which is to come again as a patient one. Likewise.
+    /// Not executed: resend the script as long-running. Sent only by releases without transactions.
     TakesLong,
-    /// No answer yet: the request waits for a lock or for room, or is part of a transaction, and its time begins anew.
+    /// No answer yet: the request waits for a lock or memory, or is in a transaction. Its timeout restarts.
     Working,
-    /// Not executed: the client has too many replies on their way. The body is the size of a reply that needs room first, or empty.
+    /// Not executed: the client has too many replies in flight. The body is the size of a reply that needs a
+    /// memory reservation first, or empty.
     Throttled,
-    /// No answer yet: there is room for a long request whose head has arrived, and the rest may be sent.
+    /// No answer yet: memory is reserved for a long request whose head has arrived; send the rest.
     Proceed,
 }
 
@@ -117,11 +118,11 @@ pub(crate) struct Request {
     pub touch: bool,
     /// Partitions, when scope is `Partitions` (keys are routed from the arguments).
     pub partitions: Vec<PartitionId>,
-    /// The words.
+    /// The arguments.
     pub words: Argv,
 }
 
-/// A request as it stands in its frame.
+/// A request borrowed from its frame.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestRef<'a> {
     /// As in [`Request`].
@@ -137,12 +138,12 @@ pub(crate) struct RequestRef<'a> {
 }
 
 impl<'a> RequestRef<'a> {
-    /// The words.
+    /// The arguments.
     pub(crate) fn words(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         ArgvIter { bytes: self.words }
     }
 
-    /// The words as they are encoded.
+    /// The encoded arguments.
     pub(crate) fn encoded_words(&self) -> &'a [u8] {
         self.words
     }
@@ -165,7 +166,7 @@ impl<'a> RequestRef<'a> {
 }
 
 impl Request {
-    /// The same, borrowed.
+    /// Borrows it as a [`RequestRef`].
     pub(crate) fn as_ref(&self) -> RequestRef<'_> {
         RequestRef {
             scope: self.scope,
@@ -178,14 +179,14 @@ impl Request {
     }
 }
 
-/// The request of a command with one route and a key as its second word, as it stands in its frame: what nearly all of them are.
+/// The common case, borrowed from its frame: a request with one route and a key as its second argument.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SingleKeyRequest<'a> {
     /// Chosen by the sender, echoed in the response.
     pub id: u64,
     /// Refusals that the sender had received on this link.
     pub era: u64,
-    /// Partition and reign.
+    /// Partition and primary epoch.
     pub route: Route,
     /// Database.
     pub db: u8,
@@ -193,31 +194,31 @@ pub(crate) struct SingleKeyRequest<'a> {
     pub version: Version,
     /// Whether reads touch access clocks.
     pub touch: bool,
-    /// Words, at least two.
+    /// Number of arguments, at least two.
     pub count: u32,
-    /// The first.
+    /// The first argument.
     pub name: &'a [u8],
-    /// The second.
+    /// The second argument.
     pub key: &'a [u8],
-    /// The words from the third on, encoded.
+    /// The arguments from the third on, encoded.
     rest: &'a [u8],
-    /// All of them.
+    /// All arguments, encoded.
     words: &'a [u8],
 }
 
 impl<'a> SingleKeyRequest<'a> {
-    /// The third word, if there is one.
+    /// The third argument, if there is one.
     #[inline]
     pub(crate) fn third(&self) -> Option<&'a [u8]> {
         ArgvIter { bytes: self.rest }.next()
     }
 
-    /// Bytes of its words.
+    /// Bytes of its encoded arguments.
     pub(crate) fn len_bytes(&self) -> usize {
         self.words.len()
     }
 
-    /// The same as any other request.
+    /// Converts to a general request.
     pub(crate) fn request(&self) -> RequestRef<'a> {
         let SingleKeyRequest { db, version, touch, count, words, .. } = *self;
         RequestRef { scope: Scope::Keys, db, version, touch, count, words }
@@ -233,7 +234,7 @@ pub(crate) enum Frame<'a> {
         id: u64,
         /// Refusals that the sender had received on this link.
         era: u64,
-        /// Partitions and reigns.
+        /// Partitions and primary epochs.
         routes: SmallVec<[Route; 1]>,
         /// The command.
         request: RequestRef<'a>,
@@ -263,7 +264,7 @@ pub(crate) enum Frame<'a> {
     },
     /// About keys that have changed.
     Changes(changes::Message<'a>),
-    /// About the room that a replica has.
+    /// About a replica's memory budget.
     MemoryBudget(memory_budget::Message),
 }
 
@@ -277,7 +278,7 @@ pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Rou
     out.extend_from_slice(&request.words.bytes);
 }
 
-/// The same without the bytes of its words.
+/// Appends a request frame up to, but excluding, its arguments.
 pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Route], request: &Request) {
     let start = begin(out, REQUEST);
     out.extend_from_slice(&id.to_le_bytes());
@@ -382,7 +383,7 @@ pub(crate) fn encode_response(out: &mut Vec<u8>, id: u64, status: Status, reply:
     out.extend_from_slice(reply);
 }
 
-/// What stands before a reply that fits a frame.
+/// The header for a reply that fits in a frame.
 #[inline]
 pub(crate) fn response_head(id: u64, status: Status, reply_len: usize) -> [u8; RESPONSE_HEADER_BYTES] {
     let len = u32::try_from(RESPONSE_HEADER_BYTES - 4 + reply_len).expect("it fits a frame");

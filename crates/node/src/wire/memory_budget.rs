@@ -13,11 +13,11 @@ pub(crate) const WANTS_TO_STOP: u8 = 8;
 /// What a frame says about memory, in bytes as they count against the primary's `maxmemory`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Message {
-    /// Primary: so much I use after the records that I have sent.
+    /// Primary: its usage after the records that it has sent.
     Uses(u64),
-    /// Replica: then you may use so much.
+    /// Replica: how much the primary may use.
     MayUse(u64),
-    /// Primary: I hold last copies and want to stop, so wait for nobody to come back.
+    /// Primary: it wants to stop and holds the last replicas, so do not wait for down members.
     WantsToStop,
 }
 

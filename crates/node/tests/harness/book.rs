@@ -1,4 +1,4 @@
-//! A journal in memory: what it would give back after a crash, and whether it was told a consistent story.
+//! An in-memory journal: what it would restore after a crash, and whether its input was consistent.
 
 use node::{Journal, Shared};
 use parking_lot::Mutex;

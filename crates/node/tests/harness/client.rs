@@ -96,7 +96,7 @@ impl Cluster {
         self.nodes[client.node].workers[client.worker].is_closing(client.key)
     }
 
-    /// Writes a command: words separated by spaces.
+    /// Writes a command whose arguments are separated by spaces.
     pub(crate) fn send(&mut self, client: ClientId, command: &str) {
         let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         self.send_words(client, &words);

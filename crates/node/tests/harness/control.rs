@@ -1,6 +1,6 @@
-//! The Raft group and its leader: one committed map, delivered to the nodes with delays, leases, fail-overs, plans.
+//! The Raft group and its leader: one committed map, delivered with delays; leases, failovers and plans.
 //!
-//! The group itself never fails here; what varies is when each node hears of what.
+//! The group itself never fails here; what varies is when each node receives each map.
 
 use super::{Cluster, member};
 use cluster::lease::{Grant, LEASE_DEFAULT, LEASE_MARGIN, LEASE_RENEWAL_INTERVAL, LeaseGranter, LeaseHolder};
@@ -14,7 +14,7 @@ use stdx::{Mono, NodeId};
 
 /// How often the leader plans.
 const PLAN_PERIOD: Duration = Duration::from_millis(10);
-/// A member that has not renewed its lease for so long is failed over.
+/// A member that has not renewed its lease for this long is failed over.
 const OVERDUE_AFTER: Duration = Duration::from_millis(1_200);
 
 /// Things that arrive in order, each at its time.
@@ -209,7 +209,7 @@ impl Cluster {
         node.lease.held = held;
     }
 
-    /// Commits the changes of users and libraries that a node has proposed; from one that is cut off they get nowhere.
+    /// Commits the changes of users and libraries that a node has proposed, unless it is cut off.
     fn decide_on_proposals(&mut self, node: usize) {
         let proposals = std::mem::take(&mut *self.nodes[node].proposals.lock().expect("one thread"));
         for (command, answer) in proposals {

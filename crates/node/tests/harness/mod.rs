@@ -1,9 +1,9 @@
 //! A cluster in one process, driven step by step by a seed.
 //!
-//! Everything below the sockets is the real thing: [`node::Worker`], [`node::Shared`], [`node::Coordinator`], the map,
-//! the planner and the leases of `cluster`. The harness plays the rest: the bytes between nodes ([`net`]), the Raft
-//! group and its leader ([`control`]) and the clients ([`client`]). All nodes read one clock, which stands still until a
-//! step moves it. What is left out: threads (a step runs one worker to the end of its turn) and clocks that differ.
+//! Everything below the sockets is real: [`node::Worker`], [`node::Shared`], [`node::Coordinator`], and the
+//! map, planner and leases of `cluster`. The harness plays the rest: the bytes between nodes ([`net`]), the
+//! Raft group and its leader ([`control`]) and the clients ([`client`]). All nodes read one clock, which only
+//! a step moves. Left out: threads (a step runs one worker to the end of its turn) and clock skew.
 
 mod book;
 pub(crate) mod client;
@@ -41,7 +41,7 @@ pub(crate) struct Setup {
     pub(crate) limited: Option<(usize, u64, Policy)>,
     /// The `maxmemory` of the others, under the same policy; 0 for no limit.
     pub(crate) others_limit: u64,
-    /// Nodes answer reads from copies while there is no quorum.
+    /// Nodes serve stale reads while there is no quorum.
     pub(crate) stale_reads: bool,
     pub(crate) redirects: bool,
     pub(crate) has_strict_pipelines: bool,
@@ -192,7 +192,7 @@ impl Cluster {
         self.clock.mono()
     }
 
-    /// Runs until the map is what the ring wants, every node that runs knows it, and every replica is up to date.
+    /// Runs until the map matches the ring, every running node has it, and every replica is up to date.
     pub(crate) fn until_settled(&mut self) {
         self.until("the cluster settles", |cluster| {
             planner::is_settled(&cluster.control.map)
@@ -297,7 +297,7 @@ impl Cluster {
         }
     }
 
-    /// Who executes commands of `key`, by the committed map.
+    /// The primary of `key`, by the committed map.
     pub(crate) fn primary_of(&self, key: &str) -> usize {
         let primary = self.control.map.primary_of(self.partition_of(key)).expect("assigned");
         index_of(primary)

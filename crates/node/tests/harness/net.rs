@@ -1,7 +1,7 @@
 //! The bytes between nodes: links as pairs of ordered queues.
 //!
-//! Bytes keep their order within a link and direction, and nothing else does: a link that is cut may still deliver what
-//! was on its way, to an end that has not noticed, after its successor has delivered newer bytes. Frames are cut into
+//! Bytes keep their order only within a link and direction: a link that is cut may still deliver bytes in
+//! flight, to an end that has not noticed, after its successor has delivered newer ones. Frames are cut into
 //! arbitrary pieces.
 
 use node::{SlabId, Worker};
@@ -102,7 +102,7 @@ impl Net {
         }
     }
 
-    /// Asks for a link unless that is under way already.
+    /// Asks for a link unless a dial is already in progress.
     pub(crate) fn dial(&mut self, from: Place, to: usize, incarnation: u64, now: Mono, random: &mut Random) {
         let known = self.dials.iter().any(|dial| dial.from == from && dial.to == to);
         if known || self.severed[from.0][to] {

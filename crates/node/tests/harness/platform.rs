@@ -12,7 +12,7 @@ use stdx::NodeId;
 #[derive(Default)]
 pub(crate) struct TestPlatform {
     pub(crate) limits: Limits,
-    /// Changes of users and libraries that nobody has decided on yet.
+    /// Changes of users and libraries that are not decided yet.
     pub(crate) proposals: Arc<Mutex<Vec<(MapCommand, ProposalAnswer)>>>,
     /// What CONFIG SET has asked for since.
     pub(crate) events: AtomicU32,

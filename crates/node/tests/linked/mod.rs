@@ -1,5 +1,5 @@
-//! Several nodes of one worker each, linked in memory and settled from the start: for tests and benches of what nodes do
-//! together while nothing fails.
+//! Several nodes of one worker each, linked in memory and settled from the start: for tests and benches of
+//! what nodes do together while nothing fails.
 
 use super::platform;
 use cluster::map::{ClusterMap, MapCommand, Member, MemberState, PartitionChange, PartitionOp};
@@ -15,7 +15,7 @@ pub(crate) struct Linked {
     shared: Vec<Arc<Shared>>,
     /// For each node, its ends of links: what it calls them, and where the other end is.
     ends: Vec<Vec<(SlabId, (usize, SlabId))>>,
-    /// Bytes under way, by node and its end.
+    /// Bytes in flight, by node and its end.
     arriving: Vec<Vec<(SlabId, Vec<u8>)>>,
     /// Buffers to be used again, as the event loops do.
     room: Vec<Vec<u8>>,
@@ -23,7 +23,7 @@ pub(crate) struct Linked {
 }
 
 impl Linked {
-    /// So many nodes with so many copies of everything.
+    /// A cluster of `nodes` nodes with replication factor `copies`.
     pub(crate) fn new(clock: Clock, nodes: usize, copies: u8) -> Linked {
         let map = Arc::new(settled_map(nodes, copies));
         let shared = |index: usize| {
@@ -62,8 +62,7 @@ impl Linked {
         self.ends[to].push((far, (from, near)));
     }
 
-    /// One turn of one node: takes what has arrived on its links, runs `clients`, and sends what that led to. True if anything
-    /// was sent to other nodes.
+    /// One turn of one node: reads its links, runs `clients`, and sends. True if it sent to another node.
     pub(crate) fn turn(&mut self, node: usize, clients: impl FnOnce(&mut Worker)) -> bool {
         let worker = &mut self.workers[node];
         worker.begin_turn();
@@ -90,13 +89,13 @@ impl Linked {
         sent
     }
 
-    /// Keys that all nodes hold, copies included.
+    /// Keys that all nodes hold, replicas included.
     #[allow(dead_code, reason = "benches have no use for it")]
     pub(crate) fn keys_held(&self) -> u64 {
         self.shared.iter().map(|shared| shared.keys_held()).sum()
     }
 
-    /// Turns of all nodes until nothing is under way.
+    /// Runs all nodes until nothing is in flight.
     pub(crate) fn until_quiet(&mut self) {
         loop {
             let mut sent = false;
@@ -125,7 +124,7 @@ fn config(node: usize) -> NodeConfig {
     }
 }
 
-/// A map in which every partition is where the ring wants it; nothing has been written, so any copy is a whole one.
+/// A map that matches the ring; nothing has been written, so every replica is complete.
 fn settled_map(nodes: usize, copies: u8) -> ClusterMap {
     let mut map = ClusterMap::default();
     map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 256, replication_factor: copies });

@@ -234,7 +234,7 @@ fn an_element_that_is_waited_for_goes_to_another_primary() {
     }
 }
 
-/// Renaming back and forth while others change the values: whatever was acknowledged is somewhere in the end.
+/// Renames back and forth while other clients write: no acknowledged write is lost.
 #[test]
 fn what_is_changed_while_it_moves_is_not_lost() {
     for seed in 0..6 {

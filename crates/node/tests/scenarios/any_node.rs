@@ -332,7 +332,7 @@ fn a_primary_makes_room_for_what_others_were_asked_for() {
     assert!((20..70).contains(&held), "{held}");
 }
 
-/// The destination has no room, which is found out before anything is taken; and a change that is decided is completed there.
+/// A full destination is detected before anything is popped, and a decided change is completed there.
 #[test]
 fn nothing_is_lost_on_the_way_to_or_from_a_full_node() {
     let oom = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -351,7 +351,7 @@ fn nothing_is_lost_on_the_way_to_or_from_a_full_node() {
     }
     cluster.check(client, &format!("DEL {own}"), "(1)");
     cluster.check(client, &format!("SADD {own} 1 2"), "(2)");
-    // Redis does not refuse it either: it needs no more room than it frees.
+    // Redis does not refuse it either: it needs no more memory than it frees.
     cluster.check(client, &format!("SMOVE {own} {full} 1"), "(1)");
     cluster.check(client, &format!("SMEMBERS {own}"), "[\"2\"]");
     cluster.check(client, &format!("SMEMBERS {full}"), "[\"1\"]");
@@ -360,7 +360,7 @@ fn nothing_is_lost_on_the_way_to_or_from_a_full_node() {
     cluster.check(client, &format!("EXISTS {kept}"), "(0)");
 }
 
-/// A message that was under way is dropped: the client would take it for the reply to its next command.
+/// A message in flight is dropped: the client would take it for the reply to its next command.
 #[test]
 fn who_has_unsubscribed_gets_no_message() {
     let mut cluster = Cluster::settled(Setup { nodes: 1, workers: 1, copies: 1, ..Setup::default() });

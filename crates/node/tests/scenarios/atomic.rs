@@ -1,4 +1,4 @@
-//! Rules 13 to 16: transactions are isolated and atomic, cost few round trips, and hold up only who needs their keys.
+//! Rules 13 to 16: transactions are isolated and atomic, take few round trips, and block only their keys.
 
 use crate::harness::client::{ClientId, code, text};
 use crate::harness::{Cluster, Setup, id};
@@ -66,7 +66,7 @@ fn rule_15_a_transaction_takes_two_round_trips_and_one_to_replicas_at_most() {
     }
 }
 
-/// A transfer is begun through node 2, and after so many turns `fail` happens. Whether it has taken effect in the end.
+/// Starts a transfer through node 2 and calls `fail` some turns later. Returns whether it took effect.
 fn interrupt(
     setup: Setup,
     commands: &dyn Fn(&[String; 3]) -> Vec<String>,
@@ -166,7 +166,7 @@ fn with_a_participant_at_maxmemory_nothing_is_written() {
     cluster.check(filler, &format!("DEL {b} {c}"), "(1)");
 }
 
-/// A script of node 2 that has written `held` and waits for node 1, which does not hear it.
+/// A script of node 2 that has written `held` and waits for node 1, to which its link is stalled.
 fn hold_a_lock(cluster: &mut Cluster, held: &str) -> ClientId {
     let (script, far) = (cluster.connect(2), cluster.key_on(1, "far"));
     cluster.net.stall(2, 1, true);

@@ -1,4 +1,4 @@
-//! Commands that wait for data: on any node, for keys of any nodes, in the order in which clients came, each element once.
+//! Blocking commands: on any node, for keys of any nodes, first come first served, each element once.
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup, id};
@@ -9,7 +9,7 @@ fn settled(seed: u64) -> Cluster {
     Cluster::settled(Setup { seed, ..Setup::default() })
 }
 
-/// Time for everything that is under way to arrive.
+/// Time for everything in flight to arrive.
 fn rest(cluster: &mut Cluster) {
     cluster.run(Duration::from_millis(20));
 }
@@ -206,8 +206,8 @@ fn waiting_survives_fail_over_and_hand_over() {
     }
 }
 
-/// Many clients, many pushes, links that break: in the end every element was given to one client, or is still there, or was lost with
-/// a reply that said so.
+/// Many clients, many pushes, links that break: in the end every element was given to one client, or is still
+/// there, or was lost with a reply that said so.
 #[test]
 fn nothing_is_given_twice_and_nobody_is_forgotten() {
     for seed in 0..16 {
@@ -275,7 +275,7 @@ fn readers_of_streams_wait_for_what_comes_after_them() {
         cluster.check(pushing, &format!("XADD {} 1-1 old entry", keys[0]), "\"1-1\"");
         for asked in 0..3 {
             let waiting = cluster.connect(asked);
-            // The present is found out once, for streams of several nodes.
+            // `$` is resolved once, for streams of several nodes.
             cluster.send(waiting, &format!("XREAD BLOCK 0 STREAMS {} {} $ $", keys[0], keys[1]));
             check_waiting(&mut cluster, &[waiting]);
             let (key, id) = (&keys[asked % 2], format!("{}-1", asked + 2));
@@ -284,7 +284,7 @@ fn readers_of_streams_wait_for_what_comes_after_them() {
             assert_eq!(text(&cluster.wait(waiting)), expected, "seed {seed}");
             cluster.check(waiting, &format!("XREAD BLOCK 10 STREAMS {} $", keys[2]), "nil");
         }
-        // The present is found out behind an entry that is not confirmed yet.
+        // `$` is resolved behind an entry that is not confirmed yet.
         for (asked, key) in [(0, 0), (0, 1), (1, 1)].map(|(asked, key)| (asked, keys[key].clone())) {
             let client = cluster.connect(asked);
             cluster.send(client, &format!("XADD {key} 9-* f v"));
@@ -299,7 +299,7 @@ fn readers_of_streams_wait_for_what_comes_after_them() {
                 "-ERR Invalid stream ID specified as stream command argument",
             );
         }
-        // Of a group, each entry goes to one of those who wait.
+        // Each entry goes to one blocked consumer of a group.
         cluster.check(pushing, &format!("XGROUP CREATE {} group $ MKSTREAM", keys[2]), "OK");
         let waiting: Vec<ClientId> = (0..3).map(|node| cluster.connect(node)).collect();
         for (number, client) in waiting.iter().enumerate() {
@@ -335,7 +335,7 @@ fn streams_of_all_nodes_are_read_at_once() {
         cluster.check(client, &format!("XREAD BLOCK 0 STREAMS {streams} 0 0 0"), &both);
         cluster.check(client, &format!("XREADGROUP GROUP g c BLOCK 0 STREAMS {streams} > > >"), &both);
         cluster.check(client, &format!("XREADGROUP GROUP g c BLOCK 1 STREAMS {streams} > > >"), "nil");
-        // One group that is missing is told before any entry is given away.
+        // A missing group is reported before any entry is delivered.
         for key in &keys[..2] {
             cluster.check(client, &format!("XGROUP CREATE {key} late 0"), "OK");
         }
@@ -366,7 +366,7 @@ fn streams_of_all_nodes_are_read_at_once() {
     }
 }
 
-/// An attempt that finds nothing may have seen a key that was removed a moment ago: what it waits for then is data.
+/// An attempt that finds nothing may have seen a key that was just removed: it then waits for data.
 #[test]
 fn an_unconfirmed_removal_is_no_answer() {
     for seed in 0..6 {
@@ -431,7 +431,7 @@ fn a_key_of_another_kind_is_not_what_is_waited_for() {
         check_waiting(&mut cluster, &clients);
         cluster.check(other, &format!("ZADD {key} 1 m"), "(1)");
         check_waiting(&mut cluster, &clients);
-        // Long enough for those who wait at other nodes to ask anew.
+        // Long enough for clients blocked at other nodes to be registered again.
         cluster.run(Duration::from_secs(31));
         check_waiting(&mut cluster, &clients);
         cluster.check(other, &format!("DEL {key}"), "(1)");
@@ -447,12 +447,12 @@ fn a_key_of_another_kind_is_not_what_is_waited_for() {
     }
 }
 
-/// The first in line cannot move what has come: it is told so before the next one gets it.
+/// The first client in the queue cannot move the element, and gets its error before the next is served.
 #[test]
 fn who_cannot_move_an_element_is_told_before_the_next_one_gets_it() {
     for seed in 0..54 {
         let mut cluster = settled(seed);
-        // The first client and its destination are on any node, and the element comes at any moment between two sweeps.
+        // The first client and its destination are on any node; the element comes between two sweeps.
         let (asked, owner) = (seed as usize % 3, seed as usize / 3 % 3);
         let (key, wrong) = (cluster.key_on(0, "list"), cluster.key_on(owner, "text"));
         let pushing = cluster.connect(1);
@@ -488,7 +488,7 @@ fn a_source_that_has_become_a_string_is_waited_for() {
     }
 }
 
-/// Whoever waited for so long that its node has asked anew, or whose node is gone, stands in the line no more.
+/// The old queue entry of a client is dropped when its node registers it again, or is gone.
 #[test]
 fn who_waits_no_longer_delays_nobody() {
     let mut cluster = settled(1);
@@ -511,7 +511,7 @@ fn who_waits_comes_before_who_has_just_begun_to() {
     for seed in 0..8 {
         let mut cluster = settled(seed);
         let key = cluster.key_on(0, "list");
-        // Waiting at another node: it takes a while until it comes for what is there.
+        // A client blocked at another node takes a while to retry.
         let (waiting, late) = (cluster.connect(1 + seed as usize % 2), cluster.connect(0));
         cluster.send(waiting, &format!("BLPOP {key} 0"));
         check_waiting(&mut cluster, &[waiting]);

@@ -1,8 +1,8 @@
-//! Everything at once: links break, nodes stop and are failed over, answers of the Raft group get lost, maps lag.
+//! Everything at once: links break, nodes stop and are failed over, Raft answers get lost, maps lag.
 //!
-//! Each key is a register that one client writes, one value after the other. A read must return a value not older than
-//! the last one acknowledged before the read began, and not newer than the last one whose write had begun when it
-//! ended. After an `INDOUBT` the key is not written again, since that write may take effect whenever it likes.
+//! Each key is a register that one client writes in sequence. A read must return a value no older than the
+//! last one acknowledged before the read began, and no newer than the last one whose write had begun when it
+//! ended. After an `INDOUBT` the key is not written again, since that write may take effect at any time.
 
 use crate::harness::client::{ClientId, code, text};
 use crate::harness::{Cluster, Setup};

@@ -1,4 +1,4 @@
-//! Rules 5, 6, 9 and 10: what is acknowledged, when, and what a client hears otherwise.
+//! Rules 5, 6, 9 and 10: what is acknowledged, when, and what a client gets otherwise.
 
 use crate::harness::client::{code, text};
 use crate::harness::{Cluster, Setup, id, index_of};
@@ -117,7 +117,7 @@ fn rule_9_writes_of_a_deposed_primary_are_in_doubt_and_reads_are_not() {
     let other = cluster.connect(replica);
     cluster.check(other, &format!("GET {key}"), "\"old\"");
     cluster.check(other, &format!("SET {key} newer"), "OK");
-    // The deposed primary comes back, drops what it held past the agreed sequence, and serves as anyone would (rule 7).
+    // The deposed primary returns, drops its writes past the agreed sequence, and serves again (rule 7).
     cluster.nodes[0].isolated = false;
     cluster.net.mend(0, replica);
     cluster.take_back(0);
@@ -174,7 +174,7 @@ fn rule_5_a_successor_shows_no_write_that_the_next_one_may_lack() {
         next.apply(&MapCommand::NodesDown(vec![(id(0), 1)]));
         let heir = index_of(next.primary_of(cluster.partition_of(&key)).expect("somebody succeeds"));
         let third = 3 - heir;
-        // The heir gets the write, the third does not.
+        // The successor gets the write, the third node does not.
         sever(&mut cluster, 0, third);
         sever(&mut cluster, heir, third);
         cluster.send(writer, &format!("SET {key} new"));
@@ -235,7 +235,7 @@ fn rule_10_only_the_primary_removes_what_has_expired() {
     cluster.check(client, &format!("SET {key} {value} PX 100"), "OK");
     let full = cluster.nodes[replica].shared.data_bytes();
     assert!(full > 100_000);
-    // The primary's process stands still: nobody may delete.
+    // The primary's process is paused: no other node may delete.
     cluster.nodes[0].paused = true;
     cluster.run(Duration::from_millis(400));
     assert_eq!(cluster.nodes[replica].shared.data_bytes(), full);

@@ -221,7 +221,7 @@ fn rule_8_after_a_lost_answer_the_epoch_is_forced_on() {
         cluster.random = stdx::Random::seeded(seed);
         let client = cluster.connect(primary);
         cluster.control.lost_answers = 1.0;
-        // The primary hears nothing of the map for a while: whether its proposal was applied, it cannot know.
+        // The primary gets no map for a while, so it cannot know whether its proposal was applied.
         cluster.control.map_lag_max = Duration::from_millis(60);
         cluster.control.coordinates = true;
         cluster.until("a proposal", |cluster| !proposed(cluster).is_empty());

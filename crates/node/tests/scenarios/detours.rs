@@ -61,7 +61,7 @@ fn clients_that_keep_copies_are_not_served_past_their_link() {
     assert!(reply.starts_with("-CLUSTERDOWN") || reply.starts_with("-TRYAGAIN"), "{reply}");
 }
 
-/// Sends numbers to be appended, so many at once, and the reads of what they lead to.
+/// Sends a burst of numbers to be appended, and reads of the results.
 fn burst(cluster: &mut Cluster, client: ClientId, key: &str, from: u32) -> u32 {
     let count = 1 + cluster.random.below(20) as u32;
     for number in from..from + count {
@@ -77,7 +77,7 @@ fn pipelines_keep_their_order_when_the_way_changes() {
         let setup = Setup { seed, copies: 1, workers: 1 + (seed % 2) as usize, ..Setup::default() };
         let mut cluster = Cluster::settled(setup);
         let (client, key) = (cluster.connect(1), cluster.key_on(2, "counter"));
-        // Broken links leave writes in doubt: here links only come and go while nothing is under way on them.
+        // Broken links leave writes in doubt: here links only change while nothing is in flight on them.
         let (mut sent, mut seen) = (0, 0);
         for round in 0..30 {
             if round % 6 == 0 {

@@ -1,4 +1,4 @@
-//! Keyspace events: a subscriber on any node hears of keys on every node.
+//! Keyspace events: a subscriber on any node gets the events of keys on every node.
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};

@@ -1,4 +1,4 @@
-//! Filters among nodes: small effects to replicas, whole filters to learners, and the same bytes wherever they are.
+//! Filters in a cluster: small effects to replicas, whole filters to learners, the same bytes everywhere.
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup, id};

@@ -42,7 +42,7 @@ fn a_long_reply_does_not_hold_up_its_link() {
     assert!(matches!(cluster.wait(reader), protocol::Value::Bulk(value) if value.len() == LONG_BYTES));
 }
 
-/// Every node has room for one large request or reply at a time.
+/// Every node has memory for one large request or reply at a time.
 fn little_room(nodes: usize) -> Cluster {
     Cluster::settled(Setup { nodes, workers: 1, transit_bytes_max: 1 << 20, ..Setup::default() })
 }
@@ -105,7 +105,7 @@ fn reads_of_an_unconfirmed_large_value_wait_for_room() {
     }
     cluster.run(A_WHILE);
     assert!(readers.iter().all(|reader| cluster.reply(*reader).is_none()));
-    // One has room and keeps its reply. The others run again, and see this.
+    // One has a reservation and keeps its reply. The others run again, and see this.
     cluster.send(writer, &format!("SET {key} short"));
     cluster.nodes[0].allocated.store(0, Relaxed);
     cluster.run(A_WHILE);

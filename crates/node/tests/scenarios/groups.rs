@@ -1,10 +1,10 @@
-//! Consumers of a stream that wait: of each group the one that came first gets the next entry, whichever node it has asked.
+//! Blocked stream consumers: in each group the first gets the next entry, whichever node it has asked.
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
 use std::time::Duration;
 
-/// Time for everything that is under way to arrive; less than it takes to notice that somebody who was woken has not come.
+/// Time for everything in flight to arrive; too short to notice that a woken client has not retried.
 const REST: Duration = Duration::from_millis(20);
 const CONSUMERS: usize = 6;
 

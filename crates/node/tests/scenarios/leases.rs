@@ -13,7 +13,7 @@ fn rule_3_an_isolated_primary_answers_nothing_stale() {
         cluster.check(client, &format!("SET {key} old"), "OK");
         cluster.nodes[0].isolated = true;
         cluster.run(Duration::from_millis(1_100));
-        // Nobody serves it now: held back, and given up in time.
+        // No node serves it now: the commands are deferred, then time out.
         let before = cluster.now();
         cluster.send(client, &format!("GET {key}"));
         cluster.send(client, &format!("SET {key} mine"));
@@ -34,7 +34,7 @@ fn rule_3_an_isolated_primary_answers_nothing_stale() {
         cluster.send(late, &format!("GET {key}"));
         cluster.run(Duration::from_millis(100));
         assert_eq!(cluster.reply(late), None);
-        // Once it hears of the map, the command goes to the new primary, in the end with a reply.
+        // Once it gets the map, the command goes to the new primary and is answered.
         cluster.nodes[0].isolated = false;
         cluster.take_back(0);
         assert_eq!(text(&cluster.wait(late)), "\"new\"");
@@ -93,7 +93,7 @@ fn rule_4_a_pause_is_noticed_by_what_other_nodes_sent() {
         (0..20).for_each(|_| cluster.run_worker(1, 0));
         cluster.nodes[0].workers[0].begin_turn();
         let now = cluster.now() + Duration::from_micros(1);
-        // The process is stopped after it has looked at the clock for what has arrived, for longer than its lease.
+        // The process pauses for longer than its lease after reading the clock for the new input.
         cluster.clock.advance_at_reading(2, Duration::from_millis(1_500));
         for _ in 0..20 {
             cluster.net.arrive(&mut cluster.nodes[0].workers[0], (0, 0), now, &mut cluster.random);

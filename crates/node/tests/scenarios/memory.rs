@@ -1,4 +1,4 @@
-//! `maxmemory` on nodes that hold copies of each other's partitions.
+//! `maxmemory` on nodes that hold replicas of each other's partitions.
 
 use crate::harness::{COPY_DELAY, Cluster, Setup, fails_with, id};
 use cluster::map::MapCommand;
@@ -9,14 +9,14 @@ use store::eviction::Policy;
 
 const LIMIT: u64 = 400_000;
 
-/// Nodes that all hold everything; the last has only so many percent of the others' memory.
+/// Nodes that all hold everything; the last has only `percent` percent of the others' memory.
 fn unequal(nodes: u8, percent: u64, policy: &str) -> Cluster {
     let (copies, nodes) = (nodes, usize::from(nodes));
     let limited = Some((nodes - 1, LIMIT * percent / 100, Policy::parse(policy).expect("one of ours")));
     Cluster::settled(Setup { nodes, copies, limited, others_limit: LIMIT, ..Setup::default() })
 }
 
-/// Writes so many keys of 500 bytes through the first node; none may be refused.
+/// Writes `keys` keys of 500 bytes through the first node; none may be refused.
 fn write(cluster: &mut Cluster, prefix: &str, keys: usize, options: &str) {
     let (client, value) = (cluster.connect(0), "v".repeat(500));
     for number in 0..keys {
@@ -25,7 +25,7 @@ fn write(cluster: &mut Cluster, prefix: &str, keys: usize, options: &str) {
     cluster.run(Duration::from_millis(200));
 }
 
-/// Of the keys with a deadline that the last node holds, the percent that are its own.
+/// Of the keys with a TTL that the last node holds, the percent that are its own.
 fn own_percent(cluster: &Cluster) -> u64 {
     let own: Vec<u64> = cluster.nodes.iter().map(|node| node.shared.keys_as_primary(0).1).collect();
     own[own.len() - 1] * 100 / own.iter().sum::<u64>()
@@ -93,7 +93,7 @@ fn survivors_without_room_make_the_missing_copies_when_there_is_some() {
     cluster.until_settled();
 }
 
-/// Keys of which the first so many nodes are primary.
+/// Keys of which the first `nodes` nodes are primary.
 fn keys(cluster: &Cluster, nodes: usize) -> u64 {
     cluster.nodes[..nodes].iter().map(|node| node.shared.keys_as_primary(0).0).sum()
 }

@@ -1,5 +1,5 @@
-//! Client-side caching, whatever happens: clients keep what they read and drop what they are told to. Once nothing changes any
-//! more, whatever they still have is what is there.
+//! Client-side caching under faults: clients cache what they read and drop what is invalidated. Once writes
+//! stop, all their cache entries are current.
 
 use super::order::reshuffle;
 use crate::harness::client::{ClientId, text};
@@ -97,7 +97,7 @@ impl World {
         let caches = modes.iter().enumerate();
         let mut caches: Vec<_> =
             caches.map(|(at, mode)| NearCache::new(&mut cluster, at % 3, mode)).collect();
-        // Of the other keys it would not be told.
+        // It would get no invalidations for the other keys.
         caches.remove(3);
         let writers = (0..3).map(|node| (cluster.connect(node), 0)).collect();
         World { cluster, caches, writers }
@@ -131,7 +131,7 @@ impl World {
             }
             caches.iter().all(|cache| cache.reads.is_empty()) && writers.iter().all(|(_, open)| *open == 0)
         });
-        // By then keys whose time is over have been removed: not from a partition while it is handed over.
+        // By then expired keys have been removed, which does not happen during a hand-over.
         cluster.until_settled();
         cluster.run(Duration::from_millis(200));
         caches.iter_mut().for_each(|cache| cache.take(cluster));
@@ -188,7 +188,7 @@ fn copies_are_right_whatever_happens() {
                 world.round(0.1);
             }
             world.cluster.heal();
-            // What has failed is noticed late, and whoever loses a partition by it drops its copies. Then all read again.
+            // Failures are noticed late, and a lost partition empties client caches. Then all read again.
             world.cluster.run(Duration::from_secs(1));
             world.cluster.until_settled();
             (0..500).for_each(|_| world.round(0.05));

@@ -1,4 +1,4 @@
-//! Rule 11: without a quorum nothing is served, and that is said at once; reads of copies are for those who ask for them.
+//! Rule 11: without a quorum commands are refused at once; stale reads are served only if enabled.
 
 use crate::harness::client::{code, text};
 use crate::harness::{Cluster, Setup};

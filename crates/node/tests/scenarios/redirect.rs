@@ -1,4 +1,4 @@
-//! Clients that know the cluster: MOVED for those who are to be redirected, and reads of replicas after READONLY.
+//! Cluster-aware clients: MOVED where redirects are enabled, and reads from replicas after READONLY.
 
 use crate::harness::client::{code, text};
 use crate::harness::{Cluster, Setup};

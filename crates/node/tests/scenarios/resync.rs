@@ -1,5 +1,5 @@
-//! Copies that are compared rather than sent: a replica that comes back with older data, over more writes than the backlog
-//! holds, has everything afterwards, nothing that is gone, and was sent little.
+//! Sync by comparison: a replica that returns after more writes than the backlog holds ends up with all
+//! current keys and no deleted ones, and little is sent.
 
 use crate::harness::client::ClientId;
 use crate::harness::{Cluster, Setup, id};
@@ -89,7 +89,7 @@ impl Scene {
             self.set(KEYS + number..KEYS + number + 1, "new");
             self.call(&format!("APPEND {} -and-more", self.key(&(number + 2).to_string())));
         }
-        // The value stays the same: only the deadline tells.
+        // The value stays the same: only the TTL differs.
         self.call(&format!("PEXPIRE {} 2000000", self.key("mortal:0")));
         self.call(&format!("PERSIST {}", self.key("mortal:1")));
         self.call(&format!("CF.ADD {} another", self.key("cuckoo")));
@@ -151,12 +151,12 @@ impl Scene {
         self.cluster.nodes[0].shared.syncs()
     }
 
-    /// All that a node holds of the partition, deadlines included, in an order that does not depend on how it came there.
+    /// All that a node holds of the partition, TTLs included, in a canonical order.
     fn content(&self, node: usize) -> Vec<String> {
         content_of(&self.cluster.nodes[node].shared, self.partition())
     }
 
-    /// Both copies are the same, and so is what a restart of the replica would find.
+    /// Primary and replica are equal, and so is what a restart of the replica would find.
     #[track_caller]
     fn check_copies(&mut self) {
         self.cluster.until_settled();
@@ -271,7 +271,7 @@ fn a_replica_that_holds_far_more_than_its_primary_is_emptied_step_by_step() {
     scene.check_copies();
 }
 
-/// What was deleted while the replica was away is gone there too, once it rules alone.
+/// What was deleted while the replica was away is gone there too, once it is the primary.
 #[test]
 fn deleted_keys_stay_deleted_and_deadlines_stay_what_they_are() {
     let mut scene = Scene::new(KEEPS);

@@ -9,7 +9,7 @@ fn eval(cluster: &mut Cluster, client: ClientId, script: &str, key: &str) -> Str
     text(&cluster.wait(client))
 }
 
-/// A cluster, an operator on each node, and alice on each node: she may run scripts, and GET and PUBLISH a little.
+/// A cluster with an operator and alice on each node; alice may run scripts, and some GET and PUBLISH.
 fn with_alice(seed: u64) -> (Cluster, Vec<ClientId>, Vec<ClientId>) {
     let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
     let operators: Vec<ClientId> = (0..3).map(|node| cluster.connect(node)).collect();

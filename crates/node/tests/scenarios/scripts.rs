@@ -113,7 +113,7 @@ fn keys_that_were_not_declared_work_where_they_are() {
     cluster.check(client, &format!("STRLEN {here}"), "(20003)");
 }
 
-/// What a client sends behind a script without waiting for its reply comes after it, wherever the script has to run.
+/// A key does not expire while a script runs, however long that takes.
 #[test]
 fn time_stands_still_in_a_script() {
     let mut cluster = Cluster::settled(Setup::default());
@@ -126,6 +126,7 @@ fn time_stands_still_in_a_script() {
     cluster.check(client, &format!("EXISTS {from} {to}"), "(0)");
 }
 
+/// Commands pipelined behind a script run after it, wherever the script has to run.
 #[test]
 fn nothing_overtakes_a_script_that_begins_anew() {
     let mut cluster = Cluster::settled(Setup::default());
@@ -147,7 +148,7 @@ fn nothing_overtakes_a_script_that_begins_anew() {
     }
 }
 
-/// A script runs where its keys are until it asks for one of another node. What it has done by then leaves no trace, whatever it changed.
+/// A script that needs another node's key restarts, and its first run leaves no trace.
 #[test]
 fn a_script_that_begins_anew_has_done_everything_once() {
     let changes = [
@@ -174,7 +175,7 @@ fn a_script_that_begins_anew_has_done_everything_once() {
         cluster.check(client, &with_key(look), expected);
         cluster.call(client, &with_key("DEL $k"));
     }
-    // Its copies go on from the same state.
+    // Its replicas continue from the same state.
     let list = cluster.key_on(0, "list");
     cluster.call(client, &format!("RPUSH {list} a"));
     for _ in 0..3 {
@@ -261,7 +262,7 @@ fn transactions_take_scripts_by_their_digests() {
     cluster.check(client, &format!("EVALSHA {digest} 1 {key}"), "(2)");
 }
 
-/// In the way of a queue in Lua: keys made of a prefix, options packed by the client, JSON in hashes, an event in a stream.
+/// Like a job queue in Lua: prefixed keys, options packed by the client, JSON in hashes, a stream event.
 const ADD_JOB: &str = "local options = cmsgpack.unpack(ARGV[2]); local id = redis.call('incr', KEYS[1]); \
     local job = ARGV[1] .. id; redis.call('hmset', job, 'opts', cjson.encode(options), 'name', options.name); \
     redis.call('lpush', ARGV[1] .. 'wait', id); \

@@ -1,4 +1,4 @@
-//! HOTKEYS and BIGKEYS tell of clients and keys of all nodes, whichever node has the key.
+//! HOTKEYS and BIGKEYS report on clients and keys of all nodes, whichever node has the key.
 
 use crate::harness::client::text;
 use crate::harness::{Cluster, Setup};

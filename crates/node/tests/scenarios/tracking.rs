@@ -1,10 +1,10 @@
-//! CLIENT TRACKING: a client of any node is told of changes of what it has read, wherever the key is and whoever changes it.
+//! CLIENT TRACKING: a client of any node gets invalidations, wherever the key is and is changed from.
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
 use std::time::Duration;
 
-/// Connects a client that keeps copies.
+/// Connects a tracking client.
 fn tracker(cluster: &mut Cluster, node: usize, options: &str) -> ClientId {
     let client = cluster.connect(node);
     cluster.call(client, "HELLO 3");
@@ -12,7 +12,7 @@ fn tracker(cluster: &mut Cluster, node: usize, options: &str) -> ClientId {
     client
 }
 
-/// What a client has been told since, one message after the other.
+/// The invalidations that a client has received since the last call, in order.
 fn told(cluster: &mut Cluster, client: ClientId) -> Vec<String> {
     cluster.run(Duration::from_millis(10));
     let messages = std::iter::from_fn(|| cluster.reply(client));

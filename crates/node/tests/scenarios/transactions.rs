@@ -1,4 +1,4 @@
-//! Transactions whose keys have different primaries: one step for everybody who looks, whichever node was asked.
+//! Transactions whose keys have different primaries are atomic for every client, on any node.
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup, id};
@@ -367,7 +367,7 @@ fn a_watched_key_that_has_changed_and_changed_back_ends_the_transaction_wherever
     }
 }
 
-/// Watches are forgotten by age; one that was forgotten and begins anew must not hide a change from who watched before.
+/// Watches are dropped by age; watching such a key again must not hide a change from an earlier watcher.
 #[test]
 fn a_watch_is_not_renewed_by_others() {
     let mut cluster = Cluster::settled(Setup { nodes: 1, copies: 1, ..Setup::default() });

@@ -12,7 +12,7 @@ pub(crate) mod platform;
 
 const ME: NodeId = NodeId(1);
 
-/// The first worker of a node that is primary of all its partitions and was told to have so many workers.
+/// The first of `workers` workers of a node that is primary of all its partitions.
 pub(crate) fn single_node(clock: Clock, workers: usize) -> Worker {
     let config = config(workers);
     let shared = Shared::new(config, clock, Arc::new(platform::TestPlatform::default()), 7);
@@ -20,7 +20,7 @@ pub(crate) fn single_node(clock: Clock, workers: usize) -> Worker {
     Worker::new(0, shared)
 }
 
-/// What such a node is told.
+/// The configuration of such a node.
 pub(crate) fn config(workers: usize) -> NodeConfig {
     NodeConfig {
         node: ME,

@@ -1,6 +1,6 @@
 //! How a participant ends branches: prepare, commit, abort, and its part in recovery.
 //!
-//! Prepare records and votes always wait for the in-sync replicas, whatever `acks` says: other partitions commit on their word.
+//! Prepare records and votes wait for in-sync replicas whatever `acks` is: other partitions rely on them.
 
 use super::{Step, Stop, UNAVAILABLE};
 use crate::base::transaction_id::TransactionId;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use stdx::{PartitionId, planted};
 
 impl Executor<'_> {
-    /// What follows the operations of a step. Gives the commits that its reply waits for.
+    /// Ends a step after its operations. Returns how many commits its reply waits for.
     pub(super) fn end_step(&mut self, step: &mut Step, participants: &[u8]) -> Result<u32, Stop> {
         let (Kind::Step(end), id) = (step.header.kind, step.header.id) else { return Err(UNAVAILABLE) };
         if end == End::Continue {
@@ -39,7 +39,7 @@ impl Executor<'_> {
         let executed = self.finish(locked, executed);
         Response::complete(&mut step.out, is_committed, unchanged_for);
         if executed.lease_lost {
-            // What was read may be overwritten elsewhere by now, and what was written may or may not survive.
+            // Reads may be stale by now, and writes may or may not survive.
             step.out.clear();
         }
         Ok(executed.gates)
@@ -52,7 +52,7 @@ impl Executor<'_> {
         if step.is_unlocked() || has_branches { Ok(()) } else { Err(UNAVAILABLE) }
     }
 
-    /// Whether the changes of a transaction could be torn apart by a failure, if each partition logged them now.
+    /// Whether a failure could leave the transaction partly applied if each partition logged it now.
     fn needs_prepare(&self, id: TransactionId, states: &mut [LockedState<'_>]) -> bool {
         let (mut written, mut is_kept) = (0, false);
         for (_, state) in states {
@@ -121,7 +121,7 @@ impl Executor<'_> {
         self.close(states, |_, state| state.last().counter)
     }
 
-    /// Commits what is prepared in these partitions. Gives the commits after which that holds in all of them, if it will.
+    /// Commits the prepared branches. Returns how many commits to wait for; `None` if not primary of all.
     pub(crate) fn commit(&mut self, id: TransactionId, routes: &[Route]) -> Option<u32> {
         let (mut gates, mut is_whole) = (0, true);
         // With `acks primary`, WAIT counts the replicas that do not lag.
@@ -147,7 +147,7 @@ impl Executor<'_> {
         is_whole.then_some(gates)
     }
 
-    /// Undoes a transaction in these partitions. With `fences` its coordinator may not know, and only what is not prepared goes.
+    /// Aborts a transaction here. With `fences` the coordinator may not know, so prepared branches stay.
     pub(crate) fn abort(&mut self, id: TransactionId, routes: &[Route], fences: bool) {
         for route in routes {
             self.at_primary(*route, |executor, partition, state| {
@@ -162,7 +162,7 @@ impl Executor<'_> {
         }
     }
 
-    /// The coordinator is still at work, or has given up.
+    /// Records that the coordinator is still active, or has given up.
     pub(crate) fn hear(&mut self, id: TransactionId, routes: &[Route], is_at_work: bool) {
         for route in routes {
             self.at_primary(*route, |executor, _, state| {
@@ -174,7 +174,7 @@ impl Executor<'_> {
         }
     }
 
-    /// What these partitions know of a transaction, with the commits after which that holds.
+    /// These partitions' votes on a transaction, and how many commits the reply has to wait for.
     pub(crate) fn vote(&mut self, id: TransactionId, routes: &[Route]) -> Option<(Votes, u32)> {
         let mut locked = self.lock(routes).ok()?;
         let mut states = locked.states(routes);
@@ -220,7 +220,7 @@ impl Executor<'_> {
         executed
     }
 
-    /// Runs `body` if this node is the primary that the route means.
+    /// Runs `body` if this node is the primary in the route's primary epoch.
     fn at_primary(
         &mut self,
         route: Route,
@@ -245,7 +245,7 @@ impl Executor<'_> {
         }
     }
 
-    /// Has the reply wait for all that a partition has logged; 1 if that is not confirmed yet.
+    /// Makes the reply wait for all that a partition has logged; 1 if that is not confirmed yet.
     fn gate_last(&mut self, state: &mut State) -> u32 {
         u32::from(state.wait_for(state.last().counter, self.reply_to, true))
     }

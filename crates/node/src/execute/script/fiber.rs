@@ -1,6 +1,6 @@
-//! A function that stands still in its middle, on a stack of its own.
+//! A fiber: a function that can be suspended midway, on a stack of its own.
 //!
-//! Lua cannot wait for another node. Whoever called it can, if Lua's frames stay where they are meanwhile.
+//! Lua cannot wait for another node, but its caller can if Lua's stack frames are preserved meanwhile.
 #![allow(unsafe_code)]
 
 use corosensei::stack::DefaultStack;
@@ -12,7 +12,7 @@ use std::thread::ThreadId;
 /// As much as a thread has.
 const STACK_BYTES: usize = 2 * 1024 * 1024;
 
-/// Room for the frames of one function at a time.
+/// The stack of one fiber at a time.
 pub(crate) struct Stack(DefaultStack);
 
 impl Stack {
@@ -23,26 +23,26 @@ impl Stack {
     }
 }
 
-/// How far a function has come.
+/// The result of resuming a fiber.
 pub(crate) enum Step<Q, R> {
-    /// It stands still until it is answered.
+    /// It is suspended until it is answered.
     Asks(Q),
     /// It has returned.
     Ended(R),
 }
 
-/// A function that asks `Q`, is answered `A` and returns `R`. It stays on the thread that has made it.
+/// A function that yields `Q`, is resumed with `A` and returns `R`. It stays on the thread that created it.
 pub(crate) struct Fiber<Q: 'static, A: 'static, R: 'static> {
     coroutine: ManuallyDrop<Coroutine<Option<A>, Q, R>>,
     thread: ThreadId,
 }
 
-// SAFETY: what stands on its stack is touched by `resume` and `drop` alone, and they do so only on the thread that has made it.
+// SAFETY: only `resume` and `drop` touch its stack, and only on the thread that created it.
 unsafe impl<Q, A, R> Send for Fiber<Q, A, R> {}
 
 impl<Q, A, R> Fiber<Q, A, R> {
-    /// A function that begins with the first [`Fiber::resume`]. It asks by what it is given; an answer of `None` tells it to come to
-    /// its end without asking again.
+    /// A fiber that starts at the first [`Fiber::resume`]. `run` yields by calling its argument; an answer of
+    /// `None` tells it to return without yielding again.
     pub(crate) fn new(
         stack: Stack,
         run: impl FnOnce(&dyn Fn(Q) -> Option<A>) -> R + 'static,
@@ -59,7 +59,7 @@ impl<Q, A, R> Fiber<Q, A, R> {
         Stack(unsafe { ManuallyDrop::take(&mut fiber.coroutine) }.into_stack())
     }
 
-    /// Lets it go on until it asks or returns. It must not have returned already.
+    /// Runs it until it yields or returns. It must not have returned already.
     pub(crate) fn resume(&mut self, answer: Option<A>) -> Step<Q, R> {
         assert_eq!(self.thread, std::thread::current().id(), "a fiber stays on its thread");
         match self.coroutine.resume(answer) {
@@ -71,15 +71,15 @@ impl<Q, A, R> Fiber<Q, A, R> {
 
 impl<Q, A, R> Drop for Fiber<Q, A, R> {
     fn drop(&mut self) {
-        // On another thread there is nothing to be done about it but to leave it as it is.
+        // On another thread, the only safe option is to leak it.
         if self.thread != std::thread::current().id() {
             return;
         }
-        // Unwinding past frames of C is not possible: it has to return.
+        // Unwinding through C frames is not possible, so it has to return.
         while self.coroutine.started() && !self.coroutine.done() {
             self.coroutine.resume(None);
         }
-        // SAFETY: this is the only place, and nobody uses it afterwards.
+        // SAFETY: it is dropped only here, and not used afterwards.
         unsafe { ManuallyDrop::drop(&mut self.coroutine) }
     }
 }

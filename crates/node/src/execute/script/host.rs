@@ -1,7 +1,7 @@
-//! What a script that runs as one step asks of its node: commands above all.
+//! The host of a script that runs as one step: mainly, it runs the script's commands.
 //!
-//! It is given up as soon as it needs more than one step can give: a key of another node, one that a transaction has locked, or
-//! more time. Whoever runs it then undoes it, and makes it a transaction.
+//! The script is abandoned as soon as it needs a key of another node, a key that a transaction has locked, or
+//! more time. The worker then undoes it and restarts it as a transaction.
 
 use super::{INLINE_MAX, Ran, Reached, Rules};
 use crate::base::transaction_id::Mode;
@@ -20,9 +20,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Mono, PartitionId};
 
-/// So much time may go by between two looks at the clock.
+/// Target interval between two clock readings.
 const TICK_TIME: Duration = Duration::from_millis(1);
-/// The error of every call once the script is given up; no client sees what comes of it.
+/// The error of every call once the script is abandoned; no client sees the result.
 const GIVEN_UP: &str = "ERR the script starts again as a transaction";
 
 /// One run.
@@ -35,7 +35,7 @@ pub(super) struct ScriptHost<'h, 'a> {
     /// What TIME answers, once it was asked.
     time_us: Option<u64>,
     pub(super) ran: Ran,
-    /// Made when it first needs a partition that it has not.
+    /// Fetched when the script first needs another partition.
     routing: Option<Arc<Routing>>,
 }
 
@@ -122,7 +122,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         let count = self.executor.cells.len();
         let keys = command.key_positions(args).filter_map(|at| args.get(at));
         let mut ids: SmallVec<[PartitionId; 2]> = keys.map(|key| PartitionId::of_key(key, count)).collect();
-        // The keys of SORT follow from what is there, and may be anywhere.
+        // The keys of SORT depend on the data, and may be in any partition.
         if command.run.is_everywhere() || (command.derives_keys() && sort::derives_keys(args)) {
             ids = (0..count).map(PartitionId).collect();
         } else if ids.is_empty() {
@@ -147,7 +147,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         self.routing.get_or_insert_with(|| shared.routing())
     }
 
-    /// Takes a partition unless it has that already.
+    /// Locks a partition unless the script already holds it.
     fn reach(&mut self, id: PartitionId) -> Option<()> {
         if self.reached.has(id) {
             return Some(());

@@ -1,4 +1,4 @@
-//! The partitions that a transaction or a script holds, to which a script adds what it turns out to need.
+//! The partitions that a MULTI or a script has locked; a script adds more on demand.
 
 use crate::base::subscriptions::Published;
 use crate::execute::{Executor, Refusal};
@@ -14,7 +14,7 @@ pub(crate) struct Reached<'a> {
     pub(crate) locked: Locked<'a>,
     /// Ascending.
     routes: SmallVec<[Route; 2]>,
-    /// While changes are recorded so that they can be undone: what was to be told before.
+    /// While an undo log is kept: the pending output from before it began.
     before: Option<Untold>,
 }
 
@@ -58,7 +58,7 @@ impl Reached<'_> {
 }
 
 impl<'a> Executor<'a> {
-    /// Locks partitions on which commands are to run together. What `is_undoable` has to end with [`Executor::keep_or_undo`].
+    /// Locks partitions for a group of commands. If `is_undoable`, end with [`Executor::keep_or_undo`].
     pub(crate) fn hold(&mut self, routes: &[Route], is_undoable: bool) -> Result<Reached<'a>, Refusal> {
         let mut reached =
             Reached { locked: self.lock(routes)?, routes: SmallVec::from_slice(routes), before: None };
@@ -72,7 +72,7 @@ impl<'a> Executor<'a> {
         Ok(reached)
     }
 
-    /// Keeps what the commands have done if they `have_ended` and one step may do so much; else nothing is left of it.
+    /// Keeps the commands' changes if they `have_ended` and fit in one step; otherwise undoes them.
     pub(crate) fn keep_or_undo(
         &mut self,
         reached: &mut Reached<'a>,
@@ -105,7 +105,7 @@ impl<'a> Executor<'a> {
         Err(Refusal::NeedsTransaction)
     }
 
-    /// Adds a partition: only for the script that has the node's turn.
+    /// Locks one more partition; only for the script that holds the node's script turn.
     pub(crate) fn reach(&self, reached: &mut Reached<'a>, route: Route) -> Result<(), Refusal> {
         self.cells.lock_more(&mut reached.locked, route);
         self.admit(&[route], &reached.locked.states(&[route]))?;

@@ -1,4 +1,4 @@
-//! What a script may call, and the commands that it runs without keys: the same as one step and in a transaction.
+//! What a script may call, and its keyless commands; shared by inline scripts and those in transactions.
 
 use super::Prepared;
 use crate::base::script_caller::Caller;
@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 /// The limits of one run.
 pub(crate) struct Rules {
-    /// For whom it runs, unless that user may do everything.
+    /// The user that it runs as; `None` if unrestricted.
     pub(crate) caller: Option<Caller>,
     is_read_only: bool,
-    /// It may add data although there is no room.
+    /// It may add data at `maxmemory`.
     allows_full: bool,
-    /// There was no room for more data when it began.
+    /// The node was at `maxmemory` when it began.
     is_full: bool,
     /// It has called a command that writes.
     pub(crate) has_written: bool,
@@ -30,7 +30,7 @@ impl Rules {
         Rules { caller, is_read_only, allows_full, is_full, has_written: false }
     }
 
-    /// The command, unless it must not run (`scriptCall` of Redis). What the user may not do is added to `refused`.
+    /// Looks up the command and checks it (Redis's `scriptCall`). ACL denials are added to `refused`.
     pub(crate) fn find(
         &self,
         args: Args<'_>,
@@ -56,12 +56,12 @@ impl Rules {
         }
     }
 
-    /// Whether a full node refuses this command: once a script has written, it is not stopped in the middle.
+    /// Whether this command is refused at `maxmemory`; never once the script has written.
     pub(crate) fn needs_room(&self, command: &Command) -> bool {
         command.flags.has(Flags::DENYOOM) && !self.allows_full && !self.has_written
     }
 
-    /// Runs a command without keys. It asks the node, or the session, of which the script has one of its own.
+    /// Runs a keyless command against the node, or against the script's own session.
     pub(crate) fn ask_node(
         &self,
         host: &mut NodeHost<'_>,
@@ -85,7 +85,7 @@ impl Rules {
                     published.add(command.name == "spublish", channel, message);
                 }
             }
-            // Nothing waits in a script.
+            // WAIT does not block in a script.
             Run::Connection if command.name == "wait" => {
                 match args.tail(1).iter().all(|word| protocol::parse_i64(word).is_some()) {
                     true => reply.integer(host.shared.replicas_in_sync(|| host.figures().lags)),

@@ -1,4 +1,4 @@
-//! A script on a stack of its own, which asks its worker for everything and is suspended until it is answered.
+//! A script on its own stack, which is suspended while its worker handles each of its calls.
 
 use super::fiber::{Fiber, Stack, Step};
 use super::{Prepared, Rules, Runner};
@@ -16,9 +16,9 @@ use stdx::Mono;
 
 /// Most suspended scripts of one worker; each has a stack and an interpreter.
 const SUSPENDED_MAX: usize = 256;
-/// What a script is told in place of a reply that never comes; no client sees what comes of it.
+/// The error that an abandoned script gets for a call; no client sees the result.
 const GIVEN_UP: &str = "ERR the script was given up";
-/// Interpreters that were not needed during so many calls of [`Interpreters::shrink`] are dropped.
+/// Interpreters that stay idle for this many calls of [`Interpreters::shrink`] are dropped.
 const IDLE_CALLS: u32 = 100;
 
 /// A command that a script has called.
@@ -79,12 +79,12 @@ impl Interpreters {
 /// What a script leaves: its interpreter, and its reply.
 type Ended = (Box<Runner>, Vec<u8>);
 
-/// A script under way.
+/// A script in progress.
 pub(crate) struct Suspended {
     /// `None` once it has ended.
     fiber: Option<Fiber<Question, Answer, Ended>>,
     answer: Option<Answer>,
-    /// The call that waits for a round: its command and arguments, the slot of its first result, and how far it has come.
+    /// The call that waits for a round: its command, arguments, first result slot and progress.
     pub(crate) call: Option<((&'static Command, Called, usize), Next)>,
     pub(crate) rules: Rules,
     /// The database that it has selected.
@@ -93,7 +93,7 @@ pub(crate) struct Suspended {
     pub(crate) verdict: Verdict,
     /// The digest, or the name of the function, and whether it is one.
     name: (SmallVec<[u8; 40]>, bool),
-    /// By which number SCRIPT KILL knows it.
+    /// Its id for SCRIPT KILL.
     shown: Option<u64>,
 }
 
@@ -137,7 +137,7 @@ impl Suspended {
         })
     }
 
-    /// Lets it go on until it asks something, or ends with its reply. Without an answer it is given up.
+    /// Runs it until it yields or ends with its reply. Resuming without an answer abandons it.
     pub(crate) fn resume(&mut self, interpreters: &mut Interpreters) -> Step<Question, Vec<u8>> {
         let Some(fiber) = &mut self.fiber else { return Step::Ended(Vec::new()) };
         match fiber.resume(self.answer.take()) {
@@ -158,12 +158,12 @@ impl Suspended {
         self.answer = Some(Answer::Tick(self.verdict));
     }
 
-    /// Shows it to SCRIPT KILL, which may end it whatever it has written: that is undone. Whether it is to end.
+    /// Exposes it to SCRIPT KILL, which works even after writes (they are undone). True if killed.
     pub(crate) fn show(&mut self, turn: &ScriptTurn, words: &[&[u8]]) -> bool {
         turn.show(&mut self.shown, (&self.name.0, self.name.1), words, self.began_at)
     }
 
-    /// Has it come to its end, and gives back what it has used.
+    /// Makes it return, and releases its stack and interpreter.
     pub(crate) fn end(mut self, turn: &ScriptTurn, interpreters: &mut Interpreters) {
         self.answer = None;
         while let Step::Asks(_) = self.resume(interpreters) {}
@@ -172,9 +172,9 @@ impl Suspended {
 }
 
 struct Asking<'a> {
-    /// `None` if the script has been given up.
+    /// Returns `None` if the script has been abandoned.
     ask: &'a dyn Fn(Question) -> Option<Answer>,
-    /// For whom it runs, unless that user may do everything.
+    /// The user that it runs as; `None` if unrestricted.
     user: Option<Arc<User>>,
     is_given_up: bool,
 }
@@ -210,7 +210,7 @@ impl Host for Asking<'_> {
     }
 
     fn is_slow(&mut self) -> bool {
-        // From one look to the next is as long as the shortest time slice.
+        // The interval between two checks is already as long as the shortest time slice.
         true
     }
 }

@@ -1,4 +1,4 @@
-//! Transaction records travel with every kind of copy.
+//! Transaction records are included in every kind of sync and snapshot.
 
 use super::*;
 use crate::partition::journal::Journal;
@@ -42,7 +42,7 @@ impl Journal for Written {
     }
 }
 
-/// A partition with so many keys, of which a piece holds far fewer than a thousand, and these records.
+/// A partition with `keys` keys (a chunk holds far fewer than a thousand) and these records.
 fn partition(keys: u32, records: &[(u8, &[u8])]) -> Partition {
     let (mut store, mut effects) = (Partition::new(1), RecordBuilder::new());
     let value = &vec![b'v'; replication::CHUNK_BYTES / 200];

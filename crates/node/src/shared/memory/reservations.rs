@@ -1,6 +1,6 @@
-//! Room for large requests and replies, granted in the order in which it was asked for.
+//! Memory reservations for large requests and replies, granted first come, first served.
 //!
-//! One reservation is always granted, whatever its size: a value that is larger than the budget gets through, alone.
+//! A sole reservation is always granted, so a value larger than the budget gets through, alone.
 
 use crate::shared::Waker;
 use parking_lot::Mutex;
@@ -9,18 +9,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-/// After so many looks without a grant, those that hold room are slow.
+/// After this many checks without a grant, the holders of reservations count as slow.
 const LOOKS_MAX: u64 = 5;
 
-/// One queue of them.
+/// One queue of reservations.
 #[derive(Default)]
 pub(crate) struct Reservations {
     waiting: Mutex<VecDeque<Arc<Ticket>>>,
     /// Changes only under that lock.
     granted_bytes: AtomicU64,
-    /// Since the last grant, while somebody waited.
+    /// Checks since the last grant during which a request waited.
     looks: AtomicU64,
-    /// Of those that have passed slow holders.
+    /// Bytes of the reservations that have overtaken slow holders.
     passed_bytes: AtomicU64,
 }
 
@@ -31,14 +31,14 @@ struct Ticket {
     waker: Waker,
 }
 
-/// Room that was asked for; given back when it is dropped.
+/// Requested memory; released on drop.
 pub struct Reservation {
     all: Arc<Reservations>,
     ticket: Arc<Ticket>,
 }
 
 impl Reservations {
-    /// Gets in line. `free` is what the budget has left.
+    /// Queues a request. `free` is what the budget has left.
     pub(crate) fn request(self: &Arc<Self>, bytes: u64, waker: Waker, free: u64) -> Reservation {
         let ticket = Arc::new(Ticket {
             bytes,
@@ -55,7 +55,7 @@ impl Reservations {
         self.granted_bytes.load(Acquire)
     }
 
-    /// Grants the oldest requests as long as they fit. What was granted before may not be allocated yet, so it has to fit too.
+    /// Grants the oldest requests while they fit. Earlier grants count: they may not be allocated yet.
     pub(crate) fn grant(&self, free: u64) {
         let mut waiting = self.waiting.lock();
         let fits =
@@ -67,8 +67,8 @@ impl Reservations {
         }
     }
 
-    /// Looks whether the line stands still. If so the oldest request passes that fits into `passed_max`, with all that have passed
-    /// before: the holders may be waiting for a slow node, where more requests would only pile up.
+    /// If the queue is stalled, grants the oldest request that fits into `passed_max` along with earlier such
+    /// grants. The limit is for holders that wait for a slow node, where more requests would only pile up.
     pub(crate) fn pass_slow_holders(&self, passed_max: u64) {
         let mut waiting = self.waiting.lock();
         if waiting.is_empty() || self.looks.fetch_add(1, Release) < LOOKS_MAX {
@@ -92,7 +92,7 @@ impl Reservations {
 }
 
 impl Reservation {
-    /// Whether the room may be used.
+    /// Whether the memory may be used.
     pub fn is_granted(&self) -> bool {
         self.ticket.is_granted.load(Acquire)
     }

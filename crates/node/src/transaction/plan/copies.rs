@@ -1,7 +1,8 @@
 //! Any command on keys of several primaries: its own handler runs where all operands can be had cheaply.
 //!
-//! The first round locks the keys and fetches those that are small. If all are, the command runs at the coordinator. Else it runs
-//! at the primary that has most of the large ones, which gets copies of the rest. Changes of copies are then applied to the keys.
+//! The first round locks the keys and fetches the small ones. If all are small, the command runs at the
+//! coordinator; otherwise at the primary with the most large data, which gets copies of the rest. Changes to
+//! copies are then applied to the keys.
 
 use super::{Answer, Next, Plan, Planner};
 use crate::transaction::message::{Action, Operation};
@@ -20,7 +21,7 @@ const DERIVED_KEYS_MAX: usize = 4 * 1024 * 1024;
 const TOO_MANY_KEYS: &str = "ERR BY and GET of SORT name too many keys of other slots";
 const CORRUPT: &str = "ERR a node sent a value that is corrupt";
 
-/// Such a command under way.
+/// Such a command in progress.
 #[derive(Default)]
 pub(crate) struct Copies {
     operands: Vec<Operand>,
@@ -139,7 +140,7 @@ impl Copies {
         bytes.into_iter().max_by_key(|(_, bytes)| *bytes).map(|(participant, _)| participant)
     }
 
-    /// The operands that the host does not have. An empty string stands for a large one that is only overwritten.
+    /// Copies of the operands that the host lacks. A large one that is only overwritten is sent empty.
     fn copies(&self) -> Vec<u8> {
         let mut record = RecordBuilder::new();
         for Operand { db, key, value, .. } in
@@ -183,7 +184,7 @@ fn fetch(planner: &mut Planner<'_>, participant: usize, (db, key): (u8, &[u8]), 
     Value::Asked(planner.rounds.push(participant, operation, &[b"FETCH", key, &bytes_max.to_le_bytes()]))
 }
 
-/// Has the primaries apply what the command has changed in the copies.
+/// Makes the primaries apply the command's changes to the copies.
 fn finish(planner: &mut Planner<'_>, reply: Vec<u8>, effects: &[u8]) -> Next {
     let mut changes: Vec<((u8, &[u8]), RecordBuilder)> = Vec::new();
     for effect in effect::decode(effects) {

@@ -1,4 +1,4 @@
-//! Commands that take from the first of their keys that has something (BLPOP, LMPOP), or read all that have (XREAD).
+//! Commands that pop from their first non-empty key (BLPOP, LMPOP), or read all non-empty ones (XREAD).
 //!
 //! They run on neighbouring keys of one primary at a time. The keys that were found empty stay locked.
 
@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use std::collections::VecDeque;
 use stdx::PartitionId;
 
-/// Such a command under way.
+/// Such a command in progress.
 pub(crate) struct Each {
     command: &'static Command,
     blocking: &'static Blocking,
@@ -31,7 +31,7 @@ enum Stage {
     Taking(Slot, VecDeque<Argv>),
 }
 
-/// `None` if the command is none of them.
+/// `None` if it is not such a command.
 pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     let waiting = waiting_form(planner.command);
     let command = waiting.unwrap_or(planner.command);
@@ -92,7 +92,7 @@ impl Each {
             ));
         }
         let Some(first) = parts.pop_front() else { return Next::Done(Answer::Known(nothing)) };
-        // It does not leave an element to a client that was woken for it, only to take from a later key.
+        // A reattempt must not leave an element to a woken client only to pop from a later key.
         let action = if planner.scope.is_reattempt() { Action::LastAttempt } else { Action::Try };
         self.stage = Stage::Taking(self.run(planner, &first, action), parts);
         Next::Wait(Plan::Each(self))
@@ -107,7 +107,7 @@ impl Each {
     }
 }
 
-/// The command on the keys of one primary each: neighbours together, so that their order stays.
+/// Splits the command into runs of neighbouring keys with the same primary, keeping their order.
 pub(crate) fn parts_by_primary(
     routing: &Routing,
     command: &Command,

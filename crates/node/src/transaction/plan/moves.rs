@@ -1,4 +1,4 @@
-//! LMOVE, SMOVE and their like between two primaries: only the element travels, however large the collections are.
+//! LMOVE, SMOVE and similar between two primaries: only the element is sent, not the collections.
 
 use super::{Answer, Next, Plan, Planner, is_error};
 use crate::transaction::message::{Action, Operation};
@@ -8,7 +8,7 @@ use commands::Run;
 use commands::across::{Transfer, transfer};
 use protocol::Value;
 
-/// The keys are being looked at.
+/// A move whose keys are being read.
 pub(crate) struct Move {
     transfer: Transfer,
     /// The element of a list, or whether the set has it.
@@ -38,7 +38,7 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
         if matches!(planner.scope, Scope::Attempt | Scope::Reattempt) { Action::Peek } else { Action::Run };
     let found =
         planner.read(from, look, &[transfer.look, args.at(1), transfer.index.unwrap_or_else(|| args.at(3))]);
-    // Idle consumers ask again and again, and need nothing of the destination for that.
+    // Idle consumers retry often, and do not need the destination for that.
     let destination = (!planner.scope.is_attempt()).then(|| look_at_destination(planner, &transfer));
     let source =
         transfer.index.is_none().then(|| planner.read(from, Action::Run, &[transfer.len, args.at(1)]));
@@ -53,7 +53,7 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     }))))
 }
 
-/// Many consumers of one queue send the same command. One round finds the elements of all that follow each other.
+/// Consumers of a queue send the same command: one round reads the elements for all consecutive ones.
 fn parse_batches(planner: &mut Planner<'_>, from: usize, (look, index): (&[u8], &[u8])) {
     for batch in 1..=planner.repeats {
         let index = if index == b"0" { batch.to_string() } else { format!("-{}", batch + 1) };

@@ -11,15 +11,14 @@ use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Epoch, PartitionId};
 
-/// Added to a scope by a release without transactions: eight more bytes stand before the words.
+/// Scope flag of releases without transactions: eight more bytes precede the arguments.
 const WITH_PASS: u8 = 0x80;
 
 fn versions_of(bits: u8) -> (Version, bool) {
     (if bits & 1 == 1 { Version::Resp3 } else { Version::Resp2 }, bits & 2 != 0)
 }
 
-/// Decodes the first frame of `bytes` if it is the whole request of a command with one route and two words or more. Also
-/// returns its length. Of everything else, [`decode`] says what it is.
+/// Like [`decode`], but only for a complete request with one route and at least two arguments.
 #[inline]
 pub(crate) fn decode_single_key(bytes: &[u8]) -> Option<(SingleKeyRequest<'_>, usize)> {
     let header: &[u8; SINGLE_KEY_HEADER_BYTES] = bytes.first_chunk()?;

@@ -1,15 +1,16 @@
-//! What a request is: a command of a client, a part of one, or what nodes tell each other.
+//! The kinds of request: a client's command, a part of one, or a message between nodes.
 
 /// How a request is to be run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Scope {
     /// A command on keys of the routed partitions.
     Keys,
-    /// A script that runs for a user with limited permissions: behind its words stand those of [`crate::base::script_caller`].
+    /// A script of a restricted user; the arguments of [`crate::base::script_caller`] are appended.
     Limited,
-    /// As [`Scope::Keys`], a script that a release without transactions has found to take long: its client has nothing else under way until it is answered.
+    /// Like [`Scope::Keys`], for a script that a release without transactions has found to be long-running:
+    /// its client has nothing else in flight until it is answered.
     LongRunning,
-    /// The same for a user with limited permissions.
+    /// Like `LongRunning`, for a restricted user.
     LongRunningLimited,
     /// A command over partitions, on exactly the routed ones.
     Partitions,
@@ -19,46 +20,43 @@ pub(crate) enum Scope {
     Transaction,
     /// Registration of watched keys.
     Watch,
-    /// One attempt of a command that may wait for data: its reply is empty if there is none.
+    /// One attempt of a blocking command: its reply is empty if there is no data.
     Attempt,
-    /// The same for a client that has begun to wait: a key that has become one of another kind since has nothing for it, and is no error.
+    /// An attempt of a client that has blocked: a key of another type counts as empty, not as an error.
     Reattempt,
-    /// The same when its time is over. It also takes what others were woken for, since they may never come.
+    /// The attempt at the timeout. It also takes data that others were woken for: they may never retry.
     LastAttempt,
-    /// What a command that may wait finds out about one key before its first attempt: see [`commands::table::Beforehand`].
+    /// A blocking command's query of one key before its first attempt: [`commands::table::Beforehand`].
     Beforehand,
-    /// Answered with nothing as soon as an attempt of this command may find something. Its last word is not the command's,
-    /// but when the client began to wait.
+    /// Gets an empty reply as soon as an attempt of this command may find data. Its last argument is not the
+    /// command's, but the time at which the client blocked.
     Await,
-    /// Messages of keyspace events and scripts: channels and messages in turns.
+    /// Messages of keyspace events and scripts, as alternating channels and payloads.
     Event,
     /// Messages of shard channels, in the same way.
     ShardMessage,
-    /// Messages may not have reached this node: its incarnation, then their channels; without any, all channels.
+    /// Messages may have been lost: this node's incarnation, then their channels (none means all).
     Missed,
-    /// What a script was refused that runs for a client of that node: reason, object, user and client.
+    /// An ACL denial in a script of that node's client: reason, object, user and client.
     Refused,
     /// Which keyspace events are wanted, as letters.
     Wanted,
-    /// Nobody waits any longer for the request with this id, an `Await` or a script that takes long. Never answered otherwise than with
-    /// nothing.
+    /// Cancels the request with this id, an `Await` or a long-running script. Its reply is always empty.
     Cancel,
-    /// Answered as soon as the node follows the version, in the first word, of the cluster's users or libraries, as the
-    /// second says.
+    /// Answered once the node has applied a version (first argument) of the users or libraries (second).
     Follow,
-    /// A read of whatever copies the node has, while there is no quorum.
+    /// A stale read of whatever data the node has, while there is no quorum.
     Copy,
-    /// A request for another node: its id, and the request as it would stand in its frame.
+    /// A request to relay to another node: that node's id, and the encoded request.
     Relay,
-    /// A message between the coordinator and the participants of a transaction: see [`crate::transaction::message`].
+    /// A message between a transaction's coordinator and participants: [`crate::transaction::message`].
     Transact,
     /// A step by which a release without transactions runs a command over several nodes. It is refused.
     Retired,
 }
 
 impl Scope {
-    /// Whether a request of this scope is not made again when its link breaks: who waits for it finds out by itself, or
-    /// nobody does.
+    /// Whether such a request is not resent when its link breaks: its sender notices, or does not wait.
     pub(crate) fn is_fleeting(self) -> bool {
         matches!(self, Scope::Await | Scope::Cancel | Scope::Follow) || self.is_message()
     }
@@ -73,7 +71,7 @@ impl Scope {
         matches!(self, Scope::Reattempt | Scope::LastAttempt)
     }
 
-    /// Whether the words of [`crate::base::script_caller`] stand behind the script's own.
+    /// Whether the arguments of [`crate::base::script_caller`] follow the script's own.
     pub(crate) fn has_caller(self) -> bool {
         matches!(self, Scope::Limited | Scope::LongRunningLimited)
     }
@@ -83,12 +81,12 @@ impl Scope {
         matches!(self, Scope::LongRunning | Scope::LongRunningLimited)
     }
 
-    /// The same for a script that is known to take long.
+    /// The corresponding scope for a script that is known to be long-running.
     pub(crate) fn long_running(self) -> Scope {
         if self.has_caller() { Scope::LongRunningLimited } else { Scope::LongRunning }
     }
 
-    /// Whether it tells a node something, and wants no answer.
+    /// Whether it is a notification that expects no answer.
     pub(crate) fn is_message(self) -> bool {
         matches!(self, Scope::Event | Scope::ShardMessage | Scope::Missed | Scope::Refused | Scope::Wanted)
     }

@@ -1,4 +1,4 @@
-//! Frames that survive the wire, and bytes that are none.
+//! Frames survive encoding and decoding, and malformed bytes are refused.
 
 use super::*;
 
