@@ -1,8 +1,8 @@
-//! What a node pays for the size of its cluster: gossip among simulated nodes, and the map that everybody keeps.
+//! Per-node cost of cluster size: gossip among simulated nodes, and the map that every node keeps.
 //!
-//! `cargo bench -p cluster --bench scale`. Time passes by itself only in what the columns of gossip say; the others are processor time of one node.
-//! A third of the nodes dies at one moment. Then gossip has to tell all others of it, and one change of the map has to give every
-//! partition that has a copy left a primary. Results and what follows from them: `docs/scale.md`.
+//! Run with `cargo bench -p cluster --bench scale`. The gossip columns are in simulated time; the others are
+//! CPU time of one node. A third of the nodes dies at once. Gossip then has to notify all the others, and one
+//! map change has to give a primary to every partition with a surviving copy. Results: `docs/scale.md`.
 #![allow(clippy::print_stdout, reason = "a table is what this program is for")]
 
 use cluster::gossip::{Config, Event, Gossip, Identity, Nonces, Outputs};
@@ -15,13 +15,13 @@ use std::time::Duration;
 use stdx::{Clock, Mono, NodeId, Random, Wall};
 
 const SIZES: [usize; 6] = [3, 10, 30, 100, 300, 1_000];
-/// What is run to see that it does.
+/// Cluster sizes for the smoke test.
 const SIZES_SHORT: [usize; 2] = [3, 10];
 const COPIES: usize = 2;
-/// Partitions for each node, so that nobody has a twentieth more than the mean.
+/// Partitions per node, so that no node is more than 5% above the mean.
 const PARTITIONS_PER_NODE: usize = 20;
 const PARTITIONS_MAX: usize = 16_384;
-/// A datagram takes so long, at most.
+/// Maximum latency of a datagram.
 const LATENCY_US_MAX: u64 = 1_000;
 const PATIENCE: Duration = Duration::from_secs(120);
 const QUIET: Duration = Duration::from_secs(5);
@@ -49,9 +49,9 @@ fn main() {
     }
 }
 
-/// What gossip takes.
+/// The cost of gossip.
 struct Membership {
-    /// From the start of all nodes, which know the first one, until everybody knows everybody.
+    /// From the start of all nodes, which know the first one, until each knows all the others.
     joined: Duration,
     /// Sent by each node when nothing happens.
     bytes_per_second: f64,
@@ -74,9 +74,9 @@ fn membership(nodes: usize) -> Membership {
     Membership { joined, bytes_per_second, buried }
 }
 
-/// Who sent it, and what it says.
+/// Sender and payload.
 type Datagram = (usize, Vec<u8>);
-/// When it is due, a number that no other has, and whom it concerns: a datagram arrives there, or there is something to do.
+/// Due time, a unique sequence number, the node concerned, and the datagram that arrives (`None`: a timer).
 type Step = (Mono, u64, usize, Option<Datagram>);
 
 /// Nodes that exchange datagrams in simulated time.
@@ -127,7 +127,7 @@ impl World {
         world
     }
 
-    /// Goes on until `is_over`, which is asked at times; how long that took.
+    /// Runs until `is_over`, which is polled periodically; returns the simulated time taken.
     fn run_until(&mut self, is_over: impl Fn(&World) -> bool) -> Duration {
         let begun = self.now;
         let mut asked = self.now;
@@ -189,14 +189,14 @@ fn index_of(address: SocketAddr) -> usize {
     usize::from(high) * 250 + usize::from(low) - 1
 }
 
-/// What the agreed map takes.
+/// The cost of the cluster map.
 struct Agreed {
     partitions: u16,
-    /// All of it, as a new member gets it.
+    /// Size of the whole map, as sent to a new member.
     map_bytes: usize,
-    /// The failure of a third, as everybody gets it.
+    /// Size of the command that marks a third of the nodes down.
     change_bytes: usize,
-    /// Carrying that out: afterwards every partition with a copy left has a primary.
+    /// Applying that command: afterwards every partition with a copy left has a primary.
     apply: Duration,
     /// Working out where all partitions should be now.
     ring: Duration,

@@ -1,25 +1,25 @@
-//! Membership by gossip: who is in the cluster, who seems to have failed, who left.
+//! Gossip membership: which nodes are in the cluster, which seem to have failed, and which have left.
 //!
-//! The protocol is SWIM with suspicion (Das, Gupta, Motivala 2002), run by the `foca` engine. Each node probes a
-//! random member per period, asks others to probe when it gets no answer, then suspects; the suspect has a while
-//! to refute before it is declared down. News rides on probes and on small messages of its own. This module is the
-//! driver around the engine and has no socket, no clock and no thread: the owner passes in datagrams and the time,
-//! and carries out what comes back in [`Outputs`].
+//! The protocol is SWIM with suspicion (Das, Gupta, Motivala 2002), run by the `foca` engine. Each node
+//! probes a random member per period, asks others to probe when it gets no answer, then suspects; the suspect
+//! has a while to refute before it is declared down. Updates piggyback on probes and also travel in small
+//! gossip messages. This module is the driver around the engine and has no socket, no clock and no thread:
+//! the owner passes in datagrams and the time, and carries out what comes back in [`Outputs`].
 //!
-//! What the driver adds: sealed datagrams with a replay window (`seal`, `replay`), identities that survive
-//! restarts and rejoin by themselves (`identity`), a farewell that tells leaving from failing, user events that
-//! reach every node once (`spread`), seeds that are tried until they answer and partitions that heal even between
-//! two nodes (`seeds`), a rejoin snapshot (`snapshot`), and local health (`health`).
+//! What the driver adds: encrypted datagrams with a replay window (`seal`, `replay`), identities that survive
+//! restarts and rejoin automatically (`identity`), a leave message that distinguishes leaving from failing,
+//! user events that reach every node once (`spread`), seed retries and healing of network partitions, even
+//! between two nodes (`seeds`), a rejoin snapshot (`snapshot`), and local health (`health`).
 //!
-//! How to drive it: after each call send `out.datagrams` and act on `out.events`; call [`Gossip::tick`] at
-//! [`Gossip::next_deadline`]; when both datagrams and a deadline are waiting, receive first, so that answers which are
-//! already here count. A process that stood still (stopped, swapped out) for longer than a probe period gives
-//! everybody else that time back before it judges them.
+//! How to drive it: after each call, send `out.datagrams` and act on `out.events`. Call [`Gossip::tick`] at
+//! [`Gossip::next_deadline`]. If both datagrams and a deadline are pending, receive first, so that acks that
+//! have arrived count. After a stall (stopped, swapped out) longer than a probe period, the timers are
+//! postponed by the stall, so that peers are not blamed for it.
 //!
 //! Gossip only suspects. What a failure means for ownership is decided elsewhere, by a committed map.
 //!
-//! Left out: queries with answers, changing the secret at run time, and more than one datagram per message: a list of
-//! members beyond some thirty reaches a newcomer in several random parts, one per announcement.
+//! Left out: queries with replies, changing the secret at run time, and multi-datagram messages. A list of
+//! more than about thirty members reaches a new node in random parts, one per announcement.
 
 mod config;
 mod drive;
@@ -63,7 +63,7 @@ use wire::Codec;
 
 /// Timers fired by one tick; the rest waits for the next one, so that a tick always ends.
 const TIMERS_PER_TICK_MAX: usize = 1_024;
-/// Members known at once, the dead included. Strangers beyond it are refused.
+/// Members known at once, the dead included. Unknown senders beyond it are refused.
 const MEMBERS_MAX: usize = 2 * limits::NODES_MAX;
 
 const _: () = assert!(
@@ -87,9 +87,9 @@ pub struct Gossip {
     health: Health,
     inbox: Inbox,
     effects: Effects,
-    /// Live members as the owner was told of them.
+    /// Live members as last reported to the owner.
     announced: BTreeMap<NodeId, Identity>,
-    /// Rounds of farewell still to come, once we leave.
+    /// Remaining rounds of leave announcements, once this node is leaving.
     farewells: Option<u32>,
     /// Score and transmissions that the engine's configuration was made for.
     tuned: (u32, u8),
@@ -100,7 +100,7 @@ pub struct Gossip {
 }
 
 impl Gossip {
-    /// A node that knows nobody yet.
+    /// Creates a node that knows no other members yet.
     ///
     /// # Errors
     /// If the configuration cannot work.
@@ -153,8 +153,8 @@ impl Gossip {
         })
     }
 
-    /// Joins the cluster of whoever listens at `seed`; the next tick, due at once, knocks there. May be called with any
-    /// number of seeds up to [`SEEDS_MAX`], with the own address among them. False if the seed is one too many.
+    /// Joins the cluster of the node at `seed`; the next tick, due immediately, contacts it. Accepts up to
+    /// [`SEEDS_MAX`] seeds, which may include this node's own address. Returns false beyond that limit.
     pub fn join(&mut self, seed: SocketAddr, now: Mono) -> bool {
         if self.farewells.is_some() {
             return false;
@@ -166,8 +166,8 @@ impl Gossip {
         own || self.seeds.add(seed)
     }
 
-    /// Takes in a datagram. A refused one changes nothing but the counters. After [`Gossip::leave`], datagrams are
-    /// ignored.
+    /// Takes in a datagram. A refused one changes nothing but the counters. After [`Gossip::leave`],
+    /// datagrams are ignored.
     ///
     /// # Errors
     /// Why the datagram was refused; worth a log line at a low level, never a reason to stop.
@@ -226,7 +226,7 @@ impl Gossip {
         self.timers.next_deadline()
     }
 
-    /// Starts to leave on purpose. Keep ticking until [`Gossip::left_spread`], so that the others hear of it.
+    /// Starts a graceful leave. Keep ticking until [`Gossip::left_spread`], so that peers learn of it.
     pub fn leave(&mut self, now: Mono, wall: Wall, out: &mut Outputs) {
         if self.farewells.is_some() {
             return;
@@ -234,7 +234,7 @@ impl Gossip {
         let rounds = if self.live_count() == 0 { 0 } else { self.timing.leave_rounds };
         self.farewells = Some(rounds);
         let farewell = self.identity().farewell();
-        // Under its new name first, then down under that name: whoever hears either knows that we leave on purpose.
+        // Announce the leaving identity, then mark it down: either message shows that the leave is graceful.
         let renamed = self.engine.change_identity(farewell, &mut self.effects);
         let left = self.engine.leave_cluster(&mut self.effects);
         for error in [renamed.err(), left.err()].into_iter().flatten() {
@@ -248,7 +248,7 @@ impl Gossip {
         }
     }
 
-    /// Whether the leave was said often enough for the process to exit.
+    /// Whether the leave was announced often enough for the process to exit.
     pub fn left_spread(&self) -> bool {
         self.farewells == Some(0)
     }
@@ -326,7 +326,7 @@ impl Gossip {
         self.stats
     }
 
-    /// Opens a datagram and checks that it is new and from somebody we have room for.
+    /// Opens a datagram and checks that it is new and from a sender within the member limit.
     fn admit(&mut self, datagram: &[u8], now: Mono, wall: Wall) -> Result<Vec<u8>, ReceiveError> {
         let opened = self.sealer.open(datagram, wall)?;
         if opened.sender == self.identity().node && opened.incarnation == self.identity().incarnation {

@@ -1,22 +1,22 @@
-//! Leases: what lets a primary serve without asking anyone, and lets the others know when it must have stopped.
+//! Leases let a primary serve without coordination, and let other nodes know when it must have stopped.
 //!
-//! Every node, whether primary of anything or not, renews one lease with the Raft leader. [`LeaseGranter`] runs at the
-//! leader, [`LeaseHolder`] at every node. Both are plain state driven by readings of the local monotonic clock; clocks
-//! of different nodes are never compared, only assumed to run at the same rate within the margin.
+//! Every node, primary or not, renews one lease with the Raft leader. [`LeaseGranter`] runs at the leader,
+//! [`LeaseHolder`] at every node. Both are plain state driven by the local monotonic clock; clocks of
+//! different nodes are never compared, only assumed to run at the same rate within the margin.
 //!
 //! Why two nodes never serve the same partition:
-//! - The holder counts a grant from the moment it *sent* the request, the granter from a moment after, so the holder
-//!   always stops first.
-//! - A grant ends no later than `lease` after the send time of the last heartbeat that a quorum has acknowledged. A later
-//!   leader can only be elected after that quorum's promise, so it starts its term later than every such send time:
-//!   once `lease` has passed since its own start, all grants of earlier leaders have run out, unseen.
-//! - Before it proposes [`NodesDown`](crate::MapCommand::NodesDown) a leader condemns the node (no more grants), then waits
-//!   until every grant it gave, and every one an earlier leader may have given, is over, plus the margin.
-//! - A grant names the version of the map it was given under and counts only once the holder's map has reached it. So a
-//!   node that was failed over and has registered again cannot use its new lease with its old map.
+//! - The holder counts a grant from the moment it *sent* the request, the granter from a moment after, so the
+//!   holder always stops first.
+//! - A grant ends at most `lease` after the send time of the last heartbeat that a quorum acknowledged. A
+//!   later leader can only be elected after that quorum's promise, so its term starts after every such send
+//!   time: `lease` after that start, all grants of earlier leaders have expired.
+//! - Before it proposes [`NodesDown`](crate::MapCommand::NodesDown), a leader condemns the node (no more
+//!   grants), then waits until its own and any earlier leader's grants have expired, plus the margin.
+//! - A grant names the map version it was given under and counts only once the holder's map has reached it.
+//!   So a node that was failed over and has registered again cannot use its new lease with its old map.
 //!
-//! Left out: clocks that drift by more than `margin / lease` (15 % by default), or that stop during a suspended virtual
-//! machine without the guest noticing. The holder must read the clock after the value it serves (design, rule 4).
+//! Left out: clocks that drift by more than `margin / lease` (15% by default), or that stop unnoticed while a
+//! VM is suspended. The holder must read the clock after the value it serves (design, rule 4).
 
 #[cfg(test)]
 mod tests;
@@ -58,7 +58,7 @@ pub enum LeaseRefusal {
     Down,
     /// Another incarnation is registered.
     StaleIncarnation,
-    /// The leader has not heard from a quorum for a whole lease; it may have been replaced.
+    /// The leader has had no acknowledgement from a quorum for a whole lease; it may have been replaced.
     NoQuorum,
 }
 
@@ -81,14 +81,14 @@ struct Record {
 }
 
 impl LeaseGranter {
-    /// A granter for a leadership that began at `term_start`, a moment after the leader's election. `lease` and `margin`
-    /// must be the same at every node.
+    /// A granter for a leadership that began at `term_start`, a moment after the leader's election. `lease`
+    /// and `margin` must be the same at every node.
     pub fn new(term_start: Mono, lease: Duration, margin: Duration) -> LeaseGranter {
         LeaseGranter { term_start, lease, margin, nodes: BTreeMap::new() }
     }
 
-    /// Answers a request that arrived at `now` or just before. `quorum_acked` is the send time of the last heartbeat
-    /// that a quorum has acknowledged; `map` is this leader's latest.
+    /// Answers a request that arrived at `now` or just before. `quorum_acked` is the send time of the last
+    /// heartbeat that a quorum has acknowledged; `map` is this leader's latest.
     pub fn renew(
         &mut self,
         node: NodeId,
@@ -121,8 +121,8 @@ impl LeaseGranter {
         self.nodes.entry(node).or_default().condemned = true;
     }
 
-    /// Allows grants again: after its `NodesDown` was committed and it has registered anew, or after the fail-over was
-    /// given up. Never while a `NodesDown` for it is proposed and its outcome unknown.
+    /// Allows grants again: after its `NodesDown` was committed and it has registered anew, or after the
+    /// fail-over was given up. Never while a `NodesDown` for it is proposed and its outcome unknown.
     pub fn pardon(&mut self, node: NodeId) {
         if let Some(record) = self.nodes.get_mut(&node) {
             record.condemned = false;
@@ -134,12 +134,12 @@ impl LeaseGranter {
         self.nodes.get(&node).is_some_and(|record| record.condemned)
     }
 
-    /// Whether `node` is condemned and surely serves no more: its `NodesDown` may be proposed.
+    /// Whether `node` is condemned and has certainly stopped serving: its `NodesDown` may be proposed.
     pub fn safe_to_fail_over(&self, node: NodeId, now: Mono) -> bool {
         self.is_condemned(node) && (now >= self.quiet_from(node) || planted("fail-over-at-once"))
     }
 
-    /// From when on `node` surely does not serve, if it gets no more grants.
+    /// The time from which `node` has certainly stopped serving, provided it gets no more grants.
     pub fn quiet_from(&self, node: NodeId) -> Mono {
         let earlier = if planted("forget-earlier-leases") { Duration::ZERO } else { self.lease };
         let earlier_leaders = self.term_start + earlier;
@@ -147,14 +147,14 @@ impl LeaseGranter {
         granted.max(earlier_leaders) + self.margin
     }
 
-    /// Members of `map` not down that have not renewed for `after`, counted from the start of the term if they have
-    /// not renewed at all.
+    /// Members of `map` not down that have not renewed for `after`, counted from the start of the term if
+    /// they have not renewed at all.
     pub fn overdue(&self, map: &ClusterMap, now: Mono, after: Duration) -> Vec<NodeId> {
         let alive = map.members.values().filter(|member| member.is_alive());
         alive.map(|member| member.node).filter(|node| self.silent_for(*node, now) >= after).collect()
     }
 
-    /// How long ago the node renewed its lease, counted from the start of the term if it has not renewed at all.
+    /// Time since the node renewed its lease, or since the start of the term if it has not renewed.
     pub fn silent_for(&self, node: NodeId, now: Mono) -> Duration {
         now.since(self.nodes.get(&node).and_then(|record| record.renewed).unwrap_or(self.term_start))
     }
@@ -194,7 +194,7 @@ impl LeaseHolder {
         self.sent.push((id, at));
     }
 
-    /// Takes the answer to request `id`; false if that request is unknown or answered, and the grant does not count.
+    /// Records the grant for request `id`. Returns false, ignoring it, if the request is unknown or answered.
     pub fn granted(&mut self, id: u64, grant: Grant) -> bool {
         let Some(index) = self.sent.iter().position(|(sent, _)| *sent == id) else { return false };
         let (_, at) = self.sent.remove(index);

@@ -1,14 +1,14 @@
 //! The cluster map: what Raft has agreed about members and the owners of every partition.
 //!
-//! The map is the state of the Raft state machine and nothing else: it changes only by [`ClusterMap::apply`], which is
-//! deterministic, so that every node that has applied the same log holds the same map. Requests are routed by it.
-//! The types and look-ups live here; the transitions are in `apply`.
+//! The map is the state of the Raft state machine and nothing else: it changes only by [`ClusterMap::apply`],
+//! which is deterministic, so that every node that has applied the same log holds the same map. Requests are
+//! routed by it. The types and look-ups live here; the transitions are in `apply`.
 //!
 //! Invariants, all checked by [`ClusterMap::check`]:
 //! - a partition without a primary has no other role holders either;
-//! - the primary is one of the in-sync members, learners are not, and nobody is listed twice;
-//! - a member that is down is in sync only where all who are in sync are down (the partition is then unavailable until one of
-//!   them returns, or all are forgotten), so whoever is in sync and alive can be trusted with a fail-over;
+//! - the primary is one of the in-sync members, learners are not, and no node is listed twice;
+//! - a member that is down stays in sync only if all in-sync members are down (the partition is then
+//!   unavailable until one returns or all are forgotten), so failover to any live in-sync member is safe;
 //! - a slow replica is the only replica of its partition, and a lost partition has no primary;
 //! - epochs, the version and the feature level only rise.
 
@@ -41,7 +41,7 @@ pub use last_copy::LastCopyPolicy;
 pub enum MemberState {
     /// Serves, and may be given partitions.
     Up,
-    /// Failed over: its lease has run out and others have taken its roles.
+    /// Failed over: its lease has expired and others have taken its roles.
     Down,
     /// Serves what it still holds while the planner moves everything away from it.
     Leaving,
@@ -60,7 +60,7 @@ pub struct Member {
     pub zone: Option<String>,
     /// Share of partitions relative to other members: 1 is usual, 0 makes it a witness.
     pub weight: u32,
-    /// Where RESP clients connect; port 0 at a witness, which they have no business with.
+    /// Where RESP clients connect; port 0 at a witness, which serves no clients.
     pub resp: SocketAddr,
     /// Where HTTP clients and other nodes connect.
     pub http: SocketAddr,
@@ -68,8 +68,8 @@ pub struct Member {
     pub gossip: SocketAddr,
     /// Whether it can serve.
     pub state: MemberState,
-    /// Whole copies of partitions that the process found on its disk when it started: each with the epoch in which the partition
-    /// had begun empty. Only looked at when it registers.
+    /// Complete partitions that the process loaded from disk at startup, each with the epoch in which the
+    /// partition last began empty. Used only when the member registers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recovered: Vec<(PartitionId, Epoch)>,
 }
@@ -85,29 +85,29 @@ impl Member {
         self.weight == 0
     }
 
-    /// Whether it can hold partitions for as long as anybody knows.
+    /// Whether it is a long-term holder of partitions: up, not leaving, and not a witness.
     pub fn stays(&self) -> bool {
         self.state == MemberState::Up && !self.is_witness()
     }
 }
 
-/// Who holds one partition.
+/// The owners of one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Assignment {
     /// Raised by one with every change below; replication messages of an older epoch are fenced.
     pub epoch: Epoch,
-    /// The epoch in which the partition last began empty. Data of an earlier epoch is void: whoever still holds some
-    /// must drop it instead of serving it.
+    /// The epoch in which the partition last began empty. Data of an earlier epoch is void: a node that still
+    /// holds some must drop it instead of serving it.
     pub born: Epoch,
     /// The primary epoch: the epoch in which the present primary took over. Changes of the in-sync set do not
-    /// raise it, so they disturb neither replication streams nor forwarded requests. The field's name is part of
-    /// the Raft log's format and of the library's API.
+    /// raise it, so they disturb neither replication streams nor forwarded requests. The field's name is part
+    /// of the Raft log's format and of the library's API.
     pub reign: Epoch,
-    /// Who executes commands; `None` until the first assignment.
+    /// The node that executes commands; `None` until the first assignment.
     pub primary: Option<NodeId>,
-    /// Who holds every acknowledged write, the primary included.
+    /// The nodes that hold every acknowledged write, the primary included.
     pub in_sync: Vec<NodeId>,
-    /// Who is catching up.
+    /// The replicas that are still catching up.
     pub learners: Vec<NodeId>,
     /// The only replica, if it confirms no writes. It stays in sync until a learner has taken its place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -196,13 +196,13 @@ pub struct ClusterMap {
     pub replication_factor: u8,
     /// Every registered node.
     pub members: BTreeMap<NodeId, Member>,
-    /// Members that are to hold nothing as long as others can, by an operator's wish: see [`MapCommand::Drain`].
+    /// Members that an operator has drained: they hold only what no other can. See [`MapCommand::Drain`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub draining: BTreeSet<NodeId>,
     /// Owners, indexed by partition number.
     pub assignments: Vec<Assignment>,
-    /// Owners of every partition, primary first, when last all was settled with nobody missing: what the ring departs from, so
-    /// that a change of the members moves no more than it must, and who returns finds its old places. Empty before.
+    /// Owners of every partition, primary first, when the cluster was last settled with all members up; empty
+    /// until then. The ring starts from these, so moves are minimal and a returning member gets its own back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub homes: Vec<Vec<NodeId>>,
     /// Users that were changed while the cluster ran.
@@ -217,7 +217,7 @@ pub struct ClusterMap {
     /// Left out at the base level, so that such a map is encoded exactly as by the first release.
     #[serde(default, skip_serializing_if = "FeatureLevel::is_base")]
     feature_level: FeatureLevel,
-    /// The ring's opinion, computed on demand from the members and the homes.
+    /// The ring's desired placement, computed on demand from the members and the homes.
     #[serde(skip)]
     desired: DesiredCache,
 }
@@ -243,8 +243,8 @@ impl ClusterMap {
         self.member(node).is_some_and(|member| member.state == MemberState::Up)
     }
 
-    /// Whether `node` may be given partitions: it stays, or it leaves like everybody else who is alive and could hold any. Who leaves
-    /// is there until others have its data.
+    /// Whether `node` may be given partitions: it is up, or it is leaving and so is every other live member
+    /// that could hold any. A leaving member remains until others have its data.
     pub fn may_hold(&self, node: NodeId) -> bool {
         let can = |member: &Member| match member.state {
             MemberState::Up => true,
@@ -254,8 +254,8 @@ impl ClusterMap {
         self.member(node).is_some_and(|member| !member.is_witness() && can(member))
     }
 
-    /// The members that the ring spreads the partitions over: those that may hold any and are not drained, or all that may if
-    /// nobody else is left.
+    /// The members that the ring spreads the partitions over: those that may hold any and are not drained, or
+    /// all that may if no other is left.
     pub fn holders(&self) -> Vec<&Member> {
         let mut holders: Vec<&Member> =
             self.members.values().filter(|member| self.may_hold(member.node)).collect();
@@ -265,14 +265,14 @@ impl ClusterMap {
         holders
     }
 
-    /// The living members that `node` serves clients together with: none for a witness, and no witness among them.
+    /// The other live members that serve clients: never includes a witness, and is empty for a witness.
     pub fn partners_of(&self, node: NodeId) -> impl Iterator<Item = &Member> {
         let is_witness = self.member(node).is_some_and(Member::is_witness);
         let serves = move |member: &&Member| member.is_alive() && !member.is_witness() && member.node != node;
         self.members.values().filter(serves).filter(move |_| !is_witness)
     }
 
-    /// Whether `node` is the one and only member: nobody else could take over from it.
+    /// Whether `node` is the one and only member: no other node could take over from it.
     pub fn is_sole_member(&self, node: NodeId) -> bool {
         self.members.len() == 1 && self.members.contains_key(&node)
     }
@@ -287,12 +287,12 @@ impl ClusterMap {
         self.is_bootstrapped().then(|| PartitionId::of_slot(slot, self.partitions))
     }
 
-    /// Who executes commands of `partition`, whether or not it is alive.
+    /// The primary of `partition`, whether or not it is alive.
     pub fn primary_of(&self, partition: PartitionId) -> Option<NodeId> {
         self.assignment(partition)?.primary
     }
 
-    /// What `node` is to `partition`.
+    /// The role of `node` in `partition`.
     pub fn role_of(&self, node: NodeId, partition: PartitionId) -> Role {
         self.assignment(partition).map_or(Role::None, |assignment| assignment.role_of(node))
     }
@@ -326,14 +326,14 @@ impl ClusterMap {
         counts
     }
 
-    /// Partitions nobody can serve now: unowned, or the last copies are on members that are down.
+    /// Partitions that cannot be served now: unowned, or the last copies are on members that are down.
     pub fn unavailable(&self) -> impl Iterator<Item = PartitionId> + '_ {
         self.iter()
             .filter(|(_, assignment)| !assignment.primary.is_some_and(|node| self.is_alive(node)))
             .map(|(partition, _)| partition)
     }
 
-    /// The ring's ordered owners of every partition over the members that are up; computed once per membership.
+    /// The ring's ordered owners of every partition, over the members that are up; cached per membership.
     pub fn desired(&self) -> Arc<Vec<Vec<NodeId>>> {
         Arc::clone(self.desired.0.get_or_init(|| crate::planner::desired_owners(self)))
     }
@@ -389,8 +389,8 @@ impl ClusterMap {
     }
 }
 
-/// A cached derivation: never compared, never encoded, replaced whenever the members change. Copies of the map share
-/// it, so that it is computed once however many versions of the map have the same members.
+/// A cached derivation: never compared, never encoded, replaced whenever the members change. Clones of the
+/// map share it, so that it is computed once however many versions of the map have the same members.
 #[derive(Clone, Default)]
 struct DesiredCache(Arc<OnceLock<Arc<Vec<Vec<NodeId>>>>>);
 

@@ -1,11 +1,11 @@
 //! What to propose next so that the owners of every partition become those that the ring wants.
 //!
-//! Pure functions of the map. The Raft leader proposes what [`plan`] says whenever the map changes; promotions and
-//! hand-overs are proposed by the primary, who alone knows whether a learner has caught up and can hold its clients
-//! for the cut-over. Every step is a compare-and-set, so that proposing the same plan twice does no harm.
+//! Pure functions of the map. The Raft leader proposes the result of [`plan`] whenever the map changes. The
+//! primary proposes promotions and hand-overs: only it knows whether a learner has caught up, and can pause
+//! its clients for the cut-over. Every step is a compare-and-set, so proposing a plan twice is harmless.
 //!
-//! A move is made of these steps: add a learner, promote it, hand the primary over if it moves, drop the member that is
-//! not wanted any more. A copy is given up only when every wanted one is in sync.
+//! A move is made of these steps: add a learner, promote it, hand the primary over if it moves, drop the
+//! member that is not wanted any more. A copy is given up only when every wanted one is in sync.
 
 #[cfg(test)]
 mod tests;
@@ -18,7 +18,7 @@ use stdx::{Epoch, NodeId, PartitionId};
 use crate::map::{Assignment, ClusterMap, LastCopyPolicy, Member, MemberState, PartitionChange, PartitionOp};
 use crate::ring::{self, RingMember};
 
-/// How much may be under way at once.
+/// Limits on the changes in progress at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PlanLimits {
     /// Partitions one node may be catching up with at the same time.
@@ -36,7 +36,7 @@ impl Default for PlanLimits {
 /// Owners of every partition, the wanted primary first.
 type Owners = Arc<Vec<Vec<NodeId>>>;
 
-/// What the owners follow from.
+/// The inputs that determine the owners.
 #[derive(PartialEq)]
 struct Question {
     members: Vec<RingMember>,
@@ -45,13 +45,13 @@ struct Question {
     copies: u8,
 }
 
-/// The latest questions of this process and their answers, the newest first. While a member is restarted the same is asked
-/// twice, and with many members it takes seconds to answer.
+/// This process's most recent inputs and results, newest first. A member's restart causes the same
+/// computation twice, and with many members it takes seconds.
 static ANSWERED: Mutex<VecDeque<(Question, Owners)>> = Mutex::new(VecDeque::new());
 const ANSWERED_MAX: usize = 4;
 
-/// The ring's ordered owners of every partition over [`ClusterMap::holders`]. Prefer [`ClusterMap::desired`], which does not
-/// even have to ask.
+/// The ring's ordered owners of every partition over [`ClusterMap::holders`]. Prefer [`ClusterMap::desired`],
+/// which caches the result in the map.
 pub fn desired_owners(map: &ClusterMap) -> Owners {
     let ring_member =
         |member: &Member| RingMember { node: member.node, zone: member.zone.clone(), weight: member.weight };
@@ -73,8 +73,8 @@ pub fn desired_owners(map: &ClusterMap) -> Owners {
     owners
 }
 
-/// Whether the leader should have the map remember where everything is: all is settled, every member is up, and the homes are those
-/// of other members. Once for each membership, so that the ring is not made to follow itself.
+/// Whether the leader should record the current placement as the homes: the map is settled, every member is
+/// up, and the homes name other members. Once per membership, so that the ring does not feed back on itself.
 pub fn has_new_homes(map: &ClusterMap) -> bool {
     let at_home: BTreeSet<NodeId> = map.homes.iter().flatten().copied().collect();
     let holds = |node: &NodeId| map.partitions_of(*node).next().is_some();
@@ -83,8 +83,8 @@ pub fn has_new_homes(map: &ClusterMap) -> bool {
         && is_settled(map)
 }
 
-/// What the Raft leader proposes next: at most one change per partition, those first that restore a missing copy.
-/// Empty once the map is settled, or while everything that remains is up to primaries or to members that are down.
+/// The leader's next proposal: at most one change per partition, starting with those that restore a missing
+/// copy. Empty once the map is settled, or while the rest depends on primaries or on members that are down.
 pub fn plan(map: &ClusterMap, limits: PlanLimits) -> Vec<PartitionChange> {
     let desired = map.desired();
     let copies_wanted = |wanted: &Vec<NodeId>| wanted.len();
@@ -150,7 +150,7 @@ fn next_step(
     Some(PartitionOp::DropInSync(surplus))
 }
 
-/// The member that is to take the place of a slow replica, unless one learns already.
+/// The member that is to take the place of a slow replica, unless there is a learner already.
 fn replacement(
     map: &ClusterMap,
     assignment: &Assignment,
@@ -180,8 +180,8 @@ fn learner_counts(map: &ClusterMap) -> BTreeMap<NodeId, usize> {
     counts
 }
 
-/// Partitions that `me` is primary of and should hand over now, with their epoch and the new primary: those whose
-/// wanted primary is another member that is up and in sync.
+/// Partitions that `me` is primary of and should hand over now, with their epoch and the new primary: those
+/// whose wanted primary is another member that is up and in sync.
 pub fn wanted_hand_overs(map: &ClusterMap, me: NodeId) -> Vec<(PartitionId, Epoch, NodeId)> {
     map.iter()
         .zip(map.desired().iter())
@@ -194,8 +194,8 @@ pub fn wanted_hand_overs(map: &ClusterMap, me: NodeId) -> Vec<(PartitionId, Epoc
         .collect()
 }
 
-/// The same for a member that is about to stop: all its partitions that another has too, each for the one that comes next in the
-/// ring's order. So what two of three give up at the same moment ends at the third, and not at the other.
+/// Like [`wanted_hand_overs`], for a member about to stop: every partition that has a replica goes to the
+/// next owner in ring order. If two of three nodes stop at once, their partitions thus end up on the third.
 pub fn hand_overs_at_stop(map: &ClusterMap, me: NodeId) -> Vec<(PartitionId, Epoch, NodeId)> {
     map.iter()
         .zip(map.desired().iter())

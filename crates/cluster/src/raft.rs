@@ -1,23 +1,23 @@
 //! The Raft group that agrees on the cluster map: a thin handle over `openraft`.
 //!
-//! Every member of the cluster is in the group, one, three or five of them as voters and the rest as learners, so
-//! everybody receives the map as it changes. Path of a change: [`RaftHandle::propose`] at the leader → log (durable here,
-//! then at a quorum) → applied to the map on every node → [`RaftHandle::watch`].
+//! Every member of the cluster is in the group, one, three or five of them as voters and the rest as
+//! learners, so every node receives the map as it changes. Path of a change: [`RaftHandle::propose`] at the
+//! leader → log (durable here, then at a quorum) → applied to the map on every node → [`RaftHandle::watch`].
 //!
 //! How a cluster begins and grows:
 //! - One node, told to, calls [`RaftHandle::bootstrap`]: it makes itself the sole voter and registers itself.
-//! - Any other node starts with an empty log and waits. Its request to join reaches the leader by other means, who
-//!   calls [`RaftHandle::admit`]: the node becomes a learner and is registered in the map.
-//! - The leader calls [`RaftHandle::reconcile_voters`] now and then, which moves voters towards the numbers above,
-//!   one change at a time.
+//! - Any other node starts with an empty log and waits. Its request to join reaches the leader by other
+//!   means, which calls [`RaftHandle::admit`]: the node becomes a learner and is registered in the map.
+//! - The leader calls [`RaftHandle::reconcile_voters`] now and then, which moves voters towards the numbers
+//!   above, one change at a time.
 //!
-//! Vote and log are durable before they are answered for. The node's id is kept beside the log, and an empty directory
-//! means a new id: see [`LogDisk`].
+//! Vote and log are durable before they are acknowledged. The node's id is kept beside the log, and an empty
+//! directory means a new id: see [`LogDisk`].
 //!
-//! What a leader may do besides proposing needs more than being called one: see [`RaftHandle::leadership`].
+//! Anything beyond proposing needs a recent quorum confirmation: see [`RaftHandle::leadership`].
 //!
-//! A leader never takes its own vote away: it would be left with the longest log and no right to stand for election, and
-//! the others might need its vote. One that is not to vote any more resigns instead, and whoever leads next removes it.
+//! A leader never removes its own vote: it would have the longest log but could not stand for election, and
+//! the others might need its vote. It resigns instead, and the next leader removes it.
 
 mod disk;
 mod journal;
@@ -60,12 +60,12 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 const ENTRIES_KEPT: u64 = 500;
 /// Longest wait for a node that has just created the cluster to lead it.
 const FIRST_ELECTION_MAX: Duration = Duration::from_secs(5);
-/// A leader who has resigned waits at most this many election timeouts for another. It takes five: the lease of its own
-/// leadership, the timeout of whoever stands, two more if that one has once lost to a longer log, and the election; nodes
-/// may be set up differently.
+/// A resigned leader waits at most this many election timeouts for a successor. Five are needed: its own
+/// leader lease, the candidate's timeout, two more if the candidate once lost to a longer log, and the
+/// election. The rest allows for nodes that are configured differently.
 const RESIGNATION_TIMEOUTS: u32 = 8;
-/// For so long nobody who has resigned stands for election. The library draws each node's timeout once for good, so that the
-/// same one would win again.
+/// How long a resigned leader does not stand for election. openraft draws each node's timeout only once, so
+/// the same node would otherwise win again.
 const STANDS_BACK: Duration = Duration::from_secs(5);
 
 /// What [`RaftHandle::reconcile_voters`] did.
@@ -90,13 +90,13 @@ pub struct RaftHandle {
     config: Arc<RaftConfig>,
     map: watch::Receiver<Arc<ClusterMap>>,
     leadership: LeadershipCell,
-    /// Shared by those who admit nodes; held alone over every other change of the group's membership, so that a node being
-    /// admitted is not taken for one forgotten.
+    /// Held shared while admitting a node, and exclusively for every other membership change, so that a node
+    /// being admitted is not mistaken for a forgotten one.
     membership: Arc<tokio::sync::RwLock<()>>,
     arrivals: Arc<Arrivals>,
 }
 
-/// Nodes that are to receive the log. All who wait at one time are taken in at once: every such change names the whole group.
+/// Nodes waiting to become learners. They are added in one batch, as every change lists the whole group.
 #[derive(Default)]
 struct Arrivals {
     waiting: Mutex<BTreeMap<u64, RaftNode>>,
@@ -106,8 +106,8 @@ struct Arrivals {
 type WriteError = RaftError<u64, ClientWriteError<u64, RaftNode>>;
 
 impl RaftHandle {
-    /// Starts this node's part: recovers the disk, then follows, or stands for election if it is a voter. Must be
-    /// called on a tokio runtime, which it runs on.
+    /// Starts this node's part: recovers the disk, then follows, or stands for election if it is a voter.
+    /// Must be called on a tokio runtime, which it runs on.
     pub async fn start<T: RaftTransport>(
         config: RaftConfig,
         disk: Arc<dyn LogDisk>,
@@ -129,12 +129,12 @@ impl RaftHandle {
         })
     }
 
-    /// Goes on without the others after a majority of the voters is lost for good: this node becomes the only voter. What it knows of the
-    /// map is the beginning of a new history, in which all members, itself included, have to register again; see
+    /// Recovers after a majority of the voters is permanently lost: this node becomes the only voter. Its map
+    /// begins a new history, in which all members, itself included, have to register again; see
     /// `ClusterMap::begin_anew`.
     ///
-    /// Nodes of the old history that are met later follow the new one, because its terms are higher than any of theirs can
-    /// be. What they have agreed on without this node is lost then.
+    /// Nodes of the old history that are met later follow the new one, because its terms are higher than any
+    /// of theirs can be. What they have agreed on without this node is lost then.
     pub async fn begin_anew(&self) -> Result<(), StartError> {
         let _changing = self.membership.write().await;
         let Running { raft, journal } = self.now_running();
@@ -150,8 +150,8 @@ impl RaftHandle {
         self.raft().is_initialized().await.map_err(|error| StartError::Raft(error.to_string()))
     }
 
-    /// Creates a cluster with this node as its only member. Never called because of gossip: two nodes that do it make
-    /// two clusters. A node that stopped half-way through may do it again; one that is part of a cluster may not.
+    /// Creates a cluster with this node as its only member. Never triggered by gossip: two nodes doing so
+    /// would make two clusters. A node that stopped half-way may repeat it; a member of a cluster may not.
     pub async fn bootstrap(
         &self,
         cluster_id: u64,
@@ -165,7 +165,7 @@ impl RaftHandle {
             Ok(()) => {}
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
                 let is_alone = self.voters() == BTreeSet::from([id]);
-                // By the log, not by the map, which may lag: an older member could not read a second `Bootstrap`.
+                // Check the log, as the map may lag: an older member could not read a second `Bootstrap`.
                 if !is_alone || self.now_running().journal.has_cluster() {
                     return Err(StartError::AlreadyMember);
                 }
@@ -192,7 +192,7 @@ impl RaftHandle {
         self.propose(MapCommand::Register { member: me }).await.map_err(StartError::Propose)
     }
 
-    /// Commits `command` and returns what came of it. Only the leader can; waits at most the configured time.
+    /// Commits `command` and returns its result. Only the leader can; waits at most the configured time.
     pub async fn propose(&self, command: MapCommand) -> Result<Applied, ProposeError> {
         if self.leadership.has_resigned(self.term()) {
             return Err(ProposeError::NotLeader { leader: self.leader() });
@@ -208,8 +208,8 @@ impl RaftHandle {
         self.register(member).await
     }
 
-    /// Who leads, as far as this node knows. Not this node itself where it only remembers to have led, or has resigned: it would
-    /// never ask anybody else.
+    /// The leader, as far as this node knows. Never this node if it has resigned or only remembers having
+    /// led: it would then never ask another node.
     pub fn leader(&self) -> Option<(NodeId, RaftNode)> {
         let metrics = self.metrics();
         let leader = metrics.current_leader?;
@@ -220,7 +220,7 @@ impl RaftHandle {
         Some((NodeId(leader), node))
     }
 
-    /// Whether this node thinks it leads. It may have been replaced without knowing: see [`RaftHandle::leadership`].
+    /// Whether this node believes it leads. It may have been replaced: see [`RaftHandle::leadership`].
     pub fn is_leader(&self) -> bool {
         self.leads(&self.metrics())
     }
@@ -230,8 +230,8 @@ impl RaftHandle {
         self.metrics().current_term
     }
 
-    /// This node's leadership, if it leads, has applied everything committed before its term, and a quorum has confirmed
-    /// it. How long ago that was decides what may still be done: nothing beyond proposing, unless it was recent.
+    /// This node's leadership, if it leads, has applied everything committed before its term, and a quorum
+    /// has confirmed it. Anything beyond proposing requires that confirmation to be recent.
     pub fn leadership(&self) -> Option<Leadership> {
         self.leadership.get(monitor::led_term(&self.metrics())?)
     }
@@ -286,12 +286,12 @@ impl RaftHandle {
         network::serve(&self.raft(), self.config.node.0, request).await
     }
 
-    /// Takes the next step towards the right members and voters of the group, at the leader: at most one change per call.
-    /// `down_for` says how long a member has been down or silent.
+    /// Takes the next step towards the right members and voters of the group, at the leader: at most one
+    /// change per call. `down_for` says how long a member has been down or silent.
     ///
-    /// Nodes in the map are in the group; those forgotten are removed. A voter that leaves or is forgotten is replaced
-    /// at once; one that is down after the configured time, if another member is up. Former voters stay learners as
-    /// long as they are members, because they still follow the map. A leader that is not to vote any more resigns.
+    /// Nodes in the map are in the group; forgotten ones are removed. A voter that leaves or is forgotten is
+    /// replaced at once; one that is down, after the configured time and if another member is up. Former
+    /// voters stay learners while they are members, to follow the map. A leader losing its vote resigns.
     pub async fn reconcile_voters(
         &self,
         down_for: impl Fn(NodeId) -> Option<Duration>,
@@ -397,8 +397,8 @@ impl RaftHandle {
         Ok(())
     }
 
-    /// Does nothing as the leader of `term` any more, so that another voter takes its place. If none does in time, this
-    /// node leads on.
+    /// Stops acting as the leader of `term`, so that another voter takes over. If none does in time, this
+    /// node resumes leading.
     fn resign(&self, term: u64) {
         self.leadership.resign(term);
         let (raft, leadership) = (self.raft(), self.leadership.clone());
@@ -415,7 +415,7 @@ impl RaftHandle {
                     raft.runtime_config().elect(true);
                 }
                 Err(error) => {
-                    tracing::info!(%error, "nobody takes the lead: this node leads on");
+                    tracing::info!(%error, "no successor elected: still the leader");
                     leadership.lead_on();
                 }
             }
@@ -439,7 +439,7 @@ impl RaftHandle {
                 Err(ProposeError::NotLeader { leader })
             }
             Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => {
-                // Another change is not committed yet, or a node has vanished meanwhile: the next look will tell.
+                // Another change is uncommitted, or a node has just vanished: the next round retries.
                 if !matches!(error, ChangeMembershipError::InProgress(_)) {
                     tracing::warn!(%error, "membership change refused");
                 }

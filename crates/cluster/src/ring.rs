@@ -1,20 +1,20 @@
 //! Where partitions should live: consistent hashing with SHA-256 and bounded load, as a pure function.
 //!
-//! Every member has tokens on a circle of 64-bit points, every partition one point; walking clockwise from its point,
-//! a partition meets the members in an order of its own: its preferences. Plain consistent hashing would take the
-//! first few and be badly uneven (with 256 partitions on 10 nodes, some node gets twice its share). Bounded load (Mirrokni,
-//! Thorup, Zadimoghaddam, 2016) skips members that are full. We bound as tightly as integers allow, and in rounds:
+//! Every member has tokens on a circle of 64-bit points, every partition one point. A partition's preferences
+//! are the members met clockwise from its point. Plain consistent hashing takes the first few and is badly
+//! uneven (with 256 partitions on 10 nodes, some node gets twice its share). Bounded load (Mirrokni, Thorup,
+//! Zadimoghaddam, 2016) skips full members. We bound as tightly as integers allow, and in rounds:
 //!
-//! 1. Each member's quota of copies is its weighted share, rounded down or up; exactly as many round up as needed.
-//! 2. In round `r` every partition that still lacks copies asks its `r`-th preference. A member that cannot take all who
-//!    ask takes the nearest. Early choices are never revoked, so that a change of the members disturbs only the few
-//!    partitions that were or become surplus somewhere, instead of starting a chain.
-//! 3. A partition left over when only unsuitable members have room gets it along a shortest chain of moves.
-//! 4. Among the owners of each partition the primary is chosen by the same rounds and chains, under a quota of
-//!    primaries. Owners are chosen first because moving a copy costs a transfer, moving a primary only a hand-over.
+//! 1. Each member's quota of copies is its weighted share; exactly as many are rounded up as needed.
+//! 2. In round `r` every partition that still lacks copies asks its `r`-th preference. A member that cannot
+//!    take all requests takes the nearest. Early choices are never revoked, so that a change of the members
+//!    disturbs only the few partitions that were or become surplus somewhere, instead of starting a chain.
+//! 3. A partition left over when only unsuitable members have quota is placed by a shortest chain of moves.
+//! 4. Each partition's primary is chosen among its owners by the same rounds and chains, under a quota of
+//!    primaries. Owners come first because moving a copy costs a transfer, moving a primary only a hand-over.
 //!
-//! Zones: no two copies in one zone while other zones could take them. Where zones differ in size this outranks
-//! evenness, as it must.
+//! Zones: no two copies in one zone while other zones could take them. Where zones differ in size this
+//! outranks evenness, as it must.
 
 mod flow;
 mod quota;
@@ -24,7 +24,7 @@ mod tests;
 use sha2::{Digest, Sha256};
 use stdx::NodeId;
 
-/// Tokens of the heaviest members; others have fewer in proportion. Shares come from quotas: tokens only spread them over the circle.
+/// Tokens of the heaviest members; others get proportionally fewer. Quotas, not tokens, set the shares.
 const TOKENS_MAX: u64 = 128;
 /// Tokens of the lightest.
 const TOKENS_MIN: u64 = 8;
@@ -49,8 +49,8 @@ pub fn owners(members: &[RingMember], partitions: u16, rf: usize) -> Vec<Vec<Nod
     owners_after(&[], members, partitions, rf)
 }
 
-/// The same with as little change as possible from the owners `before`, which may be of other members: those who are there stay
-/// unless they hold more than their quota.
+/// Like [`owners`], but changes as little as possible from `before`, which may name other members: current
+/// holders stay unless they exceed their quota.
 pub fn owners_after(
     before: &[Vec<NodeId>],
     members: &[RingMember],
@@ -84,7 +84,7 @@ struct Field {
     /// Zone numbers, dense from 0.
     zones: Vec<usize>,
     zone_count: usize,
-    /// Decides who gets an odd one: a hash, so that no node is favoured for its number.
+    /// Tie-breakers for remainders: a hash, so that no node is favoured for its number.
     ties: Vec<u64>,
 }
 
@@ -112,14 +112,14 @@ impl Field {
         self.nodes.len()
     }
 
-    /// Ties in favour of those who hold more already, given one entry for each that they hold: an odd one then need not move.
+    /// Tie-breakers that favour members holding more, so that a remainder need not move. One entry per copy.
     fn ties_by_load(&self, held: impl Iterator<Item = usize>) -> Vec<u64> {
         let mut room = vec![u64::from(u16::MAX); self.len()];
         held.for_each(|member| room[member] = room[member].saturating_sub(1));
         room.iter().zip(&self.ties).map(|(room, tie)| room << 48 | tie >> 16).collect()
     }
 
-    /// Copies of one partition that a zone may hold: the least that leaves room for all `copies`.
+    /// Copies of one partition that a zone may hold: the least that accommodates all `copies`.
     fn copies_per_zone_max(&self, copies: usize) -> usize {
         let mut sizes = vec![0usize; self.zone_count];
         for zone in &self.zones {
@@ -130,7 +130,7 @@ impl Field {
     }
 }
 
-/// A member in a partition's order of preference, with the clockwise distance from the partition's point to it.
+/// A member in a partition's preference order, with its clockwise distance from the partition's point.
 #[derive(Clone, Copy)]
 struct Preference {
     member: usize,

@@ -1,4 +1,4 @@
-//! What a node must say to take part, and the timing of the protocol.
+//! Gossip configuration: the node's identity, the secret and the protocol's timing.
 
 use super::identity::{Identity, NAME_BYTES_MAX, NODE_UNKNOWN};
 use super::seal::PAYLOAD_BYTES_MAX;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Periods and counts of the protocol.
 ///
-/// The defaults notice a dead process in 1.1 to 1.4 s on a local network and declare nobody dead at 10% loss.
+/// The defaults detect a dead process in 1.1 to 1.4 s on a LAN, with no false positives at 10% loss.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Timing {
     /// A random member is probed once per period; without an answer at its end the member is suspected.
@@ -17,9 +17,9 @@ pub struct Timing {
     pub probe_rtt_ms: u64,
     /// A suspected member that has not refuted by then is declared down.
     pub suspect_ms: u64,
-    /// News is passed on once per period, if there is any.
+    /// Updates, if any, are gossiped once per period.
     pub gossip_ms: u64,
-    /// Members that hear the news each time.
+    /// Members that receive the updates each time.
     pub gossip_fanout: usize,
     /// Members that are asked to probe on our behalf.
     pub indirect_probes: usize,
@@ -31,7 +31,7 @@ pub struct Timing {
     pub forget_down_ms: u64,
     /// Seeds that have not answered are tried again once per period.
     pub join_retry_ms: u64,
-    /// Rounds of gossip, one per `gossip_ms`, in which a leaving node says so.
+    /// Rounds of gossip, one per `gossip_ms`, in which a leaving node announces its leave.
     pub leave_rounds: u32,
 }
 
@@ -159,7 +159,7 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// The engine's configuration for a cluster of `members` and our own patience `suspect_factor`.
+/// The engine's configuration for a cluster of `members` and a suspicion timeout times `suspect_factor`.
 pub(super) fn engine_config(timing: &Timing, members: usize, suspect_factor: u32) -> foca::Config {
     let periodic = |period_ms: u64, count: usize| {
         Some(foca::PeriodicParams {
@@ -182,8 +182,8 @@ pub(super) fn engine_config(timing: &Timing, members: usize, suspect_factor: u32
     }
 }
 
-/// How often each node repeats a piece of news: 4 * ceil(log2(members + 2)), enough for everybody to hear it at 10%
-/// loss (SWIM, section 4.1: a small multiple of log n).
+/// How often each node repeats an update: 4 * ceil(log2(members + 2)), enough for all members to receive it
+/// at 10% loss (SWIM, section 4.1: a small multiple of log n).
 pub(super) fn transmissions(members: usize) -> NonZeroU8 {
     let log2 = (members + 2).next_power_of_two().trailing_zeros();
     u8::try_from(4 * log2).ok().and_then(NonZeroU8::new).unwrap_or(NonZeroU8::MAX)

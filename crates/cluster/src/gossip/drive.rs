@@ -1,4 +1,4 @@
-//! The driver's reactions: what it does with what the engine asked for and noticed, and on its own timers.
+//! The driver's internals: handles the engine's requests and notifications, and the driver's own timers.
 //!
 //! Kept apart from the public calls, which decide when; this decides what follows.
 
@@ -12,12 +12,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::{Mono, NodeId, Wall};
 
-/// Known members that an idle node knocks at in one round.
+/// Known members that an idle node announces itself to in one round.
 const KNOCKS_MAX: usize = 8;
 
 impl Gossip {
-    /// Whether the timer would end a suspicion that is over already. The engine leaves such a member alone, but tells
-    /// it nevertheless that it is down (foca 2.0.0, `handle_timer`), so that a healthy node would rejoin for nothing.
+    /// Whether the timer would end a suspicion that was already refuted. The engine keeps such a member alive
+    /// but still notifies it that it is down (foca 2.0.0, `handle_timer`), causing a needless rejoin.
     pub(super) fn is_refuted(&self, timer: &foca::Timer<Identity>) -> bool {
         let foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. } = timer else { return false };
         !self.engine.iter_membership_state().any(|member| {
@@ -27,9 +27,9 @@ impl Gossip {
         })
     }
 
-    /// Announces to the seeds that have not answered and, while the engine is idle, to members that it knows: it falls silent when its
-    /// last member is gone, and when others took this node for failed, until somebody writes to it. Separated nodes would never find each
-    /// other again.
+    /// Announces to unanswered seeds and, while the engine is idle, to known members. The engine stops
+    /// sending when its last member is gone, or when peers have declared this node down, until it receives a
+    /// message. Without this, separated nodes would never find each other again.
     pub(super) fn knock(&mut self, now: Mono) {
         let mut targets: Vec<SocketAddr> = self.seeds_pending().map(|(seed, _)| seed).collect();
         if !self.timers.are_probing() {
@@ -48,9 +48,9 @@ impl Gossip {
         self.timers.set_join(now + wait);
     }
 
-    /// Has every suspicion end, at the latest when nobody's patience could last longer. The engine drops the ends of its own when others
-    /// take this node for failed, and leaves those that it was told of to whoever raised them, who may have failed since (foca 2.0.0). A
-    /// member that is well is told that it was declared down, and rejoins. `token` is that of timers which count at present.
+    /// Gives every suspicion a timer, at the longest timeout. The engine drops its timers when peers declare
+    /// this node down, and leaves a gossiped suspicion to its originator, which may have failed (foca 2.0.0).
+    /// A healthy member declared down this way learns of it and rejoins. `token` is the current timer token.
     fn adopt_suspicions(&mut self, token: foca::TimerToken, now: Mono) {
         let patience = Duration::from_millis(self.timing.suspect_ms) * (LOCAL_HEALTH_MAX + 1);
         let members = self.engine.iter_membership_state();
@@ -72,7 +72,7 @@ impl Gossip {
         let Some(rounds) = self.farewells.as_mut() else { return };
         *rounds = rounds.saturating_sub(1);
         let more = *rounds > 0;
-        // Once the news was repeated often enough there is nothing left to say; an empty message would look like life.
+        // With an empty backlog, send nothing: an empty message would look like a sign of life.
         if self.engine.updates_backlog() > 0 {
             self.note_fault(|engine, effects| engine.gossip(effects));
         }
@@ -102,7 +102,7 @@ impl Gossip {
         }
         let own = self.engine.identity().node;
         for (to, message) in self.effects.messages.drain(..) {
-            // The engine remembers our former selves as dead members and may try to talk to them.
+            // The engine remembers our former identities as dead members and may try to talk to them.
             if to.node != own {
                 let datagram = self.sealer.seal(wall, &message);
                 self.stats.sent += 1;
@@ -126,7 +126,7 @@ impl Gossip {
         self.tune();
     }
 
-    /// Turns what the engine noticed into events and counters. `down_next` is who the next note says is down.
+    /// Turns an engine note into events and counters. `down_next` is the node that the next note marks down.
     fn react(&mut self, note: Note, down_next: Option<NodeId>, now: Mono, events: &mut Vec<Event>) {
         let own = self.engine.identity().node;
         match note {
@@ -139,7 +139,7 @@ impl Gossip {
                     events.push(if identity.leaving { Event::Left(identity) } else { Event::Down(identity) });
                 }
             }
-            // A farewell is followed by going down, and so may be a late word of a newer self.
+            // A leaving identity is followed by `Down`, and so may be a late update about a newer identity.
             Note::Renamed { new, .. } if new.leaving || down_next == Some(new.node) => {}
             Note::Renamed { old, new } => {
                 if let Some(known) = self.announced.get_mut(&new.node) {
@@ -176,7 +176,7 @@ impl Gossip {
         }
     }
 
-    /// Fits the engine's patience to our health and its persistence to the size of the cluster.
+    /// Adapts the suspicion timeout to local health, and the retransmission count to the cluster size.
     fn tune(&mut self) {
         let members = self.engine.num_members();
         let wanted = (self.health.score(), config::transmissions(members).get());

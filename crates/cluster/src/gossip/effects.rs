@@ -1,7 +1,7 @@
 //! What the engine asks for during a call, collected for the driver to carry out afterwards.
 //!
-//! The engine calls back in the middle of its own work; collecting keeps the driver's reactions (which call the
-//! engine again) out of that.
+//! The engine calls back in the middle of its own work; collecting keeps the driver's reactions (which call
+//! the engine again) out of that.
 
 use super::identity::Identity;
 use foca::{Header, Message, Notification, Runtime, Timer};
@@ -62,7 +62,7 @@ impl Runtime<Identity> for Effects {
     }
 }
 
-/// The project's generator under the name by which the engine knows randomness.
+/// Adapts the project's random generator to the trait that the engine uses.
 #[derive(Debug)]
 pub(super) struct Dice(pub(super) Random);
 

@@ -1,10 +1,10 @@
 //! How far this node may trust its own judgement (Lifeguard, "Local Health Aware Probe", Dadgar et al. 2017).
 //!
-//! A slow node takes its own silence for that of others. The score rises when the evidence points at ourselves: a
-//! probe failed while nobody else was heard either, peers suspected us, or our process stood still. It falls with
-//! each answered probe. Our patience with a suspect is the configured one times `score + 1`. The engine's probe
-//! period cannot change while it runs, so suspicion is what is stretched; the nacks of the paper, which the engine does
-//! not have, are replaced by "nobody else was heard".
+//! A slow node mistakes its own slowness for the failure of others. The score rises when the evidence points
+//! at this node: a probe failed while no other peer was heard from, peers suspected it, or its process
+//! stalled. It falls with each answered probe. The suspicion timeout is the configured one times `score + 1`.
+//! Only that timeout is stretched, because the engine's probe period is fixed while it runs. The engine lacks
+//! the paper's nacks; "no other peer was heard from" replaces them.
 
 use std::time::Duration;
 use stdx::{Mono, NodeId};

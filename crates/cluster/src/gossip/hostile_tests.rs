@@ -1,7 +1,7 @@
 //! Whatever arrives, the driver neither panics nor changes its view without reason.
 //!
-//! Random bytes rarely get past the envelope, so the inner message is attacked as well: random and mutated messages
-//! are put into genuine envelopes, as a broken or malicious holder of the secret could do.
+//! Random bytes rarely get past the envelope, so the inner message is attacked as well: random and mutated
+//! messages are put into genuine envelopes, as a broken or malicious holder of the secret could do.
 
 use super::*;
 use proptest::prelude::*;
@@ -151,7 +151,7 @@ proptest! {
             let at = at.index(message.len());
             message[at] = value;
             let now = NOW + Duration::from_secs(2) + Duration::from_millis(30 * number as u64);
-            // As above: any answer will do, as long as there is one.
+            // As above: any result is fine, as long as the call returns.
             let _ = one.receive(address(2), &forger.seal(WALL, &message), now, WALL, &mut out);
             one.tick(now, WALL, &mut out);
         }

@@ -1,12 +1,12 @@
-//! Who a member is: the record that travels in every gossip message.
+//! A member's identity: the record that travels in every gossip message.
 //!
-//! The engine keeps one entry per [`foca::Identity::addr`], which is the node's stable id here, not its address: a
-//! node that comes back on another address replaces its old entry instead of standing beside it. Among identities
-//! of one node the greater one wins, in the order incarnation, bump, leaving: a restarted process beats its former
-//! self, a renewed identity beats the one that was declared down, and a farewell beats both.
+//! The engine keeps one entry per [`foca::Identity::addr`]. Here that is the node's stable id, so a node that
+//! returns on another address replaces its old entry. Among identities of one node the greater wins, compared
+//! by incarnation, bump, leaving: a restarted process beats its predecessor, a renewed identity beats the one
+//! that was declared down, and a leaving identity beats both.
 //!
-//! Encoding, big endian: `node u64 | incarnation u64 | bump u32 | flags u8 | name length u8 | name | gossip address |
-//! http | resp`. An address is 4 or 16 bytes of IP and a port; http and resp leave out an IP equal to gossip's.
+//! Big endian: `node u64 | incarnation u64 | bump u32 | flags u8 | name length u8 | name | gossip address |
+//! http | resp`. An address is 4 or 16 bytes of IP and a port; http and resp omit an IP equal to gossip's.
 
 use super::wire::{DecodeError, Reader};
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +16,7 @@ use stdx::NodeId;
 pub const NAME_BYTES_MAX: usize = 64;
 /// Most bytes an encoded identity takes: fixed part, name, three IPv6 addresses.
 pub(super) const IDENTITY_BYTES_MAX: usize = 8 + 8 + 4 + 1 + 1 + NAME_BYTES_MAX + 3 * 18;
-/// The id that stands for "whoever listens there"; no node may carry it.
+/// Placeholder id for a seed that is known only by address; no node may have it.
 pub(super) const NODE_UNKNOWN: NodeId = NodeId(0);
 
 const FLAG_LEAVING: u8 = 1;
@@ -34,8 +34,8 @@ const FLAGS_KNOWN: u8 = 0x3f;
 pub struct Identity {
     /// The node's stable id; never 0.
     pub node: NodeId,
-    /// The start of this process. Must be greater at every start of the same node (keep the last one in the node's
-    /// directory and take the maximum with the wall clock): peers refuse an incarnation lower than one they know.
+    /// Identifies this start. Must grow at every start of the node (store the last one in its directory and
+    /// take the maximum with the wall clock): peers refuse an incarnation lower than one they know.
     pub incarnation: u64,
     /// Raised by one whenever peers declared this process down and it rejoins.
     pub bump: u32,
@@ -61,7 +61,7 @@ impl Identity {
         http: SocketAddr,
         resp: SocketAddr,
     ) -> Identity {
-        // IPv6 flow labels and scopes do not travel; dropping them keeps an identity equal to its decoded self.
+        // IPv6 flow labels and scopes are not encoded; drop them so that an identity equals its decoded form.
         let [gossip, http, resp] = [gossip, http, resp].map(|a| SocketAddr::new(a.ip(), a.port()));
         Identity { node, incarnation, bump: 0, leaving: false, name: name.into(), gossip, http, resp }
     }

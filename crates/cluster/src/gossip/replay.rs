@@ -1,8 +1,8 @@
 //! Refuses datagrams that were seen before: a sliding window of counters per sending process.
 //!
-//! The construction of RFC 4303 (IPsec ESP, section 3.4.3): the highest counter seen and a bit for each of the 128
-//! below it. A datagram below the window is refused, because nothing tells it from a replay. A sender's window may be
-//! forgotten once nothing that it covered would pass the clock window any more.
+//! The construction of RFC 4303 (IPsec ESP, section 3.4.3): the highest counter seen and a bit for each of
+//! the 128 below it. A datagram below the window is refused, because it may be a replay. A sender's window
+//! may be forgotten once nothing that it covered would pass the clock window any more.
 
 use super::report::ReceiveError;
 use super::seal::CLOCK_WINDOW_MS;
@@ -11,7 +11,7 @@ use std::collections::btree_map::Entry;
 use std::time::Duration;
 use stdx::{Mono, NodeId, limits};
 
-/// Most sending processes remembered at once: every node of the largest cluster, restarted three times in a minute.
+/// Most senders remembered: enough for every node of the largest cluster to restart three times a minute.
 pub(super) const SENDERS_MAX: usize = 4 * limits::NODES_MAX;
 
 const WINDOW: u64 = 128;

@@ -1,4 +1,4 @@
-//! What the driver tells its owner: events, datagrams to send, refusals and counters.
+//! The driver's outputs: events, datagrams to send, refusals and counters.
 
 use super::identity::Identity;
 use std::fmt;
@@ -10,11 +10,11 @@ use stdx::NodeId;
 pub enum MemberState {
     /// It answers.
     Alive,
-    /// Somebody got no answer from it; it still counts as a member and may refute.
+    /// A probe of it went unanswered; it still counts as a member and may refute.
     Suspect,
     /// It did not refute in time.
     Down,
-    /// It said that it leaves.
+    /// It announced a graceful leave.
     Left,
 }
 
@@ -43,14 +43,14 @@ pub struct EventId {
 /// Something that changed in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// A member appeared, came back, or runs as a new process: an incarnation higher than the one known before means
-    /// that its memory is new.
+    /// A member appeared, came back, or runs as a new process: an incarnation higher than the one known
+    /// before means that its memory is new.
     Up(Identity),
     /// A member failed.
     Down(Identity),
     /// A member left on purpose.
     Left(Identity),
-    /// A live member goes on under a new identity: it rejoined, or restarted before anybody noticed (then
+    /// A live member goes on under a new identity: it rejoined, or restarted before any peer noticed (then
     /// [`Event::Up`] with the new incarnation follows).
     Renamed {
         /// What it was known as.
@@ -58,8 +58,8 @@ pub enum Event {
         /// What it is known as from now on.
         new: Identity,
     },
-    /// Peers had declared this node down; it rejoins by itself under the identity given. A `bump` that keeps growing
-    /// means that peers refuse it for good: another process uses this node's id with a higher incarnation.
+    /// Peers had declared this node down; it rejoins automatically under this identity. If `bump` keeps
+    /// growing, peers refuse it for good: another process uses this node's id with a higher incarnation.
     SelfDown(Identity),
     /// A user event that another node raised; each arrives once.
     User {
@@ -67,7 +67,7 @@ pub enum Event {
         from: NodeId,
         /// What kind of event it is.
         name: String,
-        /// What it says.
+        /// The event's payload.
         payload: Vec<u8>,
         /// Its cluster-wide id.
         id: EventId,
@@ -102,7 +102,7 @@ pub enum ReceiveError {
         /// The difference.
         apart_ms: u64,
     },
-    /// Seen before, or so late that this can no longer be told.
+    /// Seen before, or so late that it is outside the replay window.
     Replayed,
     /// Too many senders are known already.
     TooManySenders,
@@ -140,7 +140,7 @@ impl std::error::Error for ReceiveError {}
 /// Why a user event was not accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UserEventError {
-    /// Name and payload together exceed [`EVENT_BYTES_MAX`](super::EVENT_BYTES_MAX), or the name alone its own limit.
+    /// Name plus payload exceed [`EVENT_BYTES_MAX`](super::EVENT_BYTES_MAX), or the name its own limit.
     TooLarge,
     /// [`EVENTS_QUEUED_MAX`](super::EVENTS_QUEUED_MAX) events wait to be spread.
     Backlogged,
@@ -162,11 +162,11 @@ impl std::error::Error for UserEventError {}
 pub struct Stats {
     /// Datagrams handed out for sending.
     pub sent: u64,
-    /// Their bytes.
+    /// Bytes sent.
     pub sent_bytes: u64,
     /// Datagrams taken in, good or bad.
     pub received: u64,
-    /// Their bytes.
+    /// Bytes received.
     pub received_bytes: u64,
     /// Refused: wrong secret, forged, or of the other mode.
     pub rejected_auth: u64,
@@ -174,19 +174,19 @@ pub struct Stats {
     pub rejected_replay: u64,
     /// Refused: clocks too far apart.
     pub rejected_skew: u64,
-    /// Refused: not of this protocol, damaged, or without sense.
+    /// Refused: not of this protocol, damaged, or undecodable.
     pub rejected_malformed: u64,
     /// Refused: more senders than the replay table holds.
     pub rejected_senders: u64,
     /// Own datagrams that came back.
     pub from_ourselves: u64,
-    /// Probes that nobody answered.
+    /// Unanswered probes.
     pub probes_failed: u64,
     /// Answers to probes, direct or through others.
     pub probes_answered: u64,
     /// Suspicions about this node that it refuted.
     pub refutations: u64,
-    /// Times this process stood still for longer than a probe period.
+    /// Times this process stalled for longer than a probe period.
     pub stalls: u64,
     /// User events delivered.
     pub user_events: u64,

@@ -1,16 +1,16 @@
-//! A datagram's envelope: who sent it and when, sealed under the cluster secret if there is one.
+//! A datagram's envelope: its sender and send time, encrypted under the cluster secret if there is one.
 //!
 //! ```text
-//! version u8 | mode u8 | key id u8 | sender u64 | incarnation u64 | wall ms u64 | counter u64      35 bytes, in the open
+//! version u8 | mode u8 | key id u8 | sender u64 | incarnation u64 | wall ms u64 | counter u64
 //! mode 0, plain:  message | CRC32C of all before it
 //! mode 1, sealed: nonce, 12 bytes | message, encrypted | tag, 16 bytes
 //! ```
 //!
-//! Sealing is ChaCha20-Poly1305 (RFC 8439) with the open header as associated data and a random nonce: with one key
-//! for the cluster, even 2^36 datagrams, a year of a busy one, meet the same nonce twice with odds of 2^-25. The key is
-//! derived from the secret with HKDF-SHA256 (RFC 5869), so the same secret may serve other purposes. A node with a
-//! secret takes sealed datagrams only, one without takes plain ones only. The checksum of plain mode finds damage,
-//! not malice.
+//! Sealing is ChaCha20-Poly1305 (RFC 8439) with the 35-byte cleartext header as associated data and a random
+//! nonce: with one key for the cluster, even 2^36 datagrams, a year of a busy one, meet the same nonce twice
+//! with odds of 2^-25. The key is derived from the secret with HKDF-SHA256 (RFC 5869), so the secret may
+//! serve other purposes. A node with a secret takes sealed datagrams only, one without takes plain ones only.
+//! The checksum of plain mode finds damage, not malice.
 //!
 //! Left out: changing the secret while the cluster runs (the key id has room for it).
 
@@ -25,7 +25,7 @@ use stdx::{NodeId, Random, Wall, random};
 
 /// Largest datagram sent or accepted: fits an Ethernet frame with room for a tunnel's headers.
 pub const DATAGRAM_BYTES_MAX: usize = 1_400;
-/// How far the wall clocks of two nodes may differ, and how long a datagram may be under way.
+/// How far the wall clocks of two nodes may differ, and how long a datagram may be in flight.
 pub const CLOCK_WINDOW_MS: u64 = 30_000;
 
 const VERSION: u8 = 1;
@@ -105,7 +105,7 @@ impl Sealer {
         out
     }
 
-    /// Opens a datagram. Says nothing about replays: that takes memory, which only the genuine may claim.
+    /// Opens a datagram. Replays are checked separately: that takes memory, so only for authentic ones.
     pub(super) fn open(&self, datagram: &[u8], wall: Wall) -> Result<Opened, ReceiveError> {
         if datagram.len() > DATAGRAM_BYTES_MAX {
             return Err(ReceiveError::Malformed("too long"));
@@ -131,7 +131,7 @@ impl Sealer {
             _ => return Err(ReceiveError::Malformed("unknown mode")),
         };
         let apart_ms = sent_at.0.abs_diff(wall.0);
-        // Plain datagrams can be forged anyway; asking for set clocks there would only get in the way.
+        // Plain datagrams can be forged anyway, so they do not require synchronised clocks.
         if self.lock.is_some() && apart_ms > CLOCK_WINDOW_MS {
             return Err(ReceiveError::Skew { apart_ms });
         }

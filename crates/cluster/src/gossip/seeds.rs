@@ -1,8 +1,8 @@
-//! The addresses we were told to join, and when to knock again.
+//! The seed addresses, and when to retry them.
 //!
-//! A seed is knocked at until something authentic came from it or a live member has its address: the first knock
-//! may be lost, or the seed may start later than we do. That holds also when other members are known already;
-//! otherwise two halves of a cluster that started together could stay apart. After losing every member, all seeds
+//! A seed is retried until an authentic datagram arrives from it or a live member has its address: the first
+//! attempt may be lost, or the seed may start later. This holds even when other members are known; otherwise
+//! two halves of a cluster that started together could stay apart. After every member is lost, all seeds
 //! count as unanswered again.
 
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Most seeds a node remembers.
 pub const SEEDS_MAX: usize = 64;
 
-/// Knocks at the short period before the long one begins.
+/// Attempts at the short period before the long one begins.
 const KNOCKS_SHORT: u32 = 20;
 /// The long period in short ones.
 const LONG_PERIOD_FACTOR: u32 = 10;
@@ -22,7 +22,7 @@ struct Seed {
     answered: bool,
 }
 
-/// The seeds and the pace of knocking.
+/// The seeds and their retry schedule.
 #[derive(Default, Debug)]
 pub(super) struct Seeds {
     seeds: Vec<Seed>,
@@ -30,7 +30,7 @@ pub(super) struct Seeds {
 }
 
 impl Seeds {
-    /// Adds a seed, which starts knocking afresh; false if there are too many.
+    /// Adds a seed and restarts the retry schedule; false if there are too many.
     pub(super) fn add(&mut self, address: SocketAddr) -> bool {
         self.rounds = 0;
         if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.address == address) {
@@ -63,13 +63,13 @@ impl Seeds {
         self.seeds.iter().filter(|seed| !seed.answered).map(|seed| seed.address)
     }
 
-    /// Counts a round of knocking and says when the next one is due.
+    /// Counts a round of attempts and returns the delay until the next one.
     pub(super) fn next_round(&mut self, period: Duration) -> Duration {
         self.rounds = self.rounds.saturating_add(1);
         if self.rounds < KNOCKS_SHORT { period } else { period * LONG_PERIOD_FACTOR }
     }
 
-    /// Rounds of knocking since the last start.
+    /// Rounds of attempts since the last start.
     pub(super) fn rounds(&self) -> u32 {
         self.rounds
     }

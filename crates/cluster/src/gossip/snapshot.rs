@@ -1,7 +1,7 @@
 //! The rejoin snapshot: addresses of live members, for a restart that finds its seeds gone.
 //!
-//! `"HCGS" | version u8 | count u16 | addresses | CRC32C of all before it`; an address is a family byte (4 or 6), the
-//! IP and the port. Small enough to be rewritten whole whenever membership changes.
+//! `"HCGS" | version u8 | count u16 | addresses | CRC32C of all before it`; an address is a family byte (4 or
+//! 6), the IP and the port. Small enough to be rewritten whole whenever membership changes.
 
 use super::wire::{DecodeError, Reader};
 use std::fmt;

@@ -1,9 +1,9 @@
 //! User events: how they look on the wire, and how each is delivered once.
 //!
-//! An event travels as one of the engine's custom broadcasts: `node u64 | incarnation u64 | counter u64 | name length
-//! u8 | name | payload`. The engine asks the handler about each item it receives; the handler keeps the ids of the
-//! most recent events, so an item is delivered and passed on at its first arrival only. The engine owns the handler
-//! and gives no way to look into it, so what was delivered comes out through a channel.
+//! An event travels as one of the engine's custom broadcasts: `node u64 | incarnation u64 | counter u64 |
+//! name length u8 | name | payload`. The engine asks the handler about each item it receives; the handler
+//! keeps the ids of the most recent events, so an item is delivered and passed on at its first arrival only.
+//! The engine owns the handler and does not expose it, so delivered events come out through a channel.
 
 use super::report::{Event, EventId};
 use super::wire::{DecodeError, Reader};
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use stdx::NodeId;
 
-/// Most bytes of an event's name and payload together: leaves room for the news a datagram also carries.
+/// Most bytes of an event's name and payload together: leaves space for the updates a datagram also carries.
 pub const EVENT_BYTES_MAX: usize = 512;
 /// Longest name of an event in bytes.
 pub const EVENT_NAME_BYTES_MAX: usize = 64;
@@ -44,7 +44,7 @@ pub(super) struct Spreader {
 
 /// The driver's side.
 pub(super) struct Inbox {
-    /// Events queued in the engine, told by the driver after each call, for the handler to see.
+    /// Events queued in the engine, set by the driver after each call, for the handler to see.
     pub(super) queued: Arc<AtomicUsize>,
     pub(super) delivered: Receiver<Event>,
 }

@@ -1,7 +1,7 @@
 //! The queue of things due, in strict order of deadline.
 //!
-//! The engine requires its timers in order: the indirect probes of a cycle before the end of that cycle. Timers due
-//! at the same instant keep the engine's own order of kinds, then the order in which they were set.
+//! The engine requires its timers in order: the indirect probes of a cycle before the end of that cycle.
+//! Timers due at the same instant fire in the engine's order of kinds, then in insertion order.
 
 use super::identity::Identity;
 use foca::Timer;
@@ -16,7 +16,7 @@ pub(super) enum Due {
     Engine(Timer<Identity>),
     /// Announce to seeds that have not answered.
     Join,
-    /// Say once more that we leave.
+    /// Announce the leave once more.
     Farewell,
 }
 
@@ -44,8 +44,8 @@ impl Due {
 
 /// Timers by deadline.
 ///
-/// Bounded without a limit of its own: forgetting is queued once per node, suspicions number at most one per probe
-/// period of the longest patience, and everything else exists once or twice.
+/// Bounded without a limit of its own: forgetting is queued once per node, suspicions number at most one per
+/// probe period of the longest suspicion timeout, and everything else exists once or twice.
 #[derive(Default, Debug)]
 pub(super) struct Timers {
     queue: BTreeMap<(Mono, u8, u64), Due>,
@@ -91,7 +91,7 @@ impl Timers {
         Some(first.remove())
     }
 
-    /// How late the first timer is that others' lives depend on.
+    /// How overdue the earliest timer is, ignoring those that only forget a member.
     pub(super) fn lateness(&self, now: Mono) -> Duration {
         let first = self.queue.iter().find(|(_, due)| due.forgets().is_none());
         first.map_or(Duration::ZERO, |((deadline, _, _), _)| now.since(*deadline))

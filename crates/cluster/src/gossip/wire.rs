@@ -1,8 +1,8 @@
 //! The engine's messages as bytes: a bounds-checked reader and the codec that the engine calls.
 //!
 //! Nothing here trusts its input, and nothing allocates more than a name. An announcement may be addressed to
-//! [`NODE_UNKNOWN`], because a joining node knows only an address; the codec puts the own node in its place, so that
-//! the engine, which accepts only what is addressed to it, answers. Everywhere else that id is refused.
+//! [`NODE_UNKNOWN`], because a joining node knows only an address; the codec substitutes this node's id,
+//! since the engine answers only messages addressed to it. Everywhere else that id is refused.
 
 use super::identity::{IDENTITY_BYTES_MAX, Identity, NODE_UNKNOWN};
 use bytes::{Buf, BufMut};
@@ -21,7 +21,7 @@ pub(super) enum DecodeError {
     Truncated,
     /// A value that no version we speak writes.
     Unknown(&'static str),
-    /// The message does not fit the room left in its datagram.
+    /// The message does not fit the space left in its datagram.
     NoRoom,
 }
 
@@ -110,7 +110,7 @@ impl Codec {
         Codec { own, scratch: Vec::with_capacity(HEADER_BYTES_MAX) }
     }
 
-    /// Copies the scratch buffer if it fits, so that a buffer without room is left as it was.
+    /// Copies the scratch buffer if it fits, so that a buffer that is too small is left as it was.
     fn flush(&self, mut buf: impl BufMut) -> Result<(), DecodeError> {
         if buf.remaining_mut() < self.scratch.len() {
             return Err(DecodeError::NoRoom);

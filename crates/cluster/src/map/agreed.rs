@@ -1,15 +1,15 @@
-//! What the cluster has agreed on besides who owns what: users, for whoever checks permissions, and libraries of functions,
-//! for whoever runs them. To the map both are tables of texts by name.
+//! Cluster-wide state besides partition ownership: ACL users and function libraries. The map treats both as
+//! opaque tables of text by name.
 //!
-//! Of users, only what was changed while the cluster ran is here; every node begins with those of its own configuration and
-//! lays these over them. So a node that joins, or comes back, has what was decided meanwhile.
+//! Only users changed at run time are stored here. Every node starts with the users of its own configuration
+//! and overlays these, so a node that joins or returns gets the changes that it missed.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use super::Refusal;
 
-/// Most bytes of all names and descriptions of users together: every table travels in every snapshot of the map.
+/// Maximum total bytes of user names and descriptions: every map snapshot carries every table.
 pub const USERS_BYTES_MAX: usize = 1 << 20;
 /// Most bytes of all names and texts of libraries together.
 pub const LIBRARIES_BYTES_MAX: usize = 4 << 20;
@@ -19,9 +19,9 @@ pub const LIBRARIES_BYTES_MAX: usize = 4 << 20;
 pub struct AgreedTable {
     /// Raised by one with every change.
     pub version: u64,
-    /// The version in which all entries were replaced last; 0: never. From then on what nodes have of their own does not count.
+    /// The version that last replaced all entries (0: never). After that, nodes' local entries are ignored.
     pub whole_since: u64,
-    /// Names with texts; `None` for one that is not to be, whatever a node has of its own.
+    /// Text by name; `None` marks a deleted entry, and overrides a node's local one.
     pub entries: BTreeMap<String, Option<String>>,
 }
 
@@ -30,9 +30,9 @@ pub struct AgreedTable {
 pub struct AgreedUpdate {
     /// The table's version that it was worked out from; at another one it is refused.
     pub expected: u64,
-    /// These are all entries from now on.
+    /// Whether `entries` replaces the whole table.
     pub replaces: bool,
-    /// Names with texts; `None` for one that goes.
+    /// Text by name; `None` deletes the entry.
     pub entries: Vec<(String, Option<String>)>,
 }
 
@@ -57,7 +57,7 @@ impl AgreedTable {
             table.whole_since = table.version;
         }
         for (name, text) in &update.entries {
-            // Where nodes' own entries do not count, none of them has to be taken out.
+            // Once local entries are ignored, a deletion needs no tombstone.
             if text.is_none() && table.whole_since > 0 {
                 table.entries.remove(name);
             } else {
@@ -71,7 +71,7 @@ impl AgreedTable {
         Ok(true)
     }
 
-    /// Whether it is what `update` left behind: then the update has come twice.
+    /// Whether the table is already the result of `update`, which is then a duplicate.
     fn is_result_of(&self, update: &AgreedUpdate) -> bool {
         self.version == update.expected + 1
             && (!update.replaces || self.whole_since == self.version)

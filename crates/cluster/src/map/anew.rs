@@ -1,18 +1,18 @@
-//! Going on after a majority of the voters is lost for good: the map begins a new history.
+//! Recovery after a majority of the voters is permanently lost: the map begins a new history.
 //!
-//! What the lost part has agreed on beyond what this copy of the map knows is not known. So every number that only rises
-//! makes a leap that no lost history can have made, and whoever meets the new one takes it for newer.
+//! The lost majority may have committed changes that this map lacks. So every monotonic counter jumps further
+//! than any lost history could have advanced, and any node that sees the new map treats it as newer.
 
 use stdx::{Epoch, MapVersion};
 
 use super::{ClusterMap, DesiredCache, MemberState};
 
-/// The leap of everything that only rises.
+/// The jump applied to every monotonic counter.
 pub(crate) const LEAP: u64 = 1_000_000_000;
 
 impl ClusterMap {
-    /// Makes this map the first of a new history. All members count as having failed together: whoever is there registers again
-    /// and goes on with the partitions of which it has a copy, as after any such failure.
+    /// Makes this map the first of a new history. All members count as having failed together: each survivor
+    /// registers again and resumes the partitions that it has a copy of, as after any such failure.
     pub(crate) fn begin_anew(&mut self) {
         self.version = MapVersion(self.version.0 + LEAP);
         self.users.version += LEAP;

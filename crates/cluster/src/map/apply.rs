@@ -1,8 +1,8 @@
 //! The transitions of the cluster map: deterministic, total, and never in need of anything outside the map.
 //!
-//! Replicas of different versions of this program may apply the same log during a rolling upgrade, so nothing here
-//! depends on the ring: a fail-over takes the least loaded in-sync member that is alive, and the planner tidies up
-//! afterwards by ordinary proposals.
+//! Replicas of different versions of this program may apply the same log during a rolling upgrade, so nothing
+//! here depends on the ring: a fail-over takes the least loaded in-sync member that is alive, and the planner
+//! tidies up afterwards by ordinary proposals.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ impl ClusterMap {
         Applied { version: self.version, refused, outcomes: effects.outcomes, data_lost: effects.data_lost }
     }
 
-    /// A partition whose primary changed, or that began anew, has a new reign.
+    /// A partition whose primary changed, or that began anew, gets a new primary epoch.
     fn begin_reigns(&mut self, before: &[(Option<NodeId>, Epoch)]) {
         for (assignment, (primary, born)) in self.assignments.iter_mut().zip(before) {
             if assignment.primary != *primary || assignment.born != *born {
@@ -150,7 +150,7 @@ impl ClusterMap {
         Ok(())
     }
 
-    /// Gives a member that returns with its memory what went down with all who were in sync: it has every acknowledged write.
+    /// A member back with its data, so with all acknowledged writes, takes over where all in sync are down.
     fn reclaim(&mut self, node: NodeId) {
         for assignment in self.assignments.iter_mut().filter(|assignment| assignment.in_sync.contains(&node))
         {
@@ -160,8 +160,8 @@ impl ClusterMap {
         }
     }
 
-    /// Takes every role from a node that has lost its memory, but for partitions of which nobody else who is alive has the data and
-    /// that it has `recovered` from its disk: those go on there, in a new reign.
+    /// Removes every role from a node that has lost its memory, except in partitions that it `recovered` from
+    /// disk and that no other live member has: those continue there, under a new primary epoch.
     fn begin_incarnation(&mut self, node: NodeId, recovered: &[(PartitionId, Epoch)], effects: &mut Effects) {
         let mut primaries = self.primaries();
         let policy = self.last_copy_policy().max(self.last_copy_policy_of(node));
@@ -178,8 +178,8 @@ impl ClusterMap {
             } else if assignment.in_sync == [node] && policy != LastCopyPolicy::Empty {
                 self.assignments[index].lose();
             } else if assignment.in_sync == [node] {
-                // Nobody else has the data. The returning node takes the partition up again, empty; learners are let
-                // go because what they copied so far is void too.
+                // No other node has the data. The returning node restarts the partition empty; learners are
+                // dropped because what they have copied so far is void too.
                 self.assignments[index].begin_empty(Some(node));
                 effects.data_lost.push(partition_id(index));
             } else {
@@ -216,7 +216,7 @@ impl ClusterMap {
         Ok(())
     }
 
-    /// Takes members that are down out of one partition, unless nobody would be left who has its data.
+    /// Removes members that are down from one partition, unless no member with its data would remain.
     fn take_out(&mut self, index: usize, fallen: &[NodeId], primaries: &mut BTreeMap<NodeId, usize>) {
         let survives = self.assignments[index].in_sync.iter().any(|other| self.is_alive(*other));
         for node in fallen.iter().copied() {
@@ -227,8 +227,8 @@ impl ClusterMap {
             if planted("void-the-last-copy") || survives || assignment.learners.contains(&node) {
                 self.remove_from(index, node, primaries);
             } else {
-                // The last copies are never void. The epoch still rises, so that a promotion or hand-over this node
-                // proposed before it went down cannot be applied after it.
+                // The last copies are never void. The epoch still rises, so that a promotion or hand-over
+                // this node proposed before it went down cannot be applied after it.
                 assignment.raise();
             }
         }
@@ -395,7 +395,7 @@ impl ClusterMap {
 }
 
 impl Assignment {
-    /// Those who are in sync, the primary first.
+    /// The in-sync members, primary first.
     fn owners(&self) -> Vec<NodeId> {
         let replicas = self.in_sync.iter().copied().filter(|node| Some(*node) != self.primary);
         self.primary.into_iter().chain(replicas).collect()
@@ -417,7 +417,7 @@ impl Assignment {
         (self.slow, self.is_lost) = (None, false);
     }
 
-    /// Nobody has a role any more, but what members have kept is not void.
+    /// Marks the partition lost: all roles are cleared, but the data that members have kept stays valid.
     fn lose(&mut self) {
         self.raise();
         (self.primary, self.is_lost) = (None, true);
@@ -443,7 +443,7 @@ impl Assignment {
             PartitionOp::RemoveLearner(node) => self.learners.retain(|other| *other != node),
             PartitionOp::Promote(node) => {
                 self.learners.retain(|other| *other != node);
-                // In the same step: the learner may have writes that the slow one lacks, and must not succeed beside it.
+                // Atomically: the learner may have writes that the slow replica lacks, so drop that one.
                 if let Some(slow) = self.slow.take().filter(|_| !planted("keep-the-replaced-replica")) {
                     self.in_sync.retain(|other| *other != slow.node);
                 }
@@ -460,7 +460,7 @@ impl Assignment {
     }
 }
 
-/// The best candidate: up before drained or leaving before down, then with the fewest primaries for its weight, then by id.
+/// The best candidate: up, then drained or leaving, then down; then fewest primaries per weight; then id.
 fn least_loaded(
     map: &ClusterMap,
     candidates: &[NodeId],

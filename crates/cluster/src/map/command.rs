@@ -1,6 +1,6 @@
-//! The commands that change the cluster map, and what came of them: the payload of the Raft log.
+//! The commands that change the cluster map, and their results: the payload of the Raft log.
 //!
-//! Encoded with serde, because they are control plane: a handful a second at most, and readable in a log dump.
+//! Encoded with serde: there are at most a handful a second, and they should be readable in a log dump.
 
 use serde::{Deserialize, Serialize};
 use stdx::{Epoch, MapVersion, NodeId, PartitionId};
@@ -10,8 +10,8 @@ use super::{AgreedUpdate, FeatureLevel, LastCopyPolicy, Member, SlowReplica};
 /// One entry of the Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MapCommand {
-    /// Creates the cluster at [`FeatureLevel::LATEST`]: the first command, refused ever after. The stored name fixes the level,
-    /// so a new level needs a new name, and a variant that keeps the meaning of this one.
+    /// Creates the cluster at [`FeatureLevel::LATEST`]: the first command, refused later. The stored name
+    /// fixes the level, so a new level needs a new name, and a variant that keeps the meaning of this one.
     #[serde(rename = "BootstrapAtLevel3")]
     Bootstrap {
         /// Random, not zero.
@@ -30,7 +30,7 @@ pub enum MapCommand {
         /// Copies of every partition, the primary included; at least 1.
         replication_factor: u8,
     },
-    /// Creates the cluster at [`FeatureLevel::BASE`], as the first release does. Found in its logs, and used by tests.
+    /// Creates the cluster at [`FeatureLevel::BASE`]. Found in the first release's logs, and used by tests.
     #[serde(rename = "Bootstrap")]
     BootstrapBase {
         /// Random, not zero.
@@ -42,55 +42,55 @@ pub enum MapCommand {
     },
     /// A node joins or returns. The state in `member` is ignored: it becomes up.
     ///
-    /// A higher incarnation means its memory is lost: every role of the earlier one is void. Where no other in-sync member is
-    /// alive it is primary if it has recovered its copy ([`Member::recovered`]). If not, the others are waited for; without
-    /// any the last copy is lost: see [`LastCopyPolicy`]. The same incarnation of a member
-    /// that was down becomes up again and takes over what nobody else could.
+    /// A higher incarnation means its memory is lost: every role of the earlier one is void. Where no other
+    /// in-sync member is alive it is primary if it has recovered its copy ([`Member::recovered`]). If not,
+    /// the others are waited for; without any the last copy is lost: see [`LastCopyPolicy`]. The same
+    /// incarnation of a member that was down becomes up again and takes over what no other could.
     Register {
         /// The node as it describes itself.
         member: Member,
     },
-    /// Members failed, each named with its incarnation, and their leases have run out. They are taken out of every partition in
-    /// which another in-sync member is alive. Where none is, all keep their places and the partition is unavailable: whoever
-    /// returns first with its copy takes over. So those that may hold the last copies together have to fall together; who
-    /// has returned meanwhile as a new incarnation is not hit.
+    /// Members have failed, each named with its incarnation, and their leases have expired. They are removed
+    /// from every partition that has another live in-sync member. Otherwise all keep their roles and the
+    /// partition is unavailable until the first one returns with its copy. So members that may hold the last
+    /// copies must be marked down together. One that has since returned as a new incarnation is unaffected.
     NodesDown(Vec<(NodeId, u64)>),
     /// The member wants to leave: the planner moves everything away from it.
     Leave {
         /// The leaving member.
         node: NodeId,
     },
-    /// The member is to hold no partitions, but stays a member that serves clients; or it may hold some again. This outlasts
-    /// restarts of the member.
+    /// Moves all partitions off the member, which remains a member and serves clients; or undoes that.
+    /// Persists across restarts of the member.
     Drain {
         /// The member.
         node: NodeId,
-        /// Whether an earlier wish is taken back.
+        /// Whether to cancel an earlier drain.
         undo: bool,
     },
-    /// Removes a member for good. Refused while it is alive and holds anything. A member that is down loses what it
-    /// still held; last copies are lost, see [`LastCopyPolicy`].
+    /// Removes a member for good. Refused while it is alive and holds anything. A member that is down loses
+    /// what it still held; last copies are lost, see [`LastCopyPolicy`].
     Forget {
         /// The member to remove.
         node: NodeId,
     },
     /// Changes users; refused if they have changed since the proposer looked.
     SetUsers(AgreedUpdate),
-    /// Changes libraries of functions, in the same way.
+    /// Changes function libraries; refused if they have changed since the proposer looked.
     SetLibraries(AgreedUpdate),
     /// Changes of single partitions, each applied or refused by itself.
     Changes(Vec<PartitionChange>),
-    /// Everything is where it should be: the present owners of every partition are its home from now on. Refused if the map is not
-    /// the one the proposer saw.
+    /// Everything is where it should be: the present owners of every partition are its home from now on.
+    /// Refused if the map is not the one the proposer saw.
     Settle {
         /// The version of that map.
         expected: MapVersion,
     },
-    /// Raises the feature level; changes nothing if it is that high already. Refused if the members have changed.
+    /// Raises the feature level, unless it is already that high. Refused if the members have changed.
     RaiseFeatureLevel {
         /// The new level.
         level: FeatureLevel,
-        /// The members that support it: [`ClusterMap::incarnations`](super::ClusterMap::incarnations) before they were asked.
+        /// Its supporters: [`incarnations`](super::ClusterMap::incarnations), taken before they were asked.
         members: Vec<(NodeId, u64)>,
     },
     /// Records a member's `on-last-copy-lost`.
@@ -120,7 +120,7 @@ pub enum PartitionOp {
     AddLearner(NodeId),
     /// A learner is no longer needed.
     RemoveLearner(NodeId),
-    /// A learner that has caught up must confirm writes from now on; proposed by the primary. It takes the place of a slow replica.
+    /// A caught-up learner becomes in sync, replacing a slow replica if any; proposed by the primary.
     Promote(NodeId),
     /// An in-sync member other than the primary is taken out.
     DropInSync(NodeId),
@@ -168,8 +168,8 @@ pub enum Refusal {
     StaleTable,
     /// The map has changed since the proposer looked.
     StaleMap,
-    /// The node does not have the role that the change starts from, or already has the one it leads to; or a member that is
-    /// no witness registers as one, or the other way round.
+    /// The node does not have the role that the change starts from, or already has the one it leads to; or a
+    /// member that is no witness registers as one, or the other way round.
     WrongRole,
     /// The node is down, leaving or a witness, where one that serves is needed.
     NotServing,

@@ -1,8 +1,8 @@
 //! The feature level: which cluster-wide behaviour every member understands.
 //!
-//! During a rolling upgrade two releases share one Raft log and one set of links. A node therefore behaves as the level in
-//! its map says, not as its own release could. The Raft leader raises the level once every member supports the next one,
-//! and no command lowers it.
+//! During a rolling upgrade two releases share one Raft log and one set of links. A node therefore behaves as
+//! the level in its map says, not as its own release could. The Raft leader raises the level once every
+//! member supports the next one, and no command lowers it.
 
 use std::fmt;
 
@@ -44,13 +44,13 @@ impl fmt::Display for FeatureLevel {
 }
 
 impl ClusterMap {
-    /// The level that the cluster has agreed on. Every member understands what belongs to it, even one whose own map does
-    /// not show the level yet.
+    /// The level that the cluster has agreed on. Every member understands what belongs to it, even one whose
+    /// own map does not show the level yet.
     pub fn feature_level(&self) -> FeatureLevel {
         self.feature_level
     }
 
-    /// Every member with its incarnation, witnesses and members that are down included, in the order of their ids.
+    /// Every member with its incarnation, in id order, including witnesses and members that are down.
     pub fn incarnations(&self) -> Vec<(NodeId, u64)> {
         self.members.values().map(|member| (member.node, member.incarnation)).collect()
     }

@@ -190,7 +190,7 @@ fn last_copies_that_fall_together_wait_for_each_other() {
     wiped.apply(&MapCommand::Register { member: member(2, 1) });
     assert_eq!((wiped.primary_of(PartitionId(0)), wiped.assignments[0].born), (Some(NodeId(2)), born));
 
-    // Whoever is first takes over, whether it had only been cut off or has found its copy on its disk.
+    // The first to return takes over, whether it had only been cut off or has found its copy on its disk.
     let recovered = Member { recovered: vec![(PartitionId(0), born)], ..member(2, 2) };
     for first in [member(2, 1), recovered] {
         let mut next = map.clone();
@@ -238,7 +238,7 @@ fn the_last_copy_survives_a_restart_if_it_was_recovered() {
     done(&mut map, 3, PartitionOp::AddLearner(NodeId(2)));
     let before = map.clone();
     let born = |partition: u16| before.assignments[usize::from(partition)].born;
-    // Partition 0 is in sync with another node, 1 was recovered, 2 from before it last began, 3 was recovered too.
+    // Partition 0 has another in-sync node; 1 and 3 were recovered; 2 was recovered from an older epoch.
     let recovered = vec![
         (PartitionId(0), born(0)),
         (PartitionId(1), born(1)),
@@ -291,7 +291,7 @@ fn a_new_history_goes_on_with_the_copies_that_are_left() {
     map.begin_anew();
     map.check().expect("sound");
     assert!(map.version.0 > before.version.0 + 1_000 && map.unavailable().count() == 4);
-    // The process that has lost the others goes on with what it has in memory; those who had the rest are waited for.
+    // The survivor continues with its in-memory data; other partitions wait for their owners to return.
     assert_eq!(map.apply(&MapCommand::Register { member: member(2, 1) }).data_lost, []);
     map.check().expect("sound");
     let [shared, alone] = [&map.assignments[0], &map.assignments[1]];

@@ -1,4 +1,4 @@
-//! Convergence of the planner: whatever happens to the members, following the plan leads to the ring's placement.
+//! Planner convergence: whatever happens to the members, following the plan reaches the ring's placement.
 
 use super::*;
 use crate::map::{ChangeOutcome, MapCommand, Member, MemberState};
@@ -241,7 +241,7 @@ fn random_histories_converge() {
                 step(&mut map, limits);
             }
         }
-        // Everybody that is down returns, somebody is up: then the ring's placement must be reached exactly.
+        // With all down members back and at least one up, the ring's placement must be reached exactly.
         map.apply(&MapCommand::Register { member: member(8, incarnation) });
         for node in map.members.keys().copied().collect::<Vec<_>>() {
             if !map.is_alive(node) {

@@ -1,9 +1,9 @@
-//! What the Raft group needs from a disk: an append-only list of records, durable on return, and a way to replace it.
+//! The Raft group's storage: an append-only list of records, durable on return, that can also be replaced.
 //!
-//! The implementation frames records (length, checksum), syncs them, and cuts a torn tail; it does not know what they
-//! mean. What they mean is decided in `journal`. The same directory holds the node's id: an empty directory means a
-//! new [`NodeId`](stdx::NodeId), because a voter that has forgotten its vote may vote twice, and a release build of the
-//! Raft library accepts it silently. The journal therefore begins with the id and refuses to start under another.
+//! The implementation frames records (length, checksum), syncs them, and cuts a torn tail; `journal` gives
+//! them meaning. The same directory holds the node's id. An empty directory means a new
+//! [`NodeId`](stdx::NodeId), because a voter that has forgotten its vote may vote twice, which a release
+//! build of openraft accepts silently. The journal therefore begins with the id and refuses any other.
 
 use std::io;
 use std::sync::{Mutex, PoisonError};
@@ -13,8 +13,8 @@ pub trait LogDisk: Send + Sync + 'static {
     /// Every record, in the order written. A torn last record is dropped; damage anywhere else is an error.
     fn load(&self) -> io::Result<Vec<Vec<u8>>>;
 
-    /// Adds records after the last one. They are on stable storage when this returns. After an error nothing is known
-    /// about them, and nothing more may be written.
+    /// Adds records after the last one. They are on stable storage when this returns. After an error nothing
+    /// is known about them, and nothing more may be written.
     fn append(&self, records: &[Vec<u8>]) -> io::Result<()>;
 
     /// Replaces everything by `records`, atomically: after a crash either the old or the new ones are there

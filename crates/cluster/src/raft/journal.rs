@@ -1,14 +1,14 @@
 //! The Raft log, vote and snapshot: a mirror in memory of a list of records on disk.
 //!
-//! Every change is a [`Record`] that is durable before the mirror shows it, and recovery is replaying the records into
-//! an empty mirror: one function, [`Mirror::apply`], does both. The group's whole state is small (the map plus a
-//! thousand commands), so it is all kept in memory, and compaction writes the mirror out anew.
+//! Every change is a [`Record`] that is durable before the mirror shows it, and recovery replays the records
+//! into an empty mirror: one function, [`Mirror::apply`], does both. The group's whole state is small (the
+//! map plus a thousand commands), so it is all kept in memory, and compaction rewrites it.
 //!
-//! The committed index is not worth a sync of its own; it rides along with the next write. After a restart the map may
-//! therefore lag a little until the leader is heard: nothing is served by it before a lease that names its version.
+//! The committed index is not worth an fsync of its own; it goes with the next write. After a restart the map
+//! may thus lag until the leader makes contact. That is safe: serving needs a lease, which names a version.
 //!
-//! openraft stores snapshots in other tasks than the log, and orders neither against the other. So that a crash after any write leaves
-//! a log that opens, a purge waits for the snapshot that covers it, and a snapshot never replaces a newer one.
+//! openraft stores snapshots and the log in separate, unordered tasks. To keep the log valid after any crash,
+//! a purge waits for the snapshot that covers it, and a snapshot never replaces a newer one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -30,12 +30,12 @@ use super::machine::State;
 use super::types::{RaftNode, StartError, TypeConfig};
 use crate::map::{ClusterMap, FeatureLevel, LEAP, MapCommand};
 
-/// Bytes written since the last compaction that cause the next; compaction after a snapshot usually comes first.
+/// Bytes appended that trigger a compaction; the compaction after a snapshot usually comes first.
 const COMPACT_BYTES: usize = 4 * 1024 * 1024;
 
-/// Largest log, snapshot included, that is left to the count of its entries. Users and libraries are long ones.
+/// Log size, snapshot included, that forces a snapshot at any entry count. Users and libraries are large.
 const LOG_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Entries are sent to another node up to so many bytes at once, since a request has to be answered within a heartbeat.
+/// Maximum bytes of entries per request, since a request has to be answered within a heartbeat.
 const SENT_BYTES_MAX: usize = 256 * 1024;
 
 /// A snapshot as it is kept: the map after `meta.last_log_id`.
@@ -62,8 +62,8 @@ pub(super) enum Record {
     Committed(LogId<u64>),
     /// A snapshot; replaces the one before it, unless that is newer.
     Snapshot(Box<StoredSnapshot>),
-    /// Only a release that supports this level may open the log. The first release stops at it as an unknown record; without
-    /// it, that release would read a snapshot and drop the level.
+    /// Only a release that supports this level may open the log. The first release stops at it as an unknown
+    /// record; without it, that release would read a snapshot and drop the level.
     RequiresFeatureLevel(FeatureLevel),
 }
 
@@ -135,8 +135,8 @@ impl Mirror {
         self.snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id)
     }
 
-    /// Takes back a purge whose snapshot was never stored, as the first release leaves it when it is killed in between; false if there is
-    /// none. The entries are not needed: a leader sends a snapshot only when a quorum without this node has committed later ones.
+    /// Undoes a purge whose snapshot was never stored (the first release, killed in between); false if none.
+    /// Safe, as a leader sends a snapshot only after a quorum without this node has committed later entries.
     fn repair(&mut self) -> Result<bool, StartError> {
         if self.purged <= self.snapshot_end() {
             return Ok(false);
@@ -161,8 +161,8 @@ impl Mirror {
         state
     }
 
-    /// The log of a new history, in which this node is the only voter. It begins with everything that this log holds,
-    /// committed or not: the lost voters may have committed it.
+    /// The log of a new history, in which this node is the only voter. It begins with everything that this
+    /// log holds, committed or not: the lost voters may have committed it.
     fn anew(&self) -> Mirror {
         let node = self.node.expect("a journal is opened for a node");
         let mut state = self.newest();
@@ -216,7 +216,7 @@ pub(super) struct Journal {
     mirror: Mutex<Mirror>,
     /// Held for the whole of a write, so that writes reach disk and mirror in the same order.
     writing: Arc<tokio::sync::Mutex<()>>,
-    /// Whether the state machine has stopped; also tells of every snapshot that it has stored.
+    /// Whether the state machine has stopped; also signals every snapshot that it has stored.
     machine: watch::Sender<bool>,
 }
 
@@ -305,8 +305,8 @@ impl Journal {
         self.write(vec![Record::RequiresFeatureLevel(level)], false).await
     }
 
-    /// Puts the log of a new history with this node as the only voter in the place of this one, which is closed: it has to
-    /// be opened anew.
+    /// Puts the log of a new history with this node as the only voter in the place of this one, which is
+    /// closed: it has to be opened anew.
     pub(super) async fn begin_anew(self: &Arc<Self>) -> io::Result<()> {
         let turn = Arc::clone(&self.writing).lock_owned().await;
         let journal = Arc::clone(self);
@@ -330,8 +330,8 @@ impl Journal {
         self.mirror.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes, on a thread that may block if the disk does. The write finishes, and keeps its place in the order, even if the
-    /// caller is dropped meanwhile.
+    /// Writes, on a thread that may block if the disk does. The write finishes, and keeps its place in the
+    /// order, even if the caller is dropped meanwhile.
     async fn write(self: &Arc<Self>, records: Vec<Record>, compacts: bool) -> io::Result<()> {
         let turn = Arc::clone(&self.writing).lock_owned().await;
         if self.disk.is_instant() {
@@ -403,8 +403,8 @@ impl RaftLogReader<TypeConfig> for Arc<Journal> {
     ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
         let (mirror, mut bytes) = (self.lock(), 0);
         let mut entries: Vec<Entry<TypeConfig>> = Vec::new();
-        // A replication task that is about to be stopped may still ask for purged entries. The library would send later ones
-        // in their place, and leave a gap in the follower's log. An empty answer becomes a heartbeat.
+        // A replication task about to be stopped may still ask for purged entries. openraft would send later
+        // ones instead and leave a gap in the follower's log. An empty answer becomes a heartbeat.
         for entry in (start..end).map_while(|index| mirror.entries.get(&index)) {
             bytes += text_bytes(entry);
             if bytes > SENT_BYTES_MAX && !entries.is_empty() {

@@ -1,4 +1,4 @@
-//! Starting the library on this node's log: when the process starts, and again where a new history begins.
+//! Starts openraft on this node's log: at process start, and again when a new history begins.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::map::ClusterMap;
 /// How often the size of the log is looked at.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 
-/// The library at work on a log.
+/// A running openraft instance and its journal.
 #[derive(Clone)]
 pub(super) struct Running {
     pub(super) raft: openraft::Raft<TypeConfig>,
@@ -27,7 +27,7 @@ pub(super) struct Running {
 
 type Starting = Pin<Box<dyn Future<Output = Result<Running, StartError>> + Send>>;
 
-/// Starts the library, as often as it is called. What it is made from does not change.
+/// Starts a new openraft instance, with the same settings, on every call.
 pub(super) type Launch = Arc<dyn Fn() -> Starting + Send + Sync>;
 
 /// A launch on `disk` that publishes the map and this node's leadership.
@@ -57,7 +57,7 @@ pub(super) fn launcher<T: RaftTransport>(
     }))
 }
 
-/// Has a log that has grown large replaced by a snapshot; the library itself counts entries, not bytes. Ends with the library.
+/// Replaces a large log with a snapshot; openraft counts only entries, not bytes. Ends when openraft stops.
 async fn keep_small(raft: openraft::Raft<TypeConfig>, journal: Arc<Journal>) {
     loop {
         tokio::time::sleep(LOOK_PERIOD).await;
@@ -72,7 +72,7 @@ async fn keep_small(raft: openraft::Raft<TypeConfig>, journal: Arc<Journal>) {
         if !journal.is_large() {
             continue;
         }
-        // What the last round has made can go now; what has come since then is in the next.
+        // Purge up to the previous round's snapshot; the next snapshot covers what came since.
         let upto = snapshot.map_or(0, |log_id| log_id.index);
         if raft.trigger().purge_log(upto).await.is_err() || raft.trigger().snapshot().await.is_err() {
             return;

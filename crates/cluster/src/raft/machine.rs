@@ -54,7 +54,7 @@ impl State {
     }
 }
 
-/// The map as far as it has been applied, and whoever follows it.
+/// The map as far as it has been applied, and the channel that publishes it.
 pub(super) struct Machine {
     journal: Arc<Journal>,
     state: State,

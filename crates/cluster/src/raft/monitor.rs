@@ -1,12 +1,12 @@
 //! Watches this node's leadership: since when it may be acted upon, and when a quorum last confirmed it.
 //!
 //! Two reports of the Raft library are not what they seem:
-//! - Milliseconds since the last acknowledgement are counted up to a report whose own age is unknown. A process that was
-//!   stopped (SIGSTOP, a paused virtual machine) would read an old report as fresh, and grant leases while another leader
-//!   exists. So a leader asks for a round of confirmations itself (the library's read barrier) and takes the clock
-//!   *before* it asks: whatever delays the answer makes the reading older, never newer.
-//! - A leader that restarts leads on in its old term at once, although its map may lack what it had committed itself
-//!   shortly before. So leadership counts only once everything that was in the log when it was noticed is applied.
+//! - The time since the last acknowledgement is as of a report of unknown age. A stopped process (SIGSTOP, a
+//!   paused VM) would read an old report as fresh, and grant leases while another leader exists. So a leader
+//!   requests a round of confirmations itself (the library's read barrier) and reads the clock *before* it
+//!   asks: any delay then makes the reading older, never newer.
+//! - A restarted leader resumes its old term at once, although its map may lack what it committed shortly
+//!   before. So leadership counts only once everything in the log when it was noticed has been applied.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -48,12 +48,12 @@ impl LeadershipCell {
         Some(Leadership { term, since: since?, quorum_acked: quorum_acked? })
     }
 
-    /// This node leaves the lead of `term` to whoever is elected next.
+    /// Resigns the leadership of `term`, so that another node is elected.
     pub(super) fn resign(&self, term: u64) {
         self.resigned.store(term, Ordering::Release);
     }
 
-    /// Takes a resignation back. The leadership begins anew: whoever acts upon it has forgotten the leases that it granted.
+    /// Cancels a resignation. Leadership starts afresh, as the caller has forgotten the leases it granted.
     pub(super) fn lead_on(&self) {
         self.clear();
         self.resigned.store(0, Ordering::Release);
@@ -130,7 +130,7 @@ pub(super) async fn watch(
             }
             continue;
         }
-        // The others stand for election only if they hear nothing.
+        // The others stand for election only if they receive nothing.
         if !cell.has_resigned(raft.metrics().borrow().current_term) && raft.get_read_log_id().await.is_ok() {
             cell.confirm(now);
         }

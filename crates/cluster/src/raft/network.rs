@@ -1,7 +1,7 @@
-//! Raft messages between nodes: opaque bytes to whoever carries them.
+//! Raft messages between nodes: opaque bytes to the transport.
 //!
-//! A request names the node it is meant for, so that one that reaches a process which has taken over another's address
-//! is refused instead of answered in the wrong name. Snapshots travel whole: the map is small.
+//! A request names its target node, so that a process which has taken over another's address refuses it
+//! instead of answering in the wrong name. Snapshots are sent whole: the map is small.
 
 use std::future::Future;
 use std::io;

@@ -31,7 +31,7 @@ impl Hub {
     }
 }
 
-/// One node's way to the others.
+/// One node's transport.
 struct Wire {
     hub: Arc<Hub>,
     me: u64,
@@ -135,7 +135,7 @@ async fn group(hub: &Arc<Hub>, count: u64) -> (Vec<RaftHandle>, Vec<Arc<MemoryDi
     for id in 2..=count {
         let admitted = handles[0].admit(member(id)).await.expect("the creator leads");
         assert_eq!(admitted.refused, None);
-        // Before there is another that could vote: who has the log first does.
+        // Reconcile before a fourth node joins: the first to catch up becomes a voter.
         if id == 3 {
             reconcile(&handles, &[], &[1, 2, 3]).await;
         }
@@ -188,7 +188,7 @@ async fn a_new_leader_follows_a_dead_one() {
     let command = MapCommand::NodesDown(vec![(NodeId(old), 1)]);
     assert_eq!(leader.propose(command).await.expect("two of three are a quorum").refused, None);
     assert!(!leader.map().is_alive(NodeId(old)));
-    // Nobody can take the dead voter's place, so it keeps it.
+    // No node can take the dead voter's place, so it keeps it.
     reconcile(&rest, &[old], &[1, 2, 3]).await;
 }
 

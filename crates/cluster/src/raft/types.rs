@@ -20,8 +20,8 @@ openraft::declare_raft_types!(
         SnapshotData = Cursor<Vec<u8>>,
 );
 
-/// Where a member of the Raft group is reached; kept in its membership, so that a node can find the others before it
-/// has the map.
+/// Where a member of the Raft group is reached; kept in its membership, so that a node can find the others
+/// before it has the map.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RaftNode {
     /// Where Raft requests are sent.
@@ -123,10 +123,10 @@ impl std::error::Error for StartError {}
 pub enum ProposeError {
     /// Not executed: this node does not lead.
     NotLeader {
-        /// Who does, as far as this node knows.
+        /// The leader, as far as this node knows.
         leader: Option<(NodeId, RaftNode)>,
     },
-    /// Not executed: another change of the group's membership is under way. Worth another try.
+    /// Not executed: another change of the group's membership is in progress. Worth another try.
     Busy,
     /// In doubt: no answer in time. It may still be committed; every command is safe to propose again.
     Timeout,
@@ -162,7 +162,7 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// How long ago a quorum surely still followed.
+    /// Upper bound on the time since a quorum last acknowledged this leader.
     pub fn quorum_acked_ago(&self, now: Mono) -> Duration {
         now.since(self.quorum_acked)
     }
@@ -190,15 +190,15 @@ pub struct RaftStatus {
     pub state: RaftState,
     /// Current term.
     pub term: u64,
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub leader: Option<NodeId>,
     /// Index of the last log entry here.
     pub last_log: u64,
     /// Index of the last entry applied here.
     pub applied: u64,
-    /// Who votes.
+    /// The voters.
     pub voters: Vec<NodeId>,
-    /// Who only receives the log.
+    /// The nodes that only receive the log.
     pub learners: Vec<NodeId>,
     /// Why the group has stopped on this node, if it has.
     pub fault: Option<String>,

@@ -1,12 +1,12 @@
 //! Raising the feature level without ever showing a member an entry that its release cannot read.
 //!
-//! The entry that raises the level is itself unreadable to an older release, so checking it when it is applied is too late.
-//! There are two ways for an older release to be a member when the entry is written:
+//! The entry that raises the level is itself unreadable to an older release, so checking it when it is
+//! applied is too late. There are two ways for an older release to be a member when the entry is written:
 //!
-//! - A member is restarted with it after it has reported the new level. So each member first records the level in its own
-//!   log ([`RaftHandle::require_feature_level`]), which an older release then refuses to open.
-//! - A node joins with it. So the leader never admits a node and raises the level at the same time, and before either it
-//!   waits for the outcome of proposals that are still in doubt.
+//! - A member is restarted with it after reporting the new level. So each member first records the level in
+//!   its own log ([`RaftHandle::require_feature_level`]), which older releases then refuse.
+//! - A node joins with it. So the leader never admits a node and raises the level at the same time, and
+//!   before either it waits for the outcome of proposals that are still in doubt.
 
 use std::io;
 
@@ -28,8 +28,8 @@ impl RaftHandle {
         self.now_running().journal.require(level).await
     }
 
-    /// Raises the level, at the leader. `members` have all done [`RaftHandle::require_feature_level`]; if the members are
-    /// others by now, the answer is [`Refusal::StaleMap`] and the entry is not written.
+    /// Raises the level, at the leader. `members` have all done [`RaftHandle::require_feature_level`]; if the
+    /// members are others by now, the answer is [`Refusal::StaleMap`] and the entry is not written.
     pub async fn raise_feature_level(
         &self,
         level: FeatureLevel,
@@ -44,8 +44,8 @@ impl RaftHandle {
         self.propose(MapCommand::RaiseFeatureLevel { level, members }).await
     }
 
-    /// As [`RaftHandle::admit`], for a node whose release supports levels up to `supported`. `None` if the cluster is at a
-    /// higher one: the node is not admitted.
+    /// As [`RaftHandle::admit`], for a node whose release supports levels up to `supported`. `None` if the
+    /// cluster is at a higher one: the node is not admitted.
     pub async fn admit_supporting(
         &self,
         member: Member,

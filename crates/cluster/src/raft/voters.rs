@@ -1,10 +1,10 @@
-//! Who votes: one voter in a cluster of one or two, three from three members on, five from five.
+//! Chooses the voters: one voter in a cluster of one or two, three from three members on, five from five.
 //!
-//! Voters change far more slowly than owners of partitions. A voter that is down keeps its vote for half a minute, since
-//! it usually returns and each change of voters is itself a risk; one that leaves is replaced at once, and as soon as another can vote one
-//! whose address another member has by now: it has lost its disk, and will not return under its old id. The number of
-//! voters is kept odd, because an even one needs a larger quorum and survives no more failures. A witness is there to vote: it
-//! is taken before any other candidate, but never left as the only voter.
+//! Voters change far more slowly than partition owners. A voter that is down keeps its vote for half a
+//! minute: it usually returns, and each change is itself a risk. One that leaves is replaced at once. So is
+//! one whose address another member has taken, as soon as another can vote: it has lost its disk and will not
+//! return under its old id. The count stays odd, as an even one needs a larger quorum and survives no more
+//! failures. A witness is preferred to any other candidate, but is never left as the only voter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,9 +19,9 @@ pub(super) struct Situation<'a, F> {
     pub(super) map: &'a ClusterMap,
     /// The current leader.
     pub(super) leader: u64,
-    /// Who votes now.
+    /// The current voters.
     pub(super) voters: &'a BTreeSet<u64>,
-    /// Who has nearly all of the log.
+    /// Nodes that have nearly all of the log.
     pub(super) caught_up: &'a BTreeSet<u64>,
     /// How long a member has been down or silent; `None` if it is there.
     pub(super) down_for: F,
@@ -76,7 +76,7 @@ pub(super) fn choose<F: Fn(NodeId) -> Option<Duration>>(situation: &Situation<'_
         let worst = chosen.iter().copied().max_by_key(rank);
         chosen.remove(&worst.expect("more than one is chosen"));
     }
-    // Voters who are not there could never agree on others.
+    // Without a live majority, the new voters could never commit another change.
     let present = chosen.iter().filter(|id| !is_down(id)).count();
     if 2 * present > chosen.len() { chosen } else { (*voters).clone() }
 }
@@ -110,8 +110,8 @@ mod tests {
     use crate::map::MapCommand;
     use std::net::SocketAddr;
 
-    /// Members by state: `u` up, `w` a witness that is up, `s` up and silent, `d` down, `D` down for long, `g` down and the last one has
-    /// its address, `l` leaving; numbered from 1.
+    /// Members by state: `u` up, `w` a witness that is up, `s` up and silent, `d` down, `D` down for long,
+    /// `g` down and the last one has its address, `l` leaving; numbered from 1.
     fn check(states: &str, voters: &[u64], caught_up: &[u64], leader: u64, expect: &[u64]) {
         let mut map = ClusterMap::default();
         map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 1 });

@@ -3,11 +3,11 @@
 use super::quota::apportion;
 use super::{Field, Preference};
 
-/// Who asks whom in a round: the nearest are taken first.
+/// A partition's request to a member, as (distance, partition): the nearest are accepted first.
 type Request = (u64, usize);
 
-/// The holders of every partition, `copies` each and nearest first, within `quotas` unless that is impossible. Those who are
-/// `settled` there stay, as far as quotas and zones allow.
+/// The holders of every partition, `copies` each and nearest first, within `quotas` unless that is
+/// impossible. The `settled` holders stay, as far as quotas and zones allow.
 pub(super) fn place_copies(
     field: &Field,
     preferences: &[Vec<Preference>],
@@ -72,8 +72,8 @@ struct Placement<'a> {
 }
 
 impl Placement<'_> {
-    /// Takes over who is there already. A member above its quota gives up a primary and a replica in turn: whoever takes these
-    /// gets its share of primaries with them, and nobody else has to hand any over.
+    /// Keeps the existing holders. A member above its quota gives up primaries and replicas alternately, so
+    /// that the new holders get their share of primaries and no other member has to hand any over.
     fn keep(&mut self, settled: &[Vec<usize>], copies: usize) {
         let mut surplus = vec![0usize; self.field.len()];
         settled
@@ -107,8 +107,8 @@ impl Placement<'_> {
             && others().filter(|other| self.field.zones[**other] == zone).count() < self.per_zone_max
     }
 
-    /// Gives `partition` one more holder, moving copies of other partitions along a shortest chain of members that
-    /// ends at one with room. False if there is no such chain.
+    /// Gives `partition` one more holder, moving copies of other partitions along a shortest chain of members
+    /// that ends at one with quota left. False if there is no such chain.
     fn extend_by_chain(&mut self, partition: usize) -> bool {
         let members = self.field.len();
         // How each member was reached: over which partition, from whom.
@@ -213,8 +213,8 @@ pub(super) fn choose_primaries(
     primaries.into_iter().map(|primary| primary.expect("every partition has been given one above")).collect()
 }
 
-/// Makes one of its holders the primary of `partition`, handing other partitions over along a shortest chain of
-/// members that ends at one with room, or else at the least overloaded that can be reached. Returns the end.
+/// Makes a holder the primary of `partition`, handing others over along a shortest chain of members that ends
+/// at one below its quota, or else at the least overloaded reachable one. Returns that member.
 fn primary_by_chain(
     partition: usize,
     holders: &[Vec<usize>],

@@ -1,14 +1,14 @@
 //! Shares in whole numbers: how many copies and how many primaries each member is to hold.
 //!
-//! Apportionment by largest remainder (Hamilton's method), after members that cannot take their share have been
-//! filled to their cap and the rest shared out among the others. Integers only, so that every machine agrees.
+//! Apportionment by largest remainder (Hamilton's method), after filling to their cap the members that cannot
+//! take their share and dividing the rest among the others. Integers only, so that every machine agrees.
 
 use super::Field;
 
 /// Copies each member is to hold, summing up to `partitions * copies`.
 ///
-/// A member can hold one copy of a partition, a zone only so many; a small zone therefore holds more than its share
-/// and a large one less. Zones are settled first, then members within them.
+/// A member can hold one copy of a partition, a zone a limited number; a small zone therefore holds more than
+/// its share and a large one less. Zones are settled first, then members within them.
 pub(super) fn of_copies(field: &Field, partitions: usize, copies: usize, ties: &[u64]) -> Vec<usize> {
     let per_zone = field.copies_per_zone_max(copies);
     let of_zone =
@@ -33,7 +33,7 @@ pub(super) fn of_copies(field: &Field, partitions: usize, copies: usize, ties: &
     quotas
 }
 
-/// Shares `total` out by `weights`, nobody above its cap. What no cap allows is not shared out.
+/// Shares `total` out by `weights`, none above its cap. What no cap allows is not shared out.
 pub(super) fn apportion(total: usize, weights: &[u64], caps: &[usize], ties: &[u64]) -> Vec<usize> {
     let mut shares = vec![0; weights.len()];
     let mut open: Vec<usize> = (0..weights.len()).filter(|i| weights[*i] > 0 && caps[*i] > 0).collect();
@@ -61,7 +61,7 @@ pub(super) fn apportion(total: usize, weights: &[u64], caps: &[usize], ties: &[u
         remainders.push((std::cmp::Reverse(product % sum), ties[i], i));
     }
     remainders.sort_unstable();
-    // Whoever is still open is below its cap, so one more fits.
+    // Every member still open is below its cap, so one more fits.
     for (_, _, i) in remainders.into_iter().take(left - shared) {
         shares[i] += 1;
     }

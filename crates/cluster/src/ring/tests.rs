@@ -108,14 +108,14 @@ fn weights_are_respected() {
     assert_eq!(owners(&[], 4, 2), vec![Vec::new(); 4]);
 }
 
-/// The most that anybody has over the mean.
+/// Ratio of the highest load to the mean.
 fn excess(loads: &BTreeMap<NodeId, usize>) -> f64 {
     let (most, sum) = (loads.values().max().expect("not empty"), loads.values().sum::<usize>());
     *most as f64 * loads.len() as f64 / sum as f64
 }
 
-/// A node that joins must be given its quota, no less, and what a node has that leaves must go somewhere: these are the minima.
-/// With twenty partitions for each node nobody has a twentieth more than the mean.
+/// A node that joins must be given its quota, no less, and what a node has that leaves must go somewhere:
+/// these are the minima. With twenty partitions for each node none is more than 5% above the mean.
 #[test]
 fn grows_to_fifty_nodes_and_back_with_hardly_a_needless_move() {
     let mut random = Random::seeded(14);

@@ -1,6 +1,6 @@
 //! Gossip behaviour on a simulated network: what each node comes to believe, and how soon.
 
-// The figures are what a reader of the test's output wants to see.
+// The test prints its measurements for the reader.
 #![allow(clippy::print_stdout)]
 
 mod network;
@@ -375,7 +375,7 @@ fn datagrams_stay_small_and_the_idle_network_is_quiet() {
     assert!(out.datagrams.iter().all(|(_, bytes)| bytes.len() <= cluster::gossip::DATAGRAM_BYTES_MAX));
 }
 
-/// The figures behind the defaults: run it by hand after changing a period.
+/// The measurements behind the defaults: run it by hand after changing a period.
 #[test]
 #[ignore = "a campaign of many minutes of virtual time, run by hand"]
 fn campaign_of_losses_and_deaths() {

@@ -1,6 +1,6 @@
 //! A seeded network in memory, with latency, loss, partitions and a virtual clock.
 //!
-//! Nodes run the production driver. Everything random comes from one seed, time moves from one happening to the
+//! Nodes run the production driver. Everything random comes from one seed, time moves from one event to the
 //! next, and nothing depends on the order of a hash table, so a seed names a whole history.
 
 use cluster::gossip::{Config, Event, Gossip, Identity, MemberState, Nonces, Outputs};
@@ -127,7 +127,7 @@ impl Network {
         self.now.since(start)
     }
 
-    /// The next happening up to `end`; false once there is none.
+    /// Runs the next event up to `end`; false once there is none.
     fn step(&mut self, end: Mono) -> bool {
         let packet_at = self.packets.first_key_value().map(|((at, _), _)| *at);
         let tick_at = self
@@ -225,7 +225,7 @@ impl Network {
         }
     }
 
-    /// What happened at `node`, in short words, in order.
+    /// The events at `node`, abbreviated, in order.
     pub(crate) fn events(&self, node: u64) -> Vec<String> {
         self.nodes[&node].events.iter().map(|(_, event)| word(event)).collect()
     }

@@ -5,7 +5,7 @@ use super::*;
 /// Entries between snapshots.
 const SNAPSHOT_ENTRIES: u64 = 8;
 
-/// A disk that remembers what it held after each write. Its writes run on threads of their own, as those of a file do.
+/// A disk that records its contents after each write. Writes run on their own threads, as for a file.
 #[derive(Default)]
 struct RecordingDisk {
     disk: MemoryDisk,
