@@ -12,13 +12,13 @@ use super::rpc::{Answer, Request};
 
 /// Longest wait for a change to be agreed on.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// How often it is told that the users cannot be replaced.
+/// Interval between warnings that the users cannot be replaced.
 const TELLS_EVERY: Duration = Duration::from_secs(10);
 /// Pause between two tries to replace the users.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 impl Core {
-    /// Proposes a change of what the cluster agrees on for clients.
+    /// Proposes a change of users or function libraries.
     pub(super) async fn propose_change(self: &Arc<Self>, command: MapCommand) -> ProposalOutcome {
         match self.ask_leader(Request::Propose(command), PATIENCE).await {
             Ok(Answer::Applied(applied)) => match applied.refused {
@@ -38,7 +38,7 @@ impl Core {
         }
     }
 
-    /// Makes these the users of the cluster, as soon as there is one: the way back in for who has locked himself out.
+    /// Replaces the cluster's users once the cluster exists: the way back in for a locked-out operator.
     pub(super) async fn replace_users(self: Arc<Self>, users: Arc<Users>) {
         let mut tell_at = self.clock.mono() + TELLS_EVERY;
         loop {

@@ -1,7 +1,7 @@
-//! A copy of a running node's directory is not started.
+//! Refuses to start from a copy of a running node's directory.
 //!
-//! It has that node's identity: to the others it would be the same node, restarted elsewhere, and the running one would lose
-//! its lease, its partitions and its vote to it.
+//! It has that node's identity: to the others it would be the same node, restarted elsewhere, and the running
+//! one would lose its lease, its partitions and its vote to it.
 
 use cluster::ClusterMap;
 use net::admin_client::AdminClient;
@@ -11,13 +11,13 @@ use stdx::NodeId;
 
 use super::hex;
 
-/// Longest wait for the other process: if there is none, its machine may be gone as well.
+/// Longest wait for the other process: if it is gone, its machine may be gone as well.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Asks at the address where this node served last, if that was another one than `http`, whether it still does.
+/// Checks that this node does not still run at its previous address, if that differs from `http`.
 ///
 /// # Errors
-/// If so; says where.
+/// If it does; the message names the address.
 pub fn refuse_copy(map: &ClusterMap, me: NodeId, http: SocketAddr) -> Result<(), String> {
     let Some(member) = map.member(me).filter(|member| member.http != http) else { return Ok(()) };
     let answer = AdminClient::new(&member.http.to_string(), PATIENCE).get("/livez");

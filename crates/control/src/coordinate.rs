@@ -1,4 +1,4 @@
-//! Carries what this node wants as primary to the leader: promotions, hand-overs, replicas to be dropped.
+//! Sends this primary's proposals to the leader: promotions, hand-overs, replicas to drop.
 
 use cluster::MapCommand;
 use cluster::planner::is_settled;
@@ -9,13 +9,13 @@ use tokio::time::timeout;
 use super::core::Core;
 use super::rpc::{Answer, Request};
 
-/// Pause between looks while partitions move.
+/// Polling interval while partitions move.
 const BUSY_PERIOD: Duration = Duration::from_millis(5);
-/// Pause while every partition is where it should be.
+/// Polling interval while every partition is in place.
 const QUIET_PERIOD: Duration = Duration::from_millis(20);
-/// The same in a node that is alone, unless the map changes.
+/// Polling interval in a single-node cluster, unless the map changes.
 const ALONE_PERIOD: Duration = Duration::from_millis(250);
-/// Longest wait for one batch. What becomes of it is then left to the map.
+/// Timeout for one batch. After it, the map shows the outcome.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Longest wait for the map in which the changes are.
 const MAP_PATIENCE: Duration = Duration::from_millis(200);
@@ -36,7 +36,7 @@ pub(super) async fn run(core: Arc<Core>) {
                 true => QUIET_PERIOD,
                 false => BUSY_PERIOD,
             };
-            // An error is the end of the time: nothing has changed.
+            // An error is only the timeout: nothing has changed.
             let _ = timeout(pause, core.in_force.subscribe().changed()).await;
             continue;
         }

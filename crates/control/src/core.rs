@@ -31,7 +31,7 @@ pub(super) struct Settings {
     pub(super) lease: Duration,
     /// How often it is renewed.
     pub(super) lease_renew: Duration,
-    /// Wait beyond its end.
+    /// Extra wait after a lease has expired, before failover.
     pub(super) failover_margin: Duration,
     /// Whether what this node holds is kept on its disk.
     pub(super) keeps_log: bool,
@@ -39,7 +39,7 @@ pub(super) struct Settings {
     pub(super) joins: bool,
     /// Id of the cluster that this node would create.
     pub(super) new_cluster_id: u64,
-    /// Nobody ever holds partitions for long: no threads are needed to wait for them.
+    /// Partitions are never locked for long, so waiting for them needs no blocking thread.
     pub(super) never_waits: bool,
 }
 
@@ -59,7 +59,7 @@ impl From<&Config> for Settings {
     }
 }
 
-/// What a control plane is made of that may come in another form: see `simulated`.
+/// The parts of a control plane that the simulator can replace: see `simulated`.
 pub(super) struct Parts {
     pub(super) settings: Settings,
     pub(super) me: Member,
@@ -91,19 +91,19 @@ pub(super) struct Core {
     pub(super) board: Board,
     /// This process has once had its copy of every partition that it is to have.
     pub(super) was_complete: AtomicBool,
-    /// What this node does as leader, while it leads.
+    /// This node's state as leader, while it leads.
     pub(super) leader_term: Mutex<Option<LeaderTerm>>,
-    /// Wakes the lease task: the map has changed in a way that asks for a new registration, or a leader was found.
+    /// Wakes the lease task: a map change requires a new registration, or a leader was found.
     pub(super) renew_now: Notify,
     /// Version of the map that the data plane serves by.
     pub(super) in_force: watch::Sender<MapVersion>,
     /// A graceful leave was accepted.
     pub(super) leaving: AtomicBool,
-    /// The lease is given up and never extended again. A lock, so that no grant on its way can revive it.
+    /// The lease is given up and never extended again. A lock, so that no grant in flight can revive it.
     pub(super) retired: Mutex<bool>,
-    /// Why, if it is to do with this node's own disk.
+    /// Why this node is fenced, if its own disk is the cause.
     pub(super) failure: std::sync::OnceLock<String>,
-    /// Told once a graceful leave is done.
+    /// Notified once a graceful leave is done.
     pub(super) exit: Arc<Notify>,
     pub(super) tasks: Tasks,
 }
@@ -148,7 +148,7 @@ impl Core {
         map.member(node).map_or_else(|| super::hex::node(node), |member| member.name.clone())
     }
 
-    /// Runs what may wait for partitions: a script can hold them for seconds, and the lease has to be renewed meanwhile.
+    /// Runs code that may block on partitions, which a script can lock for seconds, so lease renewal goes on.
     pub(super) async fn off_thread<T: Send + 'static>(
         &self,
         run: impl FnOnce(&dyn Plane) -> T + Send + 'static,
@@ -191,7 +191,7 @@ impl Core {
     }
 }
 
-/// Tasks that end with the control plane. They run on the runtime it was started on, whoever asks for them.
+/// Tasks that end with the control plane. They run on its runtime, wherever they are spawned.
 pub(super) struct Tasks {
     runtime: Handle,
     running: Mutex<Vec<AbortHandle>>,

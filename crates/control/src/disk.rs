@@ -1,15 +1,15 @@
-//! The node's directory: who this node is, that it runs once, and where its Raft log lives.
+//! The node's directory: its identity, the lock that keeps out a second process, and its Raft log.
 //!
 //! ```text
-//! lock             held by the running process; holds its process number
+//! lock             held by the running process; contains its PID
 //! node.json        id, name and last incarnation; replaced whole at every start
 //! raft.log         the Raft log, see `log`
 //! gossip.snapshot  addresses of live members, for a restart that finds its seeds gone
 //! ```
 //!
-//! An empty directory is a new node with a new id: a Raft voter that has lost its log must never answer under its old
-//! id. For the same reason a directory with a log but without `node.json` is refused instead of given a new id. The
-//! incarnation grows with every start and is on disk before anybody hears of it.
+//! An empty directory is a new node with a new id: a Raft voter that has lost its log must never answer under
+//! its old id. For the same reason, a directory with a log but no `node.json` is refused. The incarnation
+//! grows with every start and is on disk before any peer learns of it.
 
 #[cfg(test)]
 mod fixtures;
@@ -45,7 +45,7 @@ pub struct Disk {
     pub incarnation: u64,
     /// Whether the directory held no node before.
     pub is_new: bool,
-    /// Directory within this one of the append-only log that was kept when this node ran last, if one was.
+    /// The subdirectory of the append-only log, if this node kept one in its last run.
     pub log_kept: Option<String>,
     name: String,
     dir: PathBuf,
@@ -55,18 +55,18 @@ pub struct Disk {
 /// Why a directory cannot be used.
 #[derive(Debug)]
 pub enum DiskError {
-    /// The system refused.
+    /// An I/O error.
     Io {
         /// What was tried.
         action: String,
-        /// What it said.
+        /// The system's error.
         error: io::Error,
     },
     /// Another process uses it.
     InUse {
         /// The directory.
         dir: PathBuf,
-        /// That process's number, if it wrote it down.
+        /// That process's PID, if it recorded it.
         process: Option<u32>,
     },
     /// A file is not what it should be.
@@ -107,8 +107,8 @@ struct NodeFile {
     appenddirname: Option<String>,
 }
 
-/// Opens `dir` for the node called `name`, making it if need be, and counts this start. If there is no room for that on the disk,
-/// `make_room` is called, and tells whether it has made some.
+/// Opens or creates `dir` for the node called `name`, and raises the incarnation. If the disk is full, calls
+/// `make_room`, which returns whether it has freed any space.
 pub fn open(
     dir: &Path,
     name: &str,
@@ -216,7 +216,7 @@ fn lock(dir: &Path) -> Result<File, DiskError> {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
             let mut text = String::new();
-            // The number only helps people; without it the message is still right.
+            // The PID is only a hint; the message is right without it.
             let read = Read::by_ref(&mut file).take(32).read_to_string(&mut text);
             let process = read.ok().and_then(|_| text.trim().parse().ok());
             return Err(DiskError::InUse { dir: dir.to_owned(), process });

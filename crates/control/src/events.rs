@@ -1,4 +1,4 @@
-//! The cluster's events as this node sees them: logged, kept for a while, announced on a channel and broadcast.
+//! Cluster events as this node sees them: logged, kept for a while, published on a channel and broadcast.
 
 use cluster::gossip;
 use parking_lot::Mutex;
@@ -10,7 +10,7 @@ use tokio::sync::broadcast;
 
 use super::plane::Plane;
 
-/// Events kept for those who come later.
+/// Events kept for later subscribers.
 pub const EVENTS_RECENT_MAX: usize = 256;
 /// Events a subscriber may lag behind before it misses some.
 const EVENTS_BEHIND_MAX: usize = 256;
@@ -68,7 +68,7 @@ impl EventBus {
         self.recent.lock().iter().cloned().collect()
     }
 
-    /// Says what gossip noticed.
+    /// Reports a gossip event.
     pub(super) fn gossip(&self, event: &gossip::Event) {
         match event {
             gossip::Event::Up(who) => self.info(format!("gossip: {} at {} is there", who.name, who.gossip)),
@@ -100,7 +100,7 @@ impl EventBus {
             recent.push_back(event.clone());
         }
         self.plane.announce(EVENTS_CHANNEL.as_bytes(), &json);
-        // Fails if nobody listens.
+        // Fails if there is no subscriber.
         let _ = self.subscribers.send(event);
     }
 }

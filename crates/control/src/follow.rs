@@ -1,4 +1,4 @@
-//! What a new version of the map means besides ownership: events for people, links that are no longer wanted.
+//! Side effects of a new map version besides ownership: reports events and closes unneeded links.
 
 use cluster::planner::is_settled;
 use cluster::{ClusterMap, Member, MemberState};

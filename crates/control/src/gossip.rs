@@ -1,7 +1,7 @@
 //! The socket, clock and seeds around the gossip state machine.
 //!
-//! One task owns the machine. It receives before it looks at timers, so that an answer that is already here counts. What
-//! it knows of the members is published in a [`View`] that others read without asking it.
+//! One task owns the machine. It receives before it looks at timers, so that an answer that is already here
+//! counts. What it knows of the members is published in a [`View`] that others read without asking it.
 
 mod seeds;
 
@@ -48,33 +48,33 @@ struct Seen {
 }
 
 impl View {
-    /// A view that nobody keeps up to date: these are believed to be there for ever.
+    /// A view that is never updated: these members always count as alive.
     #[cfg(feature = "test-support")]
     pub(super) fn fixed(members: Vec<Identity>) -> View {
         let members = members.into_iter().map(|member| (member.node, (member, MemberState::Alive)));
         View(Arc::new(RwLock::new(Seen { members: members.collect(), stats: Stats::default() })))
     }
 
-    /// What is thought of `node`, if it is known.
+    /// Gossip's state of `node`, if it is known.
     pub(super) fn state(&self, node: NodeId) -> Option<MemberState> {
         self.0.read().members.get(&node).map(|(_, state)| *state)
     }
 
-    /// The HTTP address of `node`, if it is believed to be there.
+    /// The HTTP address of `node`, if it is believed to be alive.
     pub(super) fn http(&self, node: NodeId) -> Option<SocketAddr> {
         let seen = self.0.read();
         let (identity, state) = seen.members.get(&node)?;
         is_there(*state).then_some(identity.http)
     }
 
-    /// Everybody believed to be there: id and HTTP address.
+    /// The id and HTTP address of every member believed to be alive.
     pub(super) fn reachable(&self) -> Vec<(NodeId, SocketAddr)> {
         let seen = self.0.read();
         let there = seen.members.values().filter(|(_, state)| is_there(*state));
         there.map(|(identity, _)| (identity.node, identity.http)).collect()
     }
 
-    /// The same, with all that they say of themselves.
+    /// The full identity of every member believed to be alive.
     pub(super) fn there(&self) -> Vec<Identity> {
         let seen = self.0.read();
         let there = seen.members.values().filter(|(_, state)| is_there(*state));
@@ -90,9 +90,9 @@ fn is_there(state: MemberState) -> bool {
     matches!(state, MemberState::Alive | MemberState::Suspect)
 }
 
-/// What the task is told.
+/// Commands for the gossip task.
 pub(super) enum Command {
-    /// Say farewell; answered when it has spread.
+    /// Announce a graceful leave; answered once it has spread.
     Leave(oneshot::Sender<()>),
 }
 
@@ -104,7 +104,7 @@ pub(super) struct Setup {
     pub(super) events: Arc<EventBus>,
     pub(super) seeds: Vec<HostPort>,
     pub(super) dir: PathBuf,
-    /// Nobody can join without a secret: strangers are not even answered.
+    /// No node can join without a secret, so incoming datagrams are ignored.
     pub(super) is_deaf: bool,
     /// The snapshot of the last run.
     pub(super) snapshot: Option<Vec<u8>>,
@@ -122,15 +122,15 @@ pub(super) struct Runner {
     dir: PathBuf,
     is_deaf: bool,
     saved: Vec<u8>,
-    /// Of snapshots that cannot be written.
+    /// Rate limit for warnings about failed snapshot writes.
     complaints: RateLimit,
-    /// Of nodes whose clocks are wrong, or this one's.
+    /// Rate limit for warnings about clock skew.
     skews: RateLimit,
     leaving: Option<oneshot::Sender<()>>,
 }
 
 impl Runner {
-    /// A node that knocks at its seeds and at whom it knew before.
+    /// Creates the task, which will contact the seeds and the members of the last run.
     pub(super) fn new(setup: Setup) -> io::Result<Runner> {
         let Setup { config, socket, clock, events, seeds, dir, is_deaf, snapshot } = setup;
         socket.set_nonblocking(true)?;
@@ -199,7 +199,7 @@ impl Runner {
             if self.leaving.is_some() && self.gossip.left_spread() {
                 self.save_snapshot().await;
                 if let Some(done) = self.leaving.take() {
-                    // Whoever asked may have stopped waiting.
+                    // The caller may have stopped waiting.
                     let _ = done.send(());
                 }
                 return;
@@ -234,7 +234,7 @@ impl Runner {
         let (now, wall) = (self.clock.mono(), self.clock.wall());
         if let Err(error) = self.gossip.receive(from, datagram, now, wall, &mut self.out) {
             tracing::debug!(%from, %error, "gossip datagram refused");
-            // Who sends it is told nothing, and only has the secret to blame.
+            // The sender gets no reply, and its operator would suspect the secret.
             if matches!(error, ReceiveError::Skew { .. }) && self.skews.allows(now) {
                 self.events
                     .warn(format!("the node at {from} is not listened to: {error}. Set the clocks (NTP)"));
@@ -248,7 +248,7 @@ impl Runner {
         self.leaving = Some(done);
     }
 
-    /// Sends what is to be sent and tells what has happened.
+    /// Sends the pending datagrams and reports the pending events.
     async fn carry_out(&mut self) {
         for (to, datagram) in self.out.datagrams.drain(..) {
             if let Err(error) = self.socket.send_to(&datagram, to).await {

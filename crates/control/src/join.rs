@@ -1,7 +1,7 @@
 //! Becoming a member: creating a cluster, joining one, or coming back.
 //!
-//! Only a node without seeds and without a past creates a cluster. Every other one asks the leader to be registered, as
-//! often as it takes; whom to ask it learns from gossip, or from the Raft group it was part of.
+//! Only a node with no seeds and no earlier state creates a cluster. Any other asks the leader to register
+//! it, retrying as needed; it finds the leader through gossip, or through its earlier Raft group.
 
 use cluster::Refusal;
 use cluster::raft::StartError;
@@ -19,7 +19,7 @@ const REGISTER_PATIENCE: Duration = Duration::from_secs(3);
 const MAP_PATIENCE: Duration = Duration::from_secs(1);
 /// Pause between attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Attempts, each with its own pauses, after which a failure is worth a warning; then again after twice as many.
+/// Failed attempts before the first warning; the count doubles for each further one.
 const WARN_AFTER_ATTEMPTS: u32 = 2;
 
 impl Core {
@@ -85,7 +85,7 @@ impl Core {
         }
     }
 
-    /// What was decided when the cluster was created holds for whoever joins later.
+    /// Warns if this node's settings differ from those fixed at the cluster's creation, which prevail.
     fn compare_settings(&self) {
         let map = self.raft.map();
         let Settings { partitions, replication_factor, .. } = self.settings;

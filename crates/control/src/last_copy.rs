@@ -1,4 +1,4 @@
-//! `on-last-copy-lost`: every node has its setting recorded in the map, and the leader looks for older copies of lost partitions.
+//! `on-last-copy-lost`: records each node's setting in the map; the leader finds older copies of lost data.
 
 use cluster::{ClusterMap, FeatureLevel, LastCopyPolicy, MapCommand, PartitionChange, PartitionOp};
 use std::collections::BTreeMap;
@@ -10,11 +10,11 @@ use tokio::time::{sleep, timeout};
 use super::core::Core;
 use super::rpc::{Answer, OlderCopy, Request};
 
-/// Time between looks at the setting and at lost partitions.
+/// Interval between checks of the setting and of lost partitions.
 const PERIOD: Duration = Duration::from_millis(100);
 /// Longest wait for a proposal, or for a member's answer.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// For so long a partition of which no living member has a copy waits for members that are down.
+/// How long a partition of which no living member has a copy waits for members that are down.
 const ABSENT_MAX: Duration = Duration::from_secs(30);
 
 /// The event for partitions that begin empty.
@@ -22,7 +22,7 @@ pub(super) fn begin_empty(partitions: usize) -> String {
     format!("the last copy of {partitions} partitions is lost; they begin empty")
 }
 
-/// Says what has become of partitions without an in-sync copy since the map `before`.
+/// Reports what has become of partitions without an in-sync copy since the map `before`.
 pub(super) fn tell(core: &Core, before: &ClusterMap, map: &ClusterMap) {
     let (mut lost, mut adopted, mut emptied) = (0, 0, 0);
     for (old, new) in before.assignments.iter().zip(&map.assignments) {
@@ -95,8 +95,8 @@ impl Core {
         Answer::OlderCopies { incarnation: self.me.incarnation, copies: copies.collect() }
     }
 
-    /// As the leader: gives each lost partition to the living member with its newest copy. If there is none it begins empty, once no
-    /// member is down or the leader `has_waited` for them.
+    /// As the leader: gives each lost partition to the living member with its newest copy. If there is none
+    /// it begins empty, once no member is down or the leader `has_waited` for them.
     async fn adopt_older_copies(self: &Arc<Self>, map: &ClusterMap, has_waited: bool) -> Result<(), String> {
         let mut newest: BTreeMap<PartitionId, ((Epoch, u64), NodeId, u64)> = BTreeMap::new();
         let request = Request::OlderCopies(map.version);

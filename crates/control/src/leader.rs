@@ -1,7 +1,7 @@
-//! What the Raft leader does for the cluster: grants leases, fails dead members over, plans moves, keeps the voters right.
+//! The Raft leader's duties: granting leases, failing over dead members, planning moves, choosing voters.
 //!
-//! Decisions are made in [`LeaderTerm`], one per term; this carries them out. Everything it wants goes through Raft, so a
-//! leader that has been replaced without knowing proposes in vain.
+//! Decisions are made in [`LeaderTerm`], one per term; this carries them out. Everything it wants goes
+//! through Raft, so a leader that has been replaced without knowing can change nothing.
 
 mod leader_term;
 mod returning;
@@ -22,10 +22,10 @@ pub(super) use leader_term::LeaderTerm;
 
 /// Time between steps, unless the map changes first.
 const STEP_PERIOD: Duration = Duration::from_millis(25);
-/// The same in a node that is alone.
+/// Time between steps in a single-node cluster.
 const ALONE_PERIOD: Duration = Duration::from_millis(250);
-/// A leader that has not heard from a quorum for so long decides nothing: it may be the one that is cut off, and what it
-/// proposed now would take effect when everybody is back.
+/// A leader without a quorum acknowledgement for this long decides nothing: it may be the one that is cut
+/// off, and its proposals would take effect once the network heals.
 const QUORUM_PATIENCE: Duration = Duration::from_millis(400);
 /// Longest wait for the answer to a probe.
 const PROBE_PATIENCE: Duration = Duration::from_millis(150);
@@ -81,7 +81,7 @@ fn step(core: &Arc<Core>) {
     }
 }
 
-/// The present term's reign, begun if need be.
+/// Runs `act` on the [`LeaderTerm`] of the current term, creating it if needed.
 fn with_leader_term<R>(core: &Core, leadership: Leadership, act: impl FnOnce(&mut LeaderTerm) -> R) -> R {
     let mut held = core.leader_term.lock();
     let is_current = held.as_ref().is_some_and(|leader_term| leader_term.term == leadership.term);
@@ -94,7 +94,7 @@ fn with_leader_term<R>(core: &Core, leadership: Leadership, act: impl FnOnce(&mu
     act(held.as_mut().expect("set above"))
 }
 
-/// Reports to the reign of `term`, if it still lasts.
+/// Reports to the [`LeaderTerm`] of `term`, if that is still current.
 fn report(core: &Core, term: u64, tell: impl FnOnce(&mut LeaderTerm)) {
     if let Some(leader_term) = core.leader_term.lock().as_mut().filter(|leader_term| leader_term.term == term)
     {
@@ -143,8 +143,8 @@ async fn propose_plan(core: &Arc<Core>, term: u64, command: MapCommand) {
     report(core, term, LeaderTerm::plan_resolved);
 }
 
-/// Proposes a failure until its outcome is known: true then. An entry whose answer was lost is decided once a later one
-/// of the same term is.
+/// Proposes a failure until its outcome is known: true then. An entry whose answer was lost is decided once a
+/// later one of the same term is.
 async fn fail_over(core: &Arc<Core>, term: u64, command: MapCommand) -> bool {
     loop {
         match core.raft.propose(command.clone()).await {
@@ -180,15 +180,15 @@ async fn reconcile(core: &Arc<Core>, term: u64, down: &BTreeMap<NodeId, Duration
 }
 
 impl Core {
-    /// Whether a node that wants to be registered may be so now, without giving up what nobody else has.
+    /// Whether a node may register now without giving up data that no other node has.
     pub(super) fn may_register(&self, member: &Member) -> bool {
-        // A leader that may not act yet has heard nobody. Who does not lead says so itself.
+        // A leader that may not act yet has seen no renewals. A non-leader refuses the request later.
         let Some(leadership) = self.raft.leadership() else { return !self.raft.is_leader() };
         let (now, map) = (self.clock.mono(), self.raft.map());
         with_leader_term(self, leadership, |leader_term| leader_term.may_register(&map, member, now))
     }
 
-    /// Answers a node that wants to stop. Those that were let go before do not count as others that have its copies.
+    /// Answers a request to stop. Members already allowed to stop do not count as holders of its data.
     pub(super) fn let_stop(&self, asker: Asker) -> Answer {
         let Some(leadership) = self.raft.leadership() else { return self.not_leader() };
         let (now, map) = (self.clock.mono(), self.raft.map());

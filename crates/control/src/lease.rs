@@ -1,7 +1,7 @@
-//! Renewing this node's lease, and taking each new version of the map into force.
+//! Renews this node's lease, and applies each new version of the map to the data plane.
 //!
-//! Both in one place, because a lease counts only together with the map: a grant names the version it needs, and what
-//! the data plane is told is how long it may serve by the map it has.
+//! Both in one place, because a lease counts only together with the map: a grant names the version it needs,
+//! and the data plane learns how long it may serve by the map it has.
 
 use cluster::ClusterMap;
 use cluster::lease::{Grant, LeaseHolder, LeaseRefusal};
@@ -43,8 +43,8 @@ async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
         let map: Arc<ClusterMap> = Arc::clone(&maps.borrow_and_update());
         core.links.set_cluster(map.cluster_id);
         core.links.set_feature_level(map.feature_level());
-        // Until this process is registered, the map is an old one that the log is being replayed into: what it says
-        // about this node means an earlier process, which may even have been alone and in need of no lease.
+        // Until this process is registered, the map is an old one being replayed from the log: it describes
+        // an earlier process of this node, which may even have been alone and needed no lease.
         let own = map.member(core.me.node);
         is_admitted = is_admitted || own.is_some_and(|own| own.incarnation == core.me.incarnation);
         if is_admitted {
@@ -89,10 +89,10 @@ async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
         if core.is_retired() {
             return;
         }
-        // A node that answers nobody must not keep others from taking over.
+        // A node that answers no requests must not keep others from taking over.
         let mut is_stuck = core.is_stuck();
         if is_stuck && !was_stuck {
-            // The whole process may have stood still, and its workers go on in this moment.
+            // The whole process may have stalled, with its workers just resuming.
             sleep(RETRY_PAUSE).await;
             is_stuck = core.is_stuck();
         }
@@ -142,12 +142,12 @@ async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
                 RETRY_PAUSE
             }
         };
-        // Only a wish to be quicker: the time-out is the usual way out.
+        // The notification only speeds things up; the timeout is the normal case.
         let _ = timeout(pause, core.renew_now.notified()).await;
     }
 }
 
-/// Says when the lease is lost and when it is back, and who leads.
+/// Reports the loss and return of the lease, and changes of leader.
 async fn watch(core: &Arc<Core>) {
     let mut was_held: Option<bool> = None;
     let mut lost_at = Mono::default();

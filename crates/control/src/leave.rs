@@ -1,4 +1,4 @@
-//! Taking members out on purpose: those that leave or are drained hand everything over first, those that are gone are forgotten.
+//! Removing members: leaving or drained ones hand everything over first, dead ones are forgotten.
 
 use cluster::planner::drained;
 use cluster::{ClusterMap, MapCommand, Member, Refusal};
@@ -18,15 +18,15 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const QUORUM_LOOK_PERIOD: Duration = Duration::from_millis(50);
 const NO_QUORUM: &str = "this node reaches no majority of the voters, and without one the members cannot change. If the others are lost for \
                          good, see `hypercache cluster recover`";
-/// How often a node that waits for its partitions to be moved away says so.
+/// How often a node logs that it is waiting for its partitions to move away.
 const TELLS_EVERY: Duration = Duration::from_secs(30);
-/// Longest wait for the farewell to spread.
+/// Longest wait for the leave announcement to spread.
 const FAREWELL_MAX: Duration = Duration::from_secs(2);
 /// Longest wait of a stopping node for the others to take over.
 const GOODBYE_MAX: Duration = Duration::from_millis(700);
 /// Longest wait for the leader's permission to stop: another may have to be elected first.
 const LET_GO_PATIENCE: Duration = Duration::from_secs(1);
-/// For so long a leader that stops waits until what it has decided last is known: two heartbeats, as they are set by default, carry it.
+/// How long a stopping leader waits for its last commit to propagate: two heartbeats at the default rate.
 const LAST_NEWS_TIME: Duration = Duration::from_millis(100);
 
 impl Core {
@@ -52,8 +52,8 @@ impl Core {
         Ok(())
     }
 
-    /// Moves everything away from a member, which stays one and goes on to serve clients; or, with `undo`, gives it its
-    /// share again.
+    /// Moves all partitions off a member, which remains a member and keeps serving clients; or, with `undo`,
+    /// gives it its share again.
     pub(super) async fn drain(self: &Arc<Self>, node: &str, undo: bool) -> Result<(), String> {
         self.needs_quorum().await?;
         let map = self.raft.map();
@@ -65,7 +65,7 @@ impl Core {
         self.change_members(MapCommand::Drain { node: id, undo }).await
     }
 
-    /// Before this node stops: drained members get their share again if nobody else could take what only this one has.
+    /// Before this node stops: undrains members if no other node could take its last copies.
     pub(super) async fn recall_drained(self: &Arc<Self>) {
         let map = self.raft.map();
         if self.settings.keeps_log || map.holders().iter().any(|member| member.node != self.me.node) {
@@ -77,12 +77,12 @@ impl Core {
                 Ok(()) => {
                     self.events.warn(format!("{name} gets its share again: nobody else could take over"));
                 }
-                Err(obstacle) => tracing::warn!(obstacle, "{name} stays drained, and nobody can take over"),
+                Err(obstacle) => tracing::warn!(obstacle, "{name} stays drained; no node can take over"),
             }
         }
     }
 
-    /// Whether this process may end now without taking along what others count on. It may if nobody is there to say so.
+    /// Whether this process may exit without losing data that others count on. True if no leader answers.
     pub(super) async fn may_stop(self: &Arc<Self>) -> bool {
         self.last_copies() == 0
             && !matches!(self.ask_leader(Request::Stop, LET_GO_PATIENCE).await, Ok(Answer::Refused(_)))
@@ -102,8 +102,8 @@ impl Core {
         self.change_members(MapCommand::Forget { node: id }).await
     }
 
-    /// Without a quorum nothing about the members can change, and what this node knows of them may be out of date. Another
-    /// leader may be on its way.
+    /// Without a quorum nothing about the members can change, and what this node knows of them may be out of
+    /// date. An election may be in progress.
     async fn needs_quorum(&self) -> Result<(), String> {
         let deadline = self.clock.mono() + PATIENCE;
         while !self.plane.may_serve(self.clock.mono()) {
@@ -160,18 +160,18 @@ impl Core {
             sleep(QUORUM_LOOK_PERIOD).await;
         }
         self.events.info("everything has been moved away from this node; it leaves");
-        // The others' maps send nobody here any more; forwarded commands under way find their new primaries.
+        // The other nodes no longer route here; forwarded commands in flight find their new primaries.
         self.retire();
         let (done, spread) = oneshot::channel();
         if self.gossip_commands.send(gossip::Command::Leave(done)).await.is_ok()
             && timeout(FAREWELL_MAX, spread).await.is_err()
         {
-            tracing::warn!("the farewell could not be spread in time");
+            tracing::warn!("the leave announcement timed out");
         }
         self.exit.notify_one();
     }
 
-    /// Says that this process stops and serves no more, so that the others need not wait for its lease to end.
+    /// Announces that this process has stopped serving, so that failover need not wait for its lease.
     pub(super) async fn say_goodbye(self: &Arc<Self>) {
         self.retire();
         let map = self.raft.map();
@@ -181,19 +181,19 @@ impl Core {
         }
         let down = MapCommand::NodesDown(vec![(self.me.node, self.me.incarnation)]);
         match self.ask_leader(Request::Propose(down), GOODBYE_MAX).await {
-            // A leader's last news have to arrive: the next leader would tell them half a second later, and until then writes
-            // would wait for this node's copies.
+            // Let the leader's last commit propagate: the next leader would deliver it half a second later,
+            // and until then writes would wait for this node's replicas.
             Ok(_) if self.raft.is_leader() => sleep(LAST_NEWS_TIME).await,
             Ok(_) => {}
             Err(obstacle) => {
-                tracing::info!(%obstacle, "the others will notice by themselves that this node has stopped");
+                tracing::info!(%obstacle, "shutdown notice failed; peers will detect the failure");
             }
         }
     }
 }
 
-/// The member with this name or hexadecimal id. Of several with the same name that one is meant which `is_alive`, or is
-/// not: a node that lost its disk comes back as another member.
+/// The member with this name or hexadecimal id. If several share the name, prefers those whose liveness
+/// matches `is_alive`: a node that lost its disk comes back as another member.
 fn find_member(map: &ClusterMap, node: &str, is_alive: bool) -> Result<NodeId, String> {
     let mut named: Vec<NodeId> =
         map.members.values().filter(|member| member.name == node).map(|member| member.node).collect();

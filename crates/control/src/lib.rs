@@ -1,4 +1,4 @@
-//! The control plane of one node: membership, the Raft group, leases, links, and what people ask about them.
+//! The control plane of one node: membership, the Raft group, leases, links, and status reporting.
 //!
 //! ```text
 //!   UDP ---- gossip ----> View ---------+                 +--> leader: leases, fail-over, plan, voters
@@ -8,12 +8,12 @@
 //!             +--> data links           +--- coordinate: what this node wants as primary
 //! ```
 //!
-//! Runs on the tokio runtime it is started on; nothing here is on the path of a command. The parts share a `Core` and
-//! are small on purpose: decisions are made in plain state machines ([`cluster::gossip`], [`cluster::lease`],
-//! [`cluster::planner`], `leader::reign`), the tasks here only carry bytes and time to them.
+//! Runs on the tokio runtime it is started on, off the command path. The parts share a `Core` and are small
+//! on purpose: plain state machines decide ([`cluster::gossip`], [`cluster::lease`], [`cluster::planner`],
+//! `leader::leader_term`), and the tasks here only carry bytes and time to them.
 //!
-//! Start: directory, gossip, Raft group; then the node creates a cluster, joins one or comes back (`join`). A node without
-//! a lease serves nothing, so every step may take as long as it must.
+//! Start: directory, gossip, Raft group; then the node creates a cluster, joins one or comes back (`join`). A
+//! node without a lease serves nothing, so every step may take as long as it must.
 //!
 //! Must not know values or HTTP routes.
 
@@ -84,9 +84,9 @@ pub use plane::{DataLinks, Plane, Sample};
 pub use stats::{NodeStats, Percentiles};
 pub use status::{MemberStatus, RingEntry, Status};
 
-/// How long a process that ends waits for others to have what only it holds.
+/// How long an exiting process waits for its last copies to be replicated.
 const LAST_COPIES_PATIENCE: Duration = Duration::from_secs(5);
-/// Longest wait of a stopping node until others are primary of what it was, and the pause between looks.
+/// Timeout for a stopping node's hand-over of its primaries, and the polling interval.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
 const HAND_OVER_PERIOD: Duration = Duration::from_millis(2);
 const LAST_COPIES_PERIOD: Duration = Duration::from_millis(20);
@@ -95,7 +95,7 @@ const GOSSIP_COMMANDS_MAX: usize = 4;
 /// Data links being opened at once.
 const DATA_DIALS_MAX: usize = 1_024;
 
-/// Addresses that others are told, after the ports were bound.
+/// The addresses advertised to others, after the ports were bound.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Addresses {
     /// Where Redis clients connect.
@@ -114,17 +114,17 @@ pub struct StartConfig<'a> {
     pub disk: Disk,
     /// The users of this node's configuration.
     pub users: Arc<Users>,
-    /// Whole partitions that were recovered from the disk, each with the epoch in which its life began.
+    /// Whole partitions that were recovered from the disk, each with the epoch in which it last began empty.
     pub recovered: Vec<(PartitionId, Epoch)>,
     /// The gossip socket, bound.
     pub gossip_socket: UdpSocket,
     /// Where this node is reached.
     pub addresses: Addresses,
-    /// Who takes established data links.
+    /// The receiver of established data links.
     pub data: Arc<dyn DataLinks>,
     /// Data links that workers lack.
     pub link_requests: UnboundedReceiver<LinkRequest>,
-    /// Told when a graceful leave is done and the process may end.
+    /// Notified when a graceful leave is done and the process may end.
     pub exit: Arc<Notify>,
 }
 
@@ -157,8 +157,8 @@ pub struct Control {
 }
 
 impl Control {
-    /// Starts the control plane of a node. Returns once its directory is read and everything runs; the node then becomes
-    /// a member by itself.
+    /// Starts the control plane of a node. Returns once its directory is read and everything runs; the node
+    /// then becomes a member by itself.
     pub async fn start(start: StartConfig<'_>, shared: Arc<Shared>) -> Result<Control, ControlError> {
         Control::start_on(start, Arc::new(NodePlane::new(shared))).await
     }
@@ -245,13 +245,13 @@ impl Control {
         self.core.feature_level()
     }
 
-    /// Who holds each partition.
+    /// The owners of each partition.
     pub fn ring(&self) -> Vec<RingEntry> {
         self.core.ring()
     }
 
-    /// Whether this node is a serving member under its present incarnation, holds its lease, has got its copies since it
-    /// was started, and every partition has a living primary.
+    /// Whether this node is a serving member under its present incarnation, holds its lease, has got its
+    /// copies since it was started, and every partition has a living primary.
     pub fn is_ready(&self) -> bool {
         self.core.is_ready()
     }
@@ -269,19 +269,19 @@ impl Control {
         map.members.keys().filter(|node| self.core.health(&map, **node) == NodeHealth::Up).count()
     }
 
-    /// What is thought of a member.
+    /// A member's health as this node sees it.
     pub fn health(&self, node: NodeId) -> NodeHealth {
         self.core.health(&self.core.raft.map(), node)
     }
 
-    /// Leaves the cluster. Returns once that is accepted; then everything is moved away, the farewell is spread, and the
-    /// `exit` given at the start is notified.
+    /// Leaves the cluster. Returns once that is accepted; then everything is moved away, the leave is
+    /// announced, and the `exit` given at the start is notified.
     pub async fn leave(&self) -> Result<(), String> {
         self.core.leave().await
     }
 
-    /// Moves all partitions away from a member, which stays one and serves clients; or, with `undo`, gives it its share again.
-    /// By name or hexadecimal id. Returns once that is accepted.
+    /// Moves all partitions away from a member, which stays one and serves clients; or, with `undo`, gives it
+    /// its share again. By name or hexadecimal id. Returns once that is accepted.
     pub async fn drain(&self, node: &str, undo: bool) -> Result<(), String> {
         self.core.drain(node, undo).await
     }
@@ -291,13 +291,13 @@ impl Control {
         self.core.forget(node).await
     }
 
-    /// Makes this node the only voter, after a majority of the voters is lost for good; without `is_forced` it only says
-    /// what that would mean.
+    /// Makes this node the only voter, after a majority of the voters is lost for good; without `is_forced`
+    /// it only describes what that would mean.
     pub async fn recover(&self, is_forced: bool) -> Result<String, String> {
         self.core.recover(is_forced).await
     }
 
-    /// Proposes a change of users or libraries; `answer` gets what became of it.
+    /// Proposes a change of users or libraries; `answer` gets the outcome.
     pub fn propose(&self, command: MapCommand, answer: ProposalAnswer) {
         let core = Arc::clone(&self.core);
         self.core.tasks.spawn(async move { answer(core.propose_change(command).await) });
@@ -313,8 +313,8 @@ impl Control {
         self.core.events.recent()
     }
 
-    /// The present numbers of every node that has told them, by name. Others are asked only while somebody looks, so the
-    /// first answer after a while has this node's only.
+    /// The current metrics of every node that has reported them, by name. Peers are polled only while there
+    /// are callers, so the first result after a pause has only this node's.
     pub fn node_stats(&self) -> BTreeMap<String, NodeStats> {
         let map = self.core.raft.map();
         let all = self.core.board.all(self.core.me.node, self.core.clock.mono()).into_iter();
@@ -325,7 +325,7 @@ impl Control {
         .collect()
     }
 
-    /// This node's present numbers.
+    /// This node's current metrics.
     pub fn own_stats(&self) -> NodeStats {
         self.core.board.own()
     }
@@ -340,8 +340,8 @@ impl Control {
         self.core.gossip.stats()
     }
 
-    /// Answers `GET /internal/link`. The connection must be a plain `TokioIo<TcpStream>` served by hyper's HTTP/1
-    /// connection with upgrades.
+    /// Answers `GET /internal/link`. The connection must be a plain `TokioIo<TcpStream>` served by hyper's
+    /// HTTP/1 connection with upgrades.
     pub async fn accept_link<B>(&self, mut request: HttpRequest<B>) -> Response<Full<Bytes>> {
         match self.core.links.greet(&mut request, &self.core.raft.map()) {
             Greeted::Refused(refusal) => {
@@ -355,8 +355,8 @@ impl Control {
         }
     }
 
-    /// This node serves no more until it is started again, for a `reason` that its users have to read; the others take over when
-    /// its lease has run out.
+    /// Stops this node from serving until it is restarted, for a `reason` that is shown to users. The others
+    /// take over when its lease has expired.
     pub fn fence(&self, reason: &str) {
         self.core.retire();
         if self.core.failure.set(reason.to_owned()).is_ok() {
@@ -369,7 +369,7 @@ impl Control {
         self.core.failure.get().map(String::as_str)
     }
 
-    /// Waits until others have what only this process holds, or until it is given up: for a process that is about to end.
+    /// Before exit: waits, with a timeout, until other nodes have the data that only this process holds.
     pub async fn hand_on_last_copies(&self) {
         let (core, mut is_told, mut is_alone) = (&self.core, false, false);
         let mut deadline = core.clock.mono() + LAST_COPIES_PATIENCE;
@@ -402,8 +402,8 @@ impl Control {
         }
     }
 
-    /// Lets others become primary of all that they have too, while this node goes on to serve: for a process that is about to
-    /// end, so that no client waits for it or is left in doubt. Gives up after a while.
+    /// Before exit: hands each replicated partition over to another primary while this node keeps serving, so
+    /// that no client waits or is left in doubt. Gives up after a timeout.
     pub async fn hand_over_all(&self) {
         let core = &self.core;
         if core.raft.map().is_sole_member(core.me.node) || !core.plane.may_serve(core.clock.mono()) {
@@ -424,7 +424,7 @@ impl Control {
         }
     }
 
-    /// Stops serving, tells the others, and ends everything. The node stays a member.
+    /// Stops serving, notifies the others, and ends everything. The node stays a member.
     pub async fn shutdown(&self) {
         self.core.say_goodbye().await;
         self.core.tasks.abort_all();

@@ -1,10 +1,10 @@
-//! Links between nodes: a connection on the HTTP port that both ends have proved their right to, then plain bytes.
+//! Links between nodes: a mutually authenticated connection on the HTTP port, then plain bytes.
 //!
 //! ```text
 //! dialer                                                            acceptor
 //!   GET /internal/link, Upgrade: hypercache-link/6, newest version,
 //!     cluster, from, from incarnation, to, to incarnation, kind,
-//!     encrypted, nonce A, proof = MAC("hello", all of these)  ---->  400, 401, 403, 409 or 426 with a reason, or
+//!     encrypted, nonce A, proof = MAC("hello", all of these)  ---->  400/401/403/409/426 with a reason, or
 //!                         <----  101: version, incarnation, nonce B
 //!   ============= from here on inside TLS 1.3, if the link is encrypted =============
 //!                         <----  MAC("acceptor", all of the above, the TLS session), 32 bytes
@@ -12,17 +12,17 @@
 //!   ============= data frames (see the node crate) or control frames (see `rpc`) =============
 //! ```
 //!
-//! MAC is HMAC-SHA256 under the cluster secret. The proof in the request only turns strangers away early and with a
-//! reason; it can be replayed. The two MACs over both nonces cannot: they prove that each end knows the secret *now*, and
-//! that both mean the same nodes, incarnations and kind, and are the two ends of one TLS session. Roles are part of the MAC,
-//! so that none can be reflected. Without a secret the same protocol runs under an empty key, where the configuration allows it.
+//! MAC is HMAC-SHA256 under the cluster secret. The proof in the request only rejects unauthorised peers
+//! early, with a reason; it can be replayed. The two MACs over both nonces cannot: they prove that each end
+//! knows the secret *now*, and that both mean the same nodes, incarnations, kind and TLS session. Each MAC
+//! includes its role, against reflection. Without a secret the key is empty, if the configuration allows it.
 //!
-//! The two ends use the newest [`version`] that both speak. Neither links with a node whose version is too old for the cluster's
-//! feature level.
+//! The two ends use the newest [`version`] that both speak. Neither links with a node whose version is too
+//! old for the cluster's feature level.
 //!
-//! A node with `tls-cluster yes` dials encrypted links only, and answers 426 to others; whoever is told so dials again with
-//! encryption, and whoever is asked for it has it. So the nodes of a cluster can be switched one by one
-//! ([why](../../../../docs/design/0018-encrypted-links.md)).
+//! A node with `tls-cluster yes` dials only encrypted links and answers 426 to plain ones. A dialer that gets
+//! 426 redials with encryption, which every node accepts. So the nodes of a cluster can be switched one by
+//! one ([why](../../../docs/design/0018-encrypted-links.md)).
 
 mod accept;
 mod dial;
@@ -60,10 +60,10 @@ pub const LINK_PATH: &str = "/internal/link";
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Handshakes in progress at once as acceptor, and as dialer.
 const HANDSHAKES_MAX: usize = 256;
-/// Silence after which the system asks whether the other end is still there.
+/// Idle time before TCP keepalive probes start.
 const KEEPALIVE: Duration = Duration::from_secs(1);
-/// A link ends when the other end has confirmed nothing for so long. Without this, what was sent while two nodes were apart
-/// arrives up to two minutes after they have met again, long after its client was told that it is in doubt.
+/// A link is closed when sent data stays unacknowledged this long. Otherwise data sent during a network
+/// partition could arrive up to two minutes after it heals, long after its client got an in-doubt error.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(3);
 /// Processes of an older release that are remembered, so that each is logged once.
 const OUTDATED_MAX: usize = 1_024;
@@ -116,7 +116,7 @@ impl Kind {
     }
 }
 
-/// Whom to dial.
+/// The node to dial.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Target {
     /// The node that must answer.
@@ -130,11 +130,11 @@ pub(super) struct Target {
 /// An established link.
 #[derive(Debug)]
 pub(super) struct Link {
-    /// What is said over it.
+    /// The connection, plain or encrypted.
     pub(super) carrier: Carrier,
-    /// Who is at the other end.
+    /// The node at the other end.
     pub(super) node: NodeId,
-    /// And in which incarnation.
+    /// Its incarnation.
     pub(super) incarnation: u64,
     /// The version that both ends speak on it.
     pub(super) version: Version,
@@ -151,7 +151,7 @@ pub(super) enum LinkError {
     Refused {
         /// HTTP status.
         status: u16,
-        /// Its words.
+        /// The reason it gave.
         reason: String,
     },
     /// The other end does not keep to the protocol.
@@ -224,8 +224,8 @@ impl Key {
         Key(Hmac::new_from_slice(secret).expect("HMAC takes keys of any length"))
     }
 
-    /// All fields have a fixed length, so no two offers have the same text. The proof in the request is that of the oldest
-    /// version offered, which an acceptor that does not negotiate can check.
+    /// All fields have a fixed length, so no two offers have the same text. The proof in the request is that
+    /// of the oldest version offered, which an acceptor that does not negotiate can check.
     fn over(&self, role: &[u8; 8], offer: &Offer, answer: Option<(&Reply, &Binding)>) -> Hmac<Sha256> {
         let mut mac = self.0.clone();
         let version = answer.map_or(offer.versions.min, |(reply, _)| reply.version);
@@ -278,7 +278,7 @@ struct Agreement {
 }
 
 impl Agreement {
-    /// Proves to the other end that this one knows the secret and means the same, and has that proved by it. The acceptor begins.
+    /// Mutual proof that both ends know the secret and agree on the handshake. The acceptor goes first.
     async fn prove(
         &self,
         side: Side,
@@ -375,7 +375,7 @@ impl Links {
         *self.feature_level.lock() = level;
     }
 
-    /// Why a node that does not support the cluster's `level` is refused. Logs that once for each of its processes.
+    /// The reason to refuse a node that does not support the cluster's `level`; logged once per incarnation.
     pub(super) fn refuse_outdated(&self, (node, incarnation): (NodeId, u64), level: FeatureLevel) -> String {
         let reason = format!(
             "node {} is refused: the cluster is at feature level {level}, which its release does not support. Upgrade that node",

@@ -1,6 +1,6 @@
-//! What the control plane needs of the data plane, and the node crate's way of giving it.
+//! What the control plane needs of the data plane, and its implementation on the `node` crate.
 //!
-//! Behind a trait, so that a whole cluster of control planes can be tested in one process without keys and workers.
+//! A trait, so that a cluster of control planes can be tested in one process without keys and workers.
 
 use cluster::map::PartitionChange;
 use cluster::{Applied, ClusterMap, LastCopyPolicy};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Clock, Epoch, Mono, PartitionId, Seq};
 
-/// Scripts may run for half as long.
+/// A worker whose turn takes longer counts as stuck. Scripts may run for half as long.
 pub(super) const TURN_MAX: Duration = Duration::from_secs(10);
 
 /// The data plane of this node.
@@ -29,7 +29,7 @@ pub trait Plane: Send + Sync + 'static {
     fn set_cut_off(&self, is_cut_off: bool);
     /// Whether what this node owns may be served at `now`.
     fn may_serve(&self, now: Mono) -> bool;
-    /// Whether a worker has been in one turn for so long that whoever depends on it is better off with another node.
+    /// Whether a worker has been in one turn for so long that this node should be failed over.
     fn is_stuck(&self, now: Mono) -> bool;
     /// Publishes a message to subscribers on this node.
     fn announce(&self, channel: &[u8], message: &[u8]);
@@ -37,9 +37,9 @@ pub trait Plane: Send + Sync + 'static {
     fn next_changes(&self, now: Mono) -> Vec<PartitionChange>;
     /// The outcome of that batch; `Err` if it is not known.
     fn resolved(&self, result: Result<Applied, ()>);
-    /// Has full nodes take the last copies of this one without delay.
+    /// Makes nodes that are out of memory accept this node's last copies without delay.
     fn ask_for_copies(&self);
-    /// From now on [`Plane::next_changes`] hands over all that another node has too: this one is about to stop.
+    /// Before stopping: makes [`Plane::next_changes`] hand over every partition that has a replica.
     fn hand_over_all(&self);
     /// Counters for the statistics.
     fn sample(&self) -> Sample;
@@ -47,7 +47,7 @@ pub trait Plane: Send + Sync + 'static {
     fn last_copy_policy(&self) -> LastCopyPolicy {
         LastCopyPolicy::Empty
     }
-    /// The whole copies that are kept without a role: partition, the epoch in which it began, and the last record.
+    /// Complete copies kept without a role: partition, the epoch in which it began, and the last record.
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         Vec::new()
     }
@@ -57,7 +57,7 @@ pub trait Plane: Send + Sync + 'static {
     }
 }
 
-/// Who takes established data links.
+/// The receiver of established data links.
 pub trait DataLinks: Send + Sync + 'static {
     /// Number of workers.
     fn workers(&self) -> usize;

@@ -1,8 +1,8 @@
-//! Going on after a majority of the voters is lost for good, because an operator says that it is: nobody else can know.
+//! Recovery after a majority of the voters is permanently lost, which only an operator can know.
 //!
-//! This node becomes the only voter and the map the beginning of a new history (`RaftHandle::begin_anew`). Then everything
-//! goes its usual way: this process and other survivors register again with the copies they have, in memory or from disk,
-//! and new members are made voters.
+//! This node becomes the only voter and the map the beginning of a new history (`RaftHandle::begin_anew`).
+//! Then everything goes its usual way: this process and other survivors register again with the copies they
+//! have, in memory or from disk, and new members are made voters.
 
 use cluster::ClusterMap;
 use cluster::gossip::MemberState as Seen;
@@ -12,7 +12,7 @@ use stdx::NodeId;
 use super::core::Core;
 
 impl Core {
-    /// Makes this node the only voter if `is_forced`, else changes nothing; says what that means, or why it cannot be.
+    /// Makes this node the only voter if `is_forced`; returns the consequences, or why it is not possible.
     pub(super) async fn recover(self: &Arc<Self>, is_forced: bool) -> Result<String, String> {
         let (map, raft) = (self.raft.map(), self.raft.status());
         let Some(own) = map.member(self.me.node) else {

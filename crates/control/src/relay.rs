@@ -1,7 +1,7 @@
-//! Requests that only the leader can answer: answered here if this node leads, else carried to whoever does.
+//! Requests that only the leader can answer: answered here if this node leads, else sent to the leader.
 //!
-//! A node that does not lead never passes such a request on; it names the leader, and the asker goes there. So a request takes
-//! no hidden paths, and the leader knows from the link who asks.
+//! A non-leader never forwards such a request; it redirects the requester to the leader. So a request takes
+//! no hidden paths, and the leader knows the requester from the link.
 
 use cluster::raft::ProposeError;
 use cluster::{Applied, FeatureLevel, MapCommand, Member};
@@ -16,7 +16,7 @@ use super::core::Core;
 use super::link::{Target, Version};
 use super::rpc::{Answer, Asker, Request, Whereabouts};
 
-/// Pause between attempts, and between looks at who leads.
+/// Pause between attempts, and between checks for a new leader.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest wait for one node's answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -86,7 +86,7 @@ impl Core {
                         self.events
                             .info("this node begins empty: its memory was all there was (appendonly no)");
                     } else if *self.in_force.borrow() == stdx::MapVersion(0) {
-                        // A node that follows the map says so when it sees the change.
+                        // A node that follows the map reports this when it sees the change.
                         self.events.error(super::last_copy::begin_empty(lost));
                     }
                 }
@@ -99,15 +99,15 @@ impl Core {
         }
     }
 
-    /// Names the leader, unless that is said to be this node, who knows better.
+    /// Redirects to the leader, unless Raft names this node, which cannot act as one.
     pub(super) fn not_leader(&self) -> Answer {
         let leader = self.raft.leader().filter(|(node, _)| *node != self.me.node);
         let leader = leader.map(|(node, at)| Whereabouts { node, http: self.target_of(node, at.http).http });
         Answer::NotLeader { leader }
     }
 
-    /// Asks the leader, whoever that is by then; gives up after `patience` with the last obstacle. A request may reach a
-    /// leader twice: all of them are safe to repeat.
+    /// Asks the current leader, retrying until `patience` ends; then returns the last error. A request may
+    /// reach a leader twice: all of them are safe to repeat.
     pub(super) async fn ask_leader(
         self: &Arc<Self>,
         request: Request,
@@ -161,7 +161,7 @@ impl Core {
         Asker { node: self.me.node, incarnation: self.me.incarnation, version: Version::LATEST }
     }
 
-    /// The leader if one is named or known; on every other attempt somebody else who may know more.
+    /// The leader if one is named or known; on every other attempt another node that may know more.
     fn whom_to_ask(&self, named: Option<Whereabouts>, attempt: usize) -> Option<Whereabouts> {
         if named.is_some() {
             return named;
@@ -175,7 +175,7 @@ impl Core {
         Some(Whereabouts { node, http })
     }
 
-    /// Everybody who may be part of the cluster.
+    /// All other nodes that may be part of the cluster.
     fn others(&self) -> Vec<(NodeId, SocketAddr)> {
         let mut others = self.gossip.reachable();
         if others.is_empty() {
@@ -186,7 +186,7 @@ impl Core {
         others
     }
 
-    /// Asks a node, but no longer than it is not known that another leads: one that was stopped may never answer.
+    /// Asks a node, but gives up once another is known to lead: a stopped process may never answer.
     fn ask_while_leading(
         self: &Arc<Self>,
         target: Target,

@@ -5,9 +5,9 @@
 //! kind  = 1 Raft request | 2 other request | 3 Raft answer | 4 other answer
 //! ```
 //!
-//! Raft's payloads are its own bytes; the others are JSON: a handful a second, and readable in a capture. Requests flow
-//! from the node that dialed; many may be under way, answers come in any order. Each node keeps one link to every other
-//! it talks to ([`Peers`]); the two directions are separate links, so that neither end waits for the other to dial.
+//! Raft's payloads are opaque bytes; the others are JSON: a handful a second, readable in a capture. Only the
+//! dialer sends requests; many may be in flight, and answers come in any order. Each node keeps one link per
+//! peer ([`Peers`]); each direction has its own link, so that neither end waits for the other to dial.
 
 mod client;
 mod server;
@@ -52,9 +52,9 @@ pub(super) enum Request {
     Lease,
     /// To the leader: commit this command.
     Propose(MapCommand),
-    /// Whether the node is there.
+    /// Whether the node is alive.
     Probe,
-    /// The node's present numbers.
+    /// The node's current metrics.
     Stats,
     /// To the leader: the asking node wants to stop, and may if others have what it has.
     Stop,
@@ -62,11 +62,11 @@ pub(super) enum Request {
     FeatureLevel,
     /// From the leader: record that only a release that supports this level may run on the node's directory.
     RequireFeatureLevel(FeatureLevel),
-    /// From the leader: the copies that the node keeps without a role, once it follows this version of the map.
+    /// From the leader: the copies that the node keeps without a role, once it has this map version.
     OlderCopies(MapVersion),
 }
 
-/// What it is answered.
+/// The reply to a [`Request`].
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) enum Answer {
     /// The Raft group's answer.
@@ -78,7 +78,7 @@ pub(super) enum Answer {
     Lease(Result<Grant, LeaseRefusal>),
     /// Ask the leader instead.
     NotLeader {
-        /// Who that is, as far as known.
+        /// The leader, if known.
         leader: Option<Whereabouts>,
     },
     /// Not done; worth another try.
@@ -87,9 +87,9 @@ pub(super) enum Answer {
     InDoubt,
     /// Not done, and no use to try again.
     Refused(String),
-    /// Yes.
+    /// A plain acknowledgement.
     Here,
-    /// The numbers.
+    /// The node's metrics.
     Stats(NodeStats),
     /// The highest feature level supported.
     FeatureLevel(FeatureLevel),
@@ -114,7 +114,7 @@ pub(super) struct Whereabouts {
     pub(super) http: SocketAddr,
 }
 
-/// Who asks, as proved by the handshake of its link.
+/// The requesting node, as authenticated by the handshake of its link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Asker {
     pub(super) node: NodeId,
@@ -191,7 +191,7 @@ fn json(value: &impl Serialize) -> Vec<u8> {
 }
 
 impl Request {
-    /// The oldest link that may carry it. A node ends a link on which it gets a request that it does not know.
+    /// The oldest link version that may carry it. A node closes a link on an unknown request.
     fn version_min(&self) -> Version {
         match self {
             Request::FeatureLevel | Request::RequireFeatureLevel(_) => Version::FEATURE_LEVELS,

@@ -1,8 +1,8 @@
 //! A control plane without sockets and files: what the simulator runs.
 //!
-//! All tasks are those of a real node, and so are the Raft group, the requests between nodes and their encoding. Three things
-//! come from outside: a wire in place of links, a Raft log in memory, and in place of gossip a fixed list of whom a node may
-//! ask for the way to the leader.
+//! All tasks are those of a real node, and so are the Raft group, the requests between nodes and their
+//! encoding. Three things come from outside: a wire in place of links, a Raft log in memory, and in place of
+//! gossip a fixed list of the peers that a node may ask for the leader.
 
 use cluster::gossip::Identity;
 use cluster::raft::{LogDisk, RaftConfig, RaftHandle};
@@ -39,17 +39,17 @@ pub struct Surroundings<'a> {
     pub recovered: Vec<(PartitionId, Epoch)>,
     /// Its Raft log; calls must return at once.
     pub raft_log: Arc<dyn LogDisk>,
-    /// The way to the others.
+    /// The simulated network.
     pub wire: Arc<dyn Wire>,
     /// Nodes that it may ask: id and HTTP address.
     pub acquaintances: Vec<(NodeId, SocketAddr)>,
     /// Id of the cluster that it would create; not 0.
     pub new_cluster_id: u64,
-    /// Told when a graceful leave is done and the process may end.
+    /// Notified when a graceful leave is done and the process may end.
     pub exit: Arc<Notify>,
 }
 
-/// Data links are the simulator's own affair: workers are asked what they lack, not this.
+/// The simulator sets up data links itself, by asking the workers which they lack.
 struct NoLinks;
 
 impl DataLinks for NoLinks {
@@ -63,7 +63,7 @@ impl DataLinks for NoLinks {
 }
 
 impl Control {
-    /// Starts a control plane on the present runtime, which should have one thread and a clock that stands still.
+    /// Starts a control plane on the current runtime, which should have one thread and a paused clock.
     ///
     /// # Errors
     /// When the Raft group cannot start on what its log holds.
@@ -74,7 +74,7 @@ impl Control {
         Control::start_simulated_with(surroundings, shared, |_| {}).await
     }
 
-    /// The same, with other settings of the Raft group than directives can give.
+    /// Like [`Control::start_simulated`], with Raft settings that no directive can give.
     ///
     /// # Errors
     /// When the Raft group cannot start on what its log holds.
@@ -120,7 +120,7 @@ impl Control {
         transport.follow(&core.raft);
         core.tasks.spawn(async move {
             while let Some(gossip::Command::Leave(spread)) = commands.recv().await {
-                // Nobody hears a farewell here; whoever asked may have stopped waiting.
+                // There is no gossip to announce the leave to; the caller may have stopped waiting.
                 let _ = spread.send(());
             }
         });
@@ -143,7 +143,7 @@ impl Control {
         self.core.raft.map()
     }
 
-    /// The instant up to which this node leads the group as far as a quorum has confirmed, if it leads.
+    /// Whether this node leads the group and a quorum has confirmed that.
     pub fn leads(&self) -> bool {
         self.core.raft.leadership().is_some()
     }

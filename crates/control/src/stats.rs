@@ -1,6 +1,6 @@
-//! A node's present numbers for people: made from its counters each second, and fetched from the others.
+//! Node metrics for display: computed from the counters every second, and fetched from peers.
 //!
-//! Others are only asked while somebody here looks at their numbers, so an unwatched cluster exchanges none.
+//! Peers are polled only while their metrics are being read, so an unwatched cluster exchanges none.
 
 use node::stats::percentile_ns;
 use parking_lot::Mutex;
@@ -16,16 +16,16 @@ use super::core::Core;
 use super::plane::Sample;
 use super::rpc::{Answer, Request};
 
-/// How often the numbers are made anew.
+/// How often the metrics are recomputed.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Others are asked for so long after somebody last looked.
+/// How long peers are polled after the metrics were last read.
 const INTEREST: Duration = Duration::from_secs(10);
-/// Longest wait for another node's numbers.
+/// Longest wait for another node's metrics.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// Numbers older than this are not shown.
+/// Metrics older than this are not shown.
 const STALE_AFTER: Duration = Duration::from_secs(5);
 
-/// A node's present numbers.
+/// A node's current metrics.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct NodeStats {
     /// Commands per second.
@@ -46,16 +46,16 @@ pub struct NodeStats {
     pub output_bytes_per_second: f64,
 }
 
-/// Two points of a distribution.
+/// Two percentiles of a distribution.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Percentiles {
-    /// Half lie below.
+    /// The median.
     pub p50: f64,
-    /// Ninety-nine of a hundred lie below.
+    /// The 99th percentile.
     pub p99: f64,
 }
 
-/// The latest numbers of all nodes.
+/// The latest metrics of all nodes.
 #[derive(Default)]
 pub(super) struct Board(Mutex<Inner>);
 
@@ -67,12 +67,12 @@ struct Inner {
 }
 
 impl Board {
-    /// This node's numbers.
+    /// This node's metrics.
     pub(super) fn own(&self) -> NodeStats {
         self.0.lock().own.clone()
     }
 
-    /// Everybody's numbers as far as known; keeps the exchange going.
+    /// The known metrics of all nodes; keeps the polling active.
     pub(super) fn all(&self, me: NodeId, now: Mono) -> BTreeMap<NodeId, NodeStats> {
         let mut inner = self.0.lock();
         inner.looked_at = Some(now);
@@ -121,7 +121,7 @@ async fn fetch(core: &Arc<Core>) {
 }
 
 fn difference(before: &Sample, now: &Sample, elapsed: Duration) -> NodeStats {
-    // Counters go back when somebody resets them.
+    // Counters go back when they are reset.
     let grown = |then: u64, now: u64| now.checked_sub(then).unwrap_or(now);
     let ratio = |hits: u64, misses: u64| hits as f64 / (hits + misses) as f64;
     let (hits, misses) = (grown(before.hits, now.hits), grown(before.misses, now.misses));

@@ -21,7 +21,7 @@ pub struct Status {
     pub epoch: u64,
     /// Copies that every partition is to have.
     pub replication_factor: u8,
-    /// As many of them as there can be with the members that there are.
+    /// The replication factor that the current members allow.
     pub copies: usize,
     /// Number of partitions.
     pub partitions: u16,
@@ -40,7 +40,7 @@ pub struct Status {
     /// Why this node serves no more until it is started again: its disk has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// Everybody.
+    /// All members.
     pub members: Vec<MemberStatus>,
     /// Partitions with fewer copies than there can be.
     pub under_replicated: usize,
@@ -71,22 +71,22 @@ pub struct MemberStatus {
     pub replicas: usize,
     /// Partitions it is catching up with.
     pub learners: usize,
-    /// Whether it is to hold no partitions, by an operator's wish.
+    /// Whether an operator has drained it.
     pub draining: bool,
     /// Whether it votes in the Raft group.
     pub voter: bool,
 }
 
-/// Who holds one partition, by name.
+/// The owners of one partition, by name.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct RingEntry {
     /// Its number.
     pub partition: u16,
-    /// Who executes commands.
+    /// The node that executes commands.
     pub primary: Option<String>,
-    /// Who confirms writes, the primary included.
+    /// The nodes that confirm writes, the primary included.
     pub in_sync: Vec<String>,
-    /// Who is catching up.
+    /// The replicas that are catching up.
     pub learners: Vec<String>,
 }
 
@@ -150,16 +150,16 @@ impl Core {
     pub(super) fn is_ready(&self) -> bool {
         let map = self.raft.map();
         let own = map.member(self.me.node).filter(|own| own.incarnation == self.me.incarnation);
-        // Nobody is asked to prefer others to one who leaves if there are none.
+        // A leaving node stays ready if there is no other node for clients to use.
         own.is_some_and(|own| own.state == MemberState::Up || map.may_hold(own.node))
             && self.plane.may_serve(self.clock.mono())
             && map.unavailable().next().is_none()
             && (self.was_complete.load(Ordering::Relaxed) || self.is_complete(&map))
     }
 
-    /// Whether this process has its copy of every partition that it is to have. Until then the next node must not be
-    /// stopped: copies that this one had before it was restarted may be missing. Asked for once, so that a fail-over later
-    /// makes nobody unready.
+    /// Whether this process has all the partitions that it should have. Until then the next node must not be
+    /// stopped: copies that this one had before its restart may be missing. Required only once, so that a
+    /// later failover makes no node unready.
     fn is_complete(&self, map: &ClusterMap) -> bool {
         let me = self.me.node;
         let desired = map.desired();
@@ -170,7 +170,7 @@ impl Core {
         is_complete
     }
 
-    /// Partitions that nobody else has, though somebody could.
+    /// Partitions that only this node has, although another could take them.
     pub(super) fn last_copies(&self) -> usize {
         let (map, me) = (self.raft.map(), self.me.node);
         let takes = |node: &NodeId| *node != me && map.may_hold(*node) && !map.draining.contains(node);
@@ -184,7 +184,7 @@ impl Core {
         map.assignments.iter().filter(|held| is_last(held)).count()
     }
 
-    /// What is thought of a member: by the map if it is down there, else by gossip.
+    /// A member's health: down if the map says so, otherwise according to gossip.
     pub(super) fn health(&self, map: &ClusterMap, node: NodeId) -> NodeHealth {
         let member = map.member(node);
         if member.is_some_and(|member| !member.is_alive()) {

@@ -1,6 +1,6 @@
-//! Whole clusters of control planes in one process: real sockets, disks and Raft groups, a data plane without data.
+//! Clusters of control planes in one process: real sockets, disks and Raft groups, a stub data plane.
 //!
-//! Every node has a runtime of its own, and is killed by dropping that: its sockets close and nobody is told.
+//! Each node has its own runtime and is killed by dropping it: its sockets close without notice.
 
 use super::*;
 use cluster::map::{PartitionChange, PartitionOp};
@@ -22,7 +22,7 @@ use tokio::sync::mpsc::UnboundedSender;
 struct Idle {
     me: NodeId,
     clock: Clock,
-    /// What stands for all partitions, which somebody may hold.
+    /// Stands in for the locks of all partitions.
     partitions: Mutex<()>,
     state: Mutex<IdleState>,
 }
@@ -400,7 +400,7 @@ fn the_whole_cluster_comes_back_from_its_disks() {
 #[test]
 fn whoever_holds_partitions_for_long_costs_no_lease() {
     let (_homes, nodes) = cluster_of_three();
-    // A map that comes now could not be taken into force, and a lease granted under it would rightly not count.
+    // A map arriving now could not be applied, and a lease granted under it would rightly not count.
     wait_for("the last map is in force everywhere", 10_000, || {
         let versions = || nodes.iter().map(|node| *node.control.core.in_force.borrow()).collect::<Vec<_>>();
         let before = versions();

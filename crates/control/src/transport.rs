@@ -1,8 +1,8 @@
-//! Raft's messages on their way over control links.
+//! The Raft transport over control links.
 //!
-//! A member that reaches everybody but the leader gets no lease and is failed over. Its clients stay, and it sends their commands to whom its
-//! map names. So what is meant for a member that is down, although gossip hears of it, goes by a third node as well. Raft does not mind
-//! a message that arrives twice.
+//! A member that reaches every node but the leader gets no lease and is failed over. It keeps its clients and
+//! routes their commands by its map, which must stay current. So messages for a member that is down in the
+//! map but alive in gossip are also relayed by a third node. Raft tolerates duplicates.
 
 use super::core::Core;
 use super::gossip;
@@ -20,14 +20,14 @@ use tokio::sync::watch;
 /// Longest a request may take; none of the limits of Raft itself is longer.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The way from this node's Raft group to the others.
+/// Carries this node's Raft messages to its peers.
 pub(super) struct Transport {
     me: NodeId,
     peers: Peers,
     gossip: gossip::View,
-    /// Once the group runs.
+    /// Set once the Raft group runs.
     map: OnceLock<watch::Receiver<Arc<ClusterMap>>>,
-    /// Detours so far: the others take turns.
+    /// Messages relayed so far; rotates the choice of relay node.
     detours: AtomicUsize,
 }
 
@@ -36,12 +36,12 @@ impl Transport {
         Arc::new(Transport { me, peers, gossip, map: OnceLock::new(), detours: AtomicUsize::new(0) })
     }
 
-    /// From now on it knows who is down.
+    /// Starts following the map, to know which members are down.
     pub(super) fn follow(&self, raft: &RaftHandle) {
         self.map.get_or_init(|| raft.watch());
     }
 
-    /// Who is to pass a message on to this node, if anybody.
+    /// The node that should relay a message to `to`, if any.
     fn third_for(&self, to: NodeId) -> Option<Target> {
         let map = Arc::clone(&self.map.get()?.borrow());
         map.member(to).filter(|member| !member.is_alive())?;
@@ -75,7 +75,7 @@ impl RaftTransport for Transport {
 }
 
 impl Core {
-    /// Carries a message of Raft to a member, and its answer back.
+    /// Relays a Raft message to a member, and its answer back.
     pub(super) async fn pass_on(&self, to: NodeId, message: Vec<u8>) -> Answer {
         let Some(http) = self.raft.map().member(to).map(|member| member.http) else {
             return Answer::Refused("no such member".to_owned());

@@ -1,4 +1,4 @@
-//! Nodes that answer gossip and are no members: most often they have a cluster of their own, which nobody meant to begin.
+//! Nodes that answer gossip but are not members: usually they have created their own cluster by accident.
 
 use cluster::gossip::Identity;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ const LOOK_PERIOD: Duration = Duration::from_secs(1);
 /// A node that joins is a member within this time.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// Tells once of every such node.
+/// Warns once about every such node.
 pub(super) async fn watch(core: Arc<Core>) {
     let mut since: BTreeMap<NodeId, (Mono, bool)> = BTreeMap::new();
     loop {

@@ -1,12 +1,12 @@
-//! The end of a rolling upgrade: the Raft leader raises the feature level once every member supports the new one.
+//! The end of a rolling upgrade: the leader raises the feature level once every member supports the new one.
 //!
-//! 1. The leader asks every member, witnesses included, which level it supports. A member of the first release is not
-//!    asked: the version of its link says enough. Nothing is written, so any node can still be downgraded.
-//! 2. If all support a higher level, the leader has each record that level in its Raft log. An older release does not start
-//!    on such a log, so no member can be downgraded between its answer and the next step.
-//! 3. The leader proposes the level, provided that the members and their incarnations are still those of step 1.
+//! 1. The leader asks every member, witnesses included, which level it supports. For a member of the first
+//!    release, the link version answers that. Nothing is written, so any node can still be downgraded.
+//! 2. If all support a higher level, the leader has each record that level in its Raft log. An older release
+//!    does not start on such a log, so no member can be downgraded between its answer and the next step.
+//! 3. The leader proposes the level, if the members and their incarnations are still those of step 1.
 //!
-//! If a step fails, the leader starts again a moment later; so does a new leader. Left out: lowering the level.
+//! If a step fails, the leader, or a new one, starts again a moment later. Left out: lowering the level.
 
 use cluster::{ClusterMap, FeatureLevel};
 use std::sync::Arc;

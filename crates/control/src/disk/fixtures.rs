@@ -1,8 +1,8 @@
-//! Raft logs written by real servers, kept for ever: every later release has to open them. They are never written again; a
-//! new format gets new files beside them.
+//! Raft logs written by real servers, kept for ever: every later release has to open them. They are never
+//! written again; a new format gets new files beside them.
 //!
-//! Each is the log of `node-1` in a cluster of `node-1`, `node-2` and a witness, with 16 partitions, a user `app` and a
-//! library `kept`. A log with a snapshot has had more than a thousand entries, from repeated changes of that user.
+//! Each is the log of `node-1` in a cluster with `node-2` and a witness, 16 partitions, a user `app` and a
+//! library `kept`. A log with a snapshot has had over a thousand entries, from repeated changes of that user.
 
 use cluster::{ClusterMap, FeatureLevel};
 use std::path::Path;
@@ -29,7 +29,7 @@ fn raft_logs_of_every_format_open() {
         // Of a cluster that was created at level 2.
         ("format-2-entries.raft", FeatureLevel::TRANSACTIONS),
         ("format-2-snapshot.raft", FeatureLevel::TRANSACTIONS),
-        // Of the first release after a rolling upgrade, and of a cluster created at level 3 with `on-last-copy-lost older-copy`.
+        // The first release's log after a rolling upgrade; a level 3 cluster with the policy `older-copy`.
         ("format-3-upgraded.raft", FeatureLevel::FLOW_CONTROL),
         ("format-3-entries.raft", FeatureLevel::FLOW_CONTROL),
         ("format-3-snapshot.raft", FeatureLevel::FLOW_CONTROL),

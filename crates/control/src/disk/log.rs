@@ -6,9 +6,9 @@
 //! payload = (length u32 | record) ...
 //! ```
 //!
-//! One call of `append` is one frame, synced before the next begins. So a crash can harm only the last frame, which
-//! nobody was told of: it is cut at the next start. A bad frame with a good one somewhere behind it is damage, and the
-//! node refuses to start: a vote forgotten silently could be given twice.
+//! One call of `append` is one frame, synced before the next begins. So a crash can harm only the last frame,
+//! which was never acknowledged: it is cut at the next start. A bad frame with a good one somewhere behind it
+//! is damage, and the node refuses to start: a vote forgotten silently could be given twice.
 
 use cluster::raft::LogDisk;
 use parking_lot::Mutex;
@@ -52,8 +52,8 @@ impl RaftLog {
         self.path.parent().expect("the log was named inside a directory")
     }
 
-    /// Runs one write, and as long as the disk is full again from where it began: until then the others decide without this node,
-    /// which serves on. After any other failure nothing is known about the file, so nothing more is written.
+    /// Runs one write, retrying while the disk is full; meanwhile the group commits without this node, which
+    /// keeps serving. After any other failure the file's state is unknown, so nothing more is written.
     fn guarded(&self, mut write: impl FnMut(&mut File) -> io::Result<()>) -> io::Result<()> {
         let mut file = self.file.lock();
         let open = file.as_mut().map_err(|reason| io::Error::other(*reason))?;
@@ -63,7 +63,7 @@ impl RaftLog {
                 match write(open) {
                     Err(error) if is_full(&error) => {
                         if !is_told {
-                            tracing::error!(path = %self.path.display(), %error, "the raft log waits for room on the disk");
+                            tracing::error!(path = %self.path.display(), %error, "the raft log waits for free disk space");
                         }
                         is_told = true;
                         open.set_len(before.len())?;
@@ -224,7 +224,7 @@ mod tests {
         texts.iter().map(|text| text.as_bytes().to_vec()).collect()
     }
 
-    /// A log holding three frames: `a`, then `bb` and `ccc`, then `dddd`; and the offsets at which they begin.
+    /// A log of three frames (`a`; `bb` and `ccc`; `dddd`), and the offsets at which they begin.
     fn written(dir: &Path) -> (PathBuf, [usize; 3]) {
         let path = dir.join("raft.log");
         let log = RaftLog::new(path.clone());

@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// Puts `bytes` in the place of `dir/name`: temporary file, sync, rename, sync of the directory. Blocks.
+/// Replaces `dir/name` with `bytes`: temporary file, sync, rename, sync of the directory. Blocks.
 pub(in super::super) fn replace(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let temporary = dir.join(format!("{name}.tmp"));
-    // What the cluster keeps has digests of passwords in it.
+    // The cluster's state contains password hashes.
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;

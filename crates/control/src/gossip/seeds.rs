@@ -1,4 +1,4 @@
-//! The seeds as they were configured: names to be resolved, again and again while nobody answers there.
+//! The configured seeds: host names that are resolved repeatedly while no node answers there.
 
 use cluster::gossip::Gossip;
 use std::io;
@@ -12,7 +12,7 @@ use super::super::events::EventBus;
 use super::seconds;
 use config::HostPort;
 
-/// Pause between look-ups of a name behind which nobody has answered; doubled each time.
+/// Initial pause between look-ups of an unanswered name; doubled each time.
 const RESOLVE_MIN: Duration = Duration::from_secs(1);
 /// Longest such pause.
 const RESOLVE_MAX: Duration = Duration::from_secs(30);
@@ -33,7 +33,7 @@ struct Seed {
     resolving: bool,
     resolve_at: Mono,
     resolve_pause: Duration,
-    /// Since when nobody has answered there; `None` while somebody does.
+    /// Since when the seed has not answered; `None` while it does.
     silent_since: Option<Mono>,
     warn_at: Mono,
     warn_pause: Duration,
@@ -69,7 +69,7 @@ impl SeedBook {
         self.finds.recv().await.expect("this book holds a sender")
     }
 
-    /// Knocks at what was found.
+    /// Joins the addresses that a look-up found.
     pub(super) fn take(&mut self, (index, found): Resolved, gossip: &mut Gossip, now: Mono) {
         let seed = &mut self.seeds[index];
         seed.resolving = false;
@@ -89,12 +89,12 @@ impl SeedBook {
         }
     }
 
-    /// Looks up what has not answered, and says so when that lasts.
+    /// Resolves unanswered seeds again, and warns if they stay silent.
     pub(super) fn look(&mut self, gossip: &Gossip, now: Mono, events: &EventBus) {
         let pending: Vec<SocketAddr> = gossip.seeds_pending().map(|(address, _)| address).collect();
         for (index, seed) in self.seeds.iter_mut().enumerate() {
             let answers = |address: &SocketAddr| *address != self.own && !pending.contains(address);
-            // A name may lead to nobody but ourselves until the others are started: look again until we know somebody.
+            // A name may resolve only to this node until the others start: retry until a peer is known.
             let only_own =
                 !seed.addresses.is_empty() && seed.addresses.iter().all(|address| *address == self.own);
             if seed.addresses.iter().any(answers) || (only_own && gossip.live_count() > 0) {

@@ -1,9 +1,9 @@
-//! The decisions of a leader during one term: who has failed, what to plan, whom to forget. No I/O.
+//! The decisions of a leader during one term: failover, planning, forgetting members. No I/O.
 //!
-//! A member is failed over when a primary has given it up as its replica, or on this leader's own evidence: it has not renewed its lease for a while, and does not
-//! answer this leader either. Then it gets no more leases, all it may still have are waited out, and only then its
-//! failure is proposed. One that asks for a lease before that is pardoned. As long as somebody who would take over is silent too,
-//! the proposal waits: that one may have been restarted without its memory, and then the failed member's copy is the last.
+//! A member is condemned when a primary gives it up as its replica, or when it neither renews its lease nor
+//! answers this leader's probes. It gets no more leases, and its failure is proposed once they have expired.
+//! If it asks for a lease before that, it is pardoned. The proposal waits while a successor is silent too:
+//! that one may have restarted without its data, leaving the failed member with the last copy.
 
 use super::returning::Returning;
 use super::stopping::Stopping;
@@ -17,19 +17,19 @@ use stdx::{MapVersion, Mono, NodeId, planted};
 
 /// How late a renewal may be before its member is probed.
 const PROBE_AFTER: Duration = Duration::from_millis(150);
-/// How late it may be before a member that does not answer probes either is given up. Well before its lease ends, so that
-/// the wait for that end is all that a fail-over takes.
+/// How late a renewal may be before a member that also ignores probes is condemned. Well before its lease
+/// expires, so that failover only has to wait for that.
 const CONDEMN_AFTER: Duration = Duration::from_millis(350);
-/// A member that answers probes but renews nothing for so long is given up all the same, or after so many missed renewals.
+/// A member that answers probes is still condemned after this long, or this many missed renewals.
 const STUBBORN_AFTER: Duration = Duration::from_secs(2);
 const STUBBORN_RENEWALS: u32 = 4;
 /// Time between probes of one member.
 const PROBE_PERIOD: Duration = Duration::from_millis(100);
-/// A step that comes this much after the one before: this process stood still, and what it has not heard proves nothing.
+/// A gap this long between steps means that this process stalled, so missing replies prove nothing.
 const STALL: Duration = Duration::from_millis(300);
-/// How long a drained member stays, so that it hears that it is drained.
+/// How long a drained member stays, so that it learns that it is drained.
 const FORGET_AFTER: Duration = Duration::from_millis(300);
-/// Time between looks at the voters.
+/// Time between checks of the voters.
 const RECONCILE_PERIOD: Duration = Duration::from_millis(200);
 /// Time between attempts to raise the feature level.
 const RAISE_PERIOD: Duration = Duration::from_millis(500);
@@ -37,26 +37,26 @@ const RAISE_PERIOD: Duration = Duration::from_millis(500);
 /// What a leader has to do now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Action {
-    /// Ask whether the member is there.
+    /// Probe whether the member is alive.
     Probe {
         node: NodeId,
         http: SocketAddr,
         /// To be given back with the answer.
         asked: Mono,
     },
-    /// Tell people that the member is given up.
+    /// Report that the member is condemned.
     Condemned(NodeId),
-    /// The same for a replica that is there but confirms no writes.
+    /// Report that a replica is condemned because it is alive but confirms no writes.
     GivenUp(NodeId),
     /// Propose their failure, each with its incarnation, until the outcome is known.
     NodesDown(Vec<(NodeId, u64)>),
     /// Propose these changes.
     Plan(Vec<PartitionChange>),
-    /// Propose that this version of the map is where everything is at home.
+    /// Propose to record the placement of this map version as the partitions' homes.
     Settle(MapVersion),
     /// Propose to remove a member that has left.
     Forget(NodeId),
-    /// Look at the voters; these members have been down or silent for so long.
+    /// Reconcile the voters; the map says how long each member has been down or silent.
     Reconcile(BTreeMap<NodeId, Duration>),
     /// Raise the feature level if every member supports a higher one.
     RaiseFeatureLevel,
@@ -74,17 +74,17 @@ struct Probe {
 /// One term of leadership; dropped with it.
 pub(in super::super) struct LeaderTerm {
     pub(super) term: u64,
-    /// Of the leader's process.
+    /// The incarnation of the leader's process.
     incarnation: u64,
     pub(super) granter: LeaseGranter,
-    /// Whether the leader serves clients. If not, it is failed over like any other member, and leads on.
+    /// Whether the leader serves clients. If not, it is failed over like any other member, but keeps leading.
     pub(super) is_serving: bool,
-    /// Who votes, as far as that matters for those who leave: they are members until they vote no longer.
+    /// The current voters: a leaving member is not forgotten until it has stopped voting.
     pub(super) voters: Vec<NodeId>,
     /// How often members renew their leases.
     renew: Duration,
     stepped_at: Mono,
-    /// Since when each living member is there in its present incarnation, as far as this reign has seen.
+    /// Each live member's incarnation, and since when this term has seen it alive.
     alive_since: BTreeMap<NodeId, (u64, Mono)>,
     probes: BTreeMap<NodeId, Probe>,
     returning: Returning,
@@ -106,8 +106,8 @@ pub(in super::super) struct LeaderTerm {
 }
 
 impl LeaderTerm {
-    /// A term that began at `since`, of a leader whose process is this `incarnation`; length and period of renewal of a `lease`, and
-    /// `margin`, as at every node.
+    /// A term that began at `since`, led by this `incarnation`. The lease's length and renewal period, and
+    /// `margin`, must be the same at every node.
     pub(super) fn new(
         term: u64,
         incarnation: u64,
@@ -176,7 +176,7 @@ impl LeaderTerm {
         }
         if !self.reconciling && now >= self.reconcile_at {
             self.reconciling = true;
-            // Those too whom a new leader has not heard yet: nobody is to vote of whom it does not know that he is there.
+            // Includes members that have not renewed in this term: only one known to be alive may get a vote.
             let alive = map.members.values().filter(|member| member.is_alive()).map(|member| member.node);
             let silent = alive
                 .filter(|node| *node != me && !self.granter.has_heard(*node, now, self.renew + PROBE_AFTER))
@@ -192,8 +192,8 @@ impl LeaderTerm {
         actions
     }
 
-    /// A member asks for a lease: it is alive after all, unless its failure is on its way already. True if it had been
-    /// given up.
+    /// Handles a lease request: the member is alive after all, unless its failure is already proposed.
+    /// Returns true if it had been condemned.
     pub(super) fn pardon(&mut self, member: &Member) -> bool {
         let pardoned = member.is_alive()
             && self.given_up != Some(member.node)
@@ -205,7 +205,7 @@ impl LeaderTerm {
         pardoned
     }
 
-    /// A process asks to be registered: whether it may be now.
+    /// Whether a process that asks to register may do so now.
     pub(super) fn may_register(&mut self, map: &ClusterMap, member: &Member, now: Mono) -> bool {
         let is_heard = |node| self.granter.has_heard(node, now, self.renew + PROBE_AFTER);
         self.returning.ask(map, member, now, is_heard)
@@ -219,8 +219,8 @@ impl LeaderTerm {
         }
     }
 
-    /// The outcome of the proposed failures is known. The map refuses the nodes leases until they register again, which they may
-    /// have done by now; then they deserve them.
+    /// The outcome of the proposed failures is known. The map refuses the nodes leases until they register
+    /// again, which they may have done by now; then they get leases again.
     pub(super) fn failure_decided(&mut self) {
         std::mem::take(&mut self.failing).into_iter().for_each(|node| self.granter.pardon(node));
     }
@@ -235,7 +235,7 @@ impl LeaderTerm {
         self.forgetting = false;
     }
 
-    /// The voters were looked at; at once again if something was changed.
+    /// The voters were reconciled; repeats at once if something changed.
     pub(super) fn reconciled(&mut self, changed: bool, now: Mono) {
         self.reconciling = false;
         self.reconcile_at = if changed { now } else { now + RECONCILE_PERIOD };
@@ -258,7 +258,7 @@ impl LeaderTerm {
             let is_new = !self.alive_since.contains_key(&member.node);
             self.alive_since.entry(member.node).or_insert((member.incarnation, now));
             if is_new && !self.failing.contains(&member.node) {
-                // It was an earlier process that was given up.
+                // The condemned process was an earlier incarnation.
                 self.granter.pardon(member.node);
             }
         }
@@ -267,7 +267,7 @@ impl LeaderTerm {
                 MemberState::Down => {
                     self.down_since.entry(*node).or_insert(now);
                     if !self.failing.contains(node) {
-                        // Its state refuses it leases until it registers again, and then it deserves them.
+                        // The map denies it leases until it registers again; then it must get them.
                         self.granter.pardon(*node);
                     }
                 }
@@ -279,7 +279,7 @@ impl LeaderTerm {
         }
     }
 
-    /// Probes silent members and gives up those that do not answer.
+    /// Probes silent members and condemns those that do not answer.
     fn judge(&mut self, map: &ClusterMap, me: NodeId, now: Mono, actions: &mut Vec<Action>) {
         let mut silent = self.silent(map, now, self.renew + PROBE_AFTER);
         let is_exempt = self.is_serving || map.is_sole_member(me);
@@ -315,7 +315,7 @@ impl LeaderTerm {
         }
     }
 
-    /// Condemns a replica whose primary is heard and has given it up. One at a time: two may have given each other up.
+    /// Condemns a replica that its live primary has given up. One at a time: two may accuse each other.
     fn condemn_given_up(&mut self, map: &ClusterMap, now: Mono, actions: &mut Vec<Action>) {
         let is_heard = |node| self.granter.has_heard(node, now, self.renew + CONDEMN_AFTER);
         let reported = map.assignments.iter().filter(|assignment| assignment.primary.is_some_and(is_heard));
@@ -330,16 +330,16 @@ impl LeaderTerm {
         }
     }
 
-    /// Living members that have not renewed for `after`. What an earlier incarnation has not done, or one that was
-    /// down, is not held against the present one.
+    /// Living members that have not renewed for `after`. What an earlier incarnation has not done, or one
+    /// that was down, is not held against the present one.
     fn silent(&self, map: &ClusterMap, now: Mono, after: Duration) -> Vec<NodeId> {
         let mut silent = self.granter.overdue(map, now, after);
         silent.retain(|node| self.alive_since.get(node).is_some_and(|(_, since)| now.since(*since) >= after));
         silent
     }
 
-    /// Whether somebody keeps a copy when this is done whom this leader has heard a moment ago: not a new one that has
-    /// heard nobody yet, and does not know who died with its predecessor.
+    /// Whether the change leaves a copy on a member that renewed recently. A new leader that has seen no
+    /// renewals yet cannot know which members died with its predecessor.
     fn leaves_a_copy(&self, map: &ClusterMap, change: &PartitionChange, now: Mono) -> bool {
         let PartitionOp::DropInSync(dropped) = change.op else { return true };
         let holders =
@@ -349,18 +349,18 @@ impl LeaderTerm {
             .any(|node| *node != dropped && self.granter.has_heard(*node, now, self.renew + PROBE_AFTER))
     }
 
-    /// Members on whose copies nothing may be built now: they may be gone.
+    /// Members whose copies cannot be relied on now: they may be gone.
     fn silent_holders(&self, map: &ClusterMap, me: NodeId, now: Mono) -> Vec<NodeId> {
         let mut silent = self.silent(map, now, self.renew + PROBE_AFTER);
-        // The leader may have been restarted a moment ago: until it has registered anew, the map counts on copies that it
-        // has lost.
+        // The leader may have been restarted a moment ago: until it has registered anew, the map counts on
+        // copies that it has lost.
         let is_registered = map.member(me).is_some_and(|member| member.incarnation == self.incarnation);
         silent.retain(|node| *node != me || !is_registered || !self.is_serving);
         silent
     }
 
-    /// Proposes the failure of members that surely serve no more: of all in one command, so that two that share a partition do
-    /// not each leave it to the other. The next command waits for the outcome of this one.
+    /// Proposes the failure of all members that have certainly stopped serving, in one command, so that two
+    /// that share a partition do not each leave it to the other. The next command waits for its outcome.
     fn fail_over(&mut self, map: &ClusterMap, me: NodeId, now: Mono, actions: &mut Vec<Action>) {
         if !self.failing.is_empty() {
             return;
@@ -383,8 +383,8 @@ impl LeaderTerm {
     }
 }
 
-/// Whether everything that `node` has a copy of goes to a member that is heard, or to nobody, because all who have one are among
-/// the `failed`. Another silent member is waited for until it is heard, has registered anew, or surely serves no more either.
+/// Whether each partition of `node` goes to a responsive member, or has all its holders among the `failed`.
+/// Failover waits for another silent holder to renew, register again, or certainly stop serving.
 fn has_heirs(map: &ClusterMap, node: NodeId, silent: &[NodeId], failed: &[NodeId]) -> bool {
     let shared = map.iter().filter(|(_, assignment)| assignment.in_sync.contains(&node));
     shared.map(|(_, assignment)| &assignment.in_sync).all(|in_sync| {

@@ -1,19 +1,19 @@
 //! Processes that ask to be registered after a restart, with what they have on their disks.
 //!
-//! A member that registers anew gives up its copies where others are in sync. But the map may take for alive who died with
-//! it: after a power failure all of them are, until somebody finds out. So a node that has kept its copies waits until
-//! another holder of each is heard or has come back with it too, or has been failed over, which is how the last copy goes
-//! on.
+//! A member that registers again gives up its copies where others are in sync. But the map may list as alive
+//! members that died with it: after a power failure all of them, until that is detected. So a node that has
+//! kept its copies waits until another holder of each has renewed its lease, has also returned with it, or
+//! has been failed over. That preserves the last copy.
 
 use cluster::{ClusterMap, Member};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stdx::{Epoch, Mono, NodeId, PartitionId};
 
-/// Whoever waits asks again much sooner.
+/// A waiting node repeats its request well within this time.
 const ASKS_WITHIN: Duration = Duration::from_secs(1);
 
-/// Who has asked.
+/// The nodes that have asked to register.
 #[derive(Default)]
 pub(super) struct Returning(BTreeMap<NodeId, Asker>);
 
@@ -26,13 +26,13 @@ struct Asker {
 }
 
 impl Returning {
-    /// Whether a later process than the registered one waits: the registered one has ended and can be failed over.
+    /// Whether a newer incarnation is waiting: the registered one has then ended and can be failed over.
     pub(super) fn has_successor(&self, known: &Member, now: Mono) -> bool {
         let asker = self.0.get(&known.node).filter(|asker| asker.waits && now.since(asker.at) < ASKS_WITHIN);
         asker.is_some_and(|asker| asker.member.incarnation > known.incarnation)
     }
 
-    /// A process asks: whether it may give up the copies that it shares with others. `is_heard` says who serves.
+    /// Whether `member` may give up the copies it shares with others. `is_heard`: whether a node serves.
     pub(super) fn ask(
         &mut self,
         map: &ClusterMap,

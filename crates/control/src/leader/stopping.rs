@@ -1,7 +1,7 @@
 //! Members that stop on purpose, one after the other or at the same moment.
 //!
-//! Each may go once others have a copy of all that it has. Two that hold the same partition would count on each other, and it
-//! would end with them: so the leader lets one go and the other wait for new copies.
+//! Each may go once others have a copy of all that it has. Two that hold the same partition would count on
+//! each other, and it would end with them: so the leader lets one go and the other wait for new copies.
 
 use cluster::map::Assignment;
 use cluster::{ClusterMap, Member};
@@ -9,15 +9,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use stdx::{Mono, NodeId};
 
-/// Whoever was let go and is still there after so long has changed its mind.
+/// A member that may stop but is still running after this long is assumed to stay.
 const GOES_WITHIN: Duration = Duration::from_secs(20);
 
-/// Who was let go, in which incarnation, and when.
+/// The members allowed to stop, with incarnation and time.
 #[derive(Default)]
 pub(super) struct Stopping(BTreeMap<NodeId, (u64, Mono)>);
 
 impl Stopping {
-    /// Whether a member may stop now: nobody could take what only it has, or there is nothing of the kind.
+    /// Whether a member may stop now: it holds no last copy, or no other member could take one.
     pub(super) fn may_go(&mut self, map: &ClusterMap, node: NodeId, now: Mono) -> bool {
         let Some(member) = map.member(node) else { return true };
         self.0.retain(|_, (_, at)| now.since(*at) < GOES_WITHIN);

@@ -31,7 +31,7 @@ type Refusal = (StatusCode, String);
 
 /// The answer to a request for a link, to be sent in any case.
 pub(in super::super) enum Greeted {
-    /// Not this one.
+    /// The link is refused.
     Refused(Response<Full<Bytes>>),
     /// 101, and what to do after it.
     Welcome(Response<Full<Bytes>>, Box<Greeting>),
@@ -119,12 +119,12 @@ impl Links {
 }
 
 impl Greeting {
-    /// Who asked, as far as the proof goes.
+    /// The dialing node, according to the proof in its request.
     pub(in super::super) fn from(&self) -> NodeId {
         self.agreement.offer.from
     }
 
-    /// What for.
+    /// The kind of link requested.
     pub(in super::super) fn kind(&self) -> Kind {
         self.agreement.offer.kind
     }
@@ -142,7 +142,7 @@ impl Greeting {
         if !parts.read_buf.is_empty() {
             return Err(LinkError::Protocol("the dialer speaks before its turn"));
         }
-        // From here on served by the runtime of whoever waits for it, not by that of the HTTP server.
+        // From here on the socket is served by the caller's runtime, not by the HTTP server's.
         let offer = &self.agreement.offer;
         let wire = wire(parts.io.into_inner())?;
         let carrier = self.encryption.conclude(&self.agreement, Side::Acceptor, wire).await?;

@@ -1,12 +1,12 @@
 //! The end of a link's handshake, and TLS 1.3 for links that are encrypted.
 //!
-//! TLS hides what is said and proves nothing: the dialer shows a raw public key (RFC 7250) that its process made when it started, and
-//! the acceptor takes any. Who is there, the MACs prove that are exchanged inside. They are over key material of the session
-//! (`tls-exporter`, RFC 9266), which is never the same in two sessions: somebody in the middle has one with each end, and cannot
-//! pass on in one what was said in the other.
+//! TLS only encrypts here: the dialer presents a raw public key (RFC 7250) generated at process start, and
+//! the acceptor takes any. The MACs exchanged inside authenticate both ends. They cover the session's key
+//! material (`tls-exporter`, RFC 9266), which differs in every session, so a man in the middle, who has one
+//! session with each end, cannot replay a MAC from one in the other.
 //!
-//! The acceptor has the part of a TLS client. So it speaks first, as on a plain link, and nothing of the session can have been
-//! read by the HTTP server together with the request.
+//! The acceptor acts as the TLS client. So it speaks first, as on a plain link, and nothing of the session
+//! can have been read by the HTTP server together with the request.
 
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -34,13 +34,13 @@ use net::tls::{Session, provider};
 /// What an Ed25519 key begins with in PKCS #8; its 32 random bytes follow (RFC 8410, section 7).
 const ED25519_HEAD: [u8; 16] = *b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 const ED25519_KEY_BYTES: usize = 32;
-/// Of the exporter that identifies a session (RFC 9266, section 4.2).
+/// The label of the exporter that identifies a session (RFC 9266, section 4.2).
 const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
 /// Bytes read at once.
 const BUFFER_BYTES: usize = 8 * 1024;
 
-/// A connection on which a link is agreed on.
+/// A connection during the link handshake.
 pub(super) type Wire = BufReader<TcpStream>;
 
 /// Makes a connection ready for the handshake, on the runtime that calls.
@@ -50,10 +50,10 @@ pub(super) fn wire(stream: TcpStream) -> io::Result<Wire> {
     Ok(BufReader::with_capacity(BUFFER_BYTES, stream))
 }
 
-/// A connection on which a link was agreed on.
+/// A connection after the link handshake.
 #[derive(Debug)]
 pub(in super::super) enum Carrier {
-    /// As it is.
+    /// Unencrypted.
     Plain(Wire),
     /// In a TLS session.
     Encrypted(Box<TlsStream<Wire>>),
@@ -65,7 +65,7 @@ pub(in super::super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
 impl Carrier {
-    /// For whoever reads and writes frames.
+    /// Converts it into a stream for control frames.
     pub(in super::super) fn into_stream(self) -> Box<dyn Duplex> {
         match self {
             Carrier::Plain(wire) => Box::new(wire),
@@ -73,7 +73,7 @@ impl Carrier {
         }
     }
 
-    /// For an io thread.
+    /// Converts it into a connection for an I/O thread.
     pub(in super::super) fn into_connection(self) -> io::Result<Connection> {
         let (wire, session) = match self {
             Carrier::Plain(wire) => (wire, None),
@@ -105,7 +105,7 @@ pub(in super::super) struct Encryption {
 }
 
 impl Encryption {
-    /// With a new key.
+    /// Creates the TLS configuration with a new key.
     pub(in super::super) fn new(is_required: bool) -> Encryption {
         let provider = provider();
         let versions = "the provider has TLS 1.3";
@@ -152,7 +152,7 @@ impl Encryption {
         Ok(Carrier::Encrypted(Box::new(session)))
     }
 
-    /// What somebody in the middle would do: a session with the dialer, and one with the acceptor.
+    /// Acts as a man in the middle: one session with the dialer, and one with the acceptor.
     #[cfg(test)]
     pub(super) async fn sit_between(
         &self,
@@ -176,18 +176,18 @@ fn new_key(provider: &CryptoProvider) -> Arc<CertifiedKey> {
     Arc::new(CertifiedKey::new(vec![CertificateDer::from(public)], key))
 }
 
-/// TLS wants a name for the other end, and nobody looks at it.
+/// TLS requires a server name; it is never checked.
 fn nobody() -> ServerName<'static> {
     ServerName::from(IpAddr::from(Ipv4Addr::LOCALHOST))
 }
 
-/// What this session has and no other.
+/// The channel binding: key material unique to this session.
 fn binding<Side>(session: &ConnectionCommon<Side>) -> Result<Binding, LinkError> {
     let exported = session.export_keying_material(Binding::default(), BINDING_LABEL, None);
     exported.map_err(|_| LinkError::Protocol("the TLS session is not complete"))
 }
 
-/// Takes every key, if only the other end has it.
+/// Accepts any public key, provided that the peer holds its private key.
 #[derive(Debug)]
 struct AnyKey(Arc<CryptoProvider>);
 

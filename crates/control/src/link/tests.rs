@@ -1,4 +1,4 @@
-//! Handshakes over real sockets: who gets in, who does not, and why.
+//! Handshakes over real sockets: which are accepted, which are refused, and why.
 
 mod encrypted;
 mod versions;

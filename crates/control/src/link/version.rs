@@ -1,14 +1,14 @@
 //! Versions of the link protocol, and how the two ends agree on one.
 //!
-//! The dialer names the oldest version that it speaks in `Upgrade`, and the newest in a header of its own. The acceptor
-//! answers with the newest that both speak. A node of version 6 neither sends nor reads those two headers, so a link with it
-//! has version 6 without a second attempt. Every release speaks the version of the release before it in full.
+//! The dialer names its oldest version in `Upgrade`, and its newest in a separate header. The acceptor
+//! answers with the newest that both speak. A version 6 node neither sends nor reads those two headers, so a
+//! link with it gets version 6 at the first attempt. Every release fully speaks its predecessor's.
 //!
 //! | version | adds |
 //! |---|---|
 //! | 6 | the first release |
 //! | 7 | this negotiation; the control requests that raise the feature level; support for feature level 2 |
-//! | 8 | support for feature level 3: pieces and room for them, throttling, notices of missed messages, the request for older copies |
+//! | 8 | feature level 3: pieces and their credit, throttling, missed-message notices, older-copy requests |
 
 use cluster::FeatureLevel;
 use std::fmt;

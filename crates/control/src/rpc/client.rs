@@ -1,7 +1,7 @@
-//! The asking side: one task per peer, which dials when there is something to ask and keeps the link.
+//! The RPC client: one task per peer, which dials on demand and keeps the link.
 //!
-//! A peer that cannot be reached is not dialed again for a moment, and what is asked of it meanwhile fails at once. A link
-//! that has been silent for too long while answers are due is given up: its other end may have vanished without a word.
+//! After a failed dial there is a short backoff, during which requests to that peer fail at once. A link that
+//! is silent for too long while replies are due is closed: the peer may have vanished.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -25,7 +25,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(200);
 /// Silence of a peer that owes answers, after which its link is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// How often that is looked at.
+/// How often that silence is checked.
 const SILENCE_LOOK: Duration = Duration::from_millis(500);
 /// Longest a dial may take before what waits for it fails; shorter than the handshake's own limit.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ pub(super) struct Outgoing {
     pub(super) answer: oneshot::Sender<io::Result<Answer>>,
 }
 
-/// Ways to all other nodes; cheap to clone.
+/// RPC clients for all other nodes; cheap to clone.
 #[derive(Clone)]
 pub(in super::super) struct Peers(Arc<Inner>);
 
@@ -74,18 +74,18 @@ struct Peer {
 }
 
 impl Peers {
-    /// No way to anybody yet. Must be called on a runtime, which the links live on.
+    /// Starts without any links. Must be called on a runtime, which the links will run on.
     pub(in super::super) fn new(links: Arc<Links>, clock: Clock) -> Peers {
         Peers(Arc::new(Inner::new(links, clock)))
     }
 
-    /// Ways over a wire. Must be called on a runtime.
+    /// Uses `wire` instead of links. Must be called on a runtime.
     #[cfg(feature = "test-support")]
     pub(in super::super) fn over(wire: Arc<dyn super::wire::Wire>, links: Arc<Links>, clock: Clock) -> Peers {
         Peers(Arc::new(Inner { wire: Some(wire), ..Inner::new(links, clock) }))
     }
 
-    /// Asks `target` and waits at most `patience`. An error says nothing about whether the request was executed.
+    /// Sends a request and waits at most `patience`. After an error it may or may not have been executed.
     pub(in super::super) fn ask(
         &self,
         target: Target,
@@ -130,7 +130,7 @@ impl Peers {
     }
 }
 
-/// A peer's task; ends when nobody can ask any more.
+/// A peer's task; ends when all senders are dropped.
 async fn attend(links: Arc<Links>, clock: Clock, target: Target, mut inbox: mpsc::Receiver<Outgoing>) {
     let mut backoff = BACKOFF_MIN;
     while let Some(first) = inbox.recv().await {
@@ -153,7 +153,7 @@ async fn attend(links: Arc<Links>, clock: Clock, target: Target, mut inbox: mpsc
     }
 }
 
-/// Fails everything that is asked for a while; false if nobody can ask any more.
+/// Fails all requests for `pause`; false if all senders are dropped.
 async fn refuse_for(pause: Duration, inbox: &mut mpsc::Receiver<Outgoing>, error: &io::Error) -> bool {
     let rest = sleep(pause);
     tokio::pin!(rest);
@@ -169,11 +169,11 @@ async fn refuse_for(pause: Duration, inbox: &mut mpsc::Receiver<Outgoing>, error
 }
 
 fn fail(outgoing: Outgoing, error: &io::Error) {
-    // Whoever asked may have given up meanwhile; then nobody is left to tell.
+    // The caller may have given up.
     let _ = outgoing.answer.send(Err(io::Error::new(error.kind(), error.to_string())));
 }
 
-/// Who waits for which answer, and when the peer was last heard.
+/// The pending requests, and when the peer last replied.
 struct Waiting {
     answers: HashMap<u64, oneshot::Sender<io::Result<Answer>>>,
     heard: Mono,
@@ -190,7 +190,7 @@ async fn converse(link: Link, clock: &Clock, first: Outgoing, inbox: &mut mpsc::
     };
     let error = ended.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into());
     for (_, answer) in waiting.into_inner().answers {
-        // As above: nobody may be left to tell.
+        // The caller may have given up.
         let _ = answer.send(Err(io::Error::new(error.kind(), error.to_string())));
     }
 }
@@ -210,7 +210,7 @@ async fn ask(
         let frame = match frame {
             Ok(frame) => frame,
             Err(error) => {
-                // As above: nobody may be left to tell.
+                // The caller may have given up.
                 let _ = answer.send(Err(error));
                 next = inbox.recv().await;
                 continue;
@@ -243,7 +243,7 @@ async fn listen(reader: impl AsyncRead + Unpin, waiting: &Mutex<Waiting>, clock:
         let mut waiting = waiting.lock();
         waiting.heard = clock.mono();
         if let Some(asker) = waiting.answers.remove(&id) {
-            // The asker may have given up; the answer is then of no use to anybody.
+            // The caller may have given up.
             let _ = asker.send(Ok(answer));
         }
     }
@@ -258,7 +258,7 @@ async fn watch_silence(waiting: &Mutex<Waiting>, clock: &Clock) -> io::Result<()
         if owes && clock.mono().since(waiting.heard) > SILENCE_MAX {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        // Unless it has been heard since, whoever gave up must not keep the silence from being counted.
+        // Keep abandoned requests unless the peer replied recently, so that its silence still counts.
         if clock.mono().since(waiting.heard) < SILENCE_LOOK {
             waiting.answers.retain(|_, asker| !asker.is_closed());
         }

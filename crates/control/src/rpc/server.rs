@@ -1,4 +1,4 @@
-//! The answering side of a control link.
+//! The RPC server of a control link.
 
 use std::future::Future;
 use std::io;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::super::link::Link;
 use super::{Answer, Asker, OUTBOX_FRAMES_MAX, REQUESTS_MAX, Request, read_frame};
 
-/// A link without a request for so long is closed; its dialer opens another when it needs one.
+/// A link without a request for this long is closed; its dialer opens another when it needs one.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// Answers the requests of a link by `serve`, each in a task of its own, until the link ends.

@@ -1,4 +1,4 @@
-//! Control requests where there are no sockets: whole frames, handed to whoever plays the network.
+//! Control requests without sockets: whole frames, handed to a simulated network.
 
 use std::io;
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use super::super::core::Core;
 use super::client::Outgoing;
 use super::{Answer, Asker, Request, malformed, read_frame};
 
-/// The network between control planes. Frames in one direction between two nodes should keep their order, as on a link.
+/// The network between control planes. It should keep frames in order per direction, as a link does.
 pub trait Wire: Send + Sync + 'static {
-    /// Takes a request for `to`. `answer` gets the answer, or the error of a link that broke; dropped, it says nothing ever.
+    /// Takes a request for `to`. `answer` gets the reply or a link error; dropping it models silent loss.
     fn carry(&self, to: NodeId, request: Vec<u8>, answer: oneshot::Sender<io::Result<Vec<u8>>>);
 }
 
@@ -21,7 +21,7 @@ pub(super) async fn attend(wire: Arc<dyn Wire>, to: NodeId, mut inbox: mpsc::Rec
         let frame = match frame {
             Ok(frame) => frame,
             Err(error) => {
-                // Whoever asked may have given up meanwhile; then nobody is left to tell.
+                // The caller may have given up.
                 let _ = answer.send(Err(error));
                 continue;
             }
@@ -35,10 +35,10 @@ pub(super) async fn attend(wire: Arc<dyn Wire>, to: NodeId, mut inbox: mpsc::Rec
                         Ok(frame) => decode(&frame).await,
                         Err(error) => Err(error),
                     };
-                    // As above.
+                    // The caller may have given up.
                     let _ = answer.send(arrived);
                 }
-                // Lost without a word: only the asker's patience ends this.
+                // Silently lost: only the caller's timeout ends this.
                 Err(_) => answer.closed().await,
             }
         });

@@ -31,7 +31,7 @@ pub(in super::super) fn member(node: NodeId) -> Member {
     }
 }
 
-/// Two members, one partition each way settled on nobody's behalf: planning stays out of the picture.
+/// A settled map of two members and one partition, so that planning plays no part.
 fn map() -> ClusterMap {
     let mut map = ClusterMap::default();
     map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 1 });
@@ -45,8 +45,8 @@ fn map() -> ClusterMap {
     map
 }
 
-/// Steps every 25 ms from `from` to `to`; the other member renews its lease and answers probes as told. Returns what
-/// happened when, without probes and looks at voters.
+/// Steps every 25 ms from `from` to `to`; the other member renews its lease and answers probes as told.
+/// Returns what happened when, without probes and voter checks.
 fn run(
     leader_term: &mut LeaderTerm,
     map: &ClusterMap,
@@ -144,7 +144,7 @@ fn a_member_that_returns_at_once_is_not_failed_over_again() {
 
 #[test]
 fn nothing_is_given_to_a_member_that_is_silent_too() {
-    // Every copy is on the leader's two peers, one of which was restarted: its new process answers, and has not registered.
+    // Both copies are on the leader's peers. One was restarted: it answers, but has not registered.
     const RESTARTED: NodeId = NodeId(3);
     let mut map = map();
     let described = map.member(OTHER).expect("registered").clone();
@@ -271,7 +271,7 @@ fn a_new_process_is_not_failed_over_for_the_old_one() {
     );
     let returned = Member { incarnation: 2, ..map.member(OTHER).expect("registered").clone() };
     map.apply(&MapCommand::Register { member: returned });
-    // The old one's lease would have been over at 2150 ms.
+    // The old one's lease would have expired at 2150 ms.
     assert_eq!(run(&mut leader_term, &map, (1_825, 2_300), false, true), []);
 }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 use tokio::io::duplex;
 use tokio::time::timeout;
 
-/// Both ends are told of the other's end long before a connection times out.
+/// Each end notices the other's close long before a connection times out.
 const AT_ONCE: Duration = Duration::from_millis(500);
 
 type Seen = Arc<Mutex<Vec<u8>>>;
 
-/// Passes connections on to `to`, and keeps all that is said on them.
+/// Proxies connections to `to`, and records all their bytes.
 async fn tap(to: SocketAddr) -> (SocketAddr, Seen) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let (address, seen) = (listener.local_addr().expect("bound"), Seen::default());
@@ -117,7 +117,7 @@ async fn when_one_end_is_gone_the_other_ends_at_once() {
     }
 }
 
-/// Somebody who has a TLS session with each end, and passes on all that is said.
+/// A man in the middle with a TLS session to each end, relaying everything.
 #[tokio::test]
 async fn nobody_can_sit_between_two_sessions() {
     let (http, mut results) = serve(links(ACCEPTOR, 20, ("hush", false), 7, true)).await;
@@ -132,7 +132,7 @@ async fn nobody_can_sit_between_two_sessions() {
     let (mut near, mut far) = Encryption::new(true).sit_between(near, far).await;
     relay_mac(&mut far, &mut near).await;
     assert!(matches!(dialing.await.expect("no panic"), Err(LinkError::Authentication)));
-    // The dialer says no more, so there is nothing that the acceptor could be told.
+    // The dialer sends nothing more, so there is nothing to relay to the acceptor.
     drop(far);
     assert!(results.recv().await.expect("served").is_err());
 }
