@@ -1,8 +1,8 @@
-//! A small blocking HTTP/1.1 client for the command line and the demo: one request per connection, to the admin
-//! and cache endpoints of a node.
+//! A small blocking HTTP/1.1 client for the command line and the demo: one request per connection, to the
+//! admin and cache endpoints of a node.
 //!
-//! It understands what such an endpoint may answer: bodies by length, chunked, or up to the end of the connection.
-//! Left out: keep-alive, redirects, compression, TLS.
+//! It understands what such an endpoint may answer: bodies by length, chunked, or up to the end of the
+//! connection. Left out: keep-alive, redirects, compression, TLS.
 
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -75,7 +75,7 @@ impl Response {
         (200..300).contains(&self.status)
     }
 
-    /// What a failed request is told to the user as.
+    /// The error message to show to the user for a failed request.
     pub fn complaint(&self) -> String {
         let json = self.json();
         let text = ["message", "error"].iter().find_map(|field| json[*field].as_str()).map(str::to_string);

@@ -1,10 +1,10 @@
 //! The data plane's threads: each drives one [`node::Worker`] with an event loop of its own.
 //!
-//! Thread 0 accepts and deals connections out in turn ([`standby`]: unless it is busy). A connection or link stays with its thread, so commands on
-//! local keys never change threads, and a forwarded command leaves and returns on the thread of its client.
+//! Thread 0 accepts connections (unless busy: see [`standby`]) and distributes them round-robin. A connection
+//! or link stays on its thread, so local commands and the replies to forwarded ones never change threads.
 //!
-//! There are two loops, on io_uring and on epoll, which do the same to the worker; what they share is in `sockets`.
-//! io_uring costs less per request, but many containers forbid it, which is found out by trying it at start.
+//! There are two equivalent loops, on io_uring and on epoll; their shared code is in `sockets`. io_uring
+//! costs less per request, but many containers forbid it, so it is probed at startup.
 
 mod epoll;
 mod open_sockets;
@@ -33,20 +33,20 @@ use std::time::Duration;
 use std::{fmt, io};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// A worker has no link to a member: somebody should open one and hand it over by [`Handle::adopt_link`].
+/// A request that the control plane open a missing link and pass it to [`Handle::adopt_link`].
 #[derive(Clone, Copy, Debug)]
 pub struct LinkRequest {
     /// The worker that wants it.
     pub worker: usize,
-    /// To whom.
+    /// The peer to link to.
     pub wanted: WantedLink,
 }
 
-/// A connection on its way to a thread.
+/// A connection being handed to an I/O thread.
 pub struct Connection {
     /// Its socket.
     pub stream: TcpStream,
-    /// What decrypts and encrypts it.
+    /// Its TLS session, if any.
     pub session: Option<Box<Session>>,
     /// What was read from the socket already.
     pub early: Vec<u8>,
@@ -64,7 +64,7 @@ enum Arrival {
     Link(Connection, LinkPeer),
 }
 
-/// How a thread is called while it waits.
+/// How a thread is woken.
 enum Waker {
     /// Through its epoll instance.
     Poll(mio::Waker),
@@ -95,9 +95,9 @@ impl Inbox {
 struct Common {
     inboxes: Vec<Inbox>,
     open: OpenSockets,
-    /// Clients so far, which are dealt out in turn.
+    /// Clients so far, for round-robin distribution.
     dealt: AtomicUsize,
-    /// The workers' state, which has the wakers, which have this.
+    /// Weak to avoid a cycle: the workers' state holds the wakers, which hold this.
     shared: Weak<Shared>,
     /// No more clients are accepted.
     closed: AtomicBool,
@@ -110,7 +110,7 @@ pub struct Handle {
     common: Arc<Common>,
 }
 
-/// What the threads wait with.
+/// The event mechanism of the I/O threads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Backend {
     /// io_uring.
@@ -149,7 +149,7 @@ pub struct Settings {
     pub threads: usize,
     /// TCP keepalive of clients; zero is off.
     pub keepalive: Duration,
-    /// What they wait with.
+    /// The requested event mechanism.
     pub backend: IoBackend,
 }
 
@@ -164,7 +164,7 @@ impl Handle {
         self.post(self.next_worker(), Arrival::Client(connection));
     }
 
-    /// Shows what clients and other nodes have sent and no thread has read yet.
+    /// Passes to `look` the bytes that clients and peers have sent and no thread has read yet.
     pub fn unread(&self, look: &mut dyn FnMut(Unread<'_>)) {
         self.common.open.unread(look);
     }
@@ -174,8 +174,8 @@ impl Handle {
         self.common.inboxes.len()
     }
 
-    /// Accepts no more clients, and lets go of those that are there: each is served what it has sent, and its connection is closed.
-    /// Returns how many are left.
+    /// Stops accepting and drains the clients: each gets replies to what it has sent, then its connection is
+    /// closed. Returns how many are left.
     pub fn see_off_clients(&self) -> usize {
         self.common.open.keep_ended();
         self.common.closed.store(true, Ordering::Release);
@@ -209,7 +209,7 @@ impl Threads {
         self.handle.clone()
     }
 
-    /// What they wait with.
+    /// The event mechanism in use.
     pub fn backend(&self) -> Backend {
         self.backend
     }
@@ -231,7 +231,7 @@ enum Selectors {
     Ring(Vec<uring::Ring>),
 }
 
-/// Starts the threads on a bound listener, if clients are served. An error if io_uring is asked for by name and refused.
+/// Starts the threads, with a listener if clients are served. Fails if io_uring is required and refused.
 pub fn start(
     settings: Settings,
     mut listener: Option<TcpListener>,
@@ -319,8 +319,8 @@ fn polls(threads: usize) -> io::Result<(Selectors, Vec<Inbox>)> {
 }
 
 fn rings(threads: usize) -> io::Result<(Selectors, Vec<Inbox>)> {
-    // The kernel interrupts whatever the maker of a ring is doing when that ring goes: not our caller, but a thread
-    // that has ended by then.
+    // When a ring is closed, the kernel interrupts the thread that created it. So create the rings on a
+    // temporary thread, which has ended by then.
     let maker = std::thread::Builder::new().name("io-rings".into()).spawn(move || {
         uring::probe()?;
         (0..threads).map(|_| uring::Ring::new()).collect::<io::Result<Vec<_>>>()

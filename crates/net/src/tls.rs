@@ -1,7 +1,7 @@
 //! TLS in front of the RESP and the HTTP port.
 //!
-//! Hands are shaken by tasks on the HTTP threads: a signature takes as long as a hundred commands. Behind that an io thread decrypts and
-//! encrypts its clients' bytes itself ([`Session`]), and hyper is given a stream that does.
+//! Handshakes run as tasks on the HTTP threads: a signature takes as long as a hundred commands. Afterwards
+//! an I/O thread does its clients' encryption itself ([`Session`]), and hyper gets an encrypting stream.
 
 mod certificates;
 mod session;
@@ -22,17 +22,17 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// How long a new connection may take until both sides trust each other.
+/// Timeout of the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long accepting rests after it failed, as it does when the process is out of file descriptors.
 const ACCEPT_REST: Duration = Duration::from_millis(100);
 
-/// What ports for TLS have in common.
+/// State shared by the TLS ports.
 pub struct Tls {
     certificates: Certificates,
     clock: Clock,
     directives: Arc<Directives>,
-    /// Connections that still shake hands.
+    /// Handshakes in progress.
     shaking: AtomicU64,
 }
 
@@ -58,7 +58,7 @@ impl Tls {
         self.certificates.watch().await;
     }
 
-    /// Accepts until `stop` says true or its sender is gone; `hand_over` takes each connection once both sides trust each other.
+    /// Accepts until `stop` is true or its sender is dropped; `hand_over` gets each established connection.
     pub async fn serve(
         self: Arc<Tls>,
         listener: std::net::TcpListener,
@@ -72,18 +72,18 @@ impl Tls {
         loop {
             let accepted = tokio::select! {
                 biased;
-                // An error says that the sender is gone: nobody could stop us later, so it is a stop too.
+                // An error means that the sender was dropped; treat that as a stop, as none could follow.
                 () = async { drop(stop.wait_for(|stopped| *stopped).await) } => return Ok(()),
                 accepted = listener.accept() => accepted,
             };
             match accepted {
-                // As many as there may be clients: whoever is one too many behind it is told so.
+                // Up to `maxclients` handshakes; a client beyond that limit gets its error afterwards.
                 Ok((stream, _)) if self.shaking() <= self.directives.maxclients() => {
                     let (shaking, hand_over) = (Shaking::one_more(&self), Arc::clone(&hand_over));
                     tokio::spawn(async move {
                         let shaken = shaking.0.shake(stream).await;
                         if let Err(error) = shaken.and_then(|stream| hand_over(stream)) {
-                            tracing::debug!(%error, "a TLS connection did not come about");
+                            tracing::debug!(%error, "TLS handshake or hand-over failed");
                         }
                     });
                 }
@@ -109,7 +109,7 @@ impl Tls {
     }
 }
 
-/// One of the connections that are counted.
+/// Counts one handshake in progress until it is dropped.
 struct Shaking(Arc<Tls>);
 
 impl Shaking {

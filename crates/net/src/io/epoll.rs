@@ -1,10 +1,10 @@
 //! The event loop on epoll (through mio), edge-triggered.
 //!
-//! One turn: wait, read what has arrived into the worker's buffers, run it all, then write every buffer that grew, so
-//! that all replies of a turn leave in one write per connection, and all effects of a turn in one write per link. Each
-//! of the three is done for all sockets before the next, which keeps its code and data in the processor's caches.
-//! Reads are bounded per connection and turn; a connection with more to read is looked at again in the next turn,
-//! after the others had theirs. Where the kernel allows it, many sockets share a system call ([`batches`]).
+//! One turn: wait, read what has arrived into the worker's buffers, run it all, then write every buffer that
+//! grew. A turn thus makes one write per connection for replies, and one per link for effects. Each phase
+//! covers all sockets before the next, which keeps its code and data in the CPU caches. Reads are bounded per
+//! connection and turn; a connection with more to read is revisited in the next turn, after the others. Where
+//! the kernel allows it, many sockets share a system call ([`batches`]).
 
 mod aio;
 mod batches;
@@ -34,8 +34,8 @@ const EVENTS_MAX: usize = 1024;
 const READ_BYTES: usize = 64 * 1024;
 /// Calls of read per connection and turn.
 const READS_PER_TURN_MAX: usize = 16;
-/// What has been sent is removed from a buffer once it is this share of it: moving the rest after every write takes quadratic time.
-/// Until then it counts against the limits of output, as the memory that it is.
+/// Sent bytes are removed from a buffer once they make up this share of it: moving the rest after every write
+/// takes quadratic time. Until then they count against the output buffer limits.
 const SENT_SHARE: usize = 8;
 
 struct Socket {
@@ -43,9 +43,9 @@ struct Socket {
     place: Place,
     /// The peer will send no more.
     ended: bool,
-    /// There may be more to read, but its turn is over or it is choked.
+    /// There may be more to read, but it has used up its turn or is under backpressure.
     again: bool,
-    /// The last write found no room.
+    /// The last write found the socket buffer full.
     full: bool,
     /// Bytes at the front of what is being sent that are sent already.
     gone: usize,
@@ -53,7 +53,7 @@ struct Socket {
     received: usize,
     /// In the list of those to run.
     ready: bool,
-    /// If it is encrypted.
+    /// Its TLS state, if it is encrypted.
     sealed: Option<Box<Sealed>>,
 }
 
@@ -64,7 +64,7 @@ impl Socket {
     }
 }
 
-/// What an encrypted connection has besides.
+/// The extra state of a TLS connection.
 struct Sealed {
     session: Session,
     /// Encrypted, and not sent yet.
@@ -74,7 +74,7 @@ struct Sealed {
 }
 
 impl Sealed {
-    /// Sends what is unsent, then what the worker wants sent. Returns how many bytes have gone, or `None` if the socket has failed.
+    /// Sends the unsent bytes, then the worker's output. Returns the bytes sent; `None` on a socket error.
     fn write(
         &mut self,
         stream: &TcpStream,
@@ -104,7 +104,7 @@ impl Sealed {
     }
 }
 
-/// Sends what the socket takes from `gone` on, and removes it or counts it there. `None` if the socket has failed.
+/// Writes `output` from offset `gone`; drops the sent bytes or advances `gone`. `None` on a socket error.
 fn write(mut stream: &TcpStream, output: &mut Vec<u8>, gone: &mut usize) -> Option<usize> {
     // The output of a client that is killed has been emptied.
     let from = std::mem::take(gone).min(output.len());
@@ -138,9 +138,9 @@ pub(super) struct Loop {
     listener: Option<TcpListener>,
     sockets: Slab<Socket>,
     places: Places,
-    /// Room for what the worker wants written, used again.
+    /// Reusable buffer for the worker's flush requests.
     flushing: Vec<Flush>,
-    /// Room for the sockets that are read or written next, used again.
+    /// Reusable buffer for the sockets that are read or written next.
     batch: Vec<usize>,
     aio: Option<Aio>,
     again: VecDeque<usize>,
@@ -176,7 +176,7 @@ impl Loop {
 
     pub(super) fn run(mut self) {
         let mut events = Events::with_capacity(EVENTS_MAX);
-        // What was posted before the waker was in place woke nobody.
+        // Anything posted before the waker was installed caused no wake-up.
         self.receive();
         while !self.core.is_stopping() {
             if let Err(error) = self.poll.poll(&mut events, Some(self.patience()))
@@ -201,7 +201,7 @@ impl Loop {
     fn turn(&mut self, events: &Events) {
         self.core.worker.begin_turn();
         for index in std::mem::take(&mut self.again) {
-            // Its end may have been told while it was not read.
+            // Its end of stream may have been signalled while it was not read.
             self.read(index, true);
         }
         let mut batch = std::mem::take(&mut self.batch);
@@ -218,7 +218,7 @@ impl Loop {
                     } else if event.is_readable() {
                         batch.push(index);
                     }
-                    // Almost every event says that there is room too; the replies of a turn leave together at its end.
+                    // Almost every event also says writable; a turn's replies are written at its end.
                     if event.is_writable() && self.sockets.get(index).is_some_and(|socket| socket.full) {
                         self.write(index);
                     }
@@ -352,7 +352,7 @@ impl Loop {
         socket.ended |= ended;
     }
 
-    /// Reads what has arrived. `closed` says that the end of the stream is near and will not be announced again.
+    /// Reads what has arrived. `closed`: the end of the stream is pending and will not be signalled again.
     fn read(&mut self, index: usize, closed: bool) {
         let Some(socket) = self.sockets.get_mut(index) else { return };
         let place = socket.place;
@@ -393,7 +393,7 @@ impl Loop {
         self.was_read(index);
     }
 
-    /// Has a socket run in this turn.
+    /// Queues a socket to be run in this turn.
     fn was_read(&mut self, index: usize) {
         let Some(socket) = self.sockets.get_mut(index) else { return };
         if !std::mem::replace(&mut socket.ready, true) {
@@ -404,7 +404,7 @@ impl Loop {
     /// Runs what has arrived on one socket.
     fn run_input(&mut self, index: usize) {
         let Some(socket) = self.sockets.get_mut(index) else { return };
-        // The place of a socket that was closed in this turn may have been taken by a new one, which is not ready.
+        // A socket closed in this turn may have been replaced in its slot by a new one, which is not ready.
         if !std::mem::take(&mut socket.ready) {
             return;
         }
@@ -420,7 +420,7 @@ impl Loop {
         self.write_rest(index, 0);
     }
 
-    /// The same after a batch has `sent` some bytes, which are among those that are gone.
+    /// Like `write`, after a batch has `sent` some bytes, which `gone` already includes.
     fn write_rest(&mut self, index: usize, sent: usize) {
         let Some(socket) = self.sockets.get_mut(index) else { return };
         let place = socket.place;
@@ -463,7 +463,7 @@ impl Loop {
         self.core.forget(socket.place);
     }
 
-    /// Accepts nobody any more, and takes it that all clients have ended their side.
+    /// Stops accepting, and treats every client as having closed its sending side.
     fn see_off(&mut self) {
         self.listener = None;
         self.core.close();

@@ -1,4 +1,4 @@
-//! The sockets of all io threads, for a thread that has to look at what has arrived for others, or to close them.
+//! The sockets of all I/O threads, so that another thread can peek at their input or close them.
 
 use super::sockets::Place;
 use node::Unread;
@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
-/// Bytes of each socket that are looked at.
+/// Bytes peeked from each socket.
 const LOOK_BYTES: usize = 4096;
 
 /// A socket that is read elsewhere.
@@ -17,7 +17,7 @@ pub(super) type Socket = Arc<dyn AsFd + Send + Sync>;
 /// What others may know of a socket.
 pub(super) struct Shown {
     pub(super) socket: Socket,
-    /// Nobody but its own thread can read it.
+    /// Only its own thread can read it.
     pub(super) is_encrypted: bool,
 }
 
@@ -25,8 +25,8 @@ pub(super) struct Shown {
 #[derive(Default)]
 pub(super) struct OpenSockets {
     open: Mutex<HashMap<(usize, Place), Shown>>,
-    /// Those of clients that were seen off, from [`OpenSockets::keep_ended`] on. What a client sends meanwhile is not read, and closing its
-    /// socket would throw away replies that are still on their way: it stays open as long as the process lives.
+    /// Sockets of drained clients, from [`OpenSockets::keep_ended`] on. They stay open until the process
+    /// exits: closing a socket with unread input would discard the replies that are still in flight.
     ended: Mutex<Option<Vec<Socket>>>,
 }
 
@@ -53,7 +53,7 @@ impl OpenSockets {
         self.open.lock().retain(|(of, _), _| *of != worker);
     }
 
-    /// From now on a client's socket is kept when it is removed; only its end is told.
+    /// From now on a removed client's socket is only shut down for writing, not closed.
     pub(super) fn keep_ended(&self) {
         self.ended.lock().get_or_insert_default();
     }
@@ -63,13 +63,13 @@ impl OpenSockets {
         self.open.lock().keys().filter(|(_, place)| matches!(place, Place::Client(_))).count()
     }
 
-    /// Shows what has arrived and was not read. It stays where it is.
+    /// Peeks at the unread input of the unencrypted sockets.
     pub(super) fn unread(&self, look: &mut dyn FnMut(Unread<'_>)) {
         let mut buffer = [0; LOOK_BYTES];
         let open = self.open.lock();
         for ((worker, place), Shown { socket, .. }) in open.iter().filter(|(_, shown)| !shown.is_encrypted) {
             let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
-            // Nothing there, or nobody any more: its own thread finds out.
+            // No data, or the peer is gone: the socket's own thread handles that.
             let Ok((length, _)) = rustix::net::recv(socket.as_fd(), &mut buffer[..], flags) else { continue };
             let connection = match place {
                 Place::Client(key) => Some(*key),

@@ -1,5 +1,4 @@
-//! What the event loops have in common: everything about connections and links that does not depend on how the kernel
-//! tells of them.
+//! Code shared by the event loops: connection and link handling that does not depend on the backend.
 
 use super::open_sockets::Shown;
 use super::standby::Standby;
@@ -49,7 +48,7 @@ impl Outgoing {
         self.bytes.get(self.sent..).unwrap_or_default()
     }
 
-    /// So many more bytes have gone.
+    /// Records that `len` more bytes were sent.
     pub(super) fn sent(&mut self, len: usize) {
         self.sent = (self.sent + len).min(self.bytes.len());
     }
@@ -122,13 +121,13 @@ pub(super) struct Core {
     handle: Handle,
     wanted: UnboundedSender<LinkRequest>,
     wanted_at: Mono,
-    /// For clients that come while the thread that accepts is busy.
+    /// Accepts clients while the accepting thread is busy.
     standby: Option<Standby>,
     /// Clients that are run next, in this order.
     coming: VecDeque<SlabId>,
-    /// How many of them, from the first on, the worker has looked at.
+    /// How many of them, from the first on, the worker has prepared.
     prepared: usize,
-    /// Of clients that cannot be accepted.
+    /// Rate limit for warnings about failed accepts.
     complaints: RateLimit,
 }
 
@@ -158,7 +157,7 @@ impl Core {
         }
     }
 
-    /// How other threads call this one.
+    /// How other threads wake this one.
     pub(super) fn waker(&self) -> &Waker {
         &self.handle.common.inboxes[self.index].waker
     }
@@ -191,7 +190,7 @@ impl Core {
         }
     }
 
-    /// Accepts nobody any more in place of others.
+    /// Stops accepting on behalf of other threads.
     pub(super) fn close(&mut self) {
         self.standby = None;
     }
@@ -219,7 +218,7 @@ impl Core {
         now + ACCEPT_PAUSE
     }
 
-    /// Takes a client in; `None` if it is refused, and has been told why.
+    /// Registers a client; `None` if it is refused, in which case it was sent the reason.
     pub(super) fn admit(&mut self, stream: &impl AsFd, session: Option<&mut Session>) -> Option<Place> {
         let socket = socket2::SockRef::from(stream);
         let address = |addr: std::io::Result<socket2::SockAddr>| addr.ok()?.as_socket();
@@ -228,7 +227,7 @@ impl Core {
         let key = match self.worker.accept(addr, laddr, stream.as_fd().as_raw_fd()) {
             Ok(key) => key,
             Err(refusal) => {
-                // As Redis: tell, if the socket takes it at once, and close.
+                // Like Redis: send the error if that does not block, and close.
                 match session {
                     None => say(stream, refusal),
                     Some(session) => {
@@ -288,7 +287,7 @@ impl Core {
         }
     }
 
-    /// Tells whose input is run next, in this order, so that the worker can look at several at once.
+    /// Sets the order in which clients run next, so that the worker can prepare several at once.
     pub(super) fn expect(&mut self, places: impl Iterator<Item = Place>) {
         self.coming.clear();
         self.coming.extend(places.filter_map(|place| match place {
@@ -298,7 +297,7 @@ impl Core {
         self.prepared = 0;
     }
 
-    /// Lets the worker look at the next clients if `key` is the first that it has not seen.
+    /// Lets the worker prepare the next clients if `key` is the first that it has not seen.
     fn prepare(&mut self, key: SlabId) {
         if self.coming.front() != Some(&key) {
             return;
@@ -326,7 +325,7 @@ impl Core {
         }
     }
 
-    /// Tells the worker what is on its way to a slow client or node.
+    /// Reports to the worker how many bytes are still being sent to a slow client or node.
     pub(super) fn still_sends(&mut self, place: Place, bytes: usize) {
         match place {
             Place::Client(key) => self.worker.still_sends(key, bytes),
@@ -334,8 +333,8 @@ impl Core {
         }
     }
 
-    /// Counts what was sent, and tells whether the socket is to be closed now. `empty`: nothing is left to send;
-    /// `ended`: the peer will send no more.
+    /// Counts what was sent, and returns whether the socket is to be closed now. `empty`: nothing is left to
+    /// send; `ended`: the peer will send no more.
     pub(super) fn sent(&mut self, place: Place, sent: usize, empty: bool, ended: bool) -> bool {
         match place {
             Place::Client(key) => {
@@ -409,7 +408,7 @@ pub(super) fn set_nodelay(stream: &impl AsFd) {
 pub(super) fn say(stream: &impl AsFd, bytes: &[u8]) {
     let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
     if let Err(error) = socket2::SockRef::from(stream).send_with_flags(bytes, flags) {
-        tracing::debug!(%error, "the last words to a client");
+        tracing::debug!(%error, "final write to a client");
     }
 }
 
@@ -422,7 +421,7 @@ pub(super) struct Arrived {
     pub(super) ended: bool,
 }
 
-/// Takes bytes as they came from a socket to where the worker finds them; if that is nowhere they are dropped.
+/// Appends received bytes to the worker's input, decrypting if needed; drops them if there is no input.
 pub(super) fn take_in(bytes: &[u8], session: Option<&mut Session>, input: Option<&mut Vec<u8>>) -> Arrived {
     let Some(input) = input else { return Arrived { len: bytes.len(), ended: false } };
     let Some(session) = session else {

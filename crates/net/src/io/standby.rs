@@ -1,5 +1,5 @@
-//! What becomes of new clients while a thread is in a long turn, with a script or a command on millions of keys: others accept in its
-//! place, and get them.
+//! Keeps accepting clients while a thread is in a long turn (a script, or a command on millions of keys):
+//! other threads accept in its place and serve the new clients.
 
 use super::{Connection, Handle};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -8,13 +8,13 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Whoever has been in one turn for longer does not look at new clients soon. Idle threads begin one more often.
+/// A thread whose turn has lasted longer counts as busy. Idle threads begin turns more often than this.
 const LONG_TURN: Duration = Duration::from_millis(250);
-/// Longest wait for a client that somebody else has accepted just now.
+/// Longest wait in `accept`, in case another thread has just taken the client.
 const ACCEPT_MAX: Duration = Duration::from_millis(1);
 
 impl Handle {
-    /// The thread that gets the next client: each in turn, but for those that are in a long one.
+    /// The thread that gets the next client: round-robin, skipping those in a long turn.
     pub(super) fn next_worker(&self) -> usize {
         let workers = self.workers();
         let first = self.common.dealt.fetch_add(1, Ordering::Relaxed);
@@ -28,7 +28,7 @@ impl Handle {
     }
 }
 
-/// The listener of the first thread, as another one has it.
+/// Another thread's duplicate of the first thread's listener.
 pub(super) struct Standby {
     listener: TcpListener,
     /// The thread that has this one.
@@ -42,7 +42,7 @@ impl Standby {
         Ok(Standby { listener, worker })
     }
 
-    /// Accepts who waits if all threads before this one are in long turns.
+    /// Accepts pending clients if all threads before this one are in long turns.
     pub(super) fn stand_in(&self, handle: &Handle) -> io::Result<()> {
         if !(0..self.worker).all(|worker| handle.is_busy(worker)) {
             return Ok(());

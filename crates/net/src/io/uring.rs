@@ -1,14 +1,14 @@
 //! The event loop on io_uring.
 //!
-//! One turn: tell the kernel what the last turn has queued and wait, in one call; take what has happened; run every
-//! connection on which something has arrived, once, with all of it; then queue one send per buffer that grew. Accepting,
-//! wake-ups and receiving are multishot: asked for once, they report until they are cancelled.
+//! One turn: submit what the last turn queued and wait, in one call; take the completions; run every
+//! connection with new input, once, on all of it; then queue one send per buffer that grew. Accept, wake-up
+//! and receive are multishot: submitted once, they complete repeatedly until they are cancelled.
 //!
-//! Fairness: the kernel fills at most 32 buffers of one socket before it looks at the next, and all sockets together
-//! never more than the ring has; what has arrived is run once per connection and turn.
+//! Fairness: the kernel fills at most 32 buffers of one socket before it looks at the next, and all sockets
+//! together never more than the ring has; what has arrived is run once per connection and turn.
 //!
-//! A socket has at most one receive and one send under way. Closing it cancels both; its descriptor is closed when the
-//! last completion has come, so that no operation ever meets a descriptor that was given to somebody else.
+//! A socket has at most one receive and one send in flight. Closing it cancels both; its descriptor is closed
+//! after the last completion, so that no operation ever meets a reused descriptor.
 
 mod probe;
 mod sizing;
@@ -30,10 +30,10 @@ use std::time::Duration;
 use stdx::Mono;
 use sys::{Filled, GENERATION_MASK, SendId};
 
-/// Longer outputs are sent patiently at once: what a socket takes without waiting is a few hundred kilobytes at best.
+/// Longer outputs start as `Patient` sends: a socket takes a few hundred kilobytes at best without waiting.
 const PROMPT_BYTES_MAX: usize = 64 * 1024;
-/// Input that is run before what it led to is sent, give or take one socket's, while there are other nodes to hand work
-/// to: they go on while the next is run. That is some hundred pipelined commands, and far more clients without a pipeline than are ready at once.
+/// In a cluster, the input run before output is sent (give or take one socket's), so that peers can work in
+/// parallel. That is some hundred pipelined commands, or more unpipelined clients than are ever ready.
 const BYTES_PER_TURN_MAX: usize = 40 * 1024;
 /// Step of waiting while the loop stops.
 const STOP_STEP: Duration = Duration::from_millis(10);
@@ -51,7 +51,7 @@ enum Sending {
     No,
     /// Ends with this turn's submission.
     Prompt,
-    /// Ends when the peer has made room. `last`: when it began, the connection was to be closed after it.
+    /// Ends when the peer has read enough. `last`: when it began, the connection was to be closed after it.
     Patient {
         id: SendId,
         last: bool,
@@ -82,7 +82,7 @@ impl Socket {
     }
 }
 
-/// Operations on a socket that comes from a loop of another kind shall wait, not fail.
+/// Makes a socket blocking, so that ring operations on it wait instead of failing.
 fn waits(stream: &TcpStream) {
     if let Err(error) = stream.set_nonblocking(false) {
         tracing::debug!(%error, "preparing a connection");
@@ -97,16 +97,16 @@ pub(super) struct Loop {
     listener: Option<TcpListener>,
     sockets: Slab<Socket>,
     places: Places,
-    /// Room for what the worker wants written, used again.
+    /// Reusable buffer for the worker's flush requests.
     flushing: Vec<Flush>,
     generation: u32,
     ready: Vec<usize>,
     accepting: bool,
     accept_at: Option<Mono>,
     watching: bool,
-    /// A buffer could not be sent because a prompt send was under way: come back at once.
+    /// A buffer could not be sent because a prompt send was in flight: come back at once.
     hurry: bool,
-    /// Nothing that arrives is looked at any more.
+    /// Input is ignored from now on.
     stopping: bool,
 }
 
@@ -141,7 +141,7 @@ impl Loop {
     }
 
     fn serve(&mut self, happened: &mut Vec<Completion>) -> io::Result<()> {
-        // What was posted before the waker was in place woke nobody.
+        // Anything posted before the waker was installed caused no wake-up.
         self.receive_arrivals()?;
         while !self.core.is_stopping() {
             self.arm()?;
@@ -156,7 +156,7 @@ impl Loop {
         Ok(())
     }
 
-    /// Starts what has ended and should go on.
+    /// Restarts the multishot operations that have ended.
     fn arm(&mut self) -> io::Result<()> {
         if !self.watching
             && let Waker::Event(event) = self.core.waker()
@@ -180,7 +180,7 @@ impl Loop {
         }
     }
 
-    /// Accepts nobody any more, and takes it that all clients have ended their side.
+    /// Stops accepting, and treats every client as having closed its sending side.
     fn see_off(&mut self) -> io::Result<()> {
         self.stop_accepting()?;
         self.core.close();
@@ -214,7 +214,7 @@ impl Loop {
             self.run_input(index)?;
         }
         ready.drain(..run);
-        // Nothing was pushed meanwhile; the rest has its turn as soon as what these led to is on its way.
+        // Nothing was pushed meanwhile; the remaining sockets run once this output has been submitted.
         self.hurry |= !ready.is_empty();
         self.ready = ready;
         self.core.worker.end_turn();
@@ -411,7 +411,7 @@ impl Loop {
         }
         let (place, ended) = (socket.place, socket.ended);
         if matches!(place, Place::Link(_)) && (ended || self.core.is_closing(place)) {
-            // Nothing that a link still has to say is of use to a peer that is gone.
+            // A link's remaining output is useless once the peer is gone.
             return self.close(index);
         }
         let Some(output) = self.core.output(place) else { return self.close(index) };
@@ -436,7 +436,7 @@ impl Loop {
         let last = ended || self.core.is_closing(place);
         let prompt = !last && outgoing.unsent().len() <= PROMPT_BYTES_MAX;
         let send_mode = if prompt { SendMode::Prompt } else { SendMode::Patient };
-        // The end of a prompt send wakes nobody.
+        // A successful prompt send causes no wake-up.
         self.hurry |= prompt && self.core.awaits_send(place);
         if !prompt {
             self.core.still_sends(place, outgoing.unsent().len());
@@ -520,7 +520,7 @@ impl Loop {
         Ok(())
     }
 
-    /// Lets go of a closed socket once nothing is under way on it.
+    /// Releases a closed socket once no operation on it is in flight.
     fn reap(&mut self, index: usize) {
         let done = |socket: &Socket| {
             socket.closed

@@ -1,4 +1,4 @@
-//! Certificates and keys from files, read again when these change: certificates live for weeks, servers longer.
+//! Certificates and keys, reloaded when their files change: certificates live for weeks, servers longer.
 
 use config::TlsFiles;
 use parking_lot::Mutex;
@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-/// How often the files are looked at.
+/// How often the files are checked for changes.
 const LOOK_PERIOD: Duration = Duration::from_secs(10);
 
 /// What new connections are made with.
@@ -35,7 +35,7 @@ impl Certificates {
         Arc::clone(&self.current.lock())
     }
 
-    /// Reads the files again whenever one of them has changed, for as long as it is polled. What cannot be used leaves all as it is.
+    /// Reloads the files whenever one changes, while it is polled. If they are invalid, the old ones stay.
     pub(crate) async fn watch(&self) {
         let mut seen = self.versions();
         loop {
@@ -115,7 +115,7 @@ fn verifier(path: &Path, admits_anyone: bool) -> Result<Arc<dyn ClientCertVerifi
     builder.build().map_err(|error| format!("tls-ca-cert-file {}: {error}", path.display()))
 }
 
-/// What all TLS of this process is computed by.
+/// The crypto provider for all TLS in this process.
 #[expect(
     deprecated,
     reason = "what is to take its place has algorithms against quantum computers, and needs cmake to build"

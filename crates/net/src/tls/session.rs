@@ -1,4 +1,4 @@
-//! TLS for whoever has the bytes of a connection in hand: what has arrived goes in, what is to be sent comes out.
+//! TLS on byte buffers, without I/O: received bytes go in, bytes to send come out.
 
 use rustls::Connection;
 use std::io::{BufRead, Write};
@@ -8,26 +8,26 @@ const RECORD_BYTES: usize = 16 * 1024;
 /// A larger buffer is not kept while there is nothing to encrypt.
 const SPARE_BYTES_MAX: usize = 16 * 1024;
 
-/// One end of a TLS session whose handshake is over.
+/// One end of a TLS session whose handshake is complete.
 pub struct Session {
     connection: Connection,
-    /// Room for what is encrypted next.
+    /// Reusable buffer for the next encrypted output.
     spare: Vec<u8>,
 }
 
 impl Session {
-    /// Takes over from who has shaken hands.
+    /// Takes over a connection whose handshake is complete.
     pub fn new(connection: impl Into<Connection>) -> Session {
         Session { connection: connection.into(), spare: Vec::new() }
     }
 
-    /// Decrypts what has arrived onto the end of `plain`. Returns whether there can be more: not once the peer has said its last, or
-    /// what nobody can decrypt.
+    /// Decrypts received bytes onto the end of `plain`. Returns whether more can follow: false after the
+    /// peer's `close_notify` or a TLS error.
     pub fn open(&mut self, mut sealed: &[u8], plain: &mut Vec<u8>) -> bool {
         loop {
             let processed = self.connection.process_new_packets();
             let mut reader = self.connection.reader();
-            // There is an error when there is nothing.
+            // An empty buffer is reported as an error.
             while let Ok(piece @ [_, ..]) = reader.fill_buf() {
                 plain.extend_from_slice(piece);
                 let length = piece.len();
@@ -49,12 +49,12 @@ impl Session {
         }
     }
 
-    /// Encrypts what is to be sent, along with what TLS has to say itself.
+    /// Encrypts what is to be sent, along with pending TLS messages.
     pub fn seal(&mut self, mut plain: Vec<u8>) -> Vec<u8> {
         let mut sealed = std::mem::take(&mut self.spare);
         for record in plain.chunks(RECORD_BYTES) {
             if let Err(error) = self.connection.writer().write_all(record) {
-                // The peer has broken the session before; it is told so, and the connection is closed.
+                // The peer broke the session earlier; it gets an alert, and the connection is closed.
                 tracing::debug!(%error, "nothing can be sent over TLS");
                 break;
             }
@@ -68,7 +68,7 @@ impl Session {
         sealed
     }
 
-    /// The last words, by which the peer knows that nothing was cut off.
+    /// The `close_notify` alert, by which the peer knows that nothing was truncated.
     pub fn end(&mut self) -> Vec<u8> {
         self.connection.send_close_notify();
         self.seal(Vec::new())

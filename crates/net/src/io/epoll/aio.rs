@@ -1,9 +1,9 @@
 //! Reads or writes of many sockets in one system call, without io_uring.
 //!
-//! Linux's older interface for asynchronous I/O, which containers allow as a rule, does all that it is given for a socket before
-//! `io_submit` returns, as `read` and `write` would. Where the kernel guards against speculation, entering it twice for each command
-//! takes a fifth of a server's time. Sources: io_submit(2), `linux/aio_abi.h`; Majkowski, "io_submit: the epoll alternative you've never
-//! heard about", 2019.
+//! Linux's older AIO interface, which containers usually allow, completes socket operations before
+//! `io_submit` returns, as `read` and `write` would. With speculation mitigations, two system calls per
+//! command take a fifth of a server's time. Sources: io_submit(2), `linux/aio_abi.h`; Majkowski, "io_submit:
+//! the epoll alternative you've never heard about", 2019.
 #![allow(unsafe_code)]
 
 use std::io::{self, ErrorKind};
@@ -17,7 +17,7 @@ const READ: u16 = 0;
 /// `IOCB_CMD_PWRITE`.
 const WRITE: u16 = 1;
 
-/// Bytes moved for each socket of a batch, in its order. Zero where none were, for whatever reason: an ordinary call will tell which.
+/// Bytes transferred per socket, in batch order. After a zero, an ordinary call finds out the reason.
 pub(super) type Moved = [usize; BATCH_MAX];
 
 /// `struct iocb`.
@@ -44,14 +44,14 @@ struct Completion {
     unused: i64,
 }
 
-/// A context of the kernel, with nothing under way between calls.
+/// A kernel AIO context, with nothing in flight between calls.
 pub(super) struct Aio(libc::c_ulong);
 
 impl Aio {
     /// A context that was seen to work.
     ///
     /// # Errors
-    /// Where the kernel has no such interface, forbids it, has no context left (`fs.aio-max-nr`), or cannot use it for sockets.
+    /// If the kernel lacks or forbids AIO, has no context left (`fs.aio-max-nr`), or rejects sockets.
     pub(super) fn new() -> io::Result<Aio> {
         let mut context: libc::c_ulong = 0;
         // SAFETY: only `context` is written (io_setup(2)).
@@ -67,7 +67,7 @@ impl Aio {
         if byte == [1] { Ok(aio) } else { Err(ErrorKind::Unsupported.into()) }
     }
 
-    /// Reads from each socket into its buffer. Sockets must not block; those beyond [`BATCH_MAX`] are left out.
+    /// Reads each non-blocking socket into its buffer. Sockets beyond [`BATCH_MAX`] are skipped.
     pub(super) fn read<'a>(
         &mut self,
         sockets: impl Iterator<Item = (BorrowedFd<'a>, &'a mut [u8])>,
@@ -77,7 +77,7 @@ impl Aio {
         unsafe { self.run(READ, parts) }
     }
 
-    /// Writes to each socket what it takes of its bytes, likewise. One whose peer is gone raises SIGPIPE, which Rust programs ignore.
+    /// Writes what each socket accepts, like `read`. A closed peer raises SIGPIPE, which Rust ignores.
     pub(super) fn write<'a>(&mut self, sockets: impl Iterator<Item = (BorrowedFd<'a>, &'a [u8])>) -> Moved {
         let parts = sockets.map(|(socket, bytes)| (socket, bytes.as_ptr().expose_provenance(), bytes.len()));
         // SAFETY: each buffer is lent for reading until this returns.
@@ -85,7 +85,7 @@ impl Aio {
     }
 
     /// # Safety
-    /// Until this returns, the address and length of each part must be those of memory that the kernel may use as `opcode` says.
+    /// Until this returns, each part must be memory that the kernel may access as `opcode` says.
     unsafe fn run<'a>(
         &mut self,
         opcode: u16,
@@ -99,8 +99,8 @@ impl Aio {
             list[count] = std::ptr::from_mut(request);
             count += 1;
         }
-        // SAFETY: `list` begins with `count` requests, which the kernel reads and marks during the call; their buffers are the caller's
-        // promise, and the kernel is done with them once they are waited for below.
+        // SAFETY: `list` begins with `count` requests, which the kernel reads and marks during the call; the
+        // caller vouches for their buffers, and the kernel is done with them after the wait below.
         let taken = unsafe { libc::syscall(libc::SYS_io_submit, self.0, count, list.as_mut_ptr()) };
         // An error says that none was taken.
         let completions = &mut [Completion::default(); BATCH_MAX][..usize::try_from(taken).unwrap_or(0)];
@@ -112,7 +112,7 @@ impl Aio {
         moved
     }
 
-    /// Waits for as many completions as there is room for.
+    /// Waits until `room` is filled with completions.
     fn wait(&mut self, mut room: &mut [Completion]) -> io::Result<()> {
         loop {
             let (len, for_ever) = (room.len(), std::ptr::null::<libc::timespec>());
@@ -132,7 +132,7 @@ impl Aio {
 
 impl Drop for Aio {
     fn drop(&mut self) {
-        // SAFETY: the context is this one's alone, and nothing is under way in it (io_destroy(2)).
+        // SAFETY: the context is this one's alone, and nothing is in flight in it (io_destroy(2)).
         unsafe { libc::syscall(libc::SYS_io_destroy, self.0) };
     }
 }

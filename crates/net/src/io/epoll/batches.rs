@@ -1,6 +1,6 @@
 //! The sockets of a turn, read and written [many at a time](super::aio).
 //!
-//! A batch only ever comes first: whatever it leaves, be it more bytes, an end or an error, the ordinary calls see to.
+//! A batch is only a first attempt: ordinary calls handle remaining bytes, end of stream and errors.
 
 use super::aio::{BATCH_MAX, Moved};
 use super::{Loop, READ_BYTES};
@@ -11,7 +11,7 @@ use std::os::fd::AsFd;
 const BATCH_MIN: usize = 4;
 
 impl Loop {
-    /// Reads what has arrived on sockets that are not choked, and of which none has told of its end.
+    /// Reads from sockets that are not under backpressure and have not signalled their end of stream.
     pub(super) fn read_all(&mut self, indexes: &[usize]) {
         for indexes in indexes.chunks(BATCH_MAX) {
             let Some(aio) = self.aio.as_mut().filter(|_| indexes.len() >= BATCH_MIN) else {
@@ -42,11 +42,11 @@ impl Loop {
         }
     }
 
-    /// Sends the output of those that are not encrypted and have had room so far.
+    /// Sends the output of the unencrypted sockets that are not full.
     fn send_together(&mut self, indexes: &[usize]) -> Moved {
         let mut sent = [0; BATCH_MAX];
         let Some(aio) = &mut self.aio else { return sent };
-        // The worker lends one output at a time. Of a socket that is named twice, there is nothing left the second time.
+        // The worker lends one output at a time. A socket listed twice has nothing left the second time.
         let mut taken: SmallVec<[(usize, Vec<u8>); BATCH_MAX]> = SmallVec::new();
         for (at, index) in indexes.iter().enumerate() {
             let socket = self.sockets.get(*index).filter(|socket| socket.sealed.is_none() && !socket.full);

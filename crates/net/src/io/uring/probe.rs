@@ -1,7 +1,7 @@
 //! Whether this kernel, as this process may use it, does what the loop needs.
 //!
-//! Containers forbid io_uring in several ways, and the features the loop needs came in several versions (multishot
-//! receive last, in Linux 6.0). Trying every operation once on a pair of sockets covers all of them.
+//! Containers forbid io_uring in several ways, and the needed features came in several kernel versions
+//! (multishot receive last, in Linux 6.0). Trying every operation once on a socket pair covers all cases.
 
 use super::super::sockets::Outgoing;
 use super::sys::{Completion, Ring, SendMode, Token};
@@ -51,7 +51,7 @@ fn unexpected(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, format!("{what}: not as expected"))
 }
 
-/// Waits for so many completions, as long as they come.
+/// Waits for `count` completions, as long as they come.
 fn collect(ring: &mut Ring, count: usize) -> io::Result<Vec<Completion>> {
     let mut happened = Vec::new();
     while happened.len() < count {

@@ -1,18 +1,18 @@
 //! How large the buffers are that the kernel gets to receive into.
 //!
-//! The kernel takes them in turn. While commands come one at a time, each lands at the start of a page that has not been touched for
-//! hundreds of commands, and pushes other pages and lines out of the processor's caches. So every buffer has a small twin, all of them
-//! side by side, which stands in for it while everything that arrives is short.
+//! The kernel uses them in turn. Without pipelining, each command lands on a page untouched for hundreds of
+//! commands, and evicts other pages and lines from the CPU caches. So every buffer has a small twin, all of
+//! them contiguous, which replaces it while all input is short.
 
 /// Buffers that the kernel may fill before any is given back; a power of two.
 pub(super) const BUFFERS_COUNT: u16 = 256;
 const LARGE_BYTES: usize = 16 * 1024;
 /// An odd number of cache lines, so that their starts are spread over all sets of a cache.
 const SMALL_BYTES: usize = 7 * 64;
-/// Of all buffers and their twins.
+/// Total size of all buffers and their twins.
 pub(super) const MEMORY_BYTES: usize = BUFFERS_COUNT as usize * (LARGE_BYTES + SMALL_BYTES);
-/// Short receives in a row after which small buffers are given. Something long that comes then is cut into at most
-/// [`BUFFERS_COUNT`] pieces more, which is little beside these.
+/// Short receives in a row after which small buffers are given. Something long that comes then is cut into at
+/// most [`BUFFERS_COUNT`] pieces more, which is little beside these.
 const SHORT_RECEIVES_MIN: u32 = 4_096;
 
 /// A buffer's number as the kernel knows it; those of the twins follow those of the large ones.

@@ -1,20 +1,20 @@
-//! The ring: the one place where this server hands memory to the kernel, behind an interface that is safe to call.
+//! A safe wrapper of io_uring, which hands this server's memory to the kernel.
 //!
-//! What makes it safe is who owns the bytes of an operation:
+//! Safety rests on the ownership of each operation's bytes:
 //!
 //! ```text
-//! receive   the kernel picks one of BUFFERS_COUNT buffers that the ring owns; a completion turns it into a `Filled`,
-//!           which nobody else can make or copy, and `take` gives it back to the kernel
+//! receive   the kernel picks one of the ring's BUFFERS_COUNT buffers; a completion turns it into a `Filled`,
+//!           which no other code can make or copy, and `take` gives it back to the kernel
 //! send      the `Outgoing` moves into the ring and comes back with the completion
 //! the rest  has no memory: accept and wake-ups are multishot operations on descriptors
 //! ```
 //!
-//! Dropping the ring first ends every operation, and leaks the memory of those that will not end. Descriptors are
-//! borrowed only while an operation is queued: the caller keeps them open until its last completion.
+//! Dropping the ring first ends every operation, and leaks the memory of those that will not end. Descriptors
+//! are borrowed only while an operation is queued: the caller keeps them open until its last completion.
 //!
-//! Sends come in two kinds. A `Prompt` one never waits for room in the socket: the kernel carries it out while it takes
-//! the submission, and posts a completion only if not everything went, so that the replies of a turn do not end the
-//! wait for the next requests. A `Patient` one waits for room, and its completion ends the wait.
+//! Sends come in two kinds. A `Prompt` one never waits for socket buffer space: the kernel runs it during
+//! submission and posts a completion only if it falls short, so that a turn's replies do not end the wait for
+//! the next requests. A `Patient` one waits for space, and its completion ends the wait.
 #![allow(unsafe_code)]
 
 use super::sizing::{BUFFERS_COUNT, BufferId, MEMORY_BYTES, Sizing};
@@ -32,13 +32,13 @@ use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
-/// Operations that are queued before the kernel is told; more of them cost a call in the middle of a turn.
+/// Size of the submission queue; more operations cost a system call in the middle of a turn.
 const SUBMISSIONS_MAX: u32 = 1024;
 /// Completions that fit before the kernel has to keep them aside.
 const COMPLETIONS_MAX: u32 = 4096;
 /// The buffers' group; there is only one.
 const GROUP: u16 = 0;
-/// Most bytes of one send; what remains is sent by the next. So it is known how much of a long reply a slow client has taken.
+/// Most bytes per send; the next sends the rest. This shows a slow client's progress on a long reply.
 const SEND_BYTES_MAX: usize = 1 << 20;
 /// Longest wait for the operations of a ring that is dropped, and in how many steps.
 const DROP_STEP: Duration = Duration::from_millis(20);
@@ -51,19 +51,19 @@ const SEND: u64 = 3;
 const IGNORED: u64 = 4;
 const KIND_SHIFT: u32 = 60;
 
-/// Whose operation it is: a place in the caller's table, and which of its occupants.
+/// The owner of an operation: a slot in the caller's table, and the slot's generation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Token {
-    /// The place.
+    /// The slot.
     pub index: u32,
-    /// The occupant; only the lower 28 bits count.
+    /// The slot's generation; only the lower 28 bits count.
     pub generation: u32,
 }
 
 /// Bits of a generation that travel with an operation.
 pub(crate) const GENERATION_MASK: u32 = (1 << 28) - 1;
 
-/// A send under way.
+/// A send in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SendId(u32);
 
@@ -87,11 +87,11 @@ pub struct Filled {
 #[derive(Debug)]
 #[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Completion {
-    /// A client has connected, or accepting failed; without `more`, accepting is over.
+    /// A client has connected, or accepting failed; without `more`, accepting has ended.
     Accepted { result: io::Result<TcpStream>, more: bool },
-    /// Another thread calls; without `more`, this was the last time.
+    /// Another thread has woken this one; without `more`, this was the last time.
     Woken { more: bool },
-    /// Bytes have arrived, `None` being the end of the stream; without `more`, receiving is over.
+    /// Bytes have arrived, `None` being the end of the stream; without `more`, receiving has ended.
     Received { token: Token, result: io::Result<Option<Filled>>, more: bool },
     /// A send has ended. `outgoing` counts what was sent, which after an error may be less than everything.
     Sent { token: Token, outgoing: Outgoing, error: Option<io::Error> },
@@ -100,9 +100,9 @@ pub enum Completion {
 /// How long completions may gather before a wait ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Gather {
-    /// So many end it at once.
+    /// This many completions end the wait at once.
     pub count: u32,
-    /// After so many microseconds one is enough.
+    /// After this many microseconds, one completion is enough.
     pub longest_us: u32,
 }
 
@@ -111,7 +111,7 @@ impl Gather {
     const NOTHING: Gather = Gather { count: 1, longest_us: 0 };
 }
 
-/// `struct io_uring_getevents_arg` of io_uring_enter(2). The crate has it too, but without the time to gather.
+/// `struct io_uring_getevents_arg` of io_uring_enter(2). The crate's version lacks the time to gather.
 #[repr(C)]
 struct WaitArguments {
     mask: u64,
@@ -143,8 +143,8 @@ impl Ring {
     pub fn new() -> io::Result<Ring> {
         let uring = build(true).or_else(|_| build(false))?;
         let buffers = Buffers::new()?;
-        // SAFETY: the entries are page-aligned and live until `Drop` has seen the last operation end; if it has not,
-        // they are leaked.
+        // SAFETY: the entries are page-aligned and live until `Drop` has seen the last operation end; if it
+        // has not, they are leaked.
         unsafe {
             uring.submitter().register_buf_ring_with_flags(
                 buffers.entries.as_ptr() as u64,
@@ -168,7 +168,7 @@ impl Ring {
         self.uring.submitter().register_enable_rings()
     }
 
-    /// Accepts clients until told otherwise.
+    /// Accepts clients until cancelled.
     pub(super) fn accept(&mut self, listener: &impl AsFd) -> io::Result<()> {
         let fd = Fd(listener.as_fd().as_raw_fd());
         self.push(
@@ -183,7 +183,7 @@ impl Ring {
         self.push(poll.build().user_data(WAKE << KIND_SHIFT))
     }
 
-    /// Receives until the stream ends, buffers run out, or told otherwise.
+    /// Receives until the stream ends, buffers run out, or it is cancelled.
     pub fn receive(&mut self, socket: &impl AsFd, token: Token) -> io::Result<()> {
         let fd = Fd(socket.as_fd().as_raw_fd());
         self.push(opcode::RecvMulti::new(fd, GROUP).build().user_data(pack(RECEIVE, token)))
@@ -219,17 +219,17 @@ impl Ring {
         Ok(SendId(id))
     }
 
-    /// Ends accepting; its last completion says when.
+    /// Ends accepting; its last completion marks the end.
     pub(super) fn cancel_accept(&mut self) -> io::Result<()> {
         self.cancel(CancelBuilder::user_data(ACCEPT << KIND_SHIFT))
     }
 
-    /// Ends a receive; its last completion says when.
+    /// Ends a receive; its last completion marks the end.
     pub(super) fn cancel_receive(&mut self, token: Token) -> io::Result<()> {
         self.cancel(CancelBuilder::user_data(pack(RECEIVE, token)))
     }
 
-    /// Ends a send; its completion says when.
+    /// Ends a send; its completion marks the end.
     pub(super) fn cancel_send(&mut self, id: SendId) -> io::Result<()> {
         self.cancel(CancelBuilder::user_data(SEND << KIND_SHIFT | u64::from(id.0)))
     }
@@ -252,12 +252,12 @@ impl Ring {
         forgive(self.uring.submit())
     }
 
-    /// Submits what is queued, waits until something has happened, at most `patience`, and appends it to `happened`.
+    /// Submits the queue, waits at most `patience` for a completion, and appends completions to `happened`.
     pub(crate) fn wait(&mut self, patience: Duration, happened: &mut Vec<Completion>) -> io::Result<()> {
         self.wait_for(Gather::NOTHING, patience, happened)
     }
 
-    /// The same, but lets completions gather before the first ends the wait. Kernels before Linux 6.12 do not gather.
+    /// Like `wait`, but batches completions as `gather` says. Kernels before Linux 6.12 do not batch.
     pub fn wait_for(
         &mut self,
         gather: Gather,
@@ -295,8 +295,8 @@ impl Ring {
         let queued = u32::try_from(self.uring.submission().len()).expect("the queue is small");
         let flags = (EnterFlags::GETEVENTS | EnterFlags::EXT_ARG).bits();
         let arguments = WaitArguments { mask: 0, mask_bytes: 0, gather_us: gather.longest_us, time };
-        // SAFETY: the arguments, and the time they point to, live until the call returns, and are laid out as the kernel
-        // reads them. What is queued was checked by `push`.
+        // SAFETY: the arguments, and the time they point to, live until the call returns, and are laid out as
+        // the kernel reads them. What is queued was checked by `push`.
         unsafe { self.uring.submitter().enter(queued, gather.count, flags, Some(&arguments)) }
     }
 
@@ -309,7 +309,7 @@ impl Ring {
         }
     }
 
-    /// The queue is submitted and every completion taken: the prompt sends of which none told have sent everything.
+    /// Call once all is submitted and reaped: a prompt send without a completion has fully succeeded.
     fn end_prompt_sends(&mut self, happened: &mut Vec<Completion>) {
         for id in self.prompt.drain(..) {
             let Sending { token, mut outgoing, .. } = self.sends.remove(id as usize);
@@ -330,7 +330,7 @@ impl Ring {
         let error = || io::Error::from_raw_os_error(-entry.result());
         match kind {
             ACCEPT => {
-                // SAFETY: the kernel has opened this descriptor for us just now; nobody else knows it.
+                // SAFETY: the kernel has opened this descriptor for us just now; nothing else owns it.
                 let stream = result.map(|_| unsafe { OwnedFd::from_raw_fd(entry.result()) }.into());
                 Some(Completion::Accepted { result: stream.map_err(|_| error()), more })
             }
@@ -376,8 +376,8 @@ impl Ring {
         if self.uring.submission().is_full() {
             self.uring.submit()?;
         }
-        // SAFETY: what the entry points to, if anything, is the heap memory of a `Sending` in `self.sends`, which stays
-        // there, unchanged, until its completion, or for good.
+        // SAFETY: what the entry points to, if anything, is the heap memory of a `Sending` in `self.sends`,
+        // which stays there, unchanged, until its completion, or for good.
         unsafe { self.uring.submission().push(&entry) }
             .map_err(|_| io::Error::other("the kernel takes no submissions"))?;
         self.under_way += 1;
@@ -403,8 +403,8 @@ impl Drop for Ring {
             tracing::error!(operations = self.under_way, "a ring leaves operations behind");
             return;
         }
-        // SAFETY: both are dropped here and never used again. No operation is under way, so the kernel neither reads
-        // the sends nor fills a buffer; the ring's registration of the buffers only ends with the ring, right after.
+        // SAFETY: both are dropped here and never used again. No operation is in flight, so the kernel
+        // neither reads sends nor fills buffers; their registration only ends with the ring, right after.
         unsafe {
             ManuallyDrop::drop(&mut self.sends);
             if self.uring.submitter().unregister_buf_ring(GROUP).is_ok() {
@@ -414,7 +414,7 @@ impl Drop for Ring {
     }
 }
 
-/// Of the errors of a call, those that lose nothing: time is up, a signal, or completions to be taken first.
+/// Ignores harmless errors: a timeout, a signal, or completions that must be reaped first.
 fn forgive(outcome: io::Result<usize>) -> io::Result<()> {
     match outcome {
         Ok(_) => Ok(()),
@@ -433,8 +433,8 @@ fn unpack(data: u64) -> Token {
     Token { index: data as u32, generation: (data >> 32) as u32 & GENERATION_MASK }
 }
 
-/// With `deferred`, completions are prepared only when we ask for them (Linux 6.1); otherwise whenever we enter the
-/// kernel for any reason, but without interrupting us.
+/// With `deferred`, completions are prepared only when we ask for them (Linux 6.1); otherwise whenever we
+/// enter the kernel for any reason, but without interrupting us.
 fn build(deferred: bool) -> io::Result<IoUring> {
     let mut builder = IoUring::builder();
     builder.setup_r_disabled().setup_submit_all().setup_single_issuer().setup_cqsize(COMPLETIONS_MAX);
@@ -450,8 +450,8 @@ fn build(deferred: bool) -> io::Result<IoUring> {
     Ok(uring)
 }
 
-/// Fresh pages from the system, which cost nothing until they are used. Not the allocator's, and never huge ones: most
-/// buffers of a quiet ring are not touched for a long time.
+/// Fresh pages from the system, which cost nothing until they are used. Not the allocator's, and never huge
+/// ones: most buffers of a quiet ring are not touched for a long time.
 fn map(len: usize) -> io::Result<NonNull<u8>> {
     let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
     // SAFETY: a new mapping, at an address of the kernel's choice.
@@ -459,7 +459,7 @@ fn map(len: usize) -> io::Result<NonNull<u8>> {
     if address == libc::MAP_FAILED {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: exactly the mapping that was just made. Advice that is not taken (no huge pages in this kernel) is as good.
+    // SAFETY: exactly the mapping just made. A failure (no huge pages in this kernel) is harmless.
     let _ = unsafe { libc::madvise(address, len, libc::MADV_NOHUGEPAGE) };
     NonNull::new(address.cast()).ok_or_else(|| io::Error::from(io::ErrorKind::OutOfMemory))
 }
@@ -471,8 +471,8 @@ struct Buffers {
     tail: u16,
 }
 
-// SAFETY: the pointers are owned: nothing else refers to what they point to but the kernel, which does not care for
-// threads.
+// SAFETY: the pointers are owned: nothing else refers to what they point to but the kernel, which does not
+// care for threads.
 unsafe impl Send for Buffers {}
 
 impl Buffers {
@@ -492,14 +492,14 @@ impl Buffers {
         Ok(buffers)
     }
 
-    /// Gives a buffer to the kernel. Called once per buffer at first, and once for every `Filled` that named it or its twin.
+    /// Gives a buffer to the kernel: once at first, then once per `Filled` that named it or its twin.
     fn give(&mut self, buffer: BufferId) {
         let (start, len) = buffer.extent();
         let place = usize::from(self.tail % BUFFERS_COUNT);
         self.tail = self.tail.wrapping_add(1);
         // SAFETY: the place is below BUFFERS_COUNT and every extent within MEMORY_BYTES, so both pointers
-        // stay inside their allocations. The kernel does not read this entry before the tail has passed it, and the
-        // tail, which lies in the first entry's padding, is written by us alone.
+        // stay in their allocations. The kernel does not read this entry before the tail has passed it, and
+        // only we write the tail, which lies in the first entry's padding.
         unsafe {
             let memory = self.memory.add(start);
             let entry = self.entries.add(place).as_mut();
@@ -512,8 +512,8 @@ impl Buffers {
     }
 
     fn bytes(&self, filled: &Filled) -> &[u8] {
-        // SAFETY: the kernel has filled `len` bytes, at most a buffer's, and does not write to this buffer again before
-        // it is given back, which consumes the `Filled` that is borrowed here.
+        // SAFETY: the kernel has filled `len` bytes, at most a buffer's, and does not write to this buffer
+        // again before it is given back, which consumes the `Filled` that is borrowed here.
         unsafe {
             let start = self.memory.add(filled.buffer.extent().0);
             std::slice::from_raw_parts(start.as_ptr(), filled.len)
@@ -523,8 +523,8 @@ impl Buffers {
 
 impl Drop for Buffers {
     fn drop(&mut self) {
-        // SAFETY: made in `new` with this layout and this length, and the kernel has no buffer any more. Unmapping a whole
-        // mapping of ours cannot fail.
+        // SAFETY: made in `new` with this layout and this length, and the kernel has no buffer any more.
+        // Unmapping a whole mapping of ours cannot fail.
         unsafe {
             dealloc(self.entries.as_ptr().cast(), Buffers::layout());
             libc::munmap(self.memory.as_ptr().cast(), MEMORY_BYTES);
