@@ -1,8 +1,8 @@
 //! mimalloc as the process's allocator.
 //!
-//! The usual binding asks for every block with its alignment, and mimalloc then takes the next larger size for most sizes
-//! that are no power of two: 64 bytes for 48. Its blocks are aligned to 8 bytes anyway, so only a larger alignment is
-//! asked for here, and a block takes what `stdx::allocator::class_bytes` says.
+//! The usual binding passes the alignment with every request, and mimalloc then rounds most sizes that are
+//! not a power of two up a class: 64 bytes for 48. Its blocks are 8-byte aligned anyway, so only a larger
+//! alignment is passed here, and a block takes what `stdx::allocator::class_bytes` says.
 #![allow(unsafe_code)]
 
 use libmimalloc_sys as ffi;
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stdx::allocator::{CLASSED_BYTES_MAX, class_bytes};
 
-/// Room for a report, which is some four thousand bytes long.
+/// Buffer size for a report, which is some four thousand bytes long.
 const REPORT_BYTES: usize = 16 * 1024;
 /// `mi_option_purge_delay` of mimalloc.h, which the binding does not name.
 const PURGE_DELAY: ffi::mi_option_t = 15;
@@ -33,8 +33,8 @@ fn is_plain(layout: Layout) -> bool {
     layout.align() <= size_of::<usize>()
 }
 
-// SAFETY: mimalloc's functions keep the promises of malloc, which are those of `GlobalAlloc`: blocks of at least the size
-// asked for, aligned to 8 bytes or as asked (mimalloc's types.h, `MI_MAX_ALIGN_SIZE`);
+// SAFETY: mimalloc's functions keep the promises of malloc, which are those of `GlobalAlloc`: blocks of at
+// least the size asked for, aligned to 8 bytes or as asked (mimalloc's types.h, `MI_MAX_ALIGN_SIZE`);
 // `mi_free` takes both kinds. None of them unwinds.
 unsafe impl GlobalAlloc for Mimalloc {
     #[inline]
@@ -73,9 +73,9 @@ unsafe impl GlobalAlloc for Mimalloc {
 
     #[inline]
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        // mimalloc leaves a block as it is until half of it lies idle. Whoever makes one smaller here wants what is left over.
+        // mimalloc shrinks a block only once half of it is unused, but our callers want the space back.
         if layout.size() <= CLASSED_BYTES_MAX && class_bytes(new_size) < class_bytes(layout.size()) {
-            // SAFETY: the caller owns the block, which has more than `new_size` bytes, and promises that the size is no zero.
+            // SAFETY: the caller owns the block, which exceeds `new_size`, and promises a non-zero size.
             unsafe {
                 let smaller = self.alloc(Layout::from_size_align_unchecked(new_size, layout.align()));
                 if !smaller.is_null() {
@@ -85,7 +85,7 @@ unsafe impl GlobalAlloc for Mimalloc {
                 return smaller;
             }
         }
-        // SAFETY: the caller owns this block of this allocator; the alignment of a smaller block may be needed as well.
+        // SAFETY: the caller owns this block of this allocator; a smaller one may need the alignment too.
         unsafe {
             if layout.align() <= size_of::<usize>() {
                 ffi::mi_realloc(pointer.cast::<c_void>(), new_size).cast()
@@ -106,7 +106,7 @@ unsafe fn release(block: *mut u8, size: usize) {
     const PAGE_BYTES: usize = 64 * 1024;
     if RELEASES_LARGE.load(Ordering::Relaxed) {
         let skipped = block.align_offset(PAGE_BYTES);
-        // SAFETY: the range lies within the block, and stays mapped. If the call fails, the allocator purges it later.
+        // SAFETY: the range lies within the block and stays mapped. On failure mimalloc purges it later.
         unsafe {
             libc::madvise(
                 block.add(skipped).cast(),
@@ -117,21 +117,21 @@ unsafe fn release(block: *mut u8, size: usize) {
     }
 }
 
-/// Says whether memory is so short that large blocks are not kept for reuse: a few of them come and go between two purges.
+/// Sets whether large blocks are released when freed: under memory pressure, they add up between purges.
 pub(crate) fn release_large_blocks(at_once: bool) {
     RELEASES_LARGE.store(at_once, Ordering::Relaxed);
 }
 
 /// Gives back to the system what the calling thread holds free, and the pages that no thread holds.
 pub fn collect() {
-    // SAFETY: both may be called at any time. Without the first, the second does nothing on a thread that has not allocated yet.
+    // SAFETY: both may be called at any time. The second needs the first on a thread yet to allocate.
     unsafe {
         ffi::mi_thread_init();
         ffi::mi_collect(true);
     }
 }
 
-/// Lets free pages lie for so long before a thread that allocates gives them back, unless `MIMALLOC_PURGE_DELAY` says otherwise.
+/// Sets how long mimalloc keeps free pages before it purges them; `MIMALLOC_PURGE_DELAY` overrides this.
 pub fn delay_purges(delay: Duration) {
     let millis = c_long::try_from(delay.as_millis()).unwrap_or(c_long::MAX);
     // SAFETY: it stores one aligned word, of which other threads read the former value or this one.
@@ -146,7 +146,7 @@ pub fn report() -> String {
         out.extend_from_slice(text.to_bytes());
     }
     let mut out: Vec<u8> = Vec::with_capacity(REPORT_BYTES);
-    // SAFETY: `take` is called before this returns, with the pointer to `out`, which nobody else uses meanwhile.
+    // SAFETY: `take` is called before this returns, with the pointer to `out`, otherwise unused meanwhile.
     unsafe { ffi::mi_stats_print_out(Some(take), (&raw mut out).cast()) };
     String::from_utf8_lossy(&out).into_owned()
 }

@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
-/// Writes to standard error. If even that is closed there is nobody left to tell.
+/// Writes to standard error, ignoring failures: there is nowhere left to report them.
 pub fn complain(text: &impl std::fmt::Display) {
     let _ = writeln!(io::stderr(), "{text}");
 }

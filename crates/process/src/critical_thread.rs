@@ -10,16 +10,16 @@ struct Guard;
 impl Drop for Guard {
     fn drop(&mut self) {
         if thread::panicking() {
-            // The panic has been reported; others take over from a node that is gone, but not from one that merely answers nobody.
+            // The panic has been reported. Abort: peers fail over a dead node, but not a hung one.
             abort();
         }
     }
 }
 
-/// Starts a thread with whose panic the process ends, as with any other crash.
+/// Starts a thread whose panic aborts the process, like any other crash.
 ///
 /// # Errors
-/// If the system has no room for a thread.
+/// If the system cannot create a thread.
 pub fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         let _guard = Guard;

@@ -1,11 +1,11 @@
-//! Huge pages for data, where all of one is in use.
+//! Collapses fully used 2 MB blocks of memory into huge pages.
 //!
-//! A look-up in a large table misses the processor's cache of address translations as well as its cache of data, and huge
-//! pages spare it the former. But a process that asks for them beforehand has two megabytes resident for every few
-//! kilobytes that it touches first, and what its allocator has free among data is resident as well: with a million
-//! small keys, an eighth of everything. So memory comes in small pages, and when more of it is in use, this puts those blocks
-//! together of which nearly every page is. Not while it grows: page faults wait for a block that is put together. A kernel that
-//! cannot (before Linux 6.1), or must not (`never` in `/sys/kernel/mm/transparent_hugepage/enabled`), is left alone.
+//! A look-up in a large table misses the TLB as well as the data cache, and huge pages avoid the former. But
+//! a process that asks for them up front has two megabytes resident for every few kilobytes that it first
+//! touches, free space among the data included: an eighth of everything with a million small keys. So memory
+//! comes in small pages, and as usage grows, this collapses the blocks that are nearly fully resident. Not
+//! during growth: page faults wait for a block that is being collapsed. It does nothing if the kernel cannot
+//! (before Linux 6.1) or must not (`never` in `/sys/kernel/mm/transparent_hugepage/enabled`).
 #![allow(unsafe_code)]
 
 use crate::usage::thread_time;
@@ -14,41 +14,41 @@ use std::io;
 use std::ptr::NonNull;
 use std::time::Duration;
 
-/// Growth after which there may be new blocks to put together, and below which a process counts as small.
+/// Growth after which there may be new blocks to collapse, and below which a process counts as small.
 const GROWTH_BYTES: u64 = 32 * 1024 * 1024;
-/// Most growth in a period that does not put the work off.
+/// Most growth in a period that does not postpone the work.
 const QUIET_BYTES_MAX: u64 = 256 * 1024;
-/// Periods without growth after which what was left since the last look is looked at as well.
+/// Periods without growth after which the blocks left since the last scan are scanned too.
 const PERIODS_AT_REST: u32 = 10;
 /// Regions of the allocator are larger than this; stacks and buffers are smaller.
 const REGION_BYTES_MIN: usize = 32 * 1024 * 1024;
 /// A huge page.
 const BLOCK_BYTES: usize = 2 * 1024 * 1024;
-/// Pages of a block that have to be in use. A few are not in most: the allocator has pages of its own between those with data.
+/// Resident pages needed to collapse a block. Most lack a few: the allocator's own pages lie in between.
 const RESIDENT_PAGES_MIN: usize = BLOCK_BYTES / 4096 * 15 / 16;
-/// Work per period, give or take one block. In a virtual machine a block can take milliseconds, and where processor time is rationed
-/// (a container's quota, say) commands would stand still once the ration is used up.
+/// Work per period, give or take one block. In a VM a block can take milliseconds, and under a CPU quota (a
+/// container's, say) commands would stall once the quota is used up.
 const WORK_PER_PERIOD_MAX: Duration = Duration::from_millis(20);
-/// After each block, so that a worker on the same processor waits for one block at most, not for a turn of the scheduler.
+/// Pause after each block, so that a worker on the same CPU waits for one block, not a whole time slice.
 const PAUSE: Duration = Duration::from_millis(1);
-/// Where the kernel says whether it may.
+/// The kernel's transparent huge page setting.
 const MODE_FILE: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 /// `MADV_COLLAPSE` of Linux 6.1 (madvise(2)).
 const MADV_COLLAPSE: i32 = 25;
 
-/// Puts blocks together as memory grows.
+/// Collapses blocks as memory grows.
 pub(crate) struct HugePages {
     blocks: Blocks,
-    /// Bytes held from which on blocks are looked for again.
+    /// Allocated bytes at which the next scan is due.
     next_bytes: u64,
-    /// Bytes held at the last look.
+    /// Allocated bytes at the last check.
     last_bytes: u64,
-    /// Looks in a row that have found no growth, or hardly any.
+    /// Checks in a row that have found no growth, or hardly any.
     quiet: u32,
 }
 
 impl HugePages {
-    /// `None` where the kernel makes none.
+    /// `None` if the kernel has no transparent huge pages, or they are disabled.
     pub(crate) fn new() -> Option<HugePages> {
         let mode = std::fs::read_to_string(MODE_FILE).ok()?;
         let blocks = Blocks::default();
@@ -76,14 +76,13 @@ impl HugePages {
     }
 }
 
-/// The blocks that were put together, or could not be, by their addresses: each is tried once. What the allocator gives back
-/// later is taken apart again, and left so.
+/// Addresses of the blocks that were collapsed, or could not be: each is tried once. A block that the
+/// allocator later releases in part is split again, and stays so.
 #[derive(Default)]
 struct Blocks(HashSet<usize>);
 
 impl Blocks {
-    /// Looks for blocks of which all pages are resident and puts them together, for a bounded time; true if there are
-    /// no more.
+    /// Collapses resident blocks for a bounded time; true if none are left.
     ///
     /// # Errors
     /// When it is of no use to try again.
@@ -111,7 +110,7 @@ impl Blocks {
     }
 }
 
-/// Start and length of a large private anonymous region that can be written to, from its line of `/proc/self/maps`.
+/// Start and length of a large, private, anonymous, writable region, from its `/proc/self/maps` line.
 fn region(line: &str) -> Option<(usize, usize)> {
     let mut fields = line.split_ascii_whitespace();
     let (start, end) = fields.next()?.split_once('-')?;
@@ -126,22 +125,22 @@ fn region(line: &str) -> Option<(usize, usize)> {
     (len >= REGION_BYTES_MIN).then_some((start, len))
 }
 
-/// Whether so many pages of a block are in memory that the others are worth their room.
+/// Whether enough pages of a block are resident to be worth the memory of the rest.
 fn is_resident(block: usize) -> bool {
     let mut pages = [0u8; BLOCK_BYTES / 4096];
     if rustix::param::page_size() != BLOCK_BYTES / pages.len() {
         return false;
     }
-    // SAFETY: one byte is written for each page of the range (mincore(2)); a range that is no longer mapped is an error.
+    // SAFETY: one byte is written per page of the range (mincore(2)); an unmapped range is an error.
     let result = unsafe {
         libc::mincore(std::ptr::without_provenance_mut(block), BLOCK_BYTES, pages.as_mut_ptr().cast())
     };
     result == 0 && pages.iter().filter(|page| *page & 1 == 1).count() >= RESIDENT_PAGES_MIN
 }
 
-/// A huge page that is taken and given back right before the kernel needs one, which then takes this. In a virtual machine the
-/// first touch of memory can cost milliseconds for a block; it must not happen while the kernel keeps commands from
-/// the block that it puts together.
+/// A huge page that is touched and freed just before a collapse, so that the kernel reuses it. In a VM the
+/// first touch of a block can cost milliseconds, which must not happen while the kernel blocks access to the
+/// memory that it collapses.
 struct Spare(NonNull<libc::c_void>);
 
 impl Spare {
@@ -159,10 +158,10 @@ impl Spare {
         }
     }
 
-    /// Has a huge page in hand for a moment. Where there is none to be had, nothing is gained and nothing lost.
+    /// Touches a huge page and frees it again. Harmless if none is available.
     fn prepare(&self) {
         let padding = self.0.as_ptr().align_offset(BLOCK_BYTES);
-        // SAFETY: the reservation is two blocks long, so an aligned block is within it, and nobody else knows of it.
+        // SAFETY: the reservation is two blocks long, so it contains an aligned block; nothing else uses it.
         unsafe {
             let block = self.0.as_ptr().cast::<u8>().add(padding);
             libc::madvise(block.cast(), BLOCK_BYTES, libc::MADV_HUGEPAGE);
@@ -182,10 +181,10 @@ impl Drop for Spare {
 /// Makes a block one huge page, if it can be done now.
 ///
 /// # Errors
-/// When the kernel does not know how.
+/// When the kernel does not support `MADV_COLLAPSE`.
 fn collapse(block: usize) -> io::Result<()> {
-    // SAFETY: MADV_COLLAPSE changes neither the content nor the extent of any mapping (madvise(2)); if the region is gone
-    // by now the call fails, or collapses whatever has taken its place, which is as harmless.
+    // SAFETY: MADV_COLLAPSE changes neither the content nor the extent of any mapping (madvise(2)); if the
+    // region is gone by now the call fails, or collapses whatever has taken its place, which is as harmless.
     let result =
         unsafe { libc::madvise(std::ptr::without_provenance_mut(block), BLOCK_BYTES, MADV_COLLAPSE) };
     match io::Error::last_os_error() {

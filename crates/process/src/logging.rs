@@ -13,15 +13,15 @@ use tracing_subscriber::util::SubscriberInitExt;
 /// What is logged, to be changed; there is one log in a process.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
-/// How often a failure that repeats is told.
+/// How often a failure that repeats is logged.
 const REPEAT_PERIOD: Duration = Duration::from_secs(60);
 
-/// Lets a message through now and then: for failures that repeat many times a second, or for as long as a disk is full.
+/// Limits a log message to one per period: for failures that repeat, such as those of a full disk.
 #[derive(Default, Debug)]
 pub struct RateLimit(Option<Mono>);
 
 impl RateLimit {
-    /// Whether to tell it, at `now`.
+    /// Whether to log the message at `now`.
     pub fn allows(&mut self, now: Mono) -> bool {
         let tells = self.0.is_none_or(|told| now.since(told) >= REPEAT_PERIOD);
         if tells {
@@ -57,6 +57,6 @@ fn targets(level: &str) -> Targets {
         "verbose" | "notice" => LevelFilter::INFO,
         _ => LevelFilter::WARN,
     };
-    // The Raft library tells of every lost heartbeat; what matters of it the control plane reports itself.
+    // openraft logs every lost heartbeat; the control plane reports what matters itself.
     Targets::new().with_default(level).with_target("openraft", LevelFilter::OFF)
 }

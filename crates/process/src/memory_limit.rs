@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-/// The least of what its control groups allow and the machine has.
+/// The smaller of the cgroup limits and the machine's memory.
 pub fn bytes() -> u64 {
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limit = |file: &Path| std::fs::read_to_string(file).ok()?.trim().parse().ok();
     of_groups(&groups, limit).into_iter().chain([of_machine()]).min().unwrap_or(0)
 }
 
-/// The least limit of the control groups that `groups` names, as `/proc/self/cgroup` does, and of those around them; `limit` reads a
-/// file. In a container what is around them may be out of sight, and the uppermost group be its own.
+/// The lowest limit of the cgroups in `groups` (the text of `/proc/self/cgroup`) and their ancestors; `limit`
+/// reads a file. In a container the ancestors may be hidden, and the root may be its own group.
 fn of_groups(groups: &str, limit: impl Fn(&Path) -> Option<u64>) -> Option<u64> {
     let limits = groups.lines().filter_map(|line| {
         let mut fields = line.splitn(3, ':').skip(1);

@@ -1,11 +1,11 @@
-//! The thread that looks after the process's memory.
+//! The background thread that returns free memory to the system.
 //!
-//! Left to itself, the allocator gives free pages back to the system on whichever thread allocates next, and all at once: a worker
-//! would stand still for as long as there is much to give. So it is told to wait, and this thread comes before it. The same thread
-//! makes [huge pages](crate::huge_pages).
+//! By default the allocator purges free pages on whichever thread allocates next, and all at once, which
+//! would stall a worker. So its purges are delayed, and this thread purges first. It also makes [huge
+//! pages](crate::huge_pages).
 //!
-//! It has the priority of any other thread, since it takes locks of the allocator and the kernel that all others need. With it at idle
-//! priority, nodes on busy processors stood still for many seconds and lost their leases.
+//! It runs at normal priority, since it takes allocator and kernel locks that all threads need. At idle
+//! priority, nodes on busy CPUs stall for many seconds and lose their leases.
 
 use crate::allocator::release_large_blocks;
 use crate::huge_pages::HugePages;
@@ -13,15 +13,15 @@ use crate::usage::{Allocator, resident_bytes};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-/// How often memory is looked at.
+/// How often memory is checked.
 const PERIOD: Duration = Duration::from_millis(100);
-/// Periods after which what is free is given back: as often as mimalloc would. What is used again sooner costs no page faults.
+/// Periods between purges: as often as mimalloc would. Memory reused sooner costs no page faults.
 const PERIODS_PER_PURGE: u64 = 10;
-/// With a limit, it looks so often within a period whether much more is resident.
+/// With a limit, how often per period the resident size is checked.
 const LOOKS_PER_PERIOD: u32 = 10;
-/// What is free is given back at once when the limit is passed by this share, and again whenever a quarter of that has been added.
+/// Purge at once when the limit is exceeded by this share, and again after each further quarter of that.
 const EXCESS_SHARE: u64 = 10;
-/// For so long the allocator waits for the thread.
+/// How long the allocator leaves purging to this thread.
 const PURGE_DELAY: Duration = Duration::from_secs(60);
 
 /// The thread, which ends soon after this is dropped.
@@ -59,8 +59,8 @@ impl MemoryThread {
     }
 }
 
-/// Meanwhile keeps free pages from taking the process far above `limit`. `least_resident` is the least that it has had since they
-/// were given back for that reason. False when the thread is to end.
+/// Waits one period, purging if the process goes far above `limit`. `least_resident` is the lowest resident
+/// size since the last such purge. Returns false when the thread is to end.
 fn wait_a_period(
     ended: &mpsc::Receiver<()>,
     allocator: Allocator,

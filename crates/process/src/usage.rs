@@ -9,19 +9,19 @@ pub struct Allocator {
     pub name: &'static str,
     /// Bytes that it has handed out, as size classes.
     pub held_bytes: fn() -> u64,
-    /// The place in which the calling thread counts, and the bytes of one: see [`stdx::allocator`].
+    /// The counter slot of the calling thread: see [`stdx::allocator`].
     pub own_place: fn() -> usize,
-    /// Bytes counted in a place.
+    /// Bytes counted in a slot.
     pub bytes_of: fn(usize) -> i64,
     /// Gives back to the system what is free, and what the calling thread does not need.
     pub collect: fn(),
-    /// Has it wait so long for `collect` before it gives back what is free by itself.
+    /// Sets how long the allocator waits for `collect` before it purges free memory by itself.
     pub delay_purges: fn(Duration),
     /// Its own statistics, for people.
     pub report: fn() -> String,
 }
 
-/// Resident memory of this process in bytes; 0 where the system does not tell.
+/// Resident memory of this process in bytes; 0 where the system does not report it.
 pub fn resident_bytes() -> u64 {
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages: u64 = statm.split_whitespace().nth(1).and_then(|pages| pages.parse().ok()).unwrap_or(0);
