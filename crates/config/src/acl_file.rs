@@ -6,8 +6,8 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// The users of the configuration: those of the file if there is one, else the default user with `requirepass` and the
-/// users that the directive `user` describes.
+/// The users of the configuration: those of the file if there is one, else the default user with
+/// `requirepass` and the users that the directive `user` describes.
 pub fn first_users(directives: &Directives, file: Option<&Path>) -> Result<Users, String> {
     let all_channels = directives.acl_pubsub_default() == "allchannels";
     if let Some(path) = file {
@@ -37,7 +37,7 @@ pub fn save(path: &Path, text: &[u8]) -> io::Result<()> {
     let temporary = PathBuf::from(temporary);
     let outcome = write(&temporary, text).and_then(|()| std::fs::rename(&temporary, path));
     if outcome.is_err() {
-        // What is left of it helps nobody; the first error is the one to tell.
+        // Clean up the temporary file; report the first error.
         let _ignored = std::fs::remove_file(&temporary);
         return outcome;
     }
@@ -47,7 +47,7 @@ pub fn save(path: &Path, text: &[u8]) -> io::Result<()> {
 
 fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     use std::os::unix::fs::OpenOptionsExt;
-    // Digests of passwords are nobody else's business.
+    // Password hashes must be readable only by the owner.
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
     file.write_all(text)?;
     file.sync_all()

@@ -1,12 +1,12 @@
-//! Glob patterns of CONFIG GET: `*`, `?`, `[a-z]`, `[^a]` and `\` escapes, ignoring ASCII case, as Redis matches them.
+//! Glob patterns of CONFIG GET, as in Redis: `*`, `?`, `[a-z]`, `[^a]` and `\` escapes, ignoring ASCII case.
 //!
-//! The matcher remembers only the last `*`, so that a hostile pattern costs pattern times name and no recursion.
+//! Only the last `*` is remembered, so a hostile pattern costs O(pattern × name) and no recursion.
 
 /// Whether `name` matches `pattern`.
 pub(super) fn matches(pattern: &str, name: &str) -> bool {
     let (pattern, name) = (pattern.as_bytes(), name.as_bytes());
     let (mut p, mut n) = (0, 0);
-    // Where to resume after the last star: the pattern behind it, and the first byte it has not swallowed yet.
+    // Where to resume after the last star: the pattern after it, and the first byte it has not consumed.
     let mut star: Option<(usize, usize)> = None;
     while n < name.len() {
         if pattern.get(p) == Some(&b'*') {

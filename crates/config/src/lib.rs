@@ -1,8 +1,8 @@
-//! Configuration: from one table of directives to a typed [`Config`], with every mistake explained where it was made.
+//! Configuration: from one table of directives to a typed [`Config`], reporting each error with its source.
 //!
-//! Sources, each over the one before: the table's defaults, a TOML file, `HYPERCACHE_*` variables, flags. Loading
-//! reads all of them to the end, so that a user mends all mistakes in one round, and happens before any port opens.
-//! What may change while the server runs is not a field of [`Config`] but asked of [`Directives`].
+//! Sources, each overriding the one before: defaults, a TOML file, `HYPERCACHE_*` variables, flags. Loading
+//! reads them all before any port opens, so that a user can fix all errors in one round. Settings that can
+//! change at run time are not fields of [`Config`] but getters of [`Directives`].
 //!
 //! Must not know sockets or the node.
 
@@ -61,7 +61,7 @@ pub enum Fsync {
     Always,
     /// Once a second.
     EverySecond,
-    /// When the system likes.
+    /// When the operating system flushes it.
     No,
 }
 
@@ -83,7 +83,7 @@ pub struct TlsFiles {
     pub certificates: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// Authorities that clients' certificates come from; `None` if nobody is asked for one.
+    /// The CAs for client certificates; `None` if clients are not asked for one.
     pub authorities: Option<PathBuf>,
     /// Whether clients without a certificate are let in.
     pub admits_anyone: bool,
@@ -114,7 +114,7 @@ pub struct Config {
     pub http_port: u16,
     /// Gossip port; 0 for any free one.
     pub gossip_port: u16,
-    /// Address that others are told, if one was given; see [`Config::advertised_address`].
+    /// Address advertised to others, if one was given; see [`Config::advertised_address`].
     pub advertise_address: Option<IpAddr>,
     /// Whether listening beyond loopback without secrets was allowed by name.
     pub allow_insecure_bind: bool,
@@ -150,7 +150,7 @@ pub struct Config {
     pub raft_election_min: Duration,
     /// Longest silence before an election.
     pub raft_election_max: Duration,
-    /// How often membership news is passed on.
+    /// How often membership updates are gossiped.
     pub gossip_interval: Duration,
     /// How often a member is probed.
     pub gossip_probe_interval: Duration,
@@ -164,7 +164,7 @@ pub struct Config {
     pub appendonly: bool,
     /// Whether data stays in small pages.
     pub disable_thp: bool,
-    /// When that is synced.
+    /// When the append-only log is synced.
     pub appendfsync: Fsync,
     /// Directory of log and snapshots, within `dir`.
     pub appenddirname: String,
@@ -174,7 +174,7 @@ pub struct Config {
     pub directives: Arc<Directives>,
 }
 
-/// A configuration that may be used, and what is worth a word to the user all the same.
+/// A valid configuration, with its warnings.
 #[derive(Clone, Debug)]
 pub struct Loaded {
     /// The configuration.
@@ -275,13 +275,13 @@ pub fn process_environment() -> Result<BTreeMap<String, String>, Vec<Mistake>> {
 }
 
 impl Config {
-    /// The configuration of a server without file, environment or flags, with `flags` over it; for tests and embedding.
+    /// The defaults with `flags` applied, without file or environment; for tests and embedding.
     pub fn with(flags: &[(&str, &str)]) -> Result<Config, Vec<Mistake>> {
         let flags: Vec<_> = flags.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         load(&flags, &BTreeMap::new()).map(|loaded| loaded.config)
     }
 
-    /// The same for a witness, loaded with [`WITNESS_FLAGS`]: it needs somebody to join.
+    /// Makes a witness of a configuration loaded with [`WITNESS_FLAGS`]; it needs a seed to join.
     pub fn into_witness(mut self) -> Result<Config, Mistake> {
         if self.join.is_empty() {
             let text = "a witness needs --join HOST:GOSSIP_PORT: it joins a cluster and never creates one";
@@ -304,8 +304,8 @@ impl Config {
         relations::is_exposed(self.bind)
     }
 
-    /// The address that other nodes and clients are told: advertise-address, else bind, else, if bind is unspecified,
-    /// the address of the interface that leads out, else loopback.
+    /// The address advertised to other nodes and clients: advertise-address, else bind, else, if bind is
+    /// unspecified, the address of the interface that leads out, else loopback.
     pub fn advertised_address(&self) -> IpAddr {
         if let Some(address) = self.advertise_address {
             return address;
@@ -442,8 +442,8 @@ fn default_node_id(port: u16) -> String {
     format!("{host}-{suffix}")
 }
 
-/// The address of the interface that the default route takes. Connecting a UDP socket sends nothing; the target is a
-/// documentation address (RFC 5737).
+/// The address of the interface that the default route takes. Connecting a UDP socket sends nothing; the
+/// target is a documentation address (RFC 5737).
 fn outward_address() -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9)).ok()?;

@@ -1,4 +1,4 @@
-//! The value of client-output-buffer-limit: a hard limit, a soft limit and its patience, per class of client.
+//! The value of client-output-buffer-limit: a hard limit, a soft limit and its duration, per client class.
 
 use std::fmt;
 
@@ -38,7 +38,7 @@ impl Default for BufferLimits {
 }
 
 impl BufferLimits {
-    /// These limits with the classes that `text` names replaced: `CLASS HARD SOFT SECONDS`, any number of times.
+    /// These limits, with the classes in `text` replaced: `CLASS HARD SOFT SECONDS`, any number of times.
     pub(super) fn updated(mut self, text: &str) -> Result<BufferLimits, Refusal> {
         let words: Vec<&str> = text.split_ascii_whitespace().collect();
         let (groups, rest) = words.as_chunks::<4>();

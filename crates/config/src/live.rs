@@ -1,8 +1,8 @@
 //! Directives of a running server: CONFIG GET, CONFIG SET, and getters for the threads that obey them.
 //!
-//! Values live in one locked [`Settings`]; numbers are mirrored in one atomic each, so that a thread may ask on
-//! every command. CONFIG SET of several names is all or nothing: it works on a copy, which replaces the original
-//! only when every name, every value and every relation between values is right.
+//! Values live in one locked [`Settings`]; numbers are mirrored in one atomic each, so that a thread may ask
+//! on every command. CONFIG SET of several names is all or nothing: it works on a copy, which replaces the
+//! original only when every name, every value and every relation between values is right.
 
 use commands::events::Events;
 use commands::server::debug::DebugAccess;
@@ -65,7 +65,7 @@ impl Directives {
         Ok(())
     }
 
-    /// Replaces a port 0 by the port that the system gave, so that CONFIG GET tells the truth.
+    /// Replaces a port 0 by the port that the system gave, so that CONFIG GET shows the real one.
     pub fn port_bound(&self, name: &str, port: u16) {
         let index = table::find(name).expect("the caller names one of the three ports");
         let mut guard = self.settings.write().expect("no thread panics while it holds the settings");
@@ -74,7 +74,7 @@ impl Directives {
         self.numbers[index].store(u64::from(port), Ordering::Relaxed);
     }
 
-    /// Counts changes: a thread that remembers it knows whether to ask for values that are not numbers again.
+    /// A change counter: a thread compares it to know when to reread the values that are not numbers.
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
@@ -92,7 +92,7 @@ impl Directives {
         }
     }
 
-    /// Budget for memory in transit in bytes; 0 if it follows from `maxmemory`.
+    /// Budget in bytes for requests, replies, replication and transactions; 0 if it follows from `maxmemory`.
     pub fn maxmemory_clients(&self) -> u64 {
         match *self.read().value(const { index_of("maxmemory-clients") }) {
             Value::Percent(percent) => self.maxmemory() / 100 * percent,
@@ -117,12 +117,12 @@ impl Directives {
         }
     }
 
-    /// Seconds that a node near that limit waits for a member that is down.
+    /// Seconds that a node near `maxmemory` waits for a member that is down.
     pub fn maxmemory_copy_delay(&self) -> u64 {
         self.number(const { index_of("maxmemory-copy-delay") })
     }
 
-    /// Resident bytes beyond so many used ones from which keys are moved together; `None` if they never are.
+    /// Resident bytes beyond `used_bytes` at which active defragmentation starts; `None` if it is off.
     pub fn defrag_threshold(&self, used_bytes: u64) -> Option<u64> {
         let share = used_bytes / 100 * self.number(const { index_of("active-defrag-threshold-lower") });
         let bytes = self.number(const { index_of("active-defrag-ignore-bytes") });
@@ -149,7 +149,7 @@ impl Directives {
         self.number(const { index_of("maxclients") })
     }
 
-    /// Most keys remembered for clients that keep copies of values; 0: no limit.
+    /// Most keys tracked for client-side caching; 0: no limit.
     pub fn tracking_table_max_keys(&self) -> u64 {
         self.number(const { index_of("tracking-table-max-keys") })
     }
@@ -164,7 +164,7 @@ impl Directives {
         self.read().value(const { index_of("pipeline-order") }) == &Value::Word("strict")
     }
 
-    /// Whether clients are sent to the primary of a key, in place of its answer.
+    /// Whether clients get a MOVED redirect to a key's primary instead of a forwarded reply.
     pub fn redirects(&self) -> bool {
         self.read().value(const { index_of("redirect") }) == &Value::Word("moved")
     }
@@ -223,7 +223,7 @@ impl Directives {
         }
     }
 
-    /// Growth of the log, in percent of what was saved last, after which it is replaced by a snapshot; 0 is never.
+    /// Log growth, in percent of the last snapshot, at which a new snapshot replaces it; 0 is never.
     pub fn auto_aof_rewrite_percentage(&self) -> u64 {
         self.number(const { index_of("auto-aof-rewrite-percentage") })
     }
@@ -270,7 +270,7 @@ impl Directives {
         users.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect()
     }
 
-    /// Who may send DEBUG.
+    /// Which clients may send DEBUG.
     pub fn enable_debug_command(&self) -> DebugAccess {
         match self.read().value(const { index_of("enable-debug-command") }) {
             Value::Word("yes") => DebugAccess::Everybody,
@@ -297,7 +297,7 @@ impl Directives {
         }
     }
 
-    /// Most entries of the log of what was refused.
+    /// Most entries of ACL LOG.
     pub fn acllog_max_len(&self) -> u64 {
         self.number(const { index_of("acllog-max-len") })
     }

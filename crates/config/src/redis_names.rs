@@ -1,8 +1,8 @@
-//! Names of Redis's directives that say how something is fixed here: CONFIG GET shows them, so that tools which read them
-//! find what is true, and CONFIG SET accepts the value that is there.
+//! Redis directives whose value is fixed here: CONFIG GET shows them, so that tools read the true value, and
+//! CONFIG SET accepts only that value.
 //!
-//! They are no directives: neither file, environment nor flags know them. A name belongs here only if its value tells the
-//! truth about this server.
+//! They are not in the directive table: file, environment and flags do not accept them. A name belongs here
+//! only if its value is true of this server.
 
 /// Name and value, in Redis's spelling.
 const FIXED: &[(&str, &str)] = &[
@@ -22,7 +22,7 @@ const FIXED: &[(&str, &str)] = &[
     ("masteruser", ""),
     ("replicaof", ""),
     ("slaveof", ""),
-    // Where small collections end, as OBJECT ENCODING shows.
+    // Size limits of the compact encodings, as OBJECT ENCODING shows them.
     ("hash-max-listpack-entries", "512"),
     ("hash-max-listpack-value", "64"),
     ("hash-max-ziplist-entries", "512"),

@@ -1,4 +1,4 @@
-//! Values that are each right and together wrong: checked at start, by `config check`, and before CONFIG SET changes anything.
+//! Values that are valid alone but conflict: checked at start, by `config check`, and before CONFIG SET.
 
 use crate::acl_file::read_users;
 use commands::acl::described;
@@ -17,7 +17,7 @@ const TLS_CLUSTER: usize = index_of("tls-cluster");
 pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
     let mut mistakes = Vec::new();
     let mut report = |indices: &[usize], text: String| {
-        // Blame the first value that somebody wrote; a default is only to blame if all are defaults.
+        // Blame the first value that was set explicitly; a default only if all are defaults.
         let written =
             indices.iter().map(|index| settings.place(*index)).find(|place| **place != Place::Default);
         mistakes.push(Mistake { place: written.cloned().unwrap_or(Place::Default), text });

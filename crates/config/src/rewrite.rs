@@ -1,7 +1,7 @@
-//! CONFIG REWRITE: what CONFIG SET has changed goes into the configuration file, all other lines stay as they are.
+//! CONFIG REWRITE: writes the changes made by CONFIG SET to the configuration file, keeping all other lines.
 //!
-//! The new text is parsed before it replaces the file, so that a line which only looks like a directive (within a string of
-//! several lines) can never cost a node its configuration.
+//! The new text is parsed before it replaces the file, so that a line which only looks like a directive
+//! (within a string of several lines) can never cost a node its configuration.
 
 use super::source::{Place, Settings};
 use super::table::DIRECTIVES;
@@ -35,7 +35,7 @@ pub(super) fn rewrite(path: &Path, settings: &Settings) -> Result<(), String> {
     save(path, text.as_bytes()).map_err(|error| error.to_string())
 }
 
-/// The text with these lines in the place of those that set the same directives, and at its end where there are none.
+/// The text with these lines replacing those of the same directives, or appended if there are none.
 fn rewritten(text: &str, lines: &[(&str, String)]) -> String {
     let mut left: Vec<&(&str, String)> = lines.iter().collect();
     let mut out = String::with_capacity(text.len());

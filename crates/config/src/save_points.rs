@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::value::Refusal;
 
-/// Save once `after` has passed since the last save, if so much has changed since.
+/// Save once `after` has passed since the last save, if at least `changes` records were written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SavePoint {
     /// Time since the last save.
@@ -39,7 +39,7 @@ impl SavePoints {
         pairs.iter().map(point).collect::<Option<Vec<_>>>().map(SavePoints).ok_or_else(wrong)
     }
 
-    /// Whether it is time, `since` after the last save and with so many changes since.
+    /// Whether a save is due, given the time and the number of changes since the last one.
     pub fn is_due(&self, since: Duration, changes: u64) -> bool {
         self.0.iter().any(|point| since >= point.after && changes >= point.changes.max(1))
     }

@@ -1,7 +1,7 @@
-//! Where values come from: defaults, a TOML file, the environment and flags, each laid over the one before.
+//! Where values come from: defaults, a TOML file, the environment and flags, each overriding the one before.
 //!
-//! Every value remembers its place, so that a mistake, even a contradiction between two values, is reported where
-//! the user can mend it. Reading never stops at the first mistake.
+//! Every value remembers its place, so that a mistake, even a contradiction between two values, is reported
+//! where the user can mend it. Reading never stops at the first mistake.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -128,7 +128,7 @@ impl Settings {
         }
     }
 
-    /// Lays flags over what is there. The last of a repeated flag counts, except that `join` and `user` collect them all.
+    /// Applies flags. The last of a repeated flag wins, except that `join` and `user` collect them all.
     pub fn apply_flags(&mut self, flags: &[(String, String)], mistakes: &mut Vec<Mistake>) {
         let (mut seeds, mut users): (Vec<HostPort>, Vec<String>) = Default::default();
         for (name, text) in flags {
@@ -149,10 +149,10 @@ impl Settings {
         }
     }
 
-    /// Lays `HYPERCACHE_*` variables over what is there, and returns warnings.
+    /// Applies `HYPERCACHE_*` variables, and returns warnings.
     ///
-    /// A variable that is not a directive is a mistake if it looks like a misspelt one, and otherwise only worth a
-    /// warning: Kubernetes injects `HYPERCACHE_PORT=tcp://...` and friends for a service named hypercache.
+    /// An unknown variable is an error if it looks like a misspelt directive, and otherwise only a warning:
+    /// Kubernetes injects `HYPERCACHE_PORT=tcp://...` and the like for a service named hypercache.
     pub fn apply_environment(
         &mut self,
         variables: &BTreeMap<String, String>,

@@ -1,18 +1,18 @@
-//! The one table of directives: every name, kind, default, unit and doc string that HyperCache can be configured by.
+//! The table of directives: the name, kind, default, unit and documentation of every setting.
 //!
-//! The TOML file, the environment, the command line's flags, CONFIG GET/SET, `hypercache config show` and
-//! `docs/configuration.md` are all derived from these rows, so that none of them can disagree. Adding a directive
-//! is one row here, plus a field of [`Config`](super::Config) or a getter of [`Directives`](super::Directives) for
-//! whoever reads it; [`index_of`] makes a misspelt name a compile-time error there.
+//! The TOML file, the environment, flags, CONFIG GET/SET, `hypercache config show` and
+//! `docs/configuration.md` all derive from these rows, so they cannot disagree. A new directive is one row
+//! here, plus a field of [`Config`](super::Config) or a getter of [`Directives`](super::Directives);
+//! [`index_of`] makes a misspelt name there a compile-time error.
 
 use super::value::Kind;
 
 /// Where a directive belongs; the order in which the documentation shows them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Section {
-    /// Who the node is and where it keeps its files.
+    /// The node's identity, and where it keeps its files.
     Node,
-    /// Addresses, ports and who may connect.
+    /// Addresses, ports and access control.
     Network,
     /// How data is spread and made safe over nodes.
     Cluster,

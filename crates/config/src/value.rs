@@ -1,7 +1,7 @@
-//! Kinds of directives and their values: parsing text into a value, and a value back into the text of CONFIG GET.
+//! Directive kinds and values: parsing text into a value, and formatting a value for CONFIG GET.
 //!
-//! A refusal is worded twice: in Redis's words for CONFIG SET, which tools compare to the letter, and in words that
-//! say what would be right, for files, environment and flags.
+//! Each error has two texts: Redis's for CONFIG SET, which tools compare exactly, and one that says what
+//! would be valid, for files, environment and flags.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -102,7 +102,7 @@ impl Secret {
         Secret(text.into())
     }
 
-    /// The secret itself, for whoever must compare or derive from it.
+    /// The secret itself, for comparison or key derivation.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -153,7 +153,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// The value as a number, for directives that threads read on every command; 0 for kinds that are not numbers.
+    /// The value as a number, for directives read on every command; 0 for kinds that are not numbers.
     pub(super) fn bits(&self) -> u64 {
         match self {
             Value::Bytes(bytes) => *bytes,
@@ -208,7 +208,7 @@ impl Refusal {
         Refusal { redis: redis.into(), plain: plain.into() }
     }
 
-    /// The same words for both.
+    /// Uses the same text for both.
     pub(super) fn same(text: impl Into<String>) -> Refusal {
         let text = text.into();
         Refusal { redis: text.clone(), plain: text }
@@ -456,7 +456,7 @@ fn host_port(text: &str) -> Result<HostPort, Refusal> {
     let port = port.parse::<u16>().ok().filter(|port| *port != 0).ok_or_else(wrong)?;
     let host = match host.strip_prefix('[') {
         Some(rest) => rest.strip_suffix(']').ok_or_else(wrong)?,
-        // A colon left over is an IPv6 address without its brackets: where it ends and the port begins is a guess.
+        // A remaining colon means IPv6 without brackets, where the start of the port is ambiguous.
         None if host.contains(':') => return Err(wrong()),
         None => host,
     };

@@ -1,4 +1,4 @@
-//! Configuration as a user meets it: sources and their precedence, mistakes with their lines, CONFIG GET and SET.
+//! Configuration as a user sees it: sources and precedence, errors with their lines, CONFIG GET and SET.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
