@@ -1,9 +1,9 @@
-//! Reads out what a directory holds, as the commands that make it: for the day on which a node refuses to start.
+//! Exports a data directory as Redis commands, to rescue data when a node refuses to start.
 //!
-//! A damaged manifest or table of a snapshot is done without. The sound partitions are replayed as at a start of a node. Of a
-//! damaged one, what stands before the damage is replayed; records behind it are left out, because they may change what the
-//! damaged one made. So a key of such a partition may have an older value, or be there again although it was deleted; the
-//! outcome says which partitions that concerns. All data is in memory meanwhile, as in the node.
+//! A damaged manifest or snapshot table is skipped. Intact partitions are replayed as at startup. A damaged
+//! one is replayed up to the damage; later records are left out, because they may depend on the damaged one.
+//! Its keys may thus have older values, or reappear after deletion; the result lists those partitions. All
+//! data is held in memory meanwhile, as in the node.
 
 mod transactions;
 
@@ -18,7 +18,7 @@ use stdx::{PartitionId, Seq, Wall};
 use store::{Filter, Partition};
 use transactions::Unfinished;
 
-/// What keys are hashed under here; nobody chooses keys against a process of this kind.
+/// The hash seed. It can be fixed, since this offline tool is no target for hash flooding.
 const HASH_SEED: u64 = 0;
 
 /// Most elements of a command that is written: an even number, so that pairs stay together.
@@ -32,7 +32,7 @@ pub struct Partial {
     pub keys: u64,
     /// Records from the damage on, which were left out.
     pub left_out: u64,
-    /// What is in the way; `None` for a copy that had not arrived completely.
+    /// The damage; `None` for a copy that had not arrived completely.
     pub damage: Option<Damage>,
 }
 
@@ -45,14 +45,14 @@ pub struct Extracted {
     pub expired: u64,
     /// Filters that were being loaded piece by piece, which no single command makes.
     pub loading: u64,
-    /// Transactions over several partitions that were under way when the log ended.
+    /// Transactions over several partitions that were in progress when the log ended.
     pub transactions: Unfinished,
     /// Partitions that are not complete in the file.
     pub partial: Vec<Partial>,
 }
 
-/// Writes the commands that make what `disk` holds to `out`: SELECT, SET, for filters and streams RESTORE, for
-/// other collections the commands that add to them. Changes nothing on the disk.
+/// Writes the commands that make what `disk` holds to `out`: SELECT, SET, for filters and streams RESTORE,
+/// for other collections the commands that add to them. Changes nothing on the disk.
 ///
 /// # Errors
 /// If the disk cannot be read, or `out` cannot be written.
@@ -188,7 +188,7 @@ impl CommandWriter<'_> {
             Effect::SetCollection {
                 key, kind: kind @ (Kind::Stream | Kind::ExpiringHash), elements, ..
             } => {
-                // Only as a whole does a stream keep its groups with all that is pending, and a hash the deadlines of its fields.
+                // Only RESTORE preserves a stream's groups and pending entries, and a hash's field TTLs.
                 match dump_collection(kind, elements) {
                     Some(payload) => self.restore(db, key, &deadline, &payload),
                     None => Ok(()),

@@ -1,4 +1,4 @@
-//! The node's journal: what partitions give goes to the append-only log, and a thread of its own writes that.
+//! The node's journal: appends the partitions' records to the log, which a dedicated thread writes.
 
 use node::{Journal, Shared};
 use parking_lot::Mutex;
@@ -12,15 +12,15 @@ use stdx::{Epoch, PartitionId, Seq};
 
 use super::state::PartitionState;
 
-/// How long written bytes wait in memory at most, unless every write is awaited: what a crash of the process may lose.
+/// Longest time bytes stay in memory, unless every write is awaited: what a process crash may lose.
 const WRITE_PERIOD: Duration = Duration::from_millis(5);
-/// How often the writer looks around when there is nothing to write.
+/// How often an idle writer wakes up.
 const LOOK_PERIOD: Duration = Duration::from_millis(100);
-/// How long a thread waits between looks when the disk does not keep up.
+/// Polling interval of an appending thread while the disk does not keep up.
 const CONGESTION_PERIOD: Duration = Duration::from_micros(200);
-/// It waits once so many bytes are not written yet.
+/// Unwritten bytes at which appending threads wait.
 const UNWRITTEN_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Or this share of the budget for memory in transit, but not less than the minimum: the buffers take up to four times as much.
+/// Or this share of `maxmemory-clients`, but at least the minimum: buffers take up to four times as much.
 const UNWRITTEN_SHARE: u64 = 4;
 const UNWRITTEN_BYTES_MIN: u64 = 256 * 1024;
 
@@ -32,9 +32,9 @@ pub(crate) struct LogJournal {
     cluster: Mutex<(u64, u16)>,
     /// Records given so far.
     records: AtomicU64,
-    /// Who appends waits while more is unwritten.
+    /// Appending threads wait while more than this is unwritten.
     unwritten_bytes_max: AtomicU64,
-    /// The thread that writes, and whether it sleeps until it is called.
+    /// The thread that writes, and whether it sleeps until it is woken.
     writer: OnceLock<Thread>,
     writer_sleeps: AtomicBool,
     stopping: AtomicBool,
@@ -61,7 +61,7 @@ impl LogJournal {
         &self.appender
     }
 
-    /// Why nothing can be kept any more.
+    /// Why the log can no longer be written, if so.
     pub(crate) fn failure(&self) -> Option<String> {
         let failed = self.appender.failure().map(|failure| failure.to_string());
         failed.or_else(|| self.refused.get().cloned())
@@ -77,7 +77,7 @@ impl LogJournal {
         self.appender.appended().map_or(0, |position| position.0)
     }
 
-    /// What recovery is to be told of a partition.
+    /// The partition's encoded state, for recovery.
     pub(crate) fn state(&self, born: Epoch) -> Vec<u8> {
         let (cluster_id, partitions) = *self.cluster.lock();
         PartitionState { cluster_id, partitions, born }.encode()
@@ -98,8 +98,8 @@ impl LogJournal {
     /// Writes and syncs what comes, until [`LogJournal::stop`]; on a thread of its own.
     ///
     /// # Errors
-    /// When the log has failed: nothing that was not durable by then ever will be. Or when it has refused a frame: what it
-    /// holds is not what was acknowledged.
+    /// When the log has failed: nothing that was not durable by then ever will be. Or when it has refused a
+    /// frame: what it holds is not what was acknowledged.
     pub(crate) fn write(&self, flusher: &Mutex<Flusher>, shared: &Shared) -> Result<(), String> {
         self.writer.get_or_init(std::thread::current);
         std::thread::scope(|scope| {
@@ -118,7 +118,7 @@ impl LogJournal {
     fn sync(&self, flusher: &Mutex<Flusher>, syncs: mpsc::Receiver<BackgroundSync>) {
         for sync in syncs {
             let synced = sync.run().and_then(|synced| flusher.lock().synced(synced));
-            // The writer tells how far the log is durable; if it has failed, it meets that at its next turn, and reports it.
+            // The writer reports what is durable; it also meets and reports a failure at its next turn.
             drop(synced);
             self.call_writer();
         }
@@ -160,20 +160,20 @@ impl LogJournal {
         }
     }
 
-    /// Sleeps until there is something to write. Whoever appends calls the thread if it sleeps.
+    /// Sleeps until there is something to write. An appending thread wakes it.
     fn sleep(&self, written: Position) {
         self.writer_sleeps.store(true, Ordering::SeqCst);
         let more = self.appender.appended().is_ok_and(|appended| appended > written);
         if !more && !self.stopping.load(Ordering::SeqCst) {
-            // Also looks again by itself: syncs may be due.
+            // Also wakes periodically: a sync may be due.
             std::thread::park_timeout(LOOK_PERIOD);
         }
         self.writer_sleeps.store(false, Ordering::SeqCst);
     }
 
-    /// Something was appended up to `position`: the writer is called, and if it is far behind, this thread waits for it.
-    /// Not where replies wait for the log: the caller holds a partition, which the writer needs to let them go, and clients
-    /// that get no replies write no more.
+    /// After an append up to `position`: wakes the writer, and waits for it if it is far behind. No wait when
+    /// replies wait for the log: the caller holds a partition lock that the writer needs to release them, and
+    /// clients without replies stop writing anyway.
     fn appended(&self, position: Position) {
         if self.writer_sleeps.load(Ordering::Relaxed) && self.writer_sleeps.swap(false, Ordering::SeqCst) {
             self.call_writer();
@@ -188,7 +188,7 @@ impl LogJournal {
         }
     }
 
-    /// A frame that the log refused is a mistake of this program, or the log has failed, which the writer reports.
+    /// A refused frame means a bug in this program, or a failed log, which the writer reports.
     fn noted(&self, partition: PartitionId, outcome: Result<Position, AppendError>) -> u64 {
         match outcome {
             Ok(position) => {

@@ -1,13 +1,13 @@
-//! What a node keeps on its disk: an append-only log of everything that changes, and snapshots that replace it.
+//! A node's persistence: an append-only log of all changes, and snapshots that replace it.
 //!
 //! ```text
-//! start:   directory --Plan--> loaders --> partitions          clients are told LOADING
-//! running: partitions --LogJournal--> buffer --aof-writer--> log        (a sync releases replies: appendfsync always)
-//!          partitions --copy, piece by piece--> aof-saver --> snapshot  (by request, by `save`, by the log's growth)
+//! start:   directory --Plan--> loaders --> partitions          clients get LOADING
+//! running: partitions --LogJournal--> buffer --aof-writer--> log  (appendfsync always: replies await sync)
+//!          partitions --copy, piece by piece--> aof-saver --> snapshot  (on request, `save`, log growth)
 //! ```
 //!
-//! The files are the `persistence` crate's, and so is what may be done with them after a crash. Here are the threads, the
-//! directives, and what the cluster is told. Decided in docs/design/0009 (files) and 0008 (journal and cluster).
+//! The `persistence` crate owns the file formats and crash recovery. This one has the threads, the
+//! directives, and the interface to the cluster. See docs/design/0009 (files) and 0008 (journal and cluster).
 //!
 //! Must not know sockets or Raft.
 
@@ -53,7 +53,7 @@ const DAMAGE_LOGGED_MAX: usize = 16;
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
-/// Called once, with the reason, when nothing can be kept any more.
+/// Called once, with the reason, when the log can no longer be written.
 pub(crate) type OnFailure = Box<dyn Fn(&str) + Send + Sync>;
 
 /// What to do about a damaged directory.
@@ -71,8 +71,8 @@ fn unreadable(dir: &Path, error: &RecoveryError) -> String {
     }
 }
 
-/// Removes what an earlier run of this node has left in its log's directory and nothing needs: whether there was anything.
-/// For a disk that is full; no other process may use the directory.
+/// Frees space on a full disk: removes unneeded files that an earlier run left in the log's directory, and
+/// returns whether there were any. No other process may be using the directory.
 pub fn make_room(config: &Config) -> bool {
     let dir = config.dir.join(&config.appenddirname);
     let removed = RealDisk::open(&dir).map(|disk| persistence::make_room(&disk));
@@ -91,7 +91,7 @@ fn has_files(dir: &Path) -> bool {
     std::fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some())
 }
 
-/// Sees to it that a node does not begin empty because its log is not where it was: once it has served without, the log is worthless.
+/// Refuses to start empty if the log is missing: once the node has served without it, the log is useless.
 ///
 /// # Errors
 /// If no other node has the data of some partition, and there is no log although one was kept.
@@ -143,8 +143,8 @@ impl Persistence {
     /// The persistence that `config` asks for; `None` if it asks for none.
     ///
     /// # Errors
-    /// If it asks for none although there is a log: once this node has served without it, what it holds is out of date, and the
-    /// cluster would never take it back.
+    /// If it asks for none although there is a log: once this node has served without it, what it holds is
+    /// out of date, and the cluster would never take it back.
     pub fn new(config: &Config, shared: &Arc<Shared>) -> Result<Option<Arc<Persistence>>, AnyError> {
         let dir = config.dir.join(&config.appenddirname);
         if !config.appendonly {
@@ -177,13 +177,13 @@ impl Persistence {
         })))
     }
 
-    /// Loads what the directory holds into the partitions, then keeps everything that changes. To be called before the node
-    /// joins its cluster; clients are refused with LOADING meanwhile. The partitions that are whole, each with the epoch
-    /// in which its life began.
+    /// Loads the directory into the partitions, then logs every change. Call it before the node joins its
+    /// cluster; clients get LOADING meanwhile. Returns the complete partitions, each with the epoch in which
+    /// it last began empty.
     ///
     /// # Errors
-    /// If the directory cannot be used; if a partition is damaged that `is_only_here`, so that no replica can help; or if there are keys
-    /// though this node has `no_cluster` yet: the partitions of the one that it is to create or join would take their place.
+    /// If the directory is unusable; if a damaged partition `is_only_here`, so that no replica can help; or
+    /// if there are keys although this node has `no_cluster` yet, whose partitions would replace them.
     pub fn start(
         self: &Arc<Self>,
         is_only_here: OnlyHere<'_>,
@@ -268,7 +268,7 @@ impl Persistence {
         Ok(())
     }
 
-    /// Says whom to tell when nothing can be kept any more.
+    /// Registers the callback for when the log can no longer be written.
     pub fn on_failure(&self, tell: OnFailure) {
         if self.on_failure.set(tell).is_err() {
             tracing::error!("a second listener to failures of the log");
@@ -278,7 +278,7 @@ impl Persistence {
         }
     }
 
-    /// Why nothing can be kept any more.
+    /// Why the log can no longer be written, if so.
     pub fn failure(&self) -> Option<String> {
         self.running.get()?.journal.failure()
     }
@@ -291,7 +291,7 @@ impl Persistence {
         }
     }
 
-    /// Begins to save all data; tells when that has ended.
+    /// Starts a save of all data; `ended` is called with its outcome.
     pub fn save(&self, ended: Option<Ended>) -> Result<(), SaveError> {
         match self.running.get() {
             Some(running) => running.saver.request(ended),
@@ -311,7 +311,7 @@ impl Persistence {
         }
     }
 
-    /// What INFO tells.
+    /// Fills in the persistence fields of INFO.
     pub fn complete_info(&self, info: &mut PersistenceInfo) {
         info.loading = self.loading_since.lock().map(|started| {
             let (loaded_bytes, total_bytes) = self.progress.bytes();

@@ -12,9 +12,9 @@ use super::{OnlyHere, advice};
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
-/// What came of it.
+/// The result of loading.
 pub(super) struct Loaded {
-    /// Partitions that are whole, and when their life began.
+    /// Complete partitions, each with the epoch in which it last began empty.
     pub(super) whole: Vec<(PartitionId, Epoch)>,
     /// Partitions that are not taken over.
     pub(super) lost: Vec<PartitionId>,
@@ -29,13 +29,13 @@ pub(super) struct Read {
     pub(super) from_log: u64,
 }
 
-/// Records between two looks at the clock, which takes a twentieth of what a small record does.
+/// Records between clock reads; one read costs a twentieth of a small record.
 const RECORDS_PER_CLOCK: u64 = 1_000;
 
 /// Puts effects into partitions.
 struct Loader<'s> {
     shared: &'s Shared,
-    /// The time, read once for [`RECORDS_PER_CLOCK`] records: newer writes count as used later, as eviction wants it.
+    /// The time, read once per [`RECORDS_PER_CLOCK`] records: eviction sees newer writes as more recent.
     now: Wall,
     records: u64,
     states: BTreeMap<PartitionId, PartitionState>,
@@ -90,9 +90,9 @@ impl RecoverySink for Loader<'_> {
     }
 }
 
-/// Loads every partition of the plan of `dir` that can be.
+/// Loads every loadable partition in the plan of `dir`.
 ///
-/// A partition that cannot is dropped, to come back from its replicas.
+/// Any other partition is dropped, to be restored from its replicas.
 ///
 /// # Errors
 /// If the disk cannot be read, or if a partition cannot be loaded that `is_only_here`.
@@ -139,7 +139,7 @@ pub(super) fn load(
     Ok(loaded)
 }
 
-/// A node must not start without what it has acknowledged and nobody else has.
+/// A node must not start without acknowledged data that no other node has.
 fn damage_alone(dir: &Path, damage: &Damage) -> AnyError {
     format!(
         "{}: {damage}. No other node has the partition, so this one does not start. {}",

@@ -1,4 +1,4 @@
-//! Saves: snapshots of all partitions, written at a bounded rate while commands run, by request and when they are due.
+//! Snapshots of all partitions, written at a bounded rate while commands run, on request or when due.
 
 use commands::host::SaveError;
 use commands::info::SavingInfo;
@@ -15,18 +15,18 @@ use super::journal::LogJournal;
 use super::load::Read;
 use config::Directives;
 
-/// How often it is looked whether a save is due.
+/// How often to check whether a save is due.
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
 /// How long a save waits for a partition that is being synced from its primary.
 const PARTITION_PATIENCE: Duration = Duration::from_secs(30);
 /// Pause between tries on such a partition, and after a save that failed.
 const PARTITION_PAUSE: Duration = Duration::from_millis(50);
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
-/// So much of the disk a save leaves to the log, or this part of a small one.
+/// Disk space that a save leaves free for the log, or this share of a small disk.
 const FREE_BYTES_MIN: u64 = 64 * 1024 * 1024;
 const FREE_SHARE: u64 = 8;
-/// Once so much was written to a partition while it is saved, the save makes no more pauses in it: one that grows faster than the
-/// rate allows would not come to an end.
+/// Once this much is written to a partition during its save, the rate limit is lifted for it: otherwise a
+/// partition that grows faster than the limit would never finish.
 const WRITTEN_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Writes snapshots on a thread of its own.
@@ -41,14 +41,14 @@ pub(crate) struct Saver {
     partitions_done: AtomicU64,
 }
 
-/// What is asked for, and what became of it.
+/// Save requests and their outcomes.
 #[derive(Default)]
 struct Desk {
     requested: bool,
     stopping: bool,
-    /// When the save under way began.
+    /// When the save in progress began.
     running: Option<Mono>,
-    /// Who wants to know how the save ends that was asked for.
+    /// The callback for the outcome of the requested save.
     tell: Option<Ended>,
     saves: u64,
     failure: Option<String>,
@@ -89,7 +89,7 @@ impl Saver {
         }
     }
 
-    /// Asks for a save. Who wants to know is told of its outcome by the thread that saves.
+    /// Requests a save. The saver thread calls `ended` with its outcome.
     pub(crate) fn request(&self, ended: Option<Ended>) -> Result<(), SaveError> {
         let mut desk = self.desk.lock();
         if desk.requested || desk.running.is_some() {
@@ -103,13 +103,13 @@ impl Saver {
         Ok(())
     }
 
-    /// Ends [`Saver::run`]; a save under way is given up.
+    /// Ends [`Saver::run`]; a save in progress is abandoned.
     pub(crate) fn stop(&self) {
         self.desk.lock().stopping = true;
         self.changed.notify_all();
     }
 
-    /// What INFO tells, and when the last save was.
+    /// The save fields of INFO, and when the last save was.
     pub(crate) fn info(&self) -> (SavingInfo, Option<Wall>) {
         let desk = self.desk.lock();
         let info = SavingInfo {
@@ -226,7 +226,7 @@ impl Saver {
         }
     }
 
-    /// One snapshot. Only what concerns the log as a whole fails it for ever; that is the writer's to report.
+    /// Writes one snapshot. Only a failure of the log itself is permanent, and the writer reports that.
     fn save(&self, snapshots: &mut Snapshots) -> Result<SnapshotSummary, String> {
         let text = |error: SnapshotError| error.to_string();
         self.sync()?;
@@ -259,7 +259,7 @@ impl Saver {
         free < FREE_BYTES_MIN.min(all / FREE_SHARE)
     }
 
-    /// Syncs most of the log while its writer goes on, so that a sync which holds the writer up has little to do.
+    /// Syncs most of the log in the background, so that a sync that blocks the writer has little to do.
     fn sync(&self) -> Result<(), String> {
         let text = |failure: Failure| failure.to_string();
         let sync = self.flusher.lock().begin_sync();
@@ -302,7 +302,7 @@ impl Saver {
         }
     }
 
-    /// Writes the pieces of a copy as they are taken; false if the copy was lost before its end.
+    /// Writes the pieces of a partition snapshot as they are taken; false if it was lost before its end.
     fn write_copy(
         &self,
         partition: PartitionId,
@@ -340,7 +340,7 @@ impl Saver {
     }
 }
 
-/// Writes the next pieces of a copy, and says how many bytes were read from the partition for them; `None` if the copy is lost.
+/// Writes the snapshot's next pieces; returns the bytes read from the partition, or `None` if it is lost.
 fn write_pieces(copy: &mut LiveCopy, writer: &mut SnapshotWriter) -> Result<Option<usize>, SnapshotError> {
     let (mut marked, before) = (Ok(()), copy.written_bytes());
     let Ok(pieces) = copy.take(|| marked = writer.mark().map(drop)) else { return Ok(None) };
@@ -357,7 +357,7 @@ struct Pace {
 }
 
 impl Pace {
-    /// When more may be read, after so many more bytes.
+    /// When more may be read, after `bytes` more.
     fn due(&mut self, bytes: usize) -> Mono {
         self.bytes += bytes as u64;
         let rate = self.directives.save_bytes_per_second() as f64;

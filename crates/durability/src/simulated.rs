@@ -1,5 +1,5 @@
-//! A node's log without threads: what the simulator runs on a simulated disk. Files, journal and recovery are those of
-//! [`Persistence`](super::Persistence); every write is awaited (`appendfsync always`), and there are no snapshots.
+//! A node's log without threads, for the simulator's disk. Files, journal and recovery are those of
+//! [`Persistence`](super::Persistence); it uses `appendfsync always` and takes no snapshots.
 
 use node::Shared;
 use persistence::{Disk, Flusher, Options, Plan, Progress, SyncPolicy};
@@ -14,16 +14,16 @@ use super::{AnyError, SNAPSHOTS_KEPT, load};
 pub struct SimulatedLog {
     shared: Arc<Shared>,
     flusher: Flusher,
-    /// Up to where the node was told that its records are durable.
+    /// The position up to which durability was reported to the node.
     told: u64,
 }
 
 impl SimulatedLog {
-    /// Loads what `disk` holds into the partitions, then keeps everything that changes. To be called before the node joins its
-    /// cluster. The partitions that are whole, each with the epoch in which its life began.
+    /// Loads `disk` into the partitions, then logs every change. Call it before the node joins its cluster.
+    /// Returns the complete partitions, each with the epoch in which it last began empty.
     ///
     /// # Errors
-    /// If the disk cannot be used. Damage that a crash cannot explain is none: the partition comes back from a replica.
+    /// If the disk is unusable. Corruption is not an error: the partition is restored from a replica.
     pub fn start(
         disk: Arc<dyn Disk>,
         shared: &Arc<Shared>,
@@ -32,7 +32,7 @@ impl SimulatedLog {
         let plan = Plan::read(disk, Arc::<Progress>::default()).map_err(|error| error.to_string())?;
         let loaded = load::load(&plan, shared, Path::new("simulated"), (1, &|_| false))?;
         let options = Options {
-            // Small, so that segments end while somebody looks.
+            // Small, so that simulations rotate segments.
             segment_bytes_max: 64 * 1024,
             snapshots_kept: SNAPSHOTS_KEPT,
             room_bytes: 0,
@@ -44,7 +44,7 @@ impl SimulatedLog {
         Ok((SimulatedLog { shared: Arc::clone(shared), flusher: log.flusher, told: 0 }, loaded.whole))
     }
 
-    /// What the writing thread does in one round: everything that was appended becomes durable, and the node is told.
+    /// One round of the writer thread: makes everything appended durable, and notifies the node.
     ///
     /// # Errors
     /// When the disk has failed.

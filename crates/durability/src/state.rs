@@ -1,4 +1,4 @@
-//! What log and snapshots say of a partition besides its data: which cluster it is of, and which life of it this is.
+//! Partition metadata in the log and snapshots: its cluster, and the epoch in which it last began empty.
 //!
 //! ```text
 //! +---------+------------+------------+------------+

@@ -1,7 +1,7 @@
-//! Finishes the transactions that had committed when the log ended, but whose effects some partitions had only prepared.
+//! Completes transactions that had committed when the log ended but were only prepared in some partitions.
 //!
-//! A transaction has committed if one participant has a committed record, or all have prepared ones. One directory may lack
-//! participants, so there are transactions of which it proves neither that nor the opposite; their prepared effects are left out.
+//! A transaction has committed if one participant has a committed record, or all have prepared ones. One
+//! directory may lack participants, leaving the outcome unknown; such prepared effects are left out.
 
 use super::Rebuilt;
 use effect::TransactionRecord;
@@ -20,8 +20,8 @@ pub struct Unfinished {
 /// The records of one transaction, by partition.
 type Records = BTreeMap<PartitionId, Vec<u8>>;
 
-/// Applies the prepared effects of the transactions that are proven to have committed. A partition that is not `is_complete` may
-/// have withdrawn its prepared record in what is missing, so that record proves nothing.
+/// Applies the prepared effects of transactions proven to have committed. A partition that is not
+/// `is_complete` may have withdrawn its prepared record in the missing part, so that record proves nothing.
 pub(super) fn finish(rebuilt: &mut Rebuilt, is_complete: impl Fn(PartitionId) -> bool) -> Unfinished {
     let mut transactions: BTreeMap<[u8; 16], Records> = BTreeMap::new();
     for (&number, partition) in &rebuilt.partitions {
@@ -97,7 +97,7 @@ mod tests {
         encoded(&Effect::Transaction { id: [id; 16], record: &record })
     }
 
-    /// Finishes partitions 0, 1, ... that have seen these effects; the keys that each has then, and the counts.
+    /// Finishes partitions 0, 1, ... after these effects; checks the keys of each, and the counts.
     #[track_caller]
     fn check(effects: &[&[u8]], incomplete: Option<u16>, keys: &[u64], (committed, undecided): (u64, u64)) {
         let mut rebuilt = Rebuilt { now: NOW, partitions: BTreeMap::new() };
