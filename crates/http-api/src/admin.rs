@@ -24,7 +24,7 @@ pub trait Admin: Send + Sync + 'static {
     fn ring_json(&self) -> String;
     /// A JSON object: what every node is doing (operations per second, latency, keys, ...), by node name.
     fn nodes_json(&self) -> String;
-    /// Whether clients should be sent here: this node belongs to the cluster and every partition has a primary.
+    /// Whether to send clients here: this node is in the cluster and every partition has a primary.
     fn is_ready(&self) -> bool;
     /// Whether this node knows a quorum.
     fn is_healthy(&self) -> bool;
@@ -34,13 +34,13 @@ pub trait Admin: Send + Sync + 'static {
     fn cluster_size(&self) -> usize;
     /// Begins to leave; done when that is accepted.
     fn leave(&self) -> Pending<'_, Result<(), String>>;
-    /// Moves everything away from a member, by name or hexadecimal id, that stays one; or, with `undo`, lets it hold its share again.
+    /// Moves all partitions off a member, given by name or hexadecimal id; `undo` gives it its share again.
     fn drain<'a>(&'a self, node: &'a str, undo: bool) -> Pending<'a, Result<(), String>>;
     /// Removes a member that is gone for good, by name or hexadecimal id.
     fn forget<'a>(&'a self, node: &'a str) -> Pending<'a, Result<(), String>>;
-    /// Makes this node the only voter, if `is_forced`; says what that means.
+    /// Makes this node the only voter, if `is_forced`; returns the consequences.
     fn recover(&self, is_forced: bool) -> Pending<'_, Result<String, String>>;
-    /// What happens from now on.
+    /// Cluster events from now on.
     fn events(&self) -> Box<dyn EventFeed>;
     /// A JSON array of what happened lately, oldest first, in the form of [`EventFeed::next`].
     fn recent_events_json(&self) -> String;
@@ -54,8 +54,8 @@ pub trait Admin: Send + Sync + 'static {
 
 /// Events of the cluster, as they happen. Receivers of a broadcast channel are feeds.
 pub trait EventFeed: Send {
-    /// The next one, a JSON object with `time_ms`, `level` and `text`; `None`: there will be no more. A reader that
-    /// was too slow misses the oldest. Giving up the wait loses nothing.
+    /// The next one, a JSON object with `time_ms`, `level` and `text`; `None`: there will be no more. A
+    /// reader that was too slow misses the oldest. Giving up the wait loses nothing.
     fn next(&mut self) -> Pending<'_, Option<String>>;
 }
 
@@ -73,7 +73,7 @@ impl<T: Serialize + Clone + Send + 'static> EventFeed for broadcast::Receiver<T>
     }
 }
 
-/// Why a node is not healthy that has nothing worse to tell.
+/// The reason reported for an unhealthy node that has no worse failure.
 const NO_LEASE: &str =
     "this node holds no lease: it belongs to no cluster yet, or has lost contact with the quorum";
 
@@ -91,7 +91,7 @@ pub(crate) fn health(server: &Server) -> Response<Body> {
     respond::json(if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, out)
 }
 
-/// `GET /livez`: whoever can answer is alive.
+/// `GET /livez`: a node that can answer is alive.
 pub(crate) fn live(server: &Server) -> Response<Body> {
     let mut out = b"{\"alive\":true".to_vec();
     write_node(&mut out, server);

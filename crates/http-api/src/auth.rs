@@ -1,5 +1,5 @@
-//! Users over HTTP: `Authorization: Basic` with a user and a password, so that a browser can ask for them, or `Bearer` with the
-//! default user's password or `user:password`.
+//! Users over HTTP: `Authorization: Basic` with a user and a password, so that a browser can ask for them, or
+//! `Bearer` with the default user's password or `user:password`.
 
 use super::Server;
 use super::backend::Reply;
@@ -15,15 +15,15 @@ use std::sync::Arc;
 /// Longest credential that is looked at.
 const CREDENTIAL_LEN_MAX: usize = 8 * 1024;
 
-/// Who may come in. Asked for every request, since users can change while the server runs.
+/// Authentication. Consulted for every request, since users can change while the server runs.
 pub trait Gate: Send + Sync + 'static {
-    /// The user of whoever gives no name or a wrong one; `None`: they have to authenticate.
+    /// The user for requests with missing or invalid credentials; `None` if they must authenticate.
     fn guest(&self) -> Option<Arc<User>>;
-    /// Whether nobody from there is let in, whoever it is.
+    /// Whether all requests from this address are refused, whatever their credentials.
     fn refuses(&self, _peer: IpAddr) -> bool {
         false
     }
-    /// Told of a wrong password.
+    /// Called after a wrong password.
     fn refused(&self, _refused: Refused) {}
     /// The user of this name and password. Must compare in constant time.
     fn admits(&self, user: &[u8], password: &[u8]) -> Option<Arc<User>>;
@@ -53,7 +53,7 @@ pub(crate) fn user_of(server: &Server, headers: &HeaderMap) -> Option<Arc<User>>
     user.filter(|user| !user.is_open() || !server.is_local || is_for_this_machine(headers))
 }
 
-/// Notes a wrong password, if there was any, where `AUTH` does.
+/// Logs a wrong password, if one was given, where `AUTH` does.
 pub(crate) fn note_refusal(gate: &dyn Gate, headers: &HeaderMap, peer: IpAddr) {
     let Some(given) = headers.get(AUTHORIZATION) else { return };
     let pair =
@@ -68,8 +68,8 @@ pub(crate) fn note_refusal(gate: &dyn Gate, headers: &HeaderMap, peer: IpAddr) {
     });
 }
 
-/// Whether the host that a request names is one that only this machine can have: an address, or a name without a dot. The
-/// owner of any other name can have it point here, and then a page of his makes a browser read and write what needs no
+/// Whether the request's host can only name this machine: an address, or a name without a dot. An attacker
+/// can point any other name here, and then use a web page to make a browser read and write whatever needs no
 /// password (DNS rebinding).
 pub(crate) fn is_for_this_machine(headers: &HeaderMap) -> bool {
     let Some(host) = headers.get(HOST) else { return true };
@@ -85,7 +85,7 @@ fn presented(gate: &dyn Gate, given: &[u8]) -> Option<Arc<User>> {
     let credential = credential.trim_ascii();
     // RFC 9110, section 11.1: schemes are compared without case.
     if scheme.eq_ignore_ascii_case(b"bearer") {
-        // The named user first: a default user without a password would take everything for one.
+        // Try the named user first: a default user without a password would accept anything.
         let named = split(credential).and_then(|(user, password)| gate.admits(user, password));
         return named.or_else(|| gate.admits(DEFAULT_USER, credential));
     }
@@ -109,7 +109,7 @@ pub(crate) fn permits(user: &User, words: &[&[u8]]) -> bool {
     commands::find(args).is_ok_and(|command| check_command(user, command, args).is_ok())
 }
 
-/// Refuses a request whose user may not run the command that stands for it, and notes that where refused commands are.
+/// Refuses a request whose user may not run the equivalent command, and records that in ACL LOG.
 pub(crate) fn demand(server: &Server, user: &User, words: &[&[u8]]) -> Result<(), Failure> {
     if user.is_unrestricted() {
         return Ok(());

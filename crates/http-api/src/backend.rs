@@ -10,25 +10,25 @@ pub type Respond = Box<dyn FnOnce(Vec<u8>) + Send>;
 
 /// Keys and values, here and on the other nodes.
 pub trait Backend: Send + Sync + 'static {
-    /// Reads a key of database 0 at once, on this thread. `None`: that is not possible now, because the key lives
-    /// elsewhere or something about it is not settled; then `GET` must be [called](Backend::call).
+    /// Reads a key of database 0 at once, on this thread. `None`: that is not possible now, because the key
+    /// lives elsewhere or something about it is not settled; then `GET` must be [called](Backend::call).
     fn read_now(&self, key: &[u8]) -> Option<Option<Vec<u8>>>;
     /// Where a key lives.
     fn place_of(&self, key: &[u8]) -> Place;
     /// Runs a command in database 0 for a user, wherever its keys live.
     fn call(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond);
-    /// The same with room reserved for the reply.
+    /// Like [`Backend::call`], with memory already reserved for the reply.
     fn call_with_room(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
         self.call(user, words, respond);
     }
-    /// Asks for so many bytes of the budget for memory in transit; `None` if there is plenty. `waker` is called if they are
-    /// granted later.
+    /// Reserves bytes of the `maxmemory-clients` budget; `None` if there is plenty. `waker` is called if they
+    /// are granted later.
     fn reserve(&self, _bytes: u64, _waker: Waker) -> Option<Reservation> {
         None
     }
-    /// The numbers for `/metrics`.
+    /// The metrics for `/metrics`.
     fn figures(&self) -> Figures;
-    /// The numbers for `/api/filter/stats`.
+    /// The metrics for `/api/filter/stats`.
     fn filters(&self) -> FilterFigures;
 }
 

@@ -1,4 +1,4 @@
-//! Bodies of requests: read up to the limit, or heard out where the request is refused.
+//! Request bodies: read up to the limit, or drained if the request is refused.
 
 use super::Server;
 use super::failure::Failure;
@@ -13,12 +13,12 @@ use tokio::time::timeout;
 
 /// How long the next part of a body may take to come.
 const PART_MAX: Duration = Duration::from_secs(30);
-/// So much of a refused body is read and forgotten, for at most so long.
+/// Limits on the bytes and the time spent draining a refused body.
 const DISCARD_BYTES_MAX: u64 = 256 * 1024 * 1024;
 const DISCARD_MAX: Duration = Duration::from_secs(60);
 
-/// Reads the body of a request. If memory is short, a large one waits for room, which the caller keeps until the value is stored.
-/// Otherwise it takes memory as it arrives, whatever length was announced.
+/// Reads a request body. Under memory pressure a large one waits for a reservation, which the caller keeps
+/// until the value is stored. Otherwise memory is taken as data arrives, whatever length was announced.
 pub(crate) async fn read(
     server: &Server,
     request: &mut Request<Incoming>,
@@ -28,7 +28,7 @@ pub(crate) async fn read(
         return Err(too_large(server));
     }
     let mut room = Room::take(server, announced as usize).await;
-    // A client that waits to be told to go on is told so by the first read.
+    // The first read sends `100 Continue` to a client that waits for it.
     request.headers_mut().remove(EXPECT);
     let mut body = Vec::with_capacity(if room.is_some() { announced as usize } else { 0 });
     while let Some(part) = next_part(request.body_mut(), room.as_ref()).await? {
@@ -45,10 +45,10 @@ pub(crate) async fn read(
     Ok((body, room))
 }
 
-/// Reads the rest of a refused request, because many clients read a response only after they have sent everything, and what
-/// they still send to a closed connection makes their system drop the response. False if not all of it was read.
+/// Drains a refused request. Many clients read the response only after sending everything, and sending to a
+/// closed connection makes their system drop the response. Returns false if not all of it was read.
 pub(crate) async fn hear_out(request: &mut Request<Incoming>) -> bool {
-    // Who waits to be told to go on has sent nothing yet, and is refused at once.
+    // A client that waits for `100 Continue` has sent no body yet, and is refused at once.
     let waits = request.headers().contains_key(EXPECT);
     let body = request.body_mut();
     if body.is_end_stream() {
@@ -71,7 +71,7 @@ pub(crate) async fn hear_out(request: &mut Request<Incoming>) -> bool {
     timeout(DISCARD_MAX, discard).await.unwrap_or(false)
 }
 
-/// Room for `more` bytes: twice as much as before, but not more than was announced.
+/// Grows `body` for `more` bytes: doubles it, but not beyond the announced length.
 fn make_room(body: &mut Vec<u8>, more: usize, announced: usize) {
     let needed = body.len() + more;
     if needed > body.capacity() {
@@ -85,7 +85,7 @@ fn too_large(server: &Server) -> Failure {
     Failure::new(StatusCode::PAYLOAD_TOO_LARGE, message)
 }
 
-/// The next part, unless it is late. A client that holds `room` which others wait for has less time.
+/// The next part, with a timeout; a shorter one if other requests wait for this client's reservation.
 async fn next_part(body: &mut Incoming, room: Option<&Room>) -> Result<Option<Bytes>, Failure> {
     let closing = |mut failure: Failure| {
         failure.closes = true;

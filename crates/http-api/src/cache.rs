@@ -38,12 +38,12 @@ pub(crate) async fn handle(
     }
 }
 
-/// Answers a read of a key that lives here, without waiting for anything. If that is not possible because the value is large,
-/// the error is its place in the line for memory.
+/// Answers a read of a local key without waiting. If the value is too large for that, the error carries its
+/// pending memory reservation.
 #[inline]
 pub(crate) fn get_now(server: &Server, user: &User, encoded: &str) -> Result<Response<Body>, Option<Room>> {
     let key = decode(encoded).map_err(|_| None)?;
-    // Whoever may not is refused, and noted, by the node.
+    // The node refuses and logs a request without permission.
     if !user.is_unrestricted() && !auth::permits(user, &[b"get", &key]) {
         return Err(None);
     }
@@ -165,8 +165,8 @@ impl Condition {
     }
 }
 
-/// What a write demands of its key. Values have no entity tags here, so a tag that another server gave matches none:
-/// `If-None-Match` with one demands nothing, and `If-Match` with one cannot hold (RFC 9110, 13.1).
+/// The precondition of a write. Values have no entity tags here, so another server's tag matches nothing:
+/// `If-None-Match` with one always holds, and `If-Match` with one never does (RFC 9110, 13.1).
 fn condition(headers: &HeaderMap) -> Result<Option<Condition>, Failure> {
     let any = |header: &HeaderValue| header.as_bytes().trim_ascii() == b"*";
     match (headers.get(IF_NONE_MATCH), headers.get(IF_MATCH)) {
@@ -251,7 +251,7 @@ fn write_nodes(out: &mut Vec<u8>, server: &Server, place: Option<&Place>) {
     json::string(out, place.map_or(&server.node_name, |place| &place.primary_name));
 }
 
-/// The links between nodes carry commands, not requests: where a request goes on to is noted here, under its id.
+/// Logs where a request is forwarded to, under its correlation id, which links do not carry.
 fn note(server: &Server, correlation: &HeaderValue, command: &str, place: &Place) {
     if !place.local {
         let correlation_id = correlation.to_str().unwrap_or_default();
@@ -273,6 +273,6 @@ pub(crate) fn call(
 fn reply_channel() -> (Respond, impl Future<Output = Result<Vec<u8>, Failure>>) {
     let (sender, receiver) = oneshot::channel();
     let stopping = |_| Failure::unavailable("the node is stopping and did not run the command");
-    // The receiver is gone when the client is: then nobody wants the reply.
+    // The receiver is dropped when the client disconnects; the reply is then not needed.
     (Box::new(move |reply| drop(sender.send(reply))), async move { receiver.await.map_err(stopping) })
 }

@@ -1,9 +1,9 @@
 //! One HTTP connection: hyper drives it; this module ends it when it is stopped, silent or stuck.
 //!
-//! hyper's own timeout for request heads sets a timer for every request. Here one timer per connection looks every
-//! now and then whether a request was finished, or a piece of a long response taken, since it looked last: between one and
-//! two periods without, the connection is closed. That covers heads that trickle in, clients that do not read their response,
-//! and connections that are merely idle, and costs a request one increment. Event streams and requests under way are left alone.
+//! hyper's own header timeout sets a timer for every request. Here one timer per connection periodically
+//! checks whether a request has finished, or a piece of a long response was read; after one to two periods
+//! without, the connection is closed. That covers slow headers, clients that do not read, and idle
+//! connections, and costs one increment per request. Event streams and requests in progress are exempt.
 
 use super::respond::Body;
 use super::room::Room;
@@ -35,18 +35,18 @@ const HEAD_BYTES_MAX: usize = 128 * 1024;
 
 /// What happens on one connection, as its timer sees it.
 pub(crate) struct Activity {
-    /// Whose it is.
+    /// The client's address.
     pub(crate) peer: IpAddr,
     steps: AtomicU64,
     under_way: AtomicU32,
-    /// Somebody else needs its place.
+    /// Notified when a new connection needs this one's slot.
     leaves: Notify,
-    /// The room of the large response that is leaving, and word of a new one.
+    /// The memory reservation of the large response being sent, and the signal for a new one.
     room: Mutex<Weak<Room>>,
     has_room: Notify,
 }
 
-/// A request or an event stream under way.
+/// A request or an event stream in progress.
 pub(crate) struct Busy(Arc<Activity>);
 
 impl Activity {
@@ -61,7 +61,7 @@ impl Activity {
         }
     }
 
-    /// Whether nothing is under way.
+    /// Whether nothing is in progress.
     pub(super) fn is_idle(&self) -> bool {
         self.under_way.load(Ordering::Relaxed) == 0
     }
@@ -76,13 +76,13 @@ impl Activity {
         self.leaves.notified().await;
     }
 
-    /// A response that holds `room` begins to leave.
+    /// Records that a response with this memory reservation is being sent.
     pub(super) fn holds(&self, room: &Arc<Room>) {
         *self.room.lock() = Arc::downgrade(room);
         self.has_room.notify_one();
     }
 
-    /// Returns when the client has stopped reading a response whose room others wait for.
+    /// Returns when the client has stopped reading a response whose memory other requests wait for.
     async fn stalls(&self) {
         loop {
             self.has_room.notified().await;
@@ -103,7 +103,7 @@ impl Activity {
         Busy(Arc::clone(self))
     }
 
-    /// Something has gone forward.
+    /// Records progress, so that the connection does not count as idle.
     #[inline]
     pub(crate) fn progressed(&self) {
         self.steps.fetch_add(1, Ordering::Relaxed);

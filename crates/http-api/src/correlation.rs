@@ -1,6 +1,6 @@
 //! Correlation ids: one per request, from the client's `X-Correlation-ID` or made here, echoed and logged.
 //!
-//! Made ones are not secret, only unlikely to meet again: a counter mixed with a seed from the operating system.
+//! Generated ids are not secret, only unlikely to repeat: a counter mixed with a seed from the system.
 
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use std::sync::atomic::{AtomicU64, Ordering};

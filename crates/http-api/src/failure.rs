@@ -1,4 +1,4 @@
-//! What can go wrong with a request, and how the client is told: a status and always the same JSON.
+//! Request errors, and how they are reported: an HTTP status and a uniform JSON body.
 
 use super::backend::Reply;
 use super::respond::{self, Body};
@@ -13,11 +13,11 @@ pub(crate) struct Failure {
     pub(crate) status: StatusCode,
     /// A short name: the reason phrase of the status, or the code of the command's error reply.
     pub(crate) error: Cow<'static, str>,
-    /// What a person should know.
+    /// A human-readable description.
     pub(crate) message: Cow<'static, str>,
     /// Methods that the path has, for 405.
     pub(crate) allow: Option<&'static str>,
-    /// The rest of the request's body is still on its way.
+    /// Whether to close the connection, because the rest of the request's body is unread.
     pub(crate) closes: bool,
 }
 

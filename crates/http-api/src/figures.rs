@@ -1,16 +1,16 @@
-//! The numbers that `/metrics` and `/api/filter/stats` write, as plain data: whoever knows them fills them in.
+//! The metrics of `/metrics` and `/api/filter/stats`, as plain data that the backend and admin fill in.
 
 use commands::info::{InfoData, SyncInfo};
 use store::FilterTotals;
 
-/// Numbers of the node.
+/// Metrics of the node.
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
     /// What INFO says: memory, connections, counters, processor time, partitions, lease.
     pub info: InfoData,
     /// Keys in all databases whose primary is this node.
     pub items: u64,
-    /// Commands held back for a while: no lease, no primary, a hand-over.
+    /// Commands deferred: no lease, no primary, a hand-over.
     pub held_back: u64,
     /// Writes answered INDOUBT.
     pub in_doubt: u64,
@@ -22,7 +22,7 @@ pub struct Figures {
     pub lags: Vec<Lag>,
 }
 
-/// Numbers of filters and digests.
+/// Metrics of filters and digests.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FilterFigures {
     /// Filters whose primary is this node.
@@ -31,7 +31,7 @@ pub struct FilterFigures {
     pub syncs: SyncInfo,
 }
 
-/// Numbers of one command.
+/// Metrics of one command.
 #[derive(Clone, Debug, Default)]
 pub struct CommandFigures {
     /// Name, in lower case.

@@ -1,7 +1,7 @@
 //! `GET /api/filter/stats`: the filters of this node, and what comparing digests of partitions has spared.
 //!
-//! `stats` has the names of the first HyperCache: `size`, `capacity`, `load_factor`, `memory_usage`. There they told of one filter in
-//! front of the store; here, where there is none ([why](../../../../docs/design/0010-digests.md)), of all keys that are filters.
+//! `stats` keeps the first HyperCache's field names: `size`, `capacity`, `load_factor`, `memory_usage`. Here
+//! they total all filter keys: no filter fronts the store ([why](../../../docs/design/0010-digests.md)).
 
 use super::Server;
 use super::figures::FilterFigures;

@@ -1,4 +1,4 @@
-//! Writing JSON as bytes, without a tree in between: responses of the hot route are put together with these.
+//! Writes JSON as bytes, without building a tree: the hot route's responses are assembled with these.
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
 

@@ -1,23 +1,23 @@
-//! The HTTP port: the cache API, health, cluster administration, metrics, the dashboard, and the door to the links
-//! between nodes.
+//! The HTTP port: the cache API, health, cluster administration, metrics, the dashboard, and the endpoint for
+//! links between nodes.
 //!
 //! # Path of a request
-//! [`serve`] accepts connections and gives each to a task (`connection`), where hyper speaks HTTP/1.1. Every request
-//! goes to `service`: it takes or makes the correlation id, checks the password, and finds the handler by a plain
-//! match on the path. There is no router in between: the routes are a dozen, the hot one is the first compared, and
+//! [`serve`] accepts connections and gives each to a task (`connection`), where hyper speaks HTTP/1.1. Every
+//! request goes to `service`, which takes or makes the correlation id, checks the password, and matches the
+//! path to a handler. There is no router: there are only a dozen routes, the hot one is compared first, and
 //! wrong methods and unknown paths get the same JSON answers as everything else.
 //!
-//! `GET /api/cache/{key}` of a key that lives here is answered where it is parsed: the value is read on this thread
-//! ([`Backend::read_now`]) and the response is written as bytes, so that no other thread, channel or JSON tree is
-//! involved. Everything else of the cache API is a command handed to a worker, whose reply comes back over a channel.
-//! Since HTTP/1.1 has one request at a time per connection, connections bound the commands under way.
+//! `GET /api/cache/{key}` for a local key is answered on the thread that parsed it: the value is read with
+//! [`Backend::read_now`] and the response is written as bytes, without a channel or JSON tree. Every other
+//! cache request is a command handed to a worker, whose reply comes back over a channel. HTTP/1.1 has one
+//! request at a time per connection, so connections bound the commands in flight.
 //!
 //! # What it is given
-//! Keys and values come from a [`Backend`], the cluster from an [`Admin`], passwords from a [`Gate`]: three traits
-//! with nothing in them that this module does not call, so that tests can stand in for a whole node.
+//! Keys and values come from a [`Backend`], the cluster from an [`Admin`], passwords from a [`Gate`]: three
+//! traits with nothing in them that this module does not call, so that tests can stand in for a whole node.
 //!
 //! # Left out
-//! HTTP/2, compression, ranges and conditional requests; CORS, since no page from elsewhere has business here.
+//! HTTP/2, compression, ranges and conditional requests; CORS, since cross-origin use is not intended.
 //!
 //! Must not know event loops or the disk.
 
@@ -69,15 +69,15 @@ use tokio::sync::{Semaphore, watch};
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, info, warn};
 
-/// Most connections at a time, if there may be so many open files; those of other nodes that have not become links yet included.
+/// Most connections at a time, if the open files limit allows; includes peers' links before their upgrade.
 pub const CONNECTIONS_MAX: u32 = 10_000;
 /// Most event streams (open dashboards) at a time.
 pub const STREAMS_MAX: usize = 64;
-/// How long a stop waits for requests under way.
+/// How long a stop waits for requests in progress.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// How long accepting rests after it failed, as it does when the process is out of file descriptors.
 const ACCEPT_REST: Duration = Duration::from_millis(100);
-/// What a connection beyond the limit is told.
+/// The response to a connection beyond the limit.
 const REFUSAL: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\nretry-after: 1\r\n\
     connection: close\r\ncontent-length: 89\r\n\r\n\
@@ -101,7 +101,7 @@ pub struct HttpState {
     pub connections_max: u32,
     /// Most bytes of a request's body.
     pub max_body: usize,
-    /// Whether only this machine reaches the port: then names that a stranger may have given to it are not taken for its own.
+    /// Whether only this machine reaches the port; if so, Host headers are checked against DNS rebinding.
     pub is_local: bool,
 }
 
@@ -145,7 +145,7 @@ impl Counts {
 /// A connection over TLS.
 pub type Secured = TlsStream<TcpStream>;
 
-/// Serves who comes to `listener` and who is `secured`, until `stop` says true or its sender is gone; then lets requests under way end, for a while.
+/// Serves connections from `listener` and `secured` until `stop` is true or dropped, then drains briefly.
 ///
 /// Needs a tokio runtime with time and I/O; one with a single thread is enough.
 ///
@@ -180,7 +180,7 @@ pub async fn serve(
     loop {
         tokio::select! {
             biased;
-            // An error says that the sender is gone: nobody could stop us later, so it is a stop too.
+            // An error means that the sender was dropped; treat that as a stop, as none could follow.
             () = async { drop(stop.wait_for(|stopped| *stopped).await) } => break,
             accepted = listener.accept() => match accepted {
                 Ok((stream, peer)) => {
@@ -206,7 +206,7 @@ pub async fn serve(
     drop(listener);
     if !server.places.all_left(DRAIN_MAX).await {
         let left = server.counts.open.load(Ordering::Relaxed);
-        info!(left, "HTTP requests still under way were cut off");
+        info!(left, "HTTP requests in progress were cut off");
     }
     Ok(())
 }
@@ -216,7 +216,7 @@ fn admit(server: &Arc<Server>, mut stream: impl Stream, peer: SocketAddr) {
     if !server.places.admit(&activity) {
         server.counts.refused.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {
-            // Nothing was sent before, so there is room for it, and nobody waits for the client.
+            // The send buffer is empty, so this write does not wait for the client.
             if let Err(error) = stream.write_all(REFUSAL).await {
                 debug!(%error, "a client was gone before it could be refused");
             }

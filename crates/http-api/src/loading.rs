@@ -1,7 +1,7 @@
 //! What the HTTP port answers before there is a node behind it: the data are still being loaded.
 //!
-//! Supervisors learn that the process is alive and not ready, so that nobody kills it for taking long. Every connection is
-//! closed behind its answer: the next one meets the node.
+//! Supervisors learn that the process is alive and not ready, so they do not kill it for being slow. Every
+//! connection is closed after its response, so that a later one reaches the node.
 
 use super::respond::{self, Body};
 use super::{ACCEPT_REST, json};
@@ -23,7 +23,7 @@ const CONNECTIONS_MAX: usize = 256;
 /// How long a connection may take to send its request.
 const REQUEST_MAX: Duration = Duration::from_secs(5);
 
-/// Serves until it is dropped. `progress` tells the bytes loaded, and how many there are.
+/// Serves until it is dropped. `progress` returns the bytes loaded and the total.
 ///
 /// # Errors
 /// When the listener cannot be used at all.
@@ -137,7 +137,7 @@ mod tests {
         }
         door.abort();
         assert!(runtime.block_on(door).is_err_and(|error| error.is_cancelled()));
-        // The listener is whoever's it was; nobody answers until its owner does.
+        // The caller still owns the listener; nothing answers until it accepts.
         drop(listener);
         assert!(TcpStream::connect(address).is_err());
     }

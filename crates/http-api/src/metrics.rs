@@ -1,7 +1,8 @@
-//! `GET /metrics`: the node's numbers in Prometheus's text format 0.0.4.
+//! `GET /metrics`: the node's metrics in Prometheus's text format 0.0.4.
 //!
-//! Every series has the label `node`. Counters restart from zero with the process and after `CONFIG RESETSTAT`;
-//! histograms of durations are of execution on this node's workers, without the wait for replicas.
+//! Every series has the label `node`. Counters restart from zero with the process and after
+//! `CONFIG RESETSTAT`; histograms of durations are of execution on this node's workers, without the wait for
+//! replicas.
 
 mod text;
 
@@ -14,7 +15,7 @@ use text::{Kind, Text};
 
 /// The commands that had series of their own before there were series of all commands.
 const OPERATIONS: [&str; 3] = ["set", "get", "del"];
-/// Bounds of duration histograms are powers of two of nanoseconds, of which the smallest (about a microsecond)...
+/// Duration histogram bounds are powers of two in nanoseconds: the smallest (about a microsecond)...
 const BOUND_LOG2_MIN: u32 = 10;
 /// ... and the largest (about a second). The node's finer buckets fall into them without remainder.
 const BOUND_LOG2_MAX: u32 = 30;

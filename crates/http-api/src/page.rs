@@ -1,4 +1,4 @@
-//! The dashboard as a response: put together once, with a policy that lets a browser run its script and no other.
+//! The dashboard response: built once, with a Content Security Policy that allows only its own script.
 
 use super::respond::{self, Body};
 use crate::dashboard;
@@ -32,7 +32,7 @@ impl Page {
     }
 }
 
-/// Allows the page's own script, by its hash (CSP level 3), its inline style and its event stream; nothing else.
+/// Allows only the page's own script (by hash, CSP level 3), its inline style and its event stream.
 fn policy(html: &str) -> String {
     let script = html.split_once("<script>").and_then(|(_, rest)| rest.split_once("</script>"));
     let (script, _) = script.expect("the page has one script without attributes");

@@ -1,7 +1,7 @@
-//! How many connections there may be at a time, and who makes room for one too many.
+//! The limit on HTTP connections, and which connection is evicted when it is reached.
 //!
-//! Whoever has asked something and keeps his connection costs a place and an open file, with or without a password. So that nobody
-//! can lock others out by doing nothing, a newcomer gets the place of the connection that was opened first of those that are idle.
+//! A keep-alive connection costs a slot and an open file, authenticated or not. So that idle clients cannot
+//! lock others out, a new connection takes the slot of the oldest idle one.
 
 use super::connection::Activity;
 use parking_lot::Mutex;
@@ -11,13 +11,13 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-/// How long a newcomer waits for the place that another one has to leave.
+/// How long a new connection waits for an evicted one to free its slot.
 const LEAVING_MAX: Duration = Duration::from_secs(1);
 
-/// So many connections that have ended may be remembered beside those that are open.
+/// How many ended connections may stay listed beside the open ones.
 const ENDED_MAX: usize = 64;
 
-/// The places, and who has them.
+/// The connection slots, and the connections that hold them.
 pub(crate) struct Places {
     free: Arc<Semaphore>,
     max: u32,
@@ -30,7 +30,7 @@ impl Places {
         Places { free: Arc::new(Semaphore::new(max as usize)), max, taken: Mutex::default() }
     }
 
-    /// Lets a connection in; false if all places are taken by connections that are busy. [`Places::wait`] has to follow.
+    /// Admits a connection; false if busy connections hold all slots. Call [`Places::wait`] next.
     pub(super) fn admit(&self, newcomer: &Arc<Activity>) -> bool {
         let mut taken = self.taken.lock();
         let free = self.free.available_permits();
@@ -44,7 +44,7 @@ impl Places {
         true
     }
 
-    /// The place of a connection that was let in, as soon as it is free.
+    /// The slot of an admitted connection, as soon as it is free.
     pub(super) async fn wait(&self) -> Option<OwnedSemaphorePermit> {
         timeout(LEAVING_MAX, Arc::clone(&self.free).acquire_owned()).await.ok()?.ok()
     }
@@ -55,7 +55,7 @@ impl Places {
     }
 }
 
-/// Has the first that is idle leave; false if none is.
+/// Evicts the oldest idle connection; false if there is none.
 fn make_room(taken: &mut VecDeque<Weak<Activity>>) -> bool {
     let has_ended_or_is_idle =
         |activity: &Weak<Activity>| activity.upgrade().is_none_or(|activity| activity.is_idle());

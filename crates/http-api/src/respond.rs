@@ -25,11 +25,11 @@ pub(crate) enum Body {
     Whole(Full<Bytes>),
     /// Known as a whole, and so long that a client may take minutes to read it.
     Long {
-        /// What has not left yet.
+        /// What has not been sent yet.
         rest: Bytes,
-        /// Told of every piece, so that the connection is not taken for idle.
+        /// Notified of every piece, so that the connection is not taken for idle.
         activity: Option<Arc<Activity>>,
-        /// Its share of the memory in transit.
+        /// Its reservation in the `maxmemory-clients` budget.
         room: Option<Arc<Room>>,
     },
     /// Event by event, until the sender is gone.
@@ -49,7 +49,7 @@ impl Body {
         }
     }
 
-    /// Says on which connection it leaves.
+    /// Attaches the body to the connection that sends it.
     #[inline]
     pub(crate) fn follow(&mut self, connection: &Arc<Activity>) {
         if let Body::Long { activity, room, .. } = self {
@@ -58,7 +58,7 @@ impl Body {
         }
     }
 
-    /// Keeps `granted` until the body has left.
+    /// Keeps `granted` until the body has been sent.
     #[inline]
     pub(crate) fn hold(&mut self, granted: Option<Room>) {
         if let Body::Long { room, .. } = self {

@@ -1,14 +1,14 @@
-//! Room for large bodies and responses in the node's budget for memory in transit.
+//! Memory reservations for large bodies and responses, in the node's `maxmemory-clients` budget.
 
 use super::Server;
 use node::{LARGE_BYTES, Reservation};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// A value is in memory so many times on its way: as JSON, as a command or its reply, and in a record or a link's buffer.
+/// Copies of a value in flight: as JSON, as a command or reply, and in a record or a link's buffer.
 const COPIES: u64 = 3;
 
-/// A request's place in the line for memory, or its share of it.
+/// A request's memory reservation, pending or granted.
 #[derive(Clone)]
 pub(crate) struct Room {
     reservation: Arc<Reservation>,
@@ -16,7 +16,7 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    /// Asks for room for a value of this length; `None` if it needs none.
+    /// Requests memory for a value of this length; `None` if it needs none.
     #[inline]
     pub(crate) fn request(server: &Server, length: usize) -> Option<Room> {
         if length <= LARGE_BYTES {
@@ -29,7 +29,7 @@ impl Room {
         Some(Room { reservation: Arc::new(reservation), granted })
     }
 
-    /// Asks for room, and waits for it.
+    /// Requests memory, and waits until it is granted.
     pub(crate) async fn take(server: &Server, length: usize) -> Option<Room> {
         let room = Room::request(server, length)?;
         room.wait().await;

@@ -234,9 +234,9 @@ async fn administer(
     }
 }
 
-/// A page from elsewhere can make a browser send requests here. It cannot read the answers, but a write needs none.
-/// Browsers say where a request comes from (W3C Fetch Metadata), but on a connection that is not encrypted only by the page's
-/// origin; other clients say nothing.
+/// CSRF protection. A foreign page can make a browser send requests here; it cannot read the responses, but a
+/// write needs none. Browsers report the source (W3C Fetch Metadata), though without TLS only as the page's
+/// origin; other clients report nothing.
 fn refuse_foreign_pages(request: &Request<Incoming>) -> Result<(), Failure> {
     let header = |name: &str| request.headers().get(name).map(HeaderValue::as_bytes);
     let is_own = match header("sec-fetch-site") {

@@ -1,8 +1,8 @@
 //! `GET /api/events/stream`: what the dashboard shows, as server-sent events (WHATWG HTML, section 9.2).
 //!
-//! Three kinds: `status` each second (`{"status": ..., "nodes": ...}`), `ring` at first and whenever it has changed,
-//! and `log` for every event of the cluster, the recent ones first as one array. Streams share a snapshot of the
-//! cluster, so that many open dashboards cost little more than one.
+//! Three kinds: `status` each second (`{"status": ..., "nodes": ...}`), `ring` at first and whenever it has
+//! changed, and `log` for every event of the cluster, the recent ones first as one array. Streams share a
+//! snapshot of the cluster, so that many open dashboards cost little more than one.
 
 use super::connection::Activity;
 use super::failure::Failure;
@@ -22,11 +22,11 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 pub(crate) const NEEDS: &[u8] = b"info";
 /// Time between two `status` events.
 const STATUS_PERIOD: Duration = Duration::from_secs(1);
-/// Snapshots are shared for so long.
+/// How long a snapshot is shared between streams.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(500);
 /// Events that wait for a client's connection.
 const BACKLOG_MAX: usize = 8;
-/// A client that takes nothing for so long is given up.
+/// A client that reads nothing for this long is disconnected.
 const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// The cluster at one moment.
@@ -58,7 +58,7 @@ impl Snapshots {
 
 /// Opens a stream.
 ///
-/// It ends when who asked for it with these `headers` may not do so any more.
+/// It ends when the user that these `headers` authenticate loses the permission.
 pub(crate) fn open(
     server: &Arc<Server>,
     activity: &Arc<Activity>,
@@ -120,7 +120,7 @@ fn take(server: &Server) -> Snapshot {
     Snapshot { status: Bytes::from(status), ring: server.admin.ring_json() }
 }
 
-/// What a client that was told `before` has to be told now.
+/// The events for a client whose last snapshot was `before`.
 fn tell(before: Option<&Snapshot>, now: &Snapshot) -> Bytes {
     if before.is_some_and(|before| before.ring == now.ring) {
         return now.status.clone();

@@ -1,5 +1,5 @@
-//! `GET /api/keys/hot`, `/api/keys/big` and `/api/keys/prefixes`: the keys that clients of all nodes ask for most, as HOTKEYS, and those
-//! that take most memory, as BIGKEYS.
+//! `GET /api/keys/hot`, `/api/keys/big` and `/api/keys/prefixes`: the keys that clients of all nodes ask for
+//! most, as HOTKEYS, and those that take most memory, as BIGKEYS.
 
 use super::Server;
 use super::cache::call;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 const COUNT_DEFAULT: &str = "10";
 
-/// What is greatest about the keys.
+/// What the keys are ranked by.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum By {
     Requests,

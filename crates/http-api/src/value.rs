@@ -1,13 +1,13 @@
 //! How JSON values are kept in Redis strings, and back.
 //!
-//! A JSON string is stored as exactly its bytes, so it is the same string over RESP and back. Any other value is
-//! stored as its compact JSON text followed by [`JSON_MARK`]. The mark begins with a byte that no UTF-8 text contains,
-//! and JSON strings are UTF-8: so no string that comes over HTTP can ever be taken for a marked value, nothing needs
-//! escaping, and both directions are exact. (No mark made of legal text could give that: for every such mark there is
-//! a string that ends with it.) It stands at the end so that RESP clients see the JSON text first.
+//! A JSON string is stored as exactly its bytes, so it is the same string over RESP and back. Any other value
+//! is stored as its compact JSON text followed by [`JSON_MARK`]. The mark begins with a byte that UTF-8 never
+//! contains, so no JSON string can be mistaken for a marked value, nothing needs escaping, and both
+//! directions are exact. (A mark of valid text could not do that: some string would end with it.) It comes
+//! last so that RESP clients see the JSON text first.
 //!
-//! Read over HTTP, bytes with the mark after valid JSON are that value; other UTF-8 is a JSON string; anything else
-//! is given in base64, and said to be so.
+//! Read over HTTP, bytes with the mark after valid JSON are that value; other UTF-8 is a JSON string;
+//! anything else is given in base64, and said to be so.
 
 use super::failure::Failure;
 use super::json;
@@ -129,7 +129,7 @@ fn write_marked_or_binary(out: &mut Vec<u8>, stored: &[u8]) {
     out.extend_from_slice(b"\",\"encoding\":\"base64\"");
 }
 
-/// Anybody can write the mark over RESP: what stands before it goes into a response only if it is JSON.
+/// Any RESP client can write the mark: what precedes it goes into a response only if it is JSON.
 fn valid_json(bytes: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(bytes).ok()?;
     let raw: &RawValue = serde_json::from_str(text).ok()?;

@@ -1,7 +1,7 @@
 //! The dashboard: one page that shows the cluster live, put together from three files at compile time.
 //!
-//! The page has no build step and loads nothing from elsewhere: style and script are inlined, so that one response
-//! is all a browser needs, also where there is no way out to the internet.
+//! The page has no build step and loads nothing from elsewhere: style and script are inlined, so that one
+//! response is all a browser needs, also where there is no way out to the internet.
 
 const HTML: &str = include_str!("index.html");
 const CSS: &str = include_str!("dashboard.css");

@@ -1,4 +1,4 @@
-//! A node and a cluster small enough to see through: a map for the store, and switches for what can go wrong.
+//! Test doubles of a node and a cluster: a map for the store, and switches for what can go wrong.
 
 use bytes::Bytes;
 use commands::Args;
@@ -257,7 +257,7 @@ impl Admin for Cluster {
 #[derive(Default)]
 pub(crate) struct Door {
     pub(crate) closed: AtomicBool,
-    /// Whether nobody is let in, whatever the password.
+    /// Whether every request is refused, whatever the password.
     pub(crate) protected: AtomicBool,
 }
 

@@ -55,7 +55,7 @@ fn bodies_are_limited_in_every_framing() {
     assert_eq!(client.answer().status, 413);
     assert_eq!(client.get("/api/cache/k").status, 200, "the connection goes on");
 
-    // Whoever asks before sending is told at once.
+    // A client that sends `Expect: 100-continue` is refused at once.
     let mut client = server.client();
     client.send(
         format!(
@@ -74,7 +74,7 @@ fn bodies_are_limited_in_every_framing() {
 fn who_is_refused_before_the_body_was_read_is_heard_out() {
     let server = Server::start();
     let mut client = server.client();
-    // More than the system keeps for a socket: a client that writes all of it first would meet a closed connection.
+    // Exceeds the socket buffers: a client that writes all of it first would meet a closed connection.
     let body = vec![b' '; 16 * 1024 * 1024];
     assert_eq!(client.ask("PUT", "/api/cache/k", "If-Match: \"v1\"\r\n", &body).status, 412);
     assert_eq!(client.ask("POST", "/nothing", "", &body).status, 404);
@@ -252,7 +252,7 @@ fn a_stop_lets_requests_under_way_end() {
     assert!(server.store.get(b"k").is_some());
 }
 
-/// Old clients end a body with a line that belongs to nothing, and pipelining ones send the beginning of the next request along.
+/// Old clients send a stray CRLF after a body, and pipelining ones the start of the next request.
 #[test]
 fn what_follows_a_request_does_not_keep_its_response_back() {
     let server = Server::start();
