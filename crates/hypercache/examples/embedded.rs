@@ -1,4 +1,4 @@
-//! A node inside another program: `cargo run --example embedded -- DIR PORT`. It serves until SIGTERM or Ctrl-C.
+//! A node inside another program: `cargo run --example embedded -- DIR PORT`. Stop it by SIGTERM or Ctrl-C.
 
 use hypercache::allocator::{self, Mimalloc};
 use hypercache::platform::Allocator;

@@ -1,7 +1,7 @@
-//! The command line: what can be asked for, and who answers.
+//! The command line: defines the subcommands and dispatches them.
 //!
-//! The flags of `hypercache server` are made from the table of directives, so that a new directive is a flag with
-//! help without a line here. Exit codes: 0 for success, 1 for failure, 2 for a mistake of the user's.
+//! The flags of `hypercache server` are made from the table of directives, so that a new directive is a flag
+//! with help without a line here. Exit codes: 0 for success, 1 for failure, 2 for a mistake of the user's.
 
 mod check;
 mod cluster;
@@ -58,8 +58,8 @@ Examples:
   hypercache server --config /etc/hypercache.toml --node-id cache-1
   hypercache server --bind 0.0.0.0 --requirepass secret --cluster-secret s3cret --join cache.internal:7946";
 
-/// Runs the command line `arguments`, the program's name first, in a process that allocates with `allocator`; returns the
-/// exit code of the process.
+/// Runs the command line `arguments`, the program's name first, in a process that allocates with `allocator`;
+/// returns the exit code of the process.
 pub fn run(arguments: impl IntoIterator<Item = OsString>, allocator: Allocator) -> ExitCode {
     let matches = match command().try_get_matches_from(arguments) {
         Ok(matches) => matches,
@@ -259,8 +259,8 @@ fn start_as(
     }
 }
 
-/// Has the kernel stop this process when its parent, `parent`, ends: the demo leaves nothing behind even if it is
-/// killed. Systems without that are left to the demo's own cleaning up.
+/// Has the kernel stop this process when its parent, `parent`, ends: the demo leaves nothing behind even if
+/// it is killed. Systems without that are left to the demo's own cleaning up.
 fn stop_with_parent(parent: i32) -> Result<(), String> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))

@@ -7,12 +7,12 @@ use std::time::Duration;
 use stdx::allocator::SHARED_PLACE;
 use store::Garbage;
 
-/// So nice to the workers is the thread: they get the processor from it at once, and it gets a tenth of one that is always busy.
+/// The thread's nice value: workers preempt it at once, and it gets a tenth of a fully busy CPU.
 const NICENESS: i32 = 10;
-/// What a worker leaves to it when memory is short: enough for thousands of allocations.
+/// The time a worker yields to it under memory pressure: enough to free thousands of allocations.
 const MOMENT: Duration = Duration::from_micros(200);
 
-/// The line to the thread, which ends with it.
+/// The handle of the thread, which ends when this is dropped.
 pub(crate) struct LazyFreeThread {
     sender: mpsc::Sender<(Garbage, u64)>,
     progress: Arc<Progress>,
@@ -21,9 +21,9 @@ pub(crate) struct LazyFreeThread {
 
 #[derive(Default)]
 struct Progress {
-    /// Of all that the thread was given and is not done with.
+    /// Bytes handed to the thread that it has not finished freeing.
     given_bytes: AtomicU64,
-    /// Where the allocator counts for the thread, and what it had counted there when the thread was last done with something.
+    /// The thread's allocator counter slot, and that counter's value when the thread last finished an item.
     place: OnceLock<usize>,
     counted_bytes: AtomicI64,
 }
@@ -34,7 +34,7 @@ impl LazyFreeThread {
         let progress = Arc::new(Progress::default());
         let own = Arc::clone(&progress);
         let freeing = std::thread::Builder::new().name("garbage".into()).spawn(move || {
-            // To Linux every thread is a process of its own here. Where it refuses, clients wait for some of the work.
+            // On Linux this affects only the calling thread. If it fails, clients wait for some work.
             if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
                 tracing::debug!(%error, "large values are freed at full priority");
             }
@@ -53,7 +53,7 @@ impl LazyFreeThread {
         LazyFreeThread { sender, progress, allocator }
     }
 
-    /// Has it freed soon; without the thread, here and now.
+    /// Frees `garbage` in the background, or at once if there is no thread.
     pub(crate) fn free(&self, garbage: Garbage) {
         let bytes = garbage.memory_bytes();
         self.progress.given_bytes.fetch_add(bytes, Ordering::AcqRel);
@@ -66,13 +66,13 @@ impl LazyFreeThread {
     pub(crate) fn pending_bytes(&self) -> u64 {
         let Progress { given_bytes, place, counted_bytes } = &*self.progress;
         let given = given_bytes.load(Ordering::Acquire);
-        // What others count in the same place is not this thread's.
+        // The shared slot also counts other threads.
         let Some(place) = place.get().filter(|place| **place != SHARED_PLACE) else { return given };
         let counted = (self.allocator.bytes_of)(*place);
         given.saturating_add_signed((counted - counted_bytes.load(Ordering::Acquire)).min(0))
     }
 
-    /// Leaves the calling thread's processor to it for a moment.
+    /// Yields the calling thread's CPU to it for a moment.
     pub(crate) fn give_way() {
         std::thread::sleep(MOMENT);
     }

@@ -1,7 +1,7 @@
 //! HyperCache as a library: run a node with [`server::run`], or the whole command line with [`cli::run`].
 //!
-//! `examples/embedded.rs` shows the first. This crate wires the others together, and offers their public items under the paths
-//! that `tests/public_api.rs` pins.
+//! `examples/embedded.rs` shows the first. This crate wires the others together, and offers their public
+//! items under the paths that `tests/public_api.rs` pins.
 
 pub mod cli;
 mod lazy_free;

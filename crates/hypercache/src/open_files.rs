@@ -5,12 +5,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Files that are no clients' connections: links between nodes, the log, snapshots.
 const OTHERS: u64 = 128;
-/// HTTP connections get at most this part of all files: anybody may open them.
+/// HTTP connections get at most this share of all files: they need no authentication.
 const HTTP_PART: u64 = 4;
 
-/// Raises this process's limit as far as it may. If there cannot be as many clients as `maxclients` says even then, lowers that, as
-/// Redis does: clients beyond it are told so, instead of waiting for a connection that cannot be accepted. Returns how many HTTP
-/// connections there may be.
+/// Raises the open files limit to its maximum. If `maxclients` still does not fit, lowers that, as Redis
+/// does, so that excess clients get an error instead of hanging. Returns the limit on HTTP connections.
 pub(crate) fn prepare(config: &Config) -> u32 {
     let directives = &config.directives;
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);

@@ -82,12 +82,12 @@ pub struct ServerPlatform {
     persistence: OnceLock<Arc<Persistence>>,
     allocator: Allocator,
     memory_peak: AtomicU64,
-    /// The place of the thread whose memory is not counted, or [`NOBODY`]. Every write looks here, so it is no lock.
+    /// The allocator slot of the thread whose memory is not counted, or [`NOBODY`]. Every write reads it.
     apart: AtomicUsize,
     /// What that thread held when this began, in bytes.
     apart_before: AtomicI64,
     memory_at_start: u64,
-    /// To the thread that frees what is slow to free.
+    /// The thread that frees large values.
     discarded: LazyFreeThread,
 }
 
@@ -161,7 +161,7 @@ impl ServerPlatform {
         }
     }
 
-    /// Sets what the io threads wait with and how they are reached, once they run.
+    /// Sets the I/O threads' backend and handle, once they run.
     pub fn set_io(&self, threads: &io::Threads) {
         if self.io.set((threads.backend(), threads.handle())).is_err() {
             tracing::error!("the io threads were set twice");
@@ -294,7 +294,7 @@ impl Platform for ServerPlatform {
 
     fn set_apart(&self, is_apart: bool) {
         let place = (self.allocator.own_place)();
-        // What others count in the same place is not this thread's.
+        // The shared slot also counts other threads.
         if !is_apart || place == stdx::allocator::SHARED_PLACE {
             return self.apart.store(NOBODY, Ordering::Release);
         }

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! main thread     waits for SIGTERM, SIGINT, SHUTDOWN or the end of a graceful leave
-//! io-0..n         RESP clients and data links, one event loop each; idle at a witness   (io)
+//! io-0..n         RESP clients and data links, one event loop each; idle at a witness   (net)
 //! control         gossip, Raft, leases, map, links' handshakes: one tokio thread        (control)
-//! http-0..n       HTTP API, dashboard, metrics, TLS of clients and of data links: tokio  (http, tls)
-//! aof-writer      writes and syncs the append-only log, if there is one                  (persist)
-//! aof-sync        syncs it once a second, with appendfsync everysec                      (persist)
-//! aof-saver       snapshots                                                              (persist)
+//! http-0..n       HTTP API, dashboard, metrics, TLS of clients and of data links: tokio (http-api, net)
+//! aof-writer      writes and syncs the append-only log, if there is one                 (durability)
+//! aof-sync        syncs it once a second, with appendfsync everysec                     (durability)
+//! aof-saver       snapshots                                                             (durability)
 //! ```
 //!
 //! Control has a thread of its own so that no load of clients delays a lease renewal or a heartbeat.
@@ -43,9 +43,9 @@ const BACKLOG: i32 = 511;
 /// How often a start tries to get a port that is taken, and the pause between tries.
 const PORT_TRIES: usize = 50;
 const PORT_PAUSE: Duration = Duration::from_millis(20);
-/// How long saying goodbye to the cluster may take.
+/// Timeout for notifying the cluster of the shutdown.
 const GOODBYE_MAX: Duration = Duration::from_secs(2);
-/// How long a stopping process waits for its clients to take their replies, and the pause between looks.
+/// How long a stopping process waits for its clients to take their replies, and the polling interval.
 const SEE_OFF_MAX: Duration = Duration::from_secs(2);
 const SEE_OFF_PERIOD: Duration = Duration::from_millis(2);
 
@@ -180,7 +180,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
         shutdown.wait(&exit, || stopping_control.hand_on_last_copies()).await;
         tracing::info!("stopping");
         let finish = async {
-            // What clients ask for from now on, others do.
+            // Hand over first, so that other nodes execute the clients' commands from now on.
             stopping_control.hand_over_all().await;
             close_http.send_replace(true);
             if tokio::time::timeout(SEE_OFF_MAX, see_off(&threads.handle(), tls.as_deref(), &http_done))
@@ -228,14 +228,14 @@ fn load(
     loaded
 }
 
-/// Whether replies wait for the commit of what they tell of: for replicas, or for the disk.
+/// Whether replies wait for their writes to commit: on replicas, or on disk.
 fn waits_for_commit(config: &Config) -> bool {
     let for_disk = config.appendonly && config.appendfsync == Fsync::Always;
     config.acks == Acks::Insync || for_disk
 }
 
-/// What keys are hashed under, the same on all nodes of a cluster. Whoever does not know the secret cannot choose keys
-/// whose hashes collide.
+/// The seed of the key hash, the same on all nodes of a cluster. Without the secret, an attacker cannot
+/// choose keys whose hashes collide.
 fn hash_key(cluster_secret: &str) -> u64 {
     let digest = Sha256::new().chain_update(b"hypercache key hash").chain_update(cluster_secret).finalize();
     u64::from_le_bytes(*digest.first_chunk().expect("a digest has 32 bytes"))
@@ -252,18 +252,18 @@ fn drive_control(
             // An error means that the sender is gone, which is the end as well.
             let _ended = may_end.wait_for(|end| *end).await;
             if tokio::time::timeout(GOODBYE_MAX, control.shutdown()).await.is_err() {
-                tracing::warn!("the cluster could not be told; it will notice");
+                tracing::warn!("shutdown notice timed out; peers will notice");
             }
         });
         runtime.shutdown_timeout(Duration::from_millis(200));
     })
 }
 
-/// Serves clients what they have sent already, until all are gone.
+/// Drains the clients: serves what they have already sent, until all are gone.
 async fn see_off(threads: &io::Handle, tls: Option<&Tls>, http: &JoinHandle<std::io::Result<()>>) {
     threads.see_off_clients();
     let is_shaking = || tls.is_some_and(|tls| tls.shaking() > 0);
-    // At least once: somebody may have been accepted a moment ago.
+    // At least once: a client may have been accepted a moment ago.
     tokio::time::sleep(SEE_OFF_PERIOD).await;
     while threads.see_off_clients() > 0 || !http.is_finished() || is_shaking() {
         tokio::time::sleep(SEE_OFF_PERIOD).await;
@@ -350,8 +350,8 @@ fn bind(config: &Config) -> Result<Bound, AnyError> {
     Ok(Bound { resp, http, over_tls, gossip, ports })
 }
 
-/// Tries for a while to get a port that is taken: the kernel closes the sockets of a process that was killed a moment after it is
-/// gone when they were io_uring's, and whoever restarts the process is often faster.
+/// Retries a port that is in use for a while: the kernel closes a killed process's io_uring sockets a moment
+/// after it has exited, and a supervisor often restarts it sooner.
 fn patiently<T>(open: impl Fn() -> std::io::Result<T>) -> std::io::Result<T> {
     for _ in 0..PORT_TRIES {
         match open() {

@@ -1,7 +1,7 @@
-//! The end of the process: who has asked for it, and until when it can be taken back.
+//! Shutdown of the process: its requests, and until when it can be aborted.
 //!
-//! A signal and `SHUTDOWN` mean the same: the process ends once others have what only it holds, and `SHUTDOWN ABORT` calls that off.
-//! A second signal and `SHUTDOWN NOW` do not wait for that, and one more signal not for clients either.
+//! A signal and `SHUTDOWN` mean the same: exit once other nodes have this one's last copies; `SHUTDOWN ABORT`
+//! cancels that. A second signal or `SHUTDOWN NOW` skips that wait; a further one skips draining clients.
 
 use node::Ended;
 use parking_lot::Mutex;
@@ -9,26 +9,26 @@ use std::future::Future;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, watch};
 
-/// What Redis tells whoever has asked for an end that does not come.
+/// Redis's error for a client whose SHUTDOWN is aborted.
 const ABORTED: &str = "Errors trying to SHUTDOWN. Check logs.";
 
-/// How far the end has come.
+/// The progress of the shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Stage {
-    /// Nobody has asked for it.
+    /// Not requested.
     None,
-    /// It follows the save under way.
+    /// It follows the save in progress.
     AfterSave,
     /// It follows as soon as others have what only this process holds.
     Soon,
-    /// It can no longer be taken back.
+    /// It can no longer be aborted.
     Now,
 }
 
-/// Whoever wants the process to end says so here.
+/// Collects shutdown requests, from signals and clients.
 pub struct Shutdown {
     stage: watch::Sender<Stage>,
-    /// Clients who have asked for it. They get an answer only if it does not come.
+    /// Clients that sent SHUTDOWN. They get a reply only if it is aborted.
     askers: Mutex<Vec<Ended>>,
 }
 
@@ -39,7 +39,7 @@ impl Default for Shutdown {
 }
 
 impl Shutdown {
-    /// Asks for the end, `now` or when others have what only this process holds.
+    /// Requests shutdown: `now`, or once other nodes have this one's last copies.
     pub fn ask(&self, now: bool, asker: Option<Ended>) {
         self.askers.lock().extend(asker);
         self.advance(if now { Stage::Now } else { Stage::Soon });
@@ -48,7 +48,7 @@ impl Shutdown {
         }
     }
 
-    /// The same after the save that has just begun; see [`Shutdown::saved`].
+    /// Requests shutdown after the save that has just begun; see [`Shutdown::saved`].
     pub fn ask_after_save(&self, asker: Option<Ended>) {
         self.askers.lock().extend(asker);
         self.advance(Stage::AfterSave);
@@ -65,7 +65,7 @@ impl Shutdown {
         }
     }
 
-    /// Takes everything back that was asked for; false if there was nothing, or if it is too late.
+    /// Aborts the shutdown; false if none was requested, or if it is too late.
     pub fn abort(&self) -> bool {
         let is_aborted = self.stage.send_if_modified(|stage| {
             let can_be = matches!(stage, Stage::AfterSave | Stage::Soon);
@@ -80,9 +80,9 @@ impl Shutdown {
         is_aborted
     }
 
-    /// Returns when the process has to end: by a signal or a client, after `prepared`, or because `left` is told.
+    /// Returns when the process must exit: on a signal or SHUTDOWN, after `prepared`; or when `left` fires.
     pub async fn wait<F: Future<Output = ()>>(&self, left: &Notify, prepared: impl Fn() -> F) {
-        // Listened to, a hangup does not end the process: a server goes on when its terminal is closed, as Redis does.
+        // Handling SIGHUP keeps the server running when its terminal is closed, as in Redis.
         let (Ok(mut terminate), Ok(mut interrupt), Ok(_hangup)) =
             (signal(SignalKind::terminate()), signal(SignalKind::interrupt()), signal(SignalKind::hangup()))
         else {
@@ -96,7 +96,7 @@ impl Shutdown {
                 _ = stages.wait_for(|stage| *stage >= Stage::Soon) => tracing::info!("SHUTDOWN"),
                 () = left.notified() => return tracing::info!("left the cluster"),
             }
-            // Who restarts one node after another may be too fast for the copies.
+            // A rolling restart may be faster than replication: wait for the last copies.
             tokio::select! {
                 () = prepared() => {}
                 _ = terminate.recv() => {}
@@ -129,14 +129,14 @@ impl Shutdown {
         self.advance(Stage::Soon);
     }
 
-    /// Tells those who have asked for the end what they get instead. Without a text they get nothing: as with Redis, the end of the
-    /// connection is the answer.
+    /// Sends `text` as an error to the clients that sent SHUTDOWN. If it is empty they get no reply: as in
+    /// Redis, the closed connection is the answer.
     fn answer_askers(&self, text: &str) {
         let askers = std::mem::take(&mut *self.askers.lock());
         askers.into_iter().for_each(|asker| asker(Err(text.to_owned())));
     }
 
-    /// From now on it cannot be taken back; false if it was.
+    /// Makes the shutdown irrevocable; false if it was aborted.
     fn is_final(&self) -> bool {
         let is_final = self.stage.send_if_modified(|stage| {
             let is_asked_for = *stage >= Stage::Soon;
@@ -171,7 +171,7 @@ mod tests {
 
     type Told = Arc<Mutex<Vec<Result<(), String>>>>;
 
-    /// A client that waits, and what it is told.
+    /// A client that waits, and the replies it gets.
     fn asker() -> (Option<Ended>, Told) {
         let told = Arc::new(Mutex::new(Vec::new()));
         let heard = Arc::clone(&told);

@@ -1,4 +1,4 @@
-//! The configuration from the command line: exit codes, and mistakes told before a port opens.
+//! The configuration from the command line: exit codes, and errors reported before a port opens.
 
 use std::net::TcpListener;
 use std::process::{Command, Output};

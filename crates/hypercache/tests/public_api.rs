@@ -1,4 +1,4 @@
-//! Every path that the library has offered in a release. Removing one breaks the build of this test, as it would a user's.
+//! Every public path of a released version. Removing one breaks this test's build, as it would a user's.
 
 use hypercache::config::{self, Config};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
-//! `hypercache check DIR [--extract FILE]`: what is on a node's disk, what of it is damaged, and all that is sound as commands.
+//! `hypercache check DIR [--extract FILE]`: reports a directory's contents and damage; exports intact data.
 //!
-//! Exit codes: 0 if the directory is sound, 1 if it is damaged, 2 if it cannot be read or the file cannot be written.
+//! Exit codes: 0 if the directory is intact, 1 if it is damaged, 2 if reading or writing fails.
 
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};

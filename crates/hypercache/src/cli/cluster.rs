@@ -113,7 +113,7 @@ fn nothing() -> Value {
     Value::Object(serde_json::Map::new())
 }
 
-/// Shows what came of a request.
+/// Prints the result of a request.
 fn tell(answer: Result<Response, ClientError>) -> ExitCode {
     match accepted(answer) {
         Ok(json) => print(&format!("{}\n", json["message"].as_str().unwrap_or("done"))),

@@ -1,4 +1,4 @@
-//! `hypercache top`: the keys that clients ask for most, or that take most memory, as long as somebody looks.
+//! `hypercache top`: a live view of the most requested keys, or of those that take most memory.
 
 use super::cluster::{accepted, client, connection_args};
 use super::watch::watch;
@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// A title and the name in the answer.
 type Column = (&'static str, &'static str);
 
-/// What keys can be ranked by: the option's word, the path, and what is shown.
+/// What keys can be ranked by: the option's value, the path, and what is shown.
 const RANKINGS: [(&str, &str, [Column; 2]); 3] = [
     ("requests", "/api/keys/hot", [("PER SECOND", "requests_per_second"), ("KEY", "key")]),
     ("size", "/api/keys/big", [("BYTES", "bytes"), ("KEY", "key")]),

@@ -1,17 +1,17 @@
-//! Showing something again and again.
+//! Refreshes a command's output periodically, like watch(1).
 
 use std::io::{IsTerminal, Write, stdout};
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::Duration;
 
-/// Time between two looks.
+/// Time between refreshes.
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
 /// Back to the top left corner, and nothing below it.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
-/// Shows what `look` finds every second, on a terminal always in the same place and elsewhere with `after` behind it, for as long as
-/// somebody reads it. That a node does not answer is shown too: it may be about to be started.
+/// Prints the result of `look` every second until stdout is closed: in place on a terminal, otherwise
+/// followed by `after`. Errors are shown too, since the node may be about to start.
 pub(super) fn watch(after: &str, look: impl Fn() -> Result<String, String>) -> ExitCode {
     let mut out = stdout();
     let (before, after) = if out.is_terminal() { (CLEAR, "") } else { ("", after) };

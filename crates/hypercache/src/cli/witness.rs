@@ -1,6 +1,6 @@
 //! `hypercache witness`: a member that votes and holds no data, the third voter of a cluster of two nodes.
 //!
-//! It is the same program with the same control plane; what makes it a witness is that it registers with a weight of 0.
+//! It is the same program with the same control plane; a witness simply registers with a weight of 0.
 
 use std::process::ExitCode;
 

@@ -7,7 +7,7 @@ use hypercache::io::Backend;
 use node::Limits;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
-/// Runs a scenario on a thread to which, as to all threads that it starts, the kernel answers these calls with `EPERM`, as Docker has it.
+/// Runs a scenario on a thread where these calls fail with `EPERM`, as in Docker; new threads inherit it.
 fn without(calls: &[libc::c_long], scenario: impl FnOnce() + Send) {
     let rules = calls.iter().map(|call| (*call, Vec::new())).collect();
     let refusal = SeccompAction::Errno(libc::EPERM.cast_unsigned());

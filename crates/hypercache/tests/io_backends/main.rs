@@ -1,4 +1,4 @@
-//! The event loops: whatever clients do, both behave the same, and neither loses a connection, a byte or itself.
+//! The event loops: whatever clients do, both behave the same and neither drops data or stops serving.
 
 mod forbidden;
 mod scripts;
@@ -30,7 +30,7 @@ fn on_each(threads: usize, limits: Limits, scenario: impl Fn(&mut Server)) {
     }
 }
 
-/// What every scenario ends with: the server serves somebody new.
+/// What every scenario ends with: the server serves a new client.
 fn still_serves(server: &Server) {
     server.client().check(&[b"PING"], b"+PONG\r\n");
 }
@@ -220,7 +220,7 @@ fn clients_that_are_seen_off_get_every_reply() {
         while server.see_off_clients() > 0 {
             std::thread::yield_now();
         }
-        // The port may still be open for a moment, but nobody is served there.
+        // The port may still be open for a moment, but no client is served there.
         while let Ok(mut late) = TcpStream::connect(server.address) {
             assert!(!matches!(late.read(&mut [0]), Ok(1)));
         }
@@ -310,7 +310,7 @@ fn what_is_beyond_maxmemory_goes_without_further_commands() {
         (0..150_000).for_each(|index| encode(&mut requests, &[b"SET", &key(index), &[b's'; 64]]));
         client.stream.write_all(&requests).expect("the server reads");
         client.expect(&b"+OK\r\n".repeat(150_000));
-        // Each is as large as thousands of those that make room for it.
+        // Each is as large as thousands of the keys evicted for it.
         for index in 0..100 {
             client.check(&[b"SET", &key(index), &vec![b'l'; 1 << 20]], b"+OK\r\n");
         }
@@ -490,7 +490,7 @@ fn a_client_that_has_sent_too_much_at_once_sees_its_end() {
         }
         client.stream.write_all(&requests).expect("the server reads");
         client.stream.shutdown(Shutdown::Write).expect("connected");
-        // Who has gone while he waited may get no replies.
+        // A client that disconnected while blocked may get no replies.
         assert!(replies.starts_with(&client.rest()));
     });
 }

@@ -1,4 +1,4 @@
-//! Scripts that run long, and everybody else meanwhile.
+//! Long-running scripts, and how other clients are served meanwhile.
 
 use super::server::bulk;
 use super::{on_each, still_serves};

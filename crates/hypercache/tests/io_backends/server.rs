@@ -86,7 +86,7 @@ impl Server {
         shared.apply_map(Arc::new(sole_member()));
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
-        // Nobody opens links, and a sole member wants none.
+        // Nothing opens links, and a sole member wants none.
         let (wanted, _requests) = mpsc::unbounded_channel();
         let settings = Settings { threads, keepalive: Duration::from_secs(60), backend };
         let threads = hypercache::io::start(settings, Some(listener), &shared, wanted)?;
@@ -106,7 +106,7 @@ impl Server {
         Client { stream }
     }
 
-    /// Lets go of all clients; how many are left.
+    /// Drains all clients; returns how many are left.
     pub(crate) fn see_off_clients(&self) -> usize {
         self.threads.as_ref().expect("not stopped").handle().see_off_clients()
     }

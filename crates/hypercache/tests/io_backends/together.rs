@@ -12,7 +12,7 @@ fn each_gets_its_own_reply_whatever_the_others_do() {
     on_each(1, Limits::default(), many_at_once);
 }
 
-/// A hundred clients whose commands wait for one turn of a single thread: some with long replies, some that end or break.
+/// A hundred clients served in one turn of one thread: some with long replies, some that close or break.
 pub(crate) fn many_at_once(server: &mut Server) {
     let (mut first, large) = (server.client(), vec![b'l'; 8 << 20]);
     first.check(&[b"SET", b"large", &large], b"+OK\r\n");

@@ -1,4 +1,4 @@
-//! Data on disk, as a user meets it: what comes back after a crash, a shutdown and damage, and what `hypercache check` says.
+//! Persistence as a user sees it: recovery after a crash, a shutdown and damage, and `hypercache check`.
 
 mod memory;
 mod node;
@@ -48,7 +48,7 @@ fn write_everything(client: &mut Client) {
         client.check(&[(&select, "OK"), (&value, "OK")]);
     }
     client.check(&[("SET moved v", "OK"), ("FLUSHDB", "OK"), ("EXISTS here moved", "0"), ("SELECT 0", "OK")]);
-    // FLUSHDB is answered once it is prepared. These writes put its commit on disk too, so that its keys do not count as loaded.
+    // FLUSHDB replies once prepared. These writes put its commit on disk, so that its keys are not loaded.
     client.check(&[("SET last v", "OK"), ("DEL last", "1")]);
 }
 
@@ -90,7 +90,7 @@ fn everything_comes_back_after_a_crash_a_save_and_a_shutdown() {
     check_everything(&mut node.client());
     assert_eq!((node.info("loading"), node.info("aof_enabled")), ("0".to_owned(), "1".to_owned()));
     let loaded: u64 = node.info("rdb_last_load_keys_loaded").parse().expect("a number");
-    // The brief one may have been removed before the crash or not.
+    // The key with the short TTL may have been removed before the crash or not.
     assert!((KEYS..=KEYS + 1).contains(&loaded), "{loaded}");
 
     node.client().check(&[("SET lost v", "OK"), ("DEL lost", "1"), ("SET cut-short 0123456789", "OK")]);

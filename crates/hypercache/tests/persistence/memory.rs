@@ -95,8 +95,8 @@ fn scattered_keys_are_moved_together() {
     client.check(&[("SCARD large", "200000")]);
 }
 
-/// Fills a node, has it free everything, and waits until so many bytes less are resident: for less time than the allocator waits
-/// before a worker has to give them back.
+/// Fills a node, frees everything, and waits until the resident size has dropped by `bytes`. The wait is
+/// shorter than the allocator's purge delay, after which a worker would purge.
 fn goes_back(fill: &str, (free, reply): (&[&str], &str), bytes: u64) {
     let node = Node::without_log();
     let mut client = node.client();

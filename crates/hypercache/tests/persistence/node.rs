@@ -24,12 +24,12 @@ impl Node {
         Node::start_in(Some(appendfsync), None)
     }
 
-    /// The same with `appendonly no`.
+    /// A running node with `appendonly no`.
     pub(crate) fn without_log() -> Node {
         Node::start_in(None, None)
     }
 
-    /// The same in the cluster of another.
+    /// A running node that joins the cluster of `other`.
     pub(crate) fn join(other: &Node) -> Node {
         Node::start_in(other.appendfsync, Some(other.ports[2]))
     }
@@ -60,17 +60,17 @@ impl Node {
         }
     }
 
-    /// Starts the process, which is expected to refuse; what it says.
+    /// Starts the process, which is expected to refuse; returns its log.
     pub(crate) fn refusal(&self) -> String {
         self.refusal_of(self.ports, "yes")
     }
 
-    /// The same for a second process with the same directory.
+    /// The refusal of a second process with the same directory.
     pub(crate) fn refusal_of_another(&self) -> String {
         self.refusal_of(free_ports(), "yes")
     }
 
-    /// The same for a process with other ports and a copy of the directory.
+    /// The refusal of a process with other ports and a copy of the directory.
     pub(crate) fn refusal_of_copy(&self) -> String {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let copied = Command::new("cp").arg("-r").arg(self.path().join(".")).arg(dir.path()).status();
@@ -79,7 +79,7 @@ impl Node {
         copy.refusal()
     }
 
-    /// The same for a process that is to keep no log.
+    /// The refusal of a process that is to keep no log.
     pub(crate) fn refusal_without_log(&self) -> String {
         self.refusal_of(self.ports, "no")
     }
@@ -147,12 +147,12 @@ impl Node {
         }
     }
 
-    /// Where the kernel tells of its process.
+    /// The process's directory in `/proc`.
     pub(crate) fn proc_path(&self) -> PathBuf {
         PathBuf::from(format!("/proc/{}", self.info("process_id")))
     }
 
-    /// What the last process has said.
+    /// The log of the last process.
     pub(crate) fn log(&self) -> String {
         log_in(self.path())
     }

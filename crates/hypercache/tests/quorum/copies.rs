@@ -66,7 +66,7 @@ fn writes_are_refused_without_enough_replicas() {
     await_reply(&first, "SET key new", "OK");
 }
 
-/// The first node has lost `key` = `new` with its memory; the second, which was stopped before, still has `old`.
+/// The first node lost `key` = `new` with its memory; the second, paused earlier, still has `old`.
 fn lose_the_last_copy(policy: &str) -> [Process; 3] {
     let [mut first, second, witness] = with_witness_and(&["--on-last-copy-lost", policy]);
     first.client().check(&[("SET key old", "OK")]);

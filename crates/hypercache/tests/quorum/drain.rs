@@ -145,7 +145,7 @@ fn nodes_that_are_stopped_at_the_same_moment_take_nothing_along() {
     assert_eq!(client.ask(&["DBSIZE"]), KEYS.to_string(), "{}", logs(&nodes));
 }
 
-/// What a supervisor does that waits for `/readyz` and knows nothing else: the cluster has everything in memory only.
+/// A rolling restart by a supervisor that only waits for `/readyz`, with all data in memory only.
 #[test]
 fn nodes_that_are_restarted_one_after_another_lose_nothing_and_disturb_nobody() {
     const KEYS: usize = 1_000;

@@ -1,4 +1,4 @@
-//! Scripts that take long where another node has sent them, and everybody else meanwhile.
+//! Long-running scripts forwarded from another node, and how other clients are served meanwhile.
 
 use crate::process::{Process, cluster};
 use crate::support::Client;

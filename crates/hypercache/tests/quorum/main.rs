@@ -1,4 +1,4 @@
-//! Clusters that have just enough votes, or not enough: what a witness is good for, and what operators do to the members.
+//! Clusters with just enough votes, or too few: witnesses, and operators' membership changes.
 
 mod copies;
 mod drain;
@@ -26,7 +26,7 @@ fn with_witness() -> [Process; 3] {
     with_witness_and(&[])
 }
 
-/// The same with these flags for the two.
+/// Two nodes with data, started with these flags, and a witness.
 fn with_witness_and(flags: &[&str]) -> [Process; 3] {
     let first = Process::start("server", "one", None, flags);
     let second = Process::start("server", "two", Some(&first), flags);

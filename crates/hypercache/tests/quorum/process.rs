@@ -23,7 +23,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// A running `hypercache SUBCOMMAND` with an empty directory and these flags; it joins through `seed`, if one is given.
+    /// Starts `hypercache SUBCOMMAND` with an empty directory and these flags, joining `seed` if given.
     pub(crate) fn start(subcommand: &str, name: &str, seed: Option<&Process>, flags: &[&str]) -> Process {
         let ports = free_ports();
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -102,7 +102,7 @@ impl Process {
         AdminClient::new(&format!("127.0.0.1:{}", self.ports[1]), HTTP_PATIENCE)
     }
 
-    /// What another command of the program says that asks this member; it has to succeed.
+    /// The output of a CLI command against this member; it has to succeed.
     #[track_caller]
     pub(crate) fn command(&self, words: &[&str]) -> String {
         let output = self.run(words);
@@ -110,7 +110,7 @@ impl Process {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// The same of a command that has to fail.
+    /// The standard error of a CLI command that has to fail.
     #[track_caller]
     pub(crate) fn refusal(&self, words: &[&str]) -> String {
         let output = self.run(words);
@@ -133,7 +133,7 @@ impl Process {
         Client::connect(self.ports[0]).is_some()
     }
 
-    /// All that its processes have said.
+    /// The log of all its processes.
     pub(crate) fn log(&self) -> String {
         log_in(self.dir.path())
     }

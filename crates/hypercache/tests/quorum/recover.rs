@@ -1,4 +1,4 @@
-//! What comes back after all processes have ended, and `hypercache cluster recover` after most of the voters are gone for good.
+//! Recovery after all processes have ended, and `hypercache cluster recover` after most voters are lost.
 
 use crate::process::{Process, cluster, wait_formed};
 use crate::support::{Client, Wait};
@@ -29,7 +29,7 @@ fn wait_for_writes(node: &Process) {
     }
 }
 
-/// Waits until `node` has no quorum, and hears of no more than `left` members.
+/// Waits until `node` has no quorum, and sees at most `left` members up.
 #[track_caller]
 fn wait_for_the_loss(node: &Process, left: usize) {
     let wait = Wait::begin();
@@ -46,7 +46,7 @@ fn wait_for_the_loss(node: &Process, left: usize) {
 fn after_an_outage_two_of_three_have_everything() {
     let mut nodes = cluster(&["one", "two", "three"], &["--appendonly", "yes", "--appendfsync", "always"]);
     write(&mut nodes[0].client(), "before");
-    // Whoever led may be among those that return, or not.
+    // The leader may be among those that return, or not.
     for missing in 0..3 {
         nodes.iter_mut().for_each(Process::kill);
         nodes.rotate_left(missing);

@@ -7,13 +7,13 @@ use std::thread::ScopedJoinHandle;
 /// Writes that each has to have acknowledged before and after it.
 const WRITES: u64 = 200;
 
-/// Writes numbered keys through `client` while `disturb` runs, and after it until enough of them were acknowledged. Every
-/// acknowledged one has to be there then. Returns the errors that the client saw.
+/// Writes numbered keys through `client` while `disturb` runs, and after it until enough of them were
+/// acknowledged. Every acknowledged one has to be there then. Returns the errors that the client saw.
 pub(crate) fn write_during(client: &mut Client, round: usize, disturb: impl FnOnce()) -> Vec<String> {
     write_through(std::slice::from_mut(client), round, disturb)
 }
 
-/// The same through several clients at once.
+/// Like [`write_during`], through several clients at once.
 pub(crate) fn write_through(clients: &mut [Client], round: usize, disturb: impl FnOnce()) -> Vec<String> {
     let writers: Vec<Writer> = (0..clients.len()).map(|number| Writer::new(round, number)).collect();
     let (kept, errors): (Vec<_>, Vec<_>) = std::thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! What tests with real processes share: the program, free ports, waits, and a client that shows replies as text.
+//! Helpers for tests with real processes: the binary, free ports, waits, and a client with text replies.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
@@ -56,8 +56,8 @@ pub(crate) fn wait(child: &mut Child) -> ExitStatus {
     }
 }
 
-/// Ports below those that the kernel gives to outgoing connections, so that a restarted node finds its own again. Each is given out once:
-/// it is free as long as its node is not there.
+/// Ports below those that the kernel gives to outgoing connections, so that a restarted node finds its own
+/// again. Each is given out once: it is free as long as its node is not there.
 pub(crate) fn free_ports() -> [u16; 3] {
     static NEXT: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(Random::system().below(PORTS)));
     let mut held = Vec::new();
@@ -75,7 +75,7 @@ pub(crate) fn free_ports() -> [u16; 3] {
 pub(crate) struct Client(BufReader<TcpStream>);
 
 impl Client {
-    /// A connection to this port, if somebody listens.
+    /// A connection to this port, if it is open.
     pub(crate) fn connect(port: u16) -> Option<Client> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
         stream
@@ -85,8 +85,8 @@ impl Client {
         Some(Client(BufReader::new(stream)))
     }
 
-    /// Sends a command and gives the reply as text: errors begin with `-`, `-closed` if there is nobody, elements of an array are
-    /// joined by spaces.
+    /// Sends a command and gives the reply as text: errors begin with `-`, `-closed` on a closed connection,
+    /// elements of an array are joined by spaces.
     pub(crate) fn ask(&mut self, words: &[&str]) -> String {
         let mut bytes = Vec::new();
         protocol::encode_command(&mut bytes, words);

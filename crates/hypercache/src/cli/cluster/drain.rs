@@ -11,7 +11,7 @@ use crate::cli::watch::PERIOD;
 use net::admin_client::AdminClient;
 use process::console::print;
 
-/// Drains the node with this name or id. Whoever interrupts this stops waiting, not the node's partitions.
+/// Drains the node with this name or id. Interrupting the command stops the wait, not the drain.
 pub(super) fn run(client: &AdminClient, node: &str) -> ExitCode {
     match drain(client, node) {
         Ok(()) => {
@@ -32,7 +32,7 @@ fn drain(client: &AdminClient, node: &str) -> Result<(), String> {
         let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
         let is_it = |member: &&Value| member["name"] == node || member["id"] == node;
         let member = members.iter().find(is_it).ok_or_else(|| format!("{node} is no member any more"))?;
-        // The node that is asked may not have heard of it yet.
+        // The queried node's map may not show the drain yet.
         match (was_heard, member["draining"] == true) {
             (true, false) => return Err(format!("{node} is drained no more: somebody has taken that back")),
             (_, heard) => was_heard = heard,

@@ -11,10 +11,10 @@ use crate::cli::watch::PERIOD;
 use net::admin_client::{AdminClient, ClientError};
 use process::console::print;
 
-/// How often the others may still list a node that has ended, and how often a node that has left may still answer.
+/// Polls allowed while peers still list a node that has exited, or a node that has left still answers.
 const LOOKS_MAX: usize = 5;
 
-/// Has the node that `client` asks leave. Whoever interrupts this stops waiting, not the node.
+/// Makes the node behind `client` leave. Interrupting the command stops the wait, not the leave.
 pub(super) fn run(client: &AdminClient) -> ExitCode {
     match leave(client) {
         Ok(()) => print("the node has left the cluster and ended\n"),
@@ -39,7 +39,7 @@ fn leave(client: &AdminClient) -> Result<(), String> {
     let id = &status["id"];
     accepted(client.post("/api/cluster/leave", &nothing()))?;
     print("the node hands its partitions over\n");
-    // A crash ends it as well, and a supervisor may start it again: whether it has left is for the others to say.
+    // A crash ends it too, and a supervisor may restart it: only its peers can confirm that it has left.
     let others = members(&status).iter().filter(|member| member["id"] != *id);
     let others: Vec<AdminClient> =
         others.filter_map(|member| Some(client.at(member["http"].as_str()?))).collect();
