@@ -1,7 +1,7 @@
-//! Cuckoo filter: time of an insert and of a look-up, and bits per key, at 1 M and 10 M items and three rates.
+//! Cuckoo filter: insert and look-up times, and bits per key, at 1 M and 10 M items and three rates.
 //!
-//! `cargo bench -p store --bench cuckoo`. Each filter is filled to its capacity, which is 95% of its slots. Items are
-//! 16 bytes and are looked up in an order that has nothing to do with the order of insertion.
+//! `cargo bench -p store --bench cuckoo`. Each filter is filled to its capacity, which is 95% of its slots.
+//! Items are 16 bytes and are looked up in an order that has nothing to do with the order of insertion.
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput};
 use std::hint::black_box;

@@ -1,8 +1,8 @@
-//! What eviction costs: time of a read and of a write that evicts, of the choice alone in microseconds, and memory, at a million keys
-//! over 256 partitions.
+//! What eviction costs: time of a read and of a write that evicts, of the choice alone in microseconds, and
+//! memory, at a million keys over 256 partitions.
 //!
-//! The first line is without an evictor: its writes remove the oldest key in place of a chosen one. Keys are drawn at random
-//! from more than there are, and looked up without being asked for ahead, so that most steps wait for memory.
+//! The first line has no evictor: its writes remove the oldest key. Keys are drawn at random from more than
+//! there are, and looked up without prefetching, so most steps wait for memory.
 #![allow(missing_docs, reason = "a program")]
 #![allow(clippy::print_stdout, reason = "it prints a table")]
 

@@ -1,10 +1,10 @@
-//! Whether a filter in front of a local table pays: what a miss and a hit cost with and without asking a cuckoo filter first.
+//! Whether a cuckoo filter in front of a local table pays: the cost of a miss and a hit with and without it.
 //!
-//! `cargo bench -p store --bench front`. 1 M and 10 M keys of 16 bytes over 256 partitions, each with a filter of its own for one
-//! false positive in a thousand, as a node would have them under its locks. Keys are drawn at random, so that no cache holds what
-//! they meet. `alone` looks up one after the other, `batch` 64 whose places were asked for ahead, as the server does with a
-//! pipeline; both are given for 64 keys. Times are the thread's processor time, since on a busy machine others' would count as well.
-//! The allocator is the server's.
+//! `cargo bench -p store --bench front`. 1 M and 10 M keys of 16 bytes over 256 partitions, each with a
+//! filter of its own for one false positive in a thousand, as a node would have them under its locks. Keys
+//! are drawn at random, so that no cache holds what they meet. `alone` looks up one after the other, `batch`
+//! 64 with prefetching, as the server does with a pipeline; both are given for 64 keys. Times are the
+//! thread's CPU time, which excludes other load. The allocator is the server's.
 #![allow(missing_docs, reason = "the function that criterion makes has none")]
 
 use criterion::measurement::{Measurement, ValueFormatter, WallTime};
@@ -117,7 +117,7 @@ fn batch(asked: &[Asked<'_>]) -> usize {
 }
 
 fn batch_behind_filter(asked: &[Asked<'_>]) -> usize {
-    // Look-ups in filters depend on nothing, so the processor has several under way by itself.
+    // Filter look-ups are independent, so the processor overlaps several by itself.
     let may_be: Vec<bool> = asked.iter().map(Asked::may_be_there).collect();
     let left = asked.iter().zip(may_be).filter(|(_, may_be)| *may_be);
     let left: Vec<Asked<'_>> = left.map(|(asked, _)| Asked { ..*asked }).collect();

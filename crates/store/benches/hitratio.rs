@@ -1,11 +1,11 @@
 //! Hit ratios of the eviction policies on recorded traces, beside those of reference simulators.
 //!
-//! Reads `../shared/traces` beside the project (or `HYPERCACHE_TRACES`): what is measured there is described in its README.
-//! Without it nothing is done. The simulators ignored times to live, so they are ignored here as well, except in the lines
-//! of unit `ttl`, which compare our policies with one another.
+//! Reads `../shared/traces` beside the project (or `HYPERCACHE_TRACES`): what is measured there is described
+//! in its README. Without it nothing is done. The simulators ignored times to live, so they are ignored here
+//! as well, except in the lines of unit `ttl`, which compare our policies with one another.
 //!
-//! `cargo bench -p store --bench hitratio -- [TRACE]... [POLICY]... [seed=NUMBER]` replays a part; the seed is that of the
-//! hashes, by which `adaptive` chooses its sample. As a test it replays the shortest trace.
+//! `cargo bench -p store --bench hitratio -- [TRACE]... [POLICY]... [seed=NUMBER]` replays a part; the seed
+//! is that of the hashes, by which `adaptive` chooses its sample. As a test it replays the shortest trace.
 #![allow(missing_docs, reason = "a program")]
 #![allow(clippy::print_stdout, reason = "it prints a table")]
 
@@ -147,7 +147,7 @@ fn replay(policy: Policy, cell: &Cell, requests: &[Request], seed: u64) -> f64 {
     f64::from(hits) / f64::from(count) * 100.0
 }
 
-/// The lines for which there is a figure of LRU: others tell how sizes were rounded elsewhere.
+/// The lines that have a result for LRU; the others only say how sizes were rounded elsewhere.
 fn cells(figures: &str) -> Vec<Cell> {
     let mut cells: Vec<Cell> = Vec::new();
     for line in figures.lines().skip(1) {

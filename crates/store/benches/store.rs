@@ -1,8 +1,8 @@
 //! What the operations of partitions cost, at a million keys over 256 partitions: no cache holds them.
 //!
-//! Keys are drawn in random order and their hashes are known, as in the server. `ahead` asks for the places of a batch
-//! of 64 keys, then for their entries, then uses them, as the server does with pipelined commands; `alone` does not.
-//! The allocator is the server's.
+//! Keys are drawn in random order and their hashes are known, as in the server. `ahead` prefetches the slots
+//! of a batch of 64 keys, then their entries, then uses them, as the server does with pipelined commands;
+//! `alone` does not. The allocator is the server's.
 #![allow(missing_docs, reason = "the function that criterion makes has none")]
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
@@ -170,7 +170,7 @@ fn expire_all(mut partitions: Vec<Partition>) -> Vec<Partition> {
     partitions
 }
 
-/// Walking a partition for another copy of it: digests of spans of sixteen keys, or the keys themselves.
+/// Walking a partition for a replica: digests of ranges of sixteen keys, or the keys themselves.
 fn walks(criterion: &mut Criterion) {
     let mut partitions = empty();
     keys(0..KEYS).iter().for_each(|key| set(&mut partitions, key, key.hash, None));

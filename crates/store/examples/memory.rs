@@ -1,5 +1,5 @@
-//! Prints what keys of 16 bytes take beyond key and value, resident and as `memory_bytes` counts it: at numbers of keys
-//! that meet tables in different moments of their growth, with and without a deadline, over 256 partitions.
+//! Prints the overhead per 16-byte key, resident and as `memory_bytes` counts it: at key counts that catch
+//! tables at different stages of growth, with and without a TTL, over 256 partitions.
 //!
 //! Every row is a process of its own (this program runs itself), or freed memory would be counted twice.
 #![allow(clippy::print_stdout)]

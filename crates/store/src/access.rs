@@ -1,9 +1,9 @@
 //! When and how often a key is used: for OBJECT IDLETIME, OBJECT FREQ and eviction.
 //!
-//! Both are kept for every key, whatever the policy, in four bytes: 24 bits of seconds and a byte of uses. That is the
-//! frequency, Redis's logarithmic counter (`LFULogIncr` and `LFUDecrAndReturn` with the defaults `lfu-log-factor 10`,
-//! `lfu-decay-time 1`), unless an eviction policy counts in another way ([`Counting`]). As in Redis the clock goes round
-//! after 194 days, and a key idle for longer seems younger. Neither is part of the content: replicas keep their own.
+//! Every key keeps both, whatever the policy, in four bytes: 24 bits of seconds and a use counter. That is
+//! Redis's logarithmic counter (`LFULogIncr` and `LFUDecrAndReturn` with the defaults `lfu-log-factor 10`,
+//! `lfu-decay-time 1`), unless the eviction policy counts differently ([`Counting`]). As in Redis, the clock
+//! wraps after 194 days, so a key idle for longer looks younger. Neither is replicated.
 
 use stdx::Wall;
 
@@ -13,7 +13,7 @@ const LOG_FACTOR: u32 = 10;
 const DECAY_SECONDS: u32 = 60;
 const SECONDS_BITS: u32 = 24;
 const SECONDS_MASK: u32 = (1 << SECONDS_BITS) - 1;
-/// A use seems to be in the future if the clock went back since: so much of the round is taken for that (12 days).
+/// A last use up to this far in the future (12 days) means that the clock went back, not that it wrapped.
 const BACKWARD_SECONDS_MAX: u32 = 1 << 20;
 
 /// Whole seconds of a wall clock reading; enough until the year 2106.
@@ -22,11 +22,11 @@ pub(crate) fn seconds_of(now: Wall) -> u32 {
     u32::try_from(now.0 / 1_000).unwrap_or(u32::MAX)
 }
 
-/// Most uses that are counted beside a tick, as in S3-FIFO.
+/// Limit of the use count that is stored with a tick, as in S3-FIFO.
 const USES_MAX: u8 = 3;
 const USES_BITS: u32 = 2;
 
-/// How the byte of uses is counted.
+/// What the use counter byte holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Counting {
     /// Redis's frequency.
@@ -37,7 +37,7 @@ pub(crate) enum Counting {
     Linear,
 }
 
-/// What a use of a key notes.
+/// The time and counting mode that an access records.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
     pub(crate) seconds: u32,
@@ -45,22 +45,22 @@ pub(crate) struct Moment {
 }
 
 impl Moment {
-    /// Where no policy asks for anything else.
+    /// With Redis's logarithmic counter, the default.
     #[inline]
     pub(crate) fn plain(seconds: u32) -> Moment {
         Moment { seconds, counting: Counting::Logarithmic }
     }
 }
 
-/// How a key was used before it came here (`RESTORE ... IDLETIME`, `FREQ`).
+/// Access history of a restored key (`RESTORE ... IDLETIME`, `FREQ`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Use {
-    /// Not for so long.
+    /// Its idle time.
     Idle {
-        /// As `OBJECT IDLETIME` has it.
+        /// As reported by `OBJECT IDLETIME`.
         seconds: u64,
     },
-    /// So often, as `OBJECT FREQ` has it.
+    /// Its frequency, as reported by `OBJECT FREQ`.
     Frequency(u8),
 }
 
@@ -74,7 +74,7 @@ impl Access {
         Access::begun(Moment::plain(seconds))
     }
 
-    /// That of a new key.
+    /// The state of a new key.
     #[inline]
     pub(crate) fn begun(now: Moment) -> Access {
         let uses = match now.counting {
@@ -85,7 +85,7 @@ impl Access {
         Access::of(now.seconds, uses)
     }
 
-    /// As it is stored.
+    /// From the stored form.
     #[inline]
     pub(crate) fn from_bits(bits: u32) -> Access {
         Access(bits)
@@ -110,7 +110,7 @@ impl Access {
         (self.0 as u8).saturating_sub(u8::try_from(steps).unwrap_or(u8::MAX))
     }
 
-    /// The byte of uses.
+    /// The use counter byte.
     #[inline]
     pub(crate) fn uses(self) -> u8 {
         self.0 as u8
@@ -121,7 +121,7 @@ impl Access {
         Access(self.0 & !0xff | u32::from(uses))
     }
 
-    /// Last used so many seconds before `now`; more than the clock can tell is cut off.
+    /// Sets the last use to `seconds` before `now`, capped at the range of the clock.
     pub(crate) fn idle_for(self, seconds: u64, now: u32) -> Access {
         let idle_max = SECONDS_MASK - BACKWARD_SECONDS_MAX;
         let idle = u32::try_from(seconds).map_or(idle_max, |seconds| seconds.min(idle_max));
@@ -139,7 +139,7 @@ impl Access {
         Access::of(now.seconds, uses)
     }
 
-    /// A write: it is a use, but not counted.
+    /// A write: updates the time but not the count.
     #[inline]
     pub(crate) fn at(self, now: Moment) -> Access {
         let uses = match now.counting {
@@ -152,7 +152,7 @@ impl Access {
     /// Redis's counter after one more use: the higher it is, the less likely it rises.
     #[inline(always)]
     fn raised(self, now: u32, noise: u32) -> u8 {
-        // A key that is used is hardly ever idle for as long as a step down takes.
+        // Fast path: a key in use is rarely idle for a whole decay period.
         let is_recent = now.wrapping_sub(self.0 >> 8) & SECONDS_MASK < DECAY_SECONDS;
         let frequency = if is_recent { self.uses() } else { self.frequency(now) };
         let odds = u32::from(frequency.saturating_sub(FREQUENCY_NEW)) * LOG_FACTOR + 1;
@@ -179,7 +179,7 @@ mod tests {
             (0..uses).for_each(|_| access = access.touched(Moment::plain(100), random.next_u64() as u32));
             access.frequency(100)
         };
-        // Redis's documentation of the LFU mode: factor 10 gives about 10 after 100 hits, 18 after 1,000, 142 after 100,000.
+        // Redis's LFU docs: factor 10 gives about 10 after 100 hits, 18 after 1,000, 142 after 100,000.
         assert!((8..=14).contains(&after(100)));
         assert!((14..=24).contains(&after(900)));
         if cfg!(not(miri)) {

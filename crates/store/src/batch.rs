@@ -1,9 +1,10 @@
 //! Look-ups of many keys at once, in partitions that do not change meanwhile.
 //!
-//! A look-up is two cache misses in a row, slot and node. Here the misses of a batch overlap, as with
-//! [`Partition::prefetch_place`] and [`Partition::prefetch_entry`]. Between those a partition may change, so each of them, and the
-//! look-up after them, goes all the way from the partition to the slot again. A batch borrows its partitions, and keeps what it has
-//! found from one pass to the next (group prefetching: Chen et al., "Improving Hash Join Performance through Prefetching", 2004).
+//! A look-up is two cache misses in a row: slot, then record. Here the misses of a batch overlap, as with
+//! [`Partition::prefetch_place`] and [`Partition::prefetch_entry`]. But a partition may change between those
+//! calls, so each of them, and the look-up itself, has to find the slot again. A batch borrows its partitions
+//! and keeps what it found from one pass to the next (group prefetching: Chen et al., "Improving Hash Join
+//! Performance through Prefetching", 2004).
 
 use crate::entry::{EntryRef, is_expired};
 use crate::node::KeyRecord;
@@ -11,13 +12,13 @@ use crate::partition::Partition;
 use crate::segment::{Segment, mark_of};
 use stdx::Wall;
 
-/// Keys whose misses overlap: more than a processor has under way, and few enough for its first cache.
+/// Keys whose misses overlap: more than a CPU keeps in flight, and few enough for its L1 cache.
 const BATCH_KEYS_MAX: usize = 32;
 
 /// A key to look up.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted<'p> {
-    /// Where it belongs.
+    /// The key's partition.
     pub partition: &'p Partition,
     /// Its name.
     pub key: &'p [u8],
@@ -25,8 +26,8 @@ pub struct Wanted<'p> {
     pub hash: u64,
 }
 
-/// Visits the entries of keys of one database in their order, `None` for each that is not there or has expired. With `touch` it is as
-/// [`Partition::get`] of each, without as [`Partition::peek`].
+/// Visits the entries of keys of one database in order, with `None` for a missing or expired key. Like
+/// [`Partition::get`] with `touch`, like [`Partition::peek`] without.
 #[inline(always)]
 pub fn get_many<'p>(
     mut keys: impl Iterator<Item = Wanted<'p>>,
@@ -46,7 +47,7 @@ pub fn get_many<'p>(
             batch[len] = Some(wanted);
             len += 1;
         }
-        // Loops that ask for memory do nothing else: the shorter they are, the more addresses are translated at a time.
+        // Prefetch loops do nothing else: the shorter they are, the more address translations overlap.
         for (segment, mark) in homes[..len].iter().flatten() {
             segment.prefetch_home(*mark);
         }
@@ -57,7 +58,7 @@ pub fn get_many<'p>(
             let node = node.filter(|node| node.has_key(wanted.key)).or_else(|| search(*home, wanted.key));
             let node = node.filter(|node| !is_expired(node.expire_at(), now));
             visit(node.map(|node| EntryRef::new(node, now)));
-            // Afterwards: a header that has just been written in part is slow to read as a whole.
+            // Done last: reading a whole header right after a partial write to it is slow.
             if touch {
                 wanted.partition.note_use(db, wanted.hash, node, now);
             }
@@ -68,7 +69,7 @@ pub fn get_many<'p>(
     }
 }
 
-/// Looks for a key that is not where its tag was seen first.
+/// Slow path: the first slot with a matching tag held another key.
 #[inline(never)]
 fn search<'p>(home: Option<(&'p Segment, u32)>, key: &[u8]) -> Option<&'p KeyRecord> {
     let (segment, mark) = home?;

@@ -1,23 +1,23 @@
 //! A scalable Bloom filter: which items are surely absent, in a few bits each, without deletion.
 //!
-//! An item sets some bits of an array (Bloom, "Space/Time Trade-offs in Hash Coding with Allowable Errors", 1970); it
-//! is there if all of them are set. A filter that has taken as many items as it was made for gets another array
-//! (Almeida, Baquero, Preguiça, Hutchison: "Scalable Bloom Filters", 2007), as RedisBloom's does:
+//! An item sets some bits of an array, and is present if all are set (Bloom, "Space/Time Trade-offs in Hash
+//! Coding with Allowable Errors", 1970). A filter at capacity gets another array, as in RedisBloom (Almeida,
+//! Baquero, Preguiça, Hutchison: "Scalable Bloom Filters", 2007):
 //!
 //! ```text
 //! BloomFilter -> SubFilter 0 (capacity c)        half the wanted rate of false positives, if it may grow
 //!             -> SubFilter 1 (capacity c * e)    e is the expansion; half the rate of the one before
 //!             -> SubFilter 2 (capacity c * e^2)  ...
 //! ```
-//! The rates add up to the wanted one however often the filter grows. Only the newest sub-filter takes items, so every
-//! older one is exactly full.
+//! The rates add up to the wanted one however often the filter grows. Only the newest sub-filter takes items,
+//! so every older one is exactly full.
 //!
-//! Sizes are computed in integers from a fixed-point number of bits an item, which is part of the filter: a logarithm is
-//! taken once, where a filter is made, since libraries differ in the last bit of one. All that comes later is a function
-//! of the operations alone, so equal operations give equal bytes on every node.
+//! Sizes are computed in integers from a fixed-point number of bits per item, stored in the filter. The
+//! logarithm is taken only once, at creation, because libraries differ in its last bit. Everything after that
+//! is deterministic, so equal operations give equal bytes on every node.
 //!
-//! The places of an item's bits are an arithmetic progression from one hash of 64 bits (Kirsch, Mitzenmacher: "Less
-//! Hashing, Same Performance", 2006), each reduced to the array by a multiplication rather than a division.
+//! An item's bit positions are an arithmetic progression from one 64-bit hash (Kirsch, Mitzenmacher: "Less
+//! Hashing, Same Performance", 2006), each reduced to the array by multiplication rather than division.
 //!
 //! Left out: arrays of a power of two (RedisBloom's older kind), counting bits.
 
@@ -38,25 +38,25 @@ use stdx::hash::{hash64, mix64};
 /// Seed of the hash of items. The same on every node and for ever.
 pub const HASH_SEED: u64 = 0x626c_6f6f_6d2d_2d31;
 
-/// Sub-filters of one filter. Each has one bit place more an item than the one before, so that filters with an expansion
-/// of 1 get slow long before.
+/// Most sub-filters per filter. Each sets one more bit per item than the one before, so a filter with an
+/// expansion of 1 gets slow long before this limit.
 pub const SUB_FILTERS_MAX: usize = 1_024;
 
-/// Bytes of one encoded filter: it travels as a value, and no value is longer.
+/// Size limit of an encoded filter: it is sent as a value, so the value limit applies.
 pub const ENCODED_BYTES_MAX: usize = stdx::limits::BULK_BYTES_MAX;
 
-/// A set of items that may say yes to an absent item and never says no to a present one.
+/// A set with false positives but no false negatives.
 #[derive(Clone, Debug)]
 pub struct BloomFilter {
     config: BloomConfig,
     /// At least one, oldest first.
     sub_filters: Vec<SubFilter>,
     items: u64,
-    /// Of all sub-filters.
+    /// Total over all sub-filters.
     capacity: u64,
 }
 
-/// The filter has taken what it was made for and must not grow; nothing was changed.
+/// The filter is at capacity and cannot grow; nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BloomFull;
 
@@ -94,12 +94,12 @@ impl BloomFilter {
         BloomFilter { config, sub_filters: vec![first], items: 0, capacity }
     }
 
-    /// What the filter was made from.
+    /// The filter's configuration.
     pub fn config(&self) -> BloomConfig {
         self.config
     }
 
-    /// The hash of an item. Its places follow from that alone: an effect carries it instead of the item.
+    /// The hash of an item. It alone determines the bits, so an effect carries it instead of the item.
     #[inline]
     pub fn hash(item: &[u8]) -> u64 {
         hash64(HASH_SEED, item)
@@ -121,7 +121,7 @@ impl BloomFilter {
         self.insert_noted(hash, &mut |_| {})
     }
 
-    /// [`BloomFilter::insert_hash`] that tells `note` of every write.
+    /// Like [`BloomFilter::insert_hash`], and reports every write to `note`.
     pub(crate) fn insert_noted(&mut self, hash: u64, note: &mut impl FnMut(Step)) -> Result<bool, BloomFull> {
         if self.contains_hash(hash) {
             return Ok(false);
@@ -140,7 +140,7 @@ impl BloomFilter {
         Ok(true)
     }
 
-    /// Takes the last write back.
+    /// Undoes the last write.
     pub(crate) fn roll_back(&mut self, step: Step) {
         match step {
             Step::Grown { capacity } => {
@@ -165,7 +165,7 @@ impl BloomFilter {
         self.items
     }
 
-    /// How many adds have made it what it is: each that changes the filter raises this by one.
+    /// Incremented by every add that changes the filter.
     pub fn revision(&self) -> u64 {
         self.items
     }
@@ -224,7 +224,7 @@ impl SubFilter {
     #[inline]
     fn places(&self, hash: u64) -> impl Iterator<Item = (usize, u8)> + use<> {
         let bits = self.bits.len() as u64 * 8;
-        // Odd, or a progression would not go all the way round.
+        // Odd, so that the progression has full period.
         let step = mix64(hash) | 1;
         (0..u64::from(self.shape.hashes)).map(move |number| {
             let point = hash.wrapping_add(step.wrapping_mul(number));

@@ -1,7 +1,8 @@
-//! Collections: what hashes and sets have in common, how they change and how they travel.
+//! Collections: what their kinds have in common, how they change and how they are serialized.
 //!
-//! A small collection is packed into the block of its key, in the form of its kind (`hash`, `set`), and copied when it changes,
-//! which its limits make cheap. One that outgrows them becomes a [`Collection`], whose changes take no time that grows with it.
+//! A small collection is packed into its key's record in its kind's format (`hash`, `set`) and copied on
+//! change, which size limits keep cheap. A larger one is a [`Collection`], whose changes do not scale with
+//! size.
 
 mod undo;
 
@@ -23,7 +24,7 @@ pub(crate) use undo::CollectionUndo;
 #[derive(Debug)]
 pub(crate) enum Collection {
     Hash(Members),
-    /// One with fields that have deadlines.
+    /// A hash with field TTLs.
     Expiring(Box<ExpiringHash>),
     List(List),
     Set(Members),
@@ -34,17 +35,17 @@ pub(crate) enum Collection {
 /// How the elements of a collection change.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Change<'a> {
-    /// Of an empty one: all that it has, each member or field once.
+    /// Fills an empty collection; each member or field appears once.
     Whole(Elements<'a>),
     Put(Elements<'a>),
     Drop(Elements<'a>),
-    /// Of a hash: these fields have this deadline, or none.
+    /// Sets or clears the expiry time of these hash fields.
     Expire(Elements<'a>, Option<Wall>),
     Splice(Splice<'a>),
     Stream(StreamChange<'a>),
 }
 
-/// A change of a list that has seen so many splices before; of another it changes nothing.
+/// A change to a list. Ignored unless the list is at `revision` (its number of splices so far).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Splice<'a> {
     pub(crate) revision: u64,
@@ -54,7 +55,7 @@ pub(crate) struct Splice<'a> {
 }
 
 impl<'a> Change<'a> {
-    /// The change that an effect makes within a collection, and the kind of that.
+    /// The change that an effect makes within a collection, and the collection's kind.
     pub(crate) fn of(effect: &Effect<'a>) -> Option<(Kind, Change<'a>)> {
         Some(match *effect {
             Effect::PutElements { kind, elements, .. } => (kind, Change::Put(elements)),
@@ -68,7 +69,7 @@ impl<'a> Change<'a> {
         })
     }
 
-    /// Whether it makes a collection of this kind that is missing.
+    /// Whether the change creates a missing collection of this kind.
     pub(crate) fn makes(&self, kind: Kind) -> bool {
         match self {
             Change::Whole(_) => true,
@@ -82,7 +83,7 @@ impl<'a> Change<'a> {
     }
 }
 
-/// The packed collection of this kind, to read.
+/// A read-only view of a packed collection.
 pub(crate) fn packed_ref(kind: Kind, packed: &[u8]) -> ValueRef<'_> {
     match kind {
         Kind::List => ValueRef::List(ListRef::packed(packed)),
@@ -93,7 +94,7 @@ pub(crate) fn packed_ref(kind: Kind, packed: &[u8]) -> ValueRef<'_> {
     }
 }
 
-/// Changes the collection of a node; one of another kind stays as it is.
+/// Changes the collection of a record; one of another kind stays as it is.
 pub(crate) fn change(
     node: &mut KeyRecord,
     kind: Kind,
@@ -116,7 +117,7 @@ pub(crate) fn change(
     if change_packed(kind, &mut packed, change) {
         return node.set_packed(packed);
     }
-    // What has been put already is put once more, which changes nothing.
+    // Elements that were already put are put again, which is harmless.
     let mut collection = match change {
         Change::Expire(..) => {
             let fields = hash::unpacked(&packed, hash_seed);
@@ -142,7 +143,7 @@ fn change_packed(kind: Kind, packed: &mut Vec<u8>, change: Change<'_>) -> bool {
         (_, Change::Expire(..)) => true,
         (Kind::List, _) | (_, Change::Splice(_) | Change::Stream(_)) => true,
         (Kind::Set, Change::Whole(members)) => set::put_whole_packed(packed, members),
-        // Whoever adds members to a set names each once.
+        // The command that adds members to a set lists each only once.
         (Kind::Set, Change::Put(members)) if packed.is_empty() => set::put_whole_packed(packed, members),
         (Kind::Set, Change::Put(members)) => members.iter().all(|member| set::put_packed(packed, member)),
         (Kind::Set, Change::Drop(members)) => {
@@ -168,7 +169,7 @@ fn change_packed(kind: Kind, packed: &mut Vec<u8>, change: Change<'_>) -> bool {
     }
 }
 
-/// An index or a number of elements; more than there is memory is as good as any that is too large.
+/// Converts an index or count to `usize`, saturating: any value that large is out of range anyway.
 pub(crate) fn place(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
@@ -194,7 +195,7 @@ impl Collection {
         }
     }
 
-    /// The hash, if its fields have, or had, deadlines.
+    /// The hash, if its fields have, or had, TTLs.
     pub(crate) fn expiring_hash(&self) -> Option<&ExpiringHash> {
         if let Collection::Expiring(hash) = self { Some(hash) } else { None }
     }
@@ -210,7 +211,7 @@ impl Collection {
         }
     }
 
-    /// What it takes on the heap.
+    /// Heap bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         match self {
             Collection::Hash(members) | Collection::Set(members) => members.memory_bytes(),
@@ -233,7 +234,7 @@ impl Collection {
             (Collection::List(list), Change::Whole(elements)) => list.put_whole(elements),
             (Collection::List(list), Change::Splice(splice)) => list.apply(splice, remains),
             (Collection::Stream(stream), Change::Whole(elements)) => {
-                // What is no stream came from no partition; then it has what could be read.
+                // Partitions never produce an invalid stream; if one arrives, keep what could be read.
                 let _ = stream.put_whole(elements);
             }
             (Collection::Stream(stream), Change::Stream(change)) => stream.change(change, remains),
@@ -270,7 +271,7 @@ fn change_expiring(hash: &mut ExpiringHash, change: Change<'_>, remains: &mut Ve
     }
 }
 
-/// Scores with their members, as an effect has them; what is no score is left out.
+/// The score and member pairs of an effect; skips malformed scores.
 fn scored(elements: Elements<'_>) -> impl Iterator<Item = (f64, &[u8])> {
     elements.pairs().filter_map(|(score, member)| Some((f64::from_le_bytes(score.try_into().ok()?), member)))
 }
@@ -288,7 +289,7 @@ impl ValueRef<'_> {
         }
     }
 
-    /// Its kind with all that is in it, as [`Effect::SetCollection`] has it; `None` if it is no collection.
+    /// Its kind and content, as in [`Effect::SetCollection`]; `None` if it is not a collection.
     pub fn elements(&self) -> Option<(Kind, ElementsBuilder)> {
         let mut elements = ElementsBuilder::new();
         let kind = match self {
@@ -338,7 +339,7 @@ mod tests {
     use super::*;
     use stdx::Random;
 
-    /// Words of a collection whose members differ, some of them integers and a few too long to be packed.
+    /// Elements of a collection with distinct members, some integers and a few too long to be packed.
     fn words(kind: Kind, random: &mut Random) -> Vec<Vec<u8>> {
         let integers = [0.0, 0.5, 1.0][random.below(3) as usize];
         let count = [3, 126 + random.below(5), 510 + random.below(5)][random.below(3) as usize];

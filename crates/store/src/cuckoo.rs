@@ -1,30 +1,30 @@
 //! A cuckoo filter: which items are surely absent, in a few bits each, with deletion.
 //!
-//! An item is a fingerprint of 4 to 32 bits in one of two buckets of four (Fan, Andersen, Kaminsky, Mitzenmacher:
-//! "Cuckoo Filter: Practically Better Than Bloom", 2014). The fingerprint's width follows from the wanted rate of false
-//! positives; the number of buckets follows from the capacity and is no power of two, so a filter is as large as it
-//! has to be: 13.7 bits an item for one false positive in a thousand.
+//! An item is a fingerprint of 4 to 32 bits in one of two buckets of four (Fan, Andersen, Kaminsky,
+//! Mitzenmacher: "Cuckoo Filter: Practically Better Than Bloom", 2014). The fingerprint's width follows from
+//! the wanted rate of false positives; the number of buckets follows from the capacity and is no power of
+//! two, so a filter is as large as it has to be: 13.7 bits an item for one false positive in a thousand.
 //!
 //! ```text
 //! CuckooFilter -> SubFilter 0 (buckets, bits)            -> Buckets (packed fingerprints)
 //!              -> SubFilter 1 (buckets * e, bits + 1)    the filter was full once: e is the expansion
 //!              -> SubFilter 2 (buckets * e * e, bits + 2)
 //! ```
-//! Growing. A full filter gets one more sub-filter, as RedisBloom's does, and an item may then stand in any of them.
-//! Each is a bit wider than the one before, so that all together give at most twice the rate of the first. The bucket
-//! count of each is a multiple of the one before, and its fingerprint begins with the bits of the one before: **items
-//! that cannot be told apart in a sub-filter cannot be told apart in any older one.** Deleting looks into the newest
-//! first. If it then removes a fingerprint that stood for another item, that item has the same place in every older
-//! sub-filter, so the copy that is left in one of them now stands for it: no delete of an item that was inserted ever
-//! makes another one vanish. With unrelated sub-filters it would.
+//! Growth. A full filter gets another sub-filter, as in RedisBloom, and an item may then be in any of them.
+//! Each has fingerprints one bit wider than the one before, so together they give at most twice the rate of
+//! the first. Each bucket count is a multiple of the one before, and each fingerprint begins with the bits of
+//! the one before: **items that collide in a sub-filter also collide in every older one.** A delete searches
+//! the newest first. If it removes another item's fingerprint, the deleted item's own copy in an older
+//! sub-filter now represents that item. So deleting an inserted item never causes a false negative, as it
+//! would with unrelated sub-filters.
 //!
-//! Everything is a function of the operations alone: no clock, no randomness, and one hash seed for all nodes. So equal
-//! operations give equal bytes, and a replica may repeat the operations. The price: a client who knows the seed can
-//! choose items that collide, which costs at most the growth to [`SUB_FILTERS_MAX`].
+//! The filter is deterministic: no clock, no randomness, and one hash seed for all nodes. Equal operations
+//! give equal bytes, so a replica can repeat the operations. The price: a client that knows the seed can
+//! choose items that collide, which costs at most growth to [`SUB_FILTERS_MAX`].
 //!
-//! Deleting what was never inserted may remove another item's fingerprint, in this as in every cuckoo filter.
+//! As in every cuckoo filter, deleting an item that was never inserted may remove another's fingerprint.
 //!
-//! Left out: semi-sorted buckets (one bit less an item, slower), moving items into older sub-filters after deletes.
+//! Left out: semi-sorted buckets (one bit less per item, slower), compaction into older sub-filters.
 
 mod buckets;
 mod codec;
@@ -46,27 +46,27 @@ use stdx::hash::hash64;
 pub(crate) use sub_filter::SubFilter;
 use sub_filter::{Probe, Slot};
 
-/// Seed of the hash of items. The same on every node and for ever: an item has to be found where another node or an
-/// earlier version put it.
+/// Seed of the hash of items. The same on every node and for ever: an item has to be found where another node
+/// or an earlier version put it.
 pub const HASH_SEED: u64 = 0x6375_636b_6f6f_2d31;
 
 /// Sub-filters of one filter (RedisBloom's limit).
 pub const SUB_FILTERS_MAX: usize = 32;
 
-/// Bytes of one encoded filter: it travels as a value, and no value is longer.
+/// Size limit of an encoded filter: it is sent as a value, so the value limit applies.
 pub const ENCODED_BYTES_MAX: usize = stdx::limits::BULK_BYTES_MAX;
 
-/// A full sub-filter is at least so full; one that refuses an item before is full of copies of that item, and
-/// a larger one would hold no more of them.
+/// A sub-filter that refuses an item below this load is full only of copies of that item, and a larger one
+/// would hold no more of them.
 const EXPANSION_LOAD_MIN: f64 = 0.5;
 
-/// An empty sub-filter goes once the others are at most so full, and not before, lest it come back at once.
+/// An empty sub-filter is freed only once the others are at or below this load, to avoid thrashing.
 const SHRINK_LOAD_MAX: f64 = 0.875;
 
-/// Items of a batch whose buckets are asked for together; about what a core can have under way.
+/// Items whose buckets are prefetched together; about what a core can have in flight.
 const BATCH_ITEMS: usize = 16;
 
-/// A set of items that may say yes to an absent item and never says no to a present one.
+/// A set with false positives but no false negatives.
 #[derive(Clone, Debug)]
 pub struct CuckooFilter {
     config: CuckooConfig,
@@ -100,7 +100,7 @@ pub(crate) enum Step {
     Deleted,
 }
 
-/// What a filter holds and takes.
+/// Statistics of a filter.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CuckooStats {
     /// Copies of items that are in the filter.
@@ -126,12 +126,12 @@ impl CuckooFilter {
         CuckooFilter { config, sub_filters: vec![first], deleted: 0 }
     }
 
-    /// What the filter was made from.
+    /// The filter's configuration.
     pub fn config(&self) -> CuckooConfig {
         self.config
     }
 
-    /// The hash of an item. Where it stands follows from that alone: an effect carries it instead of the item.
+    /// The hash of an item. It alone determines the position, so an effect carries it instead of the item.
     #[inline]
     pub fn hash(item: &[u8]) -> u64 {
         hash64(HASH_SEED, item)
@@ -169,7 +169,7 @@ impl CuckooFilter {
         self.insert_noted(hash, true, &mut |_| {})
     }
 
-    /// Adds a copy, unless `only_absent` and there is one, and tells `note` of every write; true if it was added.
+    /// Adds a copy, unless `only_absent` and one exists; true if added. Reports every write to `note`.
     pub(crate) fn insert_noted(
         &mut self,
         hash: u64,
@@ -183,7 +183,7 @@ impl CuckooFilter {
         self.insert_probe(probe, note).map(|()| true)
     }
 
-    /// Takes the last write back; gives the sub-filter that goes with it, if one does.
+    /// Undoes the last write; returns the sub-filter that this removes, if any.
     pub(crate) fn roll_back(&mut self, step: Step) -> Option<SubFilter> {
         match step {
             Step::Written(index, slot) => self.sub_filters[index].restore(slot),
@@ -204,8 +204,8 @@ impl CuckooFilter {
         self.contains_probe(self.probe(Self::hash(item)))
     }
 
-    /// Appends for each of `items` whether it is there. The cache misses of up to 16 items overlap, whatever the caller
-    /// does with the answers.
+    /// Appends for each of `items` whether it is there. The cache misses of up to 16 items overlap, whatever
+    /// the caller does with the answers.
     pub fn contains_each<'a>(&self, items: impl IntoIterator<Item = &'a [u8]>, found: &mut Vec<bool>) {
         let mut items = items.into_iter();
         loop {
@@ -243,8 +243,8 @@ impl CuckooFilter {
         self.delete_hash(Self::hash(item), &mut |_| {})
     }
 
-    /// [`CuckooFilter::delete`], given the item's hash. Tells `note` of every write, and hands it the sub-filters
-    /// that go, to be freed where there is time.
+    /// Like [`CuckooFilter::delete`], given the item's hash. Reports every write to `note`, and passes it
+    /// removed sub-filters for lazy freeing.
     pub(crate) fn delete_hash(&mut self, hash: u64, note: &mut impl FnMut(Step)) -> bool {
         let probe = self.probe(hash);
         let removed = self.sub_filters.iter_mut().enumerate().rev().any(|(index, sub_filter)| {
@@ -269,7 +269,7 @@ impl CuckooFilter {
         self.buckets() * SLOTS as u64
     }
 
-    /// How many inserts and deletes have made it what it is: each that changes the filter raises this by one.
+    /// Incremented by every insert or delete that changes the filter.
     pub fn revision(&self) -> u64 {
         // An insert adds an item; a delete takes one and is counted.
         self.items() + 2 * self.deleted
@@ -281,7 +281,7 @@ impl CuckooFilter {
         content + crate::memory::allocation_bytes(self.sub_filters.capacity() * size_of::<SubFilter>())
     }
 
-    /// Figures for INFO replies.
+    /// Statistics for INFO replies.
     pub fn stats(&self) -> CuckooStats {
         let buckets: u64 = self.buckets();
         let base_rate = config::rate(self.config.fingerprint_bits, 1.0);
@@ -314,7 +314,7 @@ impl CuckooFilter {
                 return Ok(());
             }
         }
-        // Only in the newest: a search in a sub-filter that was full once ends in vain too often.
+        // Only in the newest: a search in a sub-filter that was once full fails too often.
         if let Some((index, newest)) = self.sub_filters.iter_mut().enumerate().next_back() {
             let place = newest.place(probe);
             if newest.insert_evicting(place, &mut |slot| note(Step::Written(index, slot))) {
@@ -347,7 +347,7 @@ impl CuckooFilter {
         (grown_len <= ENCODED_BYTES_MAX).then(|| SubFilter::new(buckets, base_bits, extra_bits))
     }
 
-    /// Gives up the newest sub-filters if they are empty and the others have room to spare.
+    /// Removes the newest sub-filters if they are empty and the others have spare capacity.
     fn shrink(&mut self, note: &mut impl FnMut(Step)) {
         while let [others @ .., newest] = self.sub_filters.as_slice()
             && newest.items() == 0

@@ -1,7 +1,6 @@
-//! One database of a partition: its table, its deadlines, and what its nodes take.
+//! One database of a partition: its table, its expiry index, and the memory count of its records.
 //!
-//! The three change together, here and nowhere else. What a change leaves behind that is long to free comes back to
-//! the caller.
+//! The three change together, and only here. Data that is slow to free is returned to the caller.
 
 use crate::access::{Access, Moment};
 use crate::collection::{self, Change};
@@ -22,8 +21,8 @@ use effect::Kind;
 use stdx::Wall;
 use stdx::hash::hash64;
 
-/// Keys, values and deadlines of one database.
-// The table begins a cache line.
+/// Keys, values and expiry times of one database.
+// The table starts on a cache line.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(crate) struct Database {
@@ -31,12 +30,12 @@ pub(crate) struct Database {
     hash_seed: u64,
     node_bytes: usize,
     deadlines: Deadlines,
-    /// Of fields of hashes.
+    /// Expiry times of hash fields.
     field_deadlines: FieldDeadlines,
     filters: FilterTotals,
 }
 
-/// The keys as the index of deadlines sees them.
+/// The keys as the expiry index sees them.
 #[derive(Clone, Copy)]
 pub(crate) struct Keys<'a> {
     table: &'a Table,
@@ -44,8 +43,8 @@ pub(crate) struct Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    /// The nodes with this mark and a deadline from `start` up to `end`, as tickets are ordered; their deadlines and
-    /// hashes. One, unless marks collide.
+    /// The records with this mark whose ticket is in `start..end`, with their expiry times and hashes. There
+    /// is one, unless marks collide.
     pub(crate) fn with_mark(
         self,
         mark: u32,
@@ -62,7 +61,7 @@ impl<'a> Keys<'a> {
         })
     }
 
-    /// Brings the nodes of these marks closer.
+    /// Prefetches the records of these marks.
     pub(crate) fn prefetch(self, marks: &[u32]) {
         for &mark in marks {
             self.table.segment(mark).prefetch_home(mark);
@@ -72,7 +71,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// The tickets that there should be.
+    /// The tickets that the index should hold.
     #[cfg(test)]
     pub(crate) fn tickets(self) -> impl Iterator<Item = (Wall, u32)> {
         let mark = move |node: &KeyRecord| mark_of(hash64(self.hash_seed, node.key()));
@@ -98,7 +97,7 @@ impl Database {
         &self.table
     }
 
-    /// For what changes neither keys nor deadlines nor sizes.
+    /// Only for changes that affect no key, expiry time or size.
     pub(crate) fn table_mut(&mut self) -> &mut Table {
         &mut self.table
     }
@@ -111,13 +110,13 @@ impl Database {
         self.filters
     }
 
-    /// For the access clock alone.
+    /// Only for updating access data.
     #[inline(always)]
     pub(crate) fn find_mut(&mut self, at: Locator, key: &[u8]) -> Option<&mut KeyRecord> {
         self.table.find_mut(at, key)
     }
 
-    /// The node that a token leads to, and the hash of its key.
+    /// The record that a token leads to, and the hash of its key.
     pub(crate) fn find_token(&self, token: Token) -> Option<(&KeyRecord, u64)> {
         let mut nodes = self.table.with_tag_of(token.mark());
         nodes.find_map(|node| {
@@ -126,13 +125,13 @@ impl Database {
         })
     }
 
-    /// The same, for the access clock alone.
+    /// Like `find_token`, only for updating access data.
     pub(crate) fn find_token_mut(&mut self, token: Token) -> Option<&mut KeyRecord> {
         let hash_seed = self.hash_seed;
         self.table.find_where(token.mark(), |node| token.is_of(hash64(hash_seed, node.key())))
     }
 
-    /// Everything it takes, itself included.
+    /// Total memory, including the struct itself.
     pub(crate) fn bytes(&self) -> usize {
         allocation_bytes(size_of::<Database>())
             + self.table.bytes()
@@ -141,7 +140,7 @@ impl Database {
             + self.node_bytes
     }
 
-    /// Sets a whole value; gives back what it replaced if that could not be used again.
+    /// Sets a whole value; returns the old record if its allocation could not be reused.
     #[inline]
     pub(crate) fn set(
         &mut self,
@@ -168,7 +167,7 @@ impl Database {
         former
     }
 
-    /// Changes a part of a value; a missing one is empty before.
+    /// Overwrites part of a value; a missing key counts as empty.
     pub(crate) fn splice(&mut self, at: Locator, key: &[u8], offset: usize, part: &[u8], now: Moment) {
         let Some(node) = self.table.find_mut(at, key) else {
             let mut node = KeyRecord::new(key, StringRef::raw(b""), None, Access::begun(now));
@@ -182,7 +181,7 @@ impl Database {
         self.node_bytes = self.node_bytes - bytes + node.bytes();
     }
 
-    /// Sets a value that is no string, as the node that `make` makes of it for an access clock; gives back what it replaced.
+    /// Sets a non-string value to the record that `make` builds from the access data; returns the old one.
     pub(crate) fn set_node(
         &mut self,
         at: Locator,
@@ -210,8 +209,8 @@ impl Database {
         Some(former)
     }
 
-    /// Changes a collection; one of another kind stays as it is, and a missing one is made if something is put into it. What that
-    /// leaves behind goes to `remains`.
+    /// Changes a collection; one of another kind is left as it is, and a missing one is created if the change
+    /// adds to it. Data to be freed goes to `remains`.
     pub(crate) fn change_collection(
         &mut self,
         at: Locator,
@@ -254,7 +253,7 @@ impl Database {
         Some(changed)
     }
 
-    /// Changes a value of any kind, but not its deadline; `None` if the key is missing.
+    /// Changes a value of any kind, but not its expiry time; `None` if the key is missing.
     pub(crate) fn change_node<T>(
         &mut self,
         at: Locator,
@@ -271,7 +270,7 @@ impl Database {
         Some(changed)
     }
 
-    /// Moves a deadline; a missing key stays missing.
+    /// Changes a key's expiry time; a missing key stays missing.
     pub(crate) fn expire_at(&mut self, at: Locator, key: &[u8], to: Option<Wall>) {
         let Some(node) = self.table.find_mut(at, key) else { return };
         let (bytes, deadline) = (node.bytes(), node.expire_at());
@@ -289,18 +288,18 @@ impl Database {
         Some(node)
     }
 
-    /// The earliest deadline, and the hash of the key that has it.
+    /// The earliest expiry time, and the hash of the key that has it.
     pub(crate) fn soonest(&mut self) -> Option<(Wall, u64)> {
         self.deadlines.soonest(Keys { table: &self.table, hash_seed: self.hash_seed })
     }
 
-    /// Visits keys whose deadline has passed with their hashes, roughly the earliest first, at most `budget`; how many.
+    /// Visits up to `budget` expired keys with their hashes, roughly the earliest first; returns the count.
     pub(crate) fn due(&mut self, now: Wall, budget: usize, visit: &mut dyn FnMut(&[u8], u64)) -> usize {
         let keys = Keys { table: &self.table, hash_seed: self.hash_seed };
         self.deadlines.due(now, budget, keys, visit)
     }
 
-    /// Hashes with fields whose deadline has passed, the earliest first: key, its hash, and the fields.
+    /// Hashes with expired fields, the earliest first: key, its hash, and the fields.
     pub(crate) fn due_fields(&self, now: Wall) -> impl Iterator<Item = (&[u8], u64, &ExpiringHash)> {
         self.field_deadlines.due(now).filter_map(|key| {
             let hash = hash64(self.hash_seed, key);
@@ -325,7 +324,7 @@ impl Database {
         }
     }
 
-    /// What [`bytes`](Self::bytes) and the index of deadlines must agree with, by counting anew.
+    /// Recounts, to verify [`bytes`](Self::bytes) and the expiry index.
     #[cfg(test)]
     pub(crate) fn check(&self) {
         assert_eq!(self.node_bytes, self.table.iter().map(KeyRecord::bytes).sum::<usize>());
@@ -406,7 +405,7 @@ mod tests {
         database.check();
         assert_eq!(due(&mut database, 24), std::slice::from_ref(&b));
         assert_eq!(due(&mut database, 25).len(), 2);
-        // The ticket of the one may stand where that of the other should.
+        // The two keys' tickets may have swapped places.
         database.expire_at(locator(&a), &a, None);
         database.check();
         assert_eq!(due(&mut database, 24), std::slice::from_ref(&b));
@@ -417,7 +416,7 @@ mod tests {
         assert_eq!(due(&mut database, 30), [b"c"]);
     }
 
-    /// Rising, falling, equal and random deadlines, set, moved and removed, until the last is gone.
+    /// Rising, falling, equal and random expiry times, set, moved and removed, until the last is gone.
     #[test]
     fn due_keys_are_found_in_every_order_of_deadlines() {
         let (keys, steps) = if cfg!(miri) { (220, 220) } else { (2_000, 12_000) };

@@ -1,18 +1,18 @@
-//! Which keys are due when: an ordered index of deadlines, with entries only for keys that have one.
+//! The expiry index: an ordered index of expiry times, with entries only for keys that have a TTL.
 //!
-//! A *ticket* is a deadline and the mark of a key (the upper half of its hash), and tickets are ordered. Of a ticket only
-//! the mark is kept, four bytes: the deadline is in the key's node, where the mark leads. Tickets lie in *leaves*, each
-//! a range of tickets in no order, as the leaves of a B+ tree would, were their keys stored elsewhere. A leaf that
-//! overflows is sorted by asking the nodes, and halved; one that hardly holds any joins its neighbour. Deadlines that
-//! rise, as those of one TTL do, fill leaf after leaf and ask no node.
+//! A *ticket* is a key's expiry time and *mark* (the upper half of its hash); tickets are ordered. Only the
+//! four-byte mark is stored: it leads to the key's record, which has the time. Each *leaf* holds a range of
+//! tickets, unsorted, like a B+ tree leaf whose keys are stored elsewhere. A leaf that overflows is sorted by
+//! reading the records, and split; a nearly empty one merges with its neighbour. Rising expiry times, as a
+//! fixed TTL produces, fill leaf after leaf without reading any record.
 //!
-//! Tickets are taken back exactly when a deadline moves or a key goes (its former deadline tells the leaf), so the index
-//! never holds more than the keys with a deadline do: overwriting one key with a TTL a million times leaves one ticket.
-//! No step touches more than two leaves, and nothing cascades. A timing wheel of the same four bytes would have to
-//! recognise, count and sweep stale tickets; a tree of whole tickets takes twenty bytes and more of each.
+//! A ticket is removed as soon as its expiry time changes or its key is removed (the old time identifies the
+//! leaf), so there are no stale tickets: overwriting one key with a TTL a million times leaves one. No step
+//! touches more than two leaves, and nothing cascades. A timing wheel with the same four bytes would have to
+//! detect, count and sweep stale tickets; a tree of whole tickets takes twenty or more bytes each.
 //!
-//! The first leaf is sorted when something in it is due, the earliest last: a step of expiry asks for the keys that are
-//! due and one more.
+//! The first leaf is sorted, earliest last, once a key in it is due: an expiry step then reads only the due
+//! keys and one more.
 
 use crate::database::Keys;
 use crate::memory::{filling_len, slice_bytes};
@@ -20,21 +20,20 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use stdx::Wall;
 
-/// What one ticket takes.
+/// Size of one ticket.
 pub(crate) const TICKET_BYTES: usize = size_of::<u32>();
 /// Tickets of a leaf before it is halved.
 const LEAF_TICKETS_MAX: usize = 127;
-/// A leaf of so few is joined with a neighbour if both together fill no more than half of one.
+/// A leaf this small is merged with a neighbour if together they fill at most half a leaf.
 const LEAF_TICKETS_FEW: usize = LEAF_TICKETS_MAX / 4;
-/// What a leaf takes in the tree besides its tickets: 40 bytes in nodes of at least six of eleven places, and the nodes
-/// above.
+/// Tree overhead per leaf: 40 bytes in B-tree nodes with at least 6 of 11 slots used, plus inner nodes.
 const LEAF_BYTES: usize = 64;
 /// Where the first leaf begins.
 const FIRST: Ticket = (Wall(0), 0);
 
 type Ticket = (Wall, u32);
 
-/// Deadlines of one database in order.
+/// Expiry times of one database in order.
 #[derive(Debug)]
 pub(crate) struct Deadlines {
     /// Marks by the least ticket that a leaf may hold; the first leaf begins at [`FIRST`].
@@ -42,7 +41,7 @@ pub(crate) struct Deadlines {
     keys: u64,
     /// What the leaves' allocations take.
     ticket_bytes: usize,
-    /// No deadline is earlier.
+    /// No expiry time is earlier.
     earliest: Wall,
     /// No ticket is greater.
     greatest: Ticket,
@@ -64,12 +63,12 @@ impl Default for Deadlines {
 }
 
 impl Deadlines {
-    /// Keys with a deadline.
+    /// Keys with a TTL.
     pub(crate) fn len(&self) -> u64 {
         self.keys
     }
 
-    /// No deadline is earlier than this; at most the earliest that there was since the last search for due keys.
+    /// A lower bound on all expiry times; at most the earliest seen since the last search for due keys.
     pub(crate) fn bound(&self) -> Option<Wall> {
         (self.keys > 0).then_some(self.earliest)
     }
@@ -78,7 +77,7 @@ impl Deadlines {
         self.ticket_bytes + self.leaves.len() * LEAF_BYTES
     }
 
-    /// A key with `mark` had the deadline `from` and has `to` now, as its node among `keys` says already.
+    /// Moves the ticket of `mark` from `from` to `to`. The key's record in `keys` is already updated.
     pub(crate) fn change(&mut self, mark: u32, from: Option<Wall>, to: Option<Wall>, keys: Keys<'_>) {
         if from == to {
             return;
@@ -91,7 +90,7 @@ impl Deadlines {
         }
     }
 
-    /// Visits keys that are due with their hashes, roughly the earliest first, at most `budget`; how many.
+    /// Visits up to `budget` due keys with their hashes, roughly the earliest first; returns the count.
     pub(crate) fn due(
         &mut self,
         now: Wall,
@@ -116,7 +115,7 @@ impl Deadlines {
                 if visited >= budget {
                     return visited;
                 }
-                // Two keys share a mark: the ticket that was met first has stood for both.
+                // Two keys share a mark: the first ticket has already covered both.
                 let several = keys.with_mark(mark, start, end).count() > 1;
                 if several && leaf[index + 1..].contains(&mark) {
                     continue;
@@ -138,7 +137,7 @@ impl Deadlines {
         visited
     }
 
-    /// The earliest deadline, which is the [bound](Self::bound) from now on, and the hash of the key that has it.
+    /// The earliest expiry time, which becomes the [bound](Self::bound), and the hash of its key.
     pub(crate) fn soonest(&mut self, keys: Keys<'_>) -> Option<(Wall, u64)> {
         if self.keys == 0 {
             return None;
@@ -191,7 +190,7 @@ impl Deadlines {
         let index =
             leaf.iter().rposition(|&here| here == mark).expect("every key with a deadline has a ticket");
         if start == FIRST && self.is_first_sorted {
-            // Of two equal marks it may be the other's place.
+            // With two equal marks, this may be the other key's position.
             self.is_first_sorted = !leaf[..index].contains(&mark);
             leaf.remove(index);
         } else {
@@ -203,7 +202,7 @@ impl Deadlines {
         }
     }
 
-    /// Gives up what a leaf of few tickets does not need: its room, or the leaf itself.
+    /// Shrinks, merges or removes a leaf with few tickets.
     fn tidy(&mut self, start: Ticket) {
         let Some(leaf) = self.leaves.get_mut(&start) else { return };
         let len = leaf.len();
@@ -269,7 +268,7 @@ impl Deadlines {
         }
     }
 
-    /// The tickets of a leaf in order, their deadlines from the nodes.
+    /// The tickets of a leaf in order, their expiry times from the records.
     fn tickets_of(&self, start: Ticket, keys: Keys<'_>) -> Vec<Ticket> {
         let mut marks = self.leaves.get(&start).cloned().unwrap_or_default();
         let end = self.leaves.range((Bound::Excluded(start), Bound::Unbounded)).next().map(|(&end, _)| end);
@@ -297,7 +296,7 @@ impl Deadlines {
         leaf
     }
 
-    /// What the tickets must agree with, by asking all nodes.
+    /// Verifies the tickets against all records.
     #[cfg(test)]
     pub(crate) fn check(&self, keys: Keys<'_>) {
         let tickets: usize = self.leaves.values().map(Vec::len).sum();
@@ -328,7 +327,7 @@ fn vec_of(len: usize) -> Vec<u32> {
     Vec::with_capacity(capacity_for(len))
 }
 
-/// Room for `len` tickets that fills a block of the allocator.
+/// A capacity of at least `len` tickets that fills an allocator block.
 fn capacity_for(len: usize) -> usize {
     filling_len::<u32>(len.max(3))
 }

@@ -1,8 +1,8 @@
 //! Defragmentation: every key is given new memory, and its former memory is freed.
 //!
-//! An allocator serves one size from each of its pages, and a single key that stays keeps a page from all other sizes. It also fills one
-//! page before it takes the next. So keys that are allocated anew come to lie together, and the pages that they leave become free, without
-//! anybody knowing which those are. Left where they are: the elements of large collections, filters, and tables.
+//! An allocator page serves one size class, so one surviving key keeps it from all others. Pages are filled
+//! one at a time, so reallocated keys end up together and their old pages become free, with no need to know
+//! which those are. Elements of large collections, filters and tables are not moved.
 
 use crate::Partition;
 use crate::node::KeyRecord;
@@ -10,10 +10,10 @@ use crate::raw::LargeValue;
 use stdx::allocator::CLASSED_BYTES_MAX;
 use stdx::limits::DATABASES;
 
-/// Looking at a slot takes about as long as copying so many bytes.
+/// Cost of examining a slot, in bytes copied.
 const SLOT_COST_BYTES: usize = 512;
 
-/// How far a partition is defragmented. Keys that change their slots meanwhile may be left out, or moved twice.
+/// Progress through a partition. Keys that change slots meanwhile may be skipped or moved twice.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct DefragCursor {
     db: u8,
@@ -22,8 +22,8 @@ pub struct DefragCursor {
 }
 
 impl Partition {
-    /// Moves keys from `at` on, for about as long as copying `bytes` takes. Nothing that a reader or an evictor sees changes. Returns how many
-    /// it were, and where to go on unless that was all.
+    /// Moves keys from `at` on, for about as long as copying `bytes` takes; invisible to readers and the
+    /// evictor. Returns the number of keys moved, and where to resume unless it has finished.
     pub fn defragment(&mut self, mut at: DefragCursor, bytes: usize) -> (u64, Option<DefragCursor>) {
         let (mut keys, mut cost) = (0, 0);
         while at.db < DATABASES && cost < bytes {
@@ -46,14 +46,14 @@ impl Partition {
     }
 }
 
-/// Gives a node new blocks of the same sizes; the bytes that were copied.
+/// Moves a record to new blocks of the same sizes; returns the bytes copied.
 fn relocate(node: &mut KeyRecord) -> usize {
     let (kind, expire_at, access) = (node.kind(), node.expire_at(), node.access());
     let Some(large) = node.as_large_mut() else {
         return node.replace(KeyRecord::packed(node.key(), kind, node.stored(), expire_at, access)).bytes();
     };
     let (value, copied) = match std::mem::replace(&mut large.value, LargeValue::Bytes(Vec::new())) {
-        // What is longer has pages of its own.
+        // Longer values have pages of their own.
         LargeValue::Bytes(former) if former.capacity() <= CLASSED_BYTES_MAX => {
             let mut bytes = Vec::with_capacity(former.capacity());
             bytes.extend_from_slice(&former);

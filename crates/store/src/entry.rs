@@ -22,7 +22,7 @@ impl<'a> EntryRef<'a> {
         EntryRef { node, now }
     }
 
-    /// The value; of a hash, without the fields whose time is over.
+    /// The value; for a hash, without its expired fields.
     #[inline]
     pub fn value(&self) -> ValueRef<'a> {
         match self.node.value() {
@@ -31,8 +31,7 @@ impl<'a> EntryRef<'a> {
         }
     }
 
-    /// The bytes of a short string that is kept as such: the usual case of [`EntryRef::value`], told from all others by one
-    /// look.
+    /// The bytes of a short, raw string: the common case of [`EntryRef::value`], detected by a single check.
     #[inline(always)]
     pub fn plain(&self) -> Option<&'a [u8]> {
         self.node.plain()
@@ -59,14 +58,14 @@ impl<'a> EntryRef<'a> {
         self.node.access().frequency(seconds_of(self.now))
     }
 
-    /// Memory that the key takes: its allocations, its slot of the table and its place in the index of deadlines.
+    /// Memory that the key takes: its allocations, its table slot and its entry in the expiry index.
     pub fn memory_bytes(&self) -> u64 {
         let ticket_bytes = if self.node.expire_at().is_some() { TICKET_BYTES } else { 0 };
         (self.node.bytes() + SLOT_BYTES + ticket_bytes) as u64
     }
 }
 
-/// Whether a key with this deadline is hidden and due for removal: from the millisecond of the deadline on.
+/// Whether a key is hidden and due for removal: from the millisecond of its expiry time on.
 #[inline]
 pub(crate) fn is_expired(expire_at: Option<Wall>, now: Wall) -> bool {
     expire_at.is_some_and(|at| at <= now)

@@ -1,25 +1,25 @@
-//! Eviction: which key goes when memory is short.
+//! Eviction: which key to remove when memory is short.
 //!
-//! An [`Evictor`] belongs to a node, not to a partition: a cache may have fewer keys than a node has partitions times a
-//! few, and what is worth keeping is decided over all of them. Partitions that *watch* its [`AccessClock`] tell it what came
-//! and went, through an inbox; reads tell it nothing, but leave a note in the entry: the tick of a clock that goes by uses,
-//! and how often it was used, in the byte beside the seconds of the last use. When memory is short the evictor is asked
-//! for a [`Token`] at a time, looks at a few entries through [`Entries`], and names the one to be removed. The removal is
-//! an effect like any other, and the caller's to apply.
+//! An [`Evictor`] belongs to a node, not to a partition: a cache may have only a few keys per partition, so
+//! keys are ranked across all of them. Partitions attached to its [`AccessClock`] report inserts and removals
+//! through an inbox. Reads report nothing; they only store the current tick (the clock advances by uses) and
+//! a use count in the entry's counter byte. When memory is short, the caller asks for one [`Token`] at a
+//! time, and the evictor examines a few entries through [`Entries`] to choose it. The removal is an ordinary
+//! effect, which the caller applies.
 //!
 //! ```text
-//!   Partition --notes--> Pulse --inbox--> Evictor --Token--> the caller: Effect::Remove { cause: Evicted }
-//!       ^ tick, uses (in entries) --------- Entries ---^
+//!   Partition --notes--> AccessClock --inbox--> Evictor --Token--> caller: Effect::Remove { cause: Evicted }
+//!       ^ tick, uses (in entries) --------- Entries ---------^
 //! ```
-//! - [`queues`](self): `lru`, `s3fifo` and `adaptive`, which follows whichever of the two is better at the time by
-//!   simulating both on a sample of the keys.
-//! - `gdsf`: a heap of priorities by size and uses. `lfu` and `random` draw keys from the tables, `ttl` asks the index of
-//!   deadlines.
+//! - [`queues`](self): `lru`, `s3fifo` and `adaptive`, which follows whichever of the two is better at the
+//!   time by simulating both on a sample of the keys.
+//! - `gdsf`: a heap of priorities by size and uses. `lfu` and `random` sample keys from the tables; `ttl`
+//!   uses the expiry index.
 //!
-//! A tracked key takes eight bytes of queue and about three of ghost; policies that draw take nothing. Without
-//! a policy nothing is kept and nothing is told. One eviction looks at 32 keys at most. What is left out: admission (a
-//! write is never refused in favour of older keys, because Redis's clients expect to read what they wrote), and the sizes
-//! of values under any rule but `gdsf`. Why, and what was measured: `docs/design/0007-eviction.md`.
+//! A tracked key takes eight bytes of queue and about three of ghost; sampling policies take nothing. Without
+//! a policy nothing is stored or reported. One eviction examines at most 32 keys. Left out: admission (a
+//! write is never refused in favour of older keys, because Redis clients expect to read what they wrote), and
+//! value sizes under any rule but `gdsf`. Reasons and measurements: `docs/design/0007-eviction.md`.
 
 mod access_clock;
 mod census;

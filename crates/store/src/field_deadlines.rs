@@ -1,6 +1,6 @@
-//! Which hashes have fields that are due when: the earliest deadline of each hash that has any, in order.
+//! The expiry index of hash fields: the earliest field expiry time of each hash that has one, in order.
 //!
-//! Other keys are not here and cost nothing. The entries follow the nodes exactly, so a hash that is gone leaves none behind.
+//! Other keys cost nothing here. Entries track the records exactly, so a removed hash leaves none behind.
 
 use crate::Partition;
 use crate::memory::allocation_bytes;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use stdx::Wall;
 use stdx::limits::DATABASES;
 
-/// Fields of one hash whose deadline has passed.
+/// The expired fields of one hash.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DueFields {
     /// The database.
@@ -24,10 +24,10 @@ pub struct DueFields {
     pub is_all: bool,
 }
 
-/// What an entry takes in the tree besides its key: 24 bytes in nodes that are filled by two thirds or more.
+/// Tree overhead per entry, besides its key: 24 bytes in B-tree nodes that are at least two-thirds full.
 const ENTRY_BYTES: usize = 36;
 
-/// Keys of hashes by the earliest deadline of their fields.
+/// Keys of hashes by the earliest expiry time of their fields.
 #[derive(Debug, Default)]
 pub(crate) struct FieldDeadlines {
     keys: BTreeSet<(Wall, Box<[u8]>)>,
@@ -35,7 +35,7 @@ pub(crate) struct FieldDeadlines {
 }
 
 impl FieldDeadlines {
-    /// A key whose earliest field was due at `from` has one that is due at `to` now.
+    /// Moves a key's earliest field expiry time from `from` to `to`.
     #[inline]
     pub(crate) fn change(&mut self, key: &[u8], from: Option<Wall>, to: Option<Wall>) {
         if from != to {
@@ -43,13 +43,13 @@ impl FieldDeadlines {
         }
     }
 
-    /// Notes what a new node holds.
+    /// Notes what a new record holds.
     #[inline]
     pub(crate) fn add_node(&mut self, node: &KeyRecord) {
         self.change(node.key(), None, node.next_field_deadline());
     }
 
-    /// Forgets a node that is gone.
+    /// Forgets a record that is gone.
     #[inline]
     pub(crate) fn remove_node(&mut self, node: &KeyRecord) {
         self.change(node.key(), node.next_field_deadline(), None);
@@ -79,7 +79,7 @@ impl FieldDeadlines {
         }
     }
 
-    /// What the entries must agree with, by asking all nodes.
+    /// Verifies the entries against all records.
     #[cfg(test)]
     pub(crate) fn check<'a>(&self, nodes: impl Iterator<Item = &'a KeyRecord>) {
         let expected: BTreeSet<(Wall, Box<[u8]>)> =
@@ -90,8 +90,8 @@ impl FieldDeadlines {
 }
 
 impl Partition {
-    /// Fields of hashes whose deadline has passed, at most `budget`. They stay until the caller applies the effect that drops them.
-    /// Costs what is due, not what is stored.
+    /// Up to `budget` expired hash fields. They stay until the caller applies the effect that drops them. The
+    /// cost depends on what is due, not on what is stored.
     pub fn expired_fields(&self, now: Wall, budget: usize) -> Vec<DueFields> {
         let mut found = Vec::new();
         let mut left = budget;

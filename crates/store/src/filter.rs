@@ -1,9 +1,9 @@
 //! A value that is a filter: one of the two kinds, or one whose pieces are still being loaded.
 //!
-//! Reading is the kinds' own business; what is alike is here: how a filter travels, and how it changes. A filter is
-//! changed by hashes of items, in the order of its *revision*, the number of changes that made it. An effect names the
-//! revision from which its hashes count, so a change that has been made already is not made again, whatever a snapshot
-//! and the tail of a log have in common.
+//! Each kind implements its own reads; this module has what they share: serialization and changes. A filter
+//! is changed by item hashes, in the order of its *revision*, the number of changes so far. An effect names
+//! the revision at which its hashes start, so no change is applied twice, however much a snapshot and the
+//! tail of a log overlap.
 //!
 //! The first byte tells the kinds apart: below `40` cuckoo filters, from there on Bloom filters.
 
@@ -29,7 +29,7 @@ pub enum Filter {
     Loading(Loading),
 }
 
-/// The beginning of an encoded filter, its header at least.
+/// A prefix of an encoded filter, with at least its header.
 #[derive(Debug)]
 pub struct Loading {
     bytes: Vec<u8>,
@@ -38,7 +38,7 @@ pub struct Loading {
     whole_len: usize,
 }
 
-/// A filter to be changed, and what changes leave behind.
+/// A mutable filter, with the list that collects its garbage.
 #[derive(Debug)]
 pub struct FilterMut<'a> {
     pub(crate) filter: &'a mut Filter,
@@ -56,18 +56,18 @@ pub enum FilterKind {
     Bloom,
 }
 
-/// What adding one item came to.
+/// The result of adding one item.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Added {
     /// It was added.
     New,
-    /// It was there already, and that mattered.
+    /// It was already present, and was not added again.
     Present,
     /// There is no room for it; nothing was changed.
     Full,
 }
 
-/// These bytes are no filter, or no part of this one; nothing was changed.
+/// The bytes are not a filter, or not the next part of this one; nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NoFilter;
 
@@ -107,7 +107,7 @@ impl FilterKind {
 }
 
 impl Filter {
-    /// Reads an encoded filter; of the beginning of one, if the header is whole, comes one that is being loaded.
+    /// Decodes a filter. A prefix with a complete header gives a [`Filter::Loading`].
     ///
     /// # Errors
     /// When the bytes are neither.
@@ -149,7 +149,7 @@ impl Filter {
         }
     }
 
-    /// What precedes the content when it is encoded; with [`Filter::encode_range`] from its length on, all of it.
+    /// The encoded header. [`Filter::encode_range`] from its length on gives the rest.
     pub fn header(&self) -> Vec<u8> {
         match self {
             Filter::Cuckoo(filter) => filter.header(),
@@ -209,8 +209,8 @@ impl FilterMut<'_> {
         self.filter
     }
 
-    /// Adds the item with this hash: to a cuckoo filter one more copy, unless `only_absent` and it is there; to a Bloom
-    /// filter never a second time.
+    /// Adds the item with this hash: to a cuckoo filter one more copy, unless `only_absent` and it is there;
+    /// to a Bloom filter never a second time.
     pub fn add(&mut self, hash: u64, only_absent: bool) -> Added {
         let mut note = |step| FilterUndo::note(&mut self.undo, step, self.remains);
         let added = match self.filter {
@@ -240,8 +240,8 @@ impl FilterMut<'_> {
     /// Appends a piece to a filter that is being loaded; the last one makes it whole.
     ///
     /// # Errors
-    /// When there is nothing to load, the piece does not follow at `offset`, there is more of it than is missing, or
-    /// what is whole with it is no filter.
+    /// When the filter is not loading, `offset` is not where the last piece ended, the piece is too long, or
+    /// the completed bytes are not a valid filter.
     pub fn load(&mut self, offset: u64, piece: &[u8]) -> Result<(), NoFilter> {
         let Filter::Loading(loading) = self.filter else { return Err(NoFilter) };
         let former_len = loading.bytes.len();
@@ -275,15 +275,15 @@ impl FilterMut<'_> {
         }
     }
 
-    /// The deletes of an effect, likewise.
+    /// The deletes of an effect: those after `revision` that have not been made yet.
     pub(crate) fn delete_from(&mut self, revision: u64, hashes: Hashes<'_>) {
         for hash in self.not_made(revision, hashes) {
             self.delete(hash);
         }
     }
 
-    /// Of changes that began at `revision`, each of which raised it by one, those that are to come; none if some before
-    /// them are missing.
+    /// Of the changes that start at `revision`, one revision each, those not yet applied; none if earlier
+    /// changes are missing.
     fn not_made<'h>(&self, revision: u64, hashes: Hashes<'h>) -> impl Iterator<Item = u64> + use<'h> {
         let made = self.filter.revision().checked_sub(revision).unwrap_or(u64::MAX);
         hashes.iter().skip(usize::try_from(made).unwrap_or(usize::MAX))
@@ -312,7 +312,7 @@ impl Loading {
     }
 }
 
-/// Bytes of the header that an encoded filter begins with, and of the whole.
+/// Lengths of the header and of the whole encoded filter.
 fn encoded_lens(kind: FilterKind, bytes: &[u8]) -> Result<(usize, usize), NoFilter> {
     match kind {
         FilterKind::Cuckoo => CuckooFilter::encoded_lens(bytes).map_err(|_| NoFilter),

@@ -1,26 +1,26 @@
 //! How many filters there are and what they hold, counted as they change.
 //!
-//! A walk over all keys would say the same and hold up whoever asks.
+//! Walking all keys would give the same numbers but block the caller.
 
 use crate::filter::{Filter, FilterKind};
 use crate::node::KeyRecord;
 use crate::value::ValueRef;
 use std::ops::{AddAssign, SubAssign};
 
-/// Figures of filters of one kind, or of one filter.
+/// Metrics of all filters of one kind, or of one filter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FilterFigures {
     /// Keys that hold such a filter, or the beginning of one that is being loaded.
     pub filters: u64,
     /// Items in them.
     pub items: u64,
-    /// Items that they have room for before they grow: slots of cuckoo filters. Of one that is being loaded, none.
+    /// Items that fit before they grow (slots, for cuckoo filters); 0 for a filter that is being loaded.
     pub capacity: u64,
     /// Bytes that they take.
     pub memory_bytes: u64,
 }
 
-/// Figures of all filters.
+/// Metrics of all filters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FilterTotals {
     /// CF commands.
@@ -46,12 +46,12 @@ impl FilterTotals {
         *self.of_kind(filter.kind()) += FilterFigures::of(filter);
     }
 
-    /// Counts a filter no more. It must be as it was when it was counted.
+    /// Subtracts a filter, which must be unchanged since it was counted.
     pub(crate) fn remove(&mut self, filter: &Filter) {
         *self.of_kind(filter.kind()) -= FilterFigures::of(filter);
     }
 
-    /// Counts what a new node holds, if that is a filter.
+    /// Counts what a new record holds, if that is a filter.
     #[inline]
     pub(crate) fn add_node(&mut self, node: &KeyRecord) {
         if node.is_large()
@@ -61,7 +61,7 @@ impl FilterTotals {
         }
     }
 
-    /// Counts what a node that is gone held no more, if that was a filter.
+    /// Subtracts what a removed record held, if that was a filter.
     #[inline]
     pub(crate) fn remove_node(&mut self, node: &KeyRecord) {
         if node.is_large()

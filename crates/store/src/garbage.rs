@@ -1,4 +1,4 @@
-//! What changes leave behind that may take long to free: handed out, to be dropped where no lock is held.
+//! Lazy free: data that may be slow to free is handed out, to be dropped where no lock is held.
 
 use crate::cuckoo::SubFilter;
 use crate::database::Database;
@@ -7,11 +7,11 @@ use crate::memory::allocation_bytes;
 use crate::node::KeyRecord;
 use crate::stream::StreamParts;
 
-/// Freeing so many allocations takes some hundred microseconds.
+/// Freeing this many allocations takes a few hundred microseconds.
 const SLOW_ALLOCATIONS: u64 = 2_000;
-/// The same for keys that were flushed: with them go those of all other partitions.
+/// The threshold for flushed keys. It is lower because all other partitions are flushed at the same time.
 const FLUSHED_KEYS_FEW: u64 = 32;
-/// Least bytes of an allocation of a long list, about.
+/// Approximate minimum size of one allocation of a long list.
 const LIST_CHUNK_BYTES: usize = 1_024;
 
 /// What changes left behind that may take long to free. Drop it where no lock is held.
@@ -25,7 +25,7 @@ pub struct Garbage {
 /// One thing that is no longer part of the content.
 #[derive(Debug)]
 pub(crate) enum Remains {
-    /// A large node that was removed or replaced.
+    /// A large record that was removed or replaced.
     KeyRecord(KeyRecord),
     /// The pieces that a whole filter was read from.
     Pieces(Vec<u8>),
@@ -44,7 +44,7 @@ impl Garbage {
         self.databases.is_empty() && self.remains.is_empty()
     }
 
-    /// Whether dropping it takes so long that it is worth another thread: the nodes and elements in it, each an allocation or so.
+    /// Whether dropping it is worth another thread, counting about one allocation per record or element.
     pub fn is_slow_to_free(&self) -> bool {
         let databases: u64 = self.databases.iter().map(|database| database.table().len()).sum();
         let remains: usize = self.remains.iter().map(Remains::allocations).sum();

@@ -1,8 +1,8 @@
 //! Hashes: fields with their values.
 //!
-//! A small one is packed, field and value in turns, as long as Redis would keep it as a listpack
-//! (`hash-max-listpack-entries 512`, `hash-max-listpack-value 64`); it never goes back. One with fields that have deadlines has a
-//! form of its own ([`expiring`]), and readers do not see fields whose time is over.
+//! A small hash is packed, fields alternating with values, as long as Redis would keep it as a listpack
+//! (`hash-max-listpack-entries 512`, `hash-max-listpack-value 64`); it never converts back. A hash with field
+//! TTLs has its own form ([`expiring`]), which hides expired fields from readers.
 
 mod expiring;
 
@@ -16,9 +16,9 @@ use stdx::{Random, Wall};
 
 /// Most fields of a packed hash.
 const PACKED_FIELDS_MAX: usize = 512;
-/// Fields that are chosen by chance before one is taken in order, where some are due.
+/// Random draws before falling back to the first live field, when some fields have expired.
 const RANDOM_TRIES_MAX: usize = 20;
-/// While one field in so many is due at most, those tries all but surely meet one that is not.
+/// While at most 1/N of the fields have expired, those draws almost surely find a live one.
 const DUE_SHARE: usize = 4;
 
 /// A hash to read.
@@ -29,7 +29,7 @@ pub struct HashRef<'a>(Repr<'a>);
 enum Repr<'a> {
     Packed(&'a [u8]),
     Large(&'a Members),
-    /// With the time as of which fields are due.
+    /// With the current time, which decides which fields have expired.
     Expiring(&'a ExpiringHash, Wall),
 }
 
@@ -42,12 +42,12 @@ impl<'a> HashRef<'a> {
         HashRef(Repr::Large(members))
     }
 
-    /// Of one with deadlines all fields are seen until [`HashRef::at`] says what time it is.
+    /// All fields are visible until [`HashRef::at`] sets the time.
     pub(crate) fn expiring(hash: &'a ExpiringHash) -> HashRef<'a> {
         HashRef(Repr::Expiring(hash, Wall(0)))
     }
 
-    /// What there is of it at this time.
+    /// The hash as of `now`, without expired fields.
     #[inline]
     pub(crate) fn at(self, now: Wall) -> HashRef<'a> {
         match self.0 {
@@ -65,7 +65,7 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// When a field is due, if it has a deadline.
+    /// When a field is due, if it has a TTL.
     pub fn deadline(&self, field: &[u8]) -> Option<Wall> {
         match self.0 {
             Repr::Packed(_) | Repr::Large(_) => None,
@@ -73,7 +73,7 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// Whether any field that is there has a deadline.
+    /// Whether any field that is there has a TTL.
     pub fn has_deadlines(&self) -> bool {
         matches!(self.0, Repr::Expiring(hash, now) if hash.deadlines_len() > hash.due_len(now))
     }
@@ -88,7 +88,7 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// Whether the time of more than a quarter of its fields is over and nobody has removed them yet: drawing one that is there may take long.
+    /// Whether over a quarter of its fields are expired but not yet removed: drawing a live one may be slow.
     pub fn has_many_due(&self) -> bool {
         matches!(self.0, Repr::Expiring(hash, now) if hash.due_len(now) > hash.fields().len() / DUE_SHARE)
     }
@@ -120,8 +120,8 @@ impl<'a> HashRef<'a> {
         packed.chain(large.into_iter().flatten().filter(is_there))
     }
 
-    /// Visits about `count` fields with their values from `cursor` (0 at the start) on and gives the next cursor, 0 at the end; a
-    /// packed hash is visited at once.
+    /// Visits about `count` fields with their values from `cursor` (0 at the start) on and gives the next
+    /// cursor, 0 at the end; a packed hash is visited at once.
     pub fn scan(&self, cursor: u64, count: usize, visit: &mut dyn FnMut(&[u8], &[u8])) -> u64 {
         match self.0 {
             Repr::Packed(_) => {
@@ -137,7 +137,7 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// A field with its value by chance, each about equally likely.
+    /// A random field with its value, each about equally likely.
     pub fn random(&self, random: &mut Random) -> Option<(&'a [u8], &'a [u8])> {
         match self.0 {
             Repr::Packed(_) => self.iter().nth(random.below(self.len().max(1) as u64) as usize),
@@ -160,7 +160,7 @@ impl<'a> HashRef<'a> {
     }
 }
 
-/// Fills an empty packed hash with fields that all differ, and their values; false, and nothing is changed, if they do not fit.
+/// Fills an empty packed hash with distinct fields and their values; false, and no change, on overflow.
 pub(crate) fn put_whole_packed(packed: &mut Vec<u8>, fields: Elements<'_>) -> bool {
     let count = fields.len() / 2;
     if count > PACKED_FIELDS_MAX || !fields.iter().all(packed::fits) {
@@ -189,8 +189,8 @@ pub(crate) fn put_packed(packed: &mut Vec<u8>, field: &[u8], value: &[u8]) -> bo
     true
 }
 
-/// Sets fields of a packed hash whose values have been as long before; false if there is another field, and those before it
-/// are set.
+/// Overwrites values of the same length in place. Returns false at the first field that is missing or differs
+/// in length; the fields before it are already set.
 pub(crate) fn overwrite_packed(packed: &mut [u8], fields: Elements<'_>) -> bool {
     fields.pairs().all(|(field, value)| {
         let place = find(packed, field).map(|(_, Entry { end, bytes, .. })| end - bytes.len()..end);

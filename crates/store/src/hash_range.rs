@@ -1,11 +1,11 @@
-//! Stretches of a partition: comparing two copies of it piece by piece, and replacing the pieces that differ.
+//! Hash ranges of a partition: comparing two replicas range by range, and replacing the ranges that differ.
 //!
-//! A *place* is a point in the order in which snapshots walk: the database above, the position (the mark of a key's hash)
-//! in the lower 32 bits; 0 is the start. Copies that hash keys under one seed have every key at the same place, whatever
-//! their tables look like, so a stretch between two places holds the same keys in all of them. Its digest says so, without
-//! any of them being sent.
+//! A *place* is a point in snapshot order: the database in the upper bits, the position (the mark of a key's
+//! hash) in the lower 32; 0 is the start. Replicas with the same hash seed have every key at the same place,
+//! whatever their table layouts, so a range between two places covers the same keys in all of them. Comparing
+//! its digests shows whether they agree without sending any key.
 //!
-//! Nothing is kept for this: a digest is made by walking, and writes know nothing of it.
+//! No state is kept for this: a digest is computed by walking the range, and writes do no extra work.
 
 use crate::Partition;
 use crate::database::Database;
@@ -18,25 +18,25 @@ use stdx::Wall;
 use stdx::hash::mix64;
 use stdx::limits::DATABASES;
 
-/// The place behind everything.
+/// The place after all keys.
 pub const PLACE_END: u64 = u64::MAX;
 
-/// What is between two places.
+/// A summary of the keys between two places.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HashRange {
     /// Where it ends: the first place that is not in it.
     pub to: u64,
-    /// The sums of two digests of each key with its value, its kind and its deadline.
+    /// The sums of two digests of each key with its value, its kind and its expiry time.
     pub digest: [u64; 2],
     /// Keys.
     pub keys: usize,
     /// Bytes of these keys and their values.
     pub bytes: usize,
-    /// Whether there is a value so large that its digest says only that it is there.
+    /// Whether a value is so large that its digest covers only its presence.
     pub has_large: bool,
 }
 
-/// A value that takes more is not compared but copied anew: reading all of it would hold others up.
+/// A larger value is sent again rather than compared: reading all of it would block other clients.
 const COMPARED_BYTES_MAX: usize = 1024 * 1024;
 
 impl Partition {
@@ -45,11 +45,11 @@ impl Partition {
         mix64(self.hash_seed() ^ POSITIONS) | 1
     }
 
-    /// What is from place `from` on, expired keys included: as far as `to`, or less far if there are `keys_max` keys or
-    /// `bytes_max` bytes before; but at least one home slot, which usually has one key.
+    /// Summarizes the keys from place `from` up to `to`, expired ones included. Stops early at `keys_max`
+    /// keys or `bytes_max` bytes, but covers at least one home slot, which usually has one key.
     ///
-    /// Digests of two partitions may be compared if they have one [`Partition::order`] and were asked for with one `salt`.
-    /// Since the order is secret, nobody can choose keys or values whose digests collide.
+    /// Digests of two partitions are comparable if they have the same [`Partition::order`] and `salt`. The
+    /// order is secret, so a client cannot choose keys or values whose digests collide.
     pub fn hash_range(
         &self,
         from: u64,
@@ -109,8 +109,8 @@ impl Partition {
         }
     }
 
-    /// The keys of the first home that is not before place `at`, as far as they are between `at` and `to`, with their
-    /// database and the place behind them; `None` if there is no home before `to`.
+    /// The keys of the first home slot at or after place `at`, limited to `at..to`, with their database and
+    /// the next place; `None` if there is no home slot before `to`.
     fn home_between(&self, at: u64, to: u64) -> Option<(u8, impl Iterator<Item = &KeyRecord>, u64)> {
         let (db, database, at) = self.database_from(at).filter(|(_, _, at)| *at < to)?;
         let (nodes, next) = database.table().home_at(at % POSITIONS);
@@ -120,7 +120,7 @@ impl Partition {
         Some((db, nodes.filter(within), next))
     }
 
-    /// The database that the place `at` is in, or the next one that there is, and `at` or that one's beginning.
+    /// The first existing database at or after place `at`, with `at` or that database's first place.
     pub(crate) fn database_from(&self, at: u64) -> Option<(u8, &Database, u64)> {
         let first = u8::try_from(at >> MARK_BITS).ok()?;
         (first..DATABASES).find_map(|db| Some((db, self.database(db)?, at.max(place(db, 0)))))
@@ -183,7 +183,7 @@ mod tests {
         let partition = filled(if cfg!(miri) { 60 } else { 3_000 });
         let all = whole(&partition);
         for _ in 0..if cfg!(miri) { 2 } else { 20 } {
-            // Ends that have nothing to do with homes, as those of another table.
+            // Range ends that are not aligned with home slots, like those of another table.
             let mut at = 0;
             let (mut digest, mut keys, mut bytes) = ([0u64; 2], 0, 0);
             while at < PLACE_END {
@@ -244,7 +244,7 @@ mod tests {
         });
     }
 
-    /// Two random partitions: whatever differs is found by stretches of the one, and replacing it makes the other equal.
+    /// Two random partitions: the ranges of one find every difference, and replacing them makes both equal.
     #[test]
     fn replacing_the_stretches_that_differ_makes_partitions_equal() {
         let (rounds, keys): (u64, u64) = if cfg!(miri) { (1, 40) } else { (60, 800) };

@@ -1,24 +1,24 @@
 //! Partitions: keys, values, expiry; applies effects.
 //!
-//! A [`Partition`] is one partition's share of the data: up to 16 databases, each a table of nodes and an index of
-//! deadlines. [`Partition::apply`] is the only thing that changes keys and values, so replaying the effects of a
-//! partition elsewhere gives the same content. Must not know protocol, disk or cluster.
+//! A [`Partition`] is one partition's share of the data: up to 16 databases, each a table of key records and
+//! an expiry index. [`Partition::apply`] is the only thing that changes keys and values, so replaying the
+//! effects of a partition elsewhere gives the same content. Must not know protocol, disk or cluster.
 //!
 //! ```text
-//! Partition -> Database -> Table (extendible hashing) -> Segment (open addressing) -> Node (key, value, deadline)
-//!                       -> Deadlines (ordered)
+//! Partition -> Database -> Table (extendible hashing) -> Segment (open addressing) -> KeyRecord
+//!                       -> Deadlines (the expiry index)
 //! ```
-//! Nothing here stops the world: a table grows by splitting one segment of at most about a thousand slots, deadlines
-//! are found in order, and what is big is handed out to be freed elsewhere ([`Garbage`]).
+//! Nothing here stops the world: a table grows by splitting one segment of at most about a thousand slots,
+//! expired keys are found in order, and big values are handed out to be freed elsewhere ([`Garbage`]).
 //!
 //! Changes can be recorded and rolled back ([`Undo`]).
 //!
-//! Which keys go when memory is short is for an evictor over many partitions to say ([`eviction`]).
+//! An evictor that spans many partitions chooses the keys to remove when memory is short ([`eviction`]).
 //!
-//! A key takes its block (a header of 8 bytes, key, value and the deadline if it has one, rounded up to the allocator's
-//! size), about ten bytes of slots and, with a deadline, about five of the index. A look-up of a key whose partition is
-//! warm meets two cache lines, slot and node, and both can be asked for ahead ([`Partition::prefetch_place`],
-//! [`Partition::prefetch_entry`]).
+//! A key takes its block (an 8-byte header, key, value and optional expiry time, rounded up to the
+//! allocator's size class), about ten bytes of slots and, with a TTL, about five in the expiry index. A
+//! look-up in a warm partition touches two cache lines, slot and record, and both can be prefetched
+//! ([`Partition::prefetch_place`], [`Partition::prefetch_entry`]).
 
 mod access;
 mod batch;

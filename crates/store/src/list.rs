@@ -5,18 +5,18 @@
 //! deque   deque of   4 KiB,   length, element, length
 //!         256        open at both ends
 //! ```
-//! The large form is a deque in three layers, each of which knows how many elements the one below has. A push or pop
-//! at either end works on one chunk and moves nothing but now and then the bytes of a chunk; a place in the middle is
-//! found from the nearer end by the counts, of segments first, so that ten million elements are some hundred steps.
-//! Nothing grows by more than a segment at a time: what a deque may have to move is the 64 bytes of each segment, for
-//! a gigabyte of elements a thousand of them, and the 40 bytes of each chunk of one segment. Chunks that removals have
-//! left small are merged with a neighbour, as are segments.
+//! The large form is a deque in three layers, each of which counts the elements below it. A push or pop at
+//! either end touches one chunk and only occasionally moves its bytes. A position in the middle is found from
+//! the nearer end by the counts, segments first, so ten million elements take a few hundred steps. Nothing
+//! grows by more than a segment at a time: a deque moves at most 64 bytes per segment (a thousand segments
+//! for a gigabyte of elements) and 40 bytes per chunk of one segment. Chunks and segments that removals have
+//! left small are merged with a neighbour.
 //!
-//! Everything that changes a list is a splice: some elements at an index are replaced by others. The number of splices
-//! that a list has seen is its revision, by which a replay tells those that it has from those that it lacks.
+//! Every change to a list is a splice: some elements at an index are replaced by others. A list's revision is
+//! its number of splices so far; replay uses it to skip splices that were already applied.
 //!
-//! Redis calls a list `listpack` or `quicklist`, which depends on what its elements take in a listpack, and between the
-//! two limits on which it was last; the large form keeps count of that.
+//! Redis reports a list as `listpack` or `quicklist` by its size as a listpack and, between the two limits,
+//! by its previous encoding; the large form tracks both.
 
 mod chunk;
 mod copies;
@@ -45,9 +45,9 @@ pub(crate) use undo::ListUndo;
 
 /// A listpack that would have more bytes becomes a quicklist (`list-max-listpack-size -2`).
 const LISTPACK_BYTES_MAX: usize = 8192;
-/// A quicklist that has shrunk to so many bytes becomes a listpack again (t_list.c: `listTypeTryConvertQuicklist`).
+/// A quicklist that shrinks to this size becomes a listpack again (t_list.c: `listTypeTryConvertQuicklist`).
 const SHRUNK_BYTES_MAX: usize = LISTPACK_BYTES_MAX / 2;
-/// What takes not more is freed at once.
+/// Removed parts up to this size are freed at once.
 const DROPPED_BYTES_MAX: usize = 64 * 1024;
 
 /// The large form of a list.
@@ -77,7 +77,7 @@ impl List {
         list
     }
 
-    /// Fills the empty list with all that a list has, its revision first.
+    /// Fills an empty list from a serialized one: the revision, then the elements.
     pub(crate) fn put_whole(&mut self, whole: Elements<'_>) {
         let mut elements = whole.iter();
         let revision = elements.next().map_or(0, packed_revision);
@@ -86,7 +86,7 @@ impl List {
         self.is_quicklist = self.listpack_bytes() > LISTPACK_BYTES_MAX;
     }
 
-    /// Applies what an effect says, unless the list has seen it.
+    /// Applies an effect's splice, unless it was already applied.
     pub(crate) fn apply(&mut self, splice: Splice<'_>, remains: &mut Vec<Remains>) {
         let Splice { revision, index, removed, elements } = splice;
         if revision & PART != 0 {
@@ -108,8 +108,8 @@ impl List {
         }
     }
 
-    /// Replaces `removed` elements from `index` on by these. What is not there is not removed, and an index beyond the
-    /// end is the end. Parts of the list that go and may take long to free are left in `remains`.
+    /// Replaces `removed` elements from `index` on by `elements`; both numbers are clamped to the list.
+    /// Removed parts that may be slow to free go to `remains`.
     pub(crate) fn splice(
         &mut self,
         index: usize,
@@ -135,8 +135,8 @@ impl List {
         }
     }
 
-    /// Pushes or pops one element at an end where that changes the bytes of one chunk and nothing else, as most pushes and pops
-    /// do; false, and nothing is changed, if it is not so.
+    /// Fast path: pushes or pops one element at an end if that changes only the bytes of one chunk. Otherwise
+    /// returns false and changes nothing.
     #[inline]
     fn splice_in_place(
         &mut self,
@@ -144,7 +144,7 @@ impl List {
         removed: usize,
         (first, added): (Option<&[u8]>, usize),
     ) -> bool {
-        // The end of what is there before a push, or behind a pop.
+        // A push at the end of the list, or a pop that reaches it.
         let end = match index {
             0 => End::Front,
             _ if index + removed == self.len() => End::Back,
@@ -168,17 +168,17 @@ impl List {
         Some(element)
     }
 
-    /// How many splices the list has seen, with a mark if this is a part of it.
+    /// The number of splices so far, with [`PART`] set if this is a partial copy.
     pub(crate) fn revision(&self) -> u64 {
         if self.is_part { self.revision | PART } else { self.revision }
     }
 
-    /// Forgets who copies it in parts: with another key it is another list to them.
+    /// Forgets snapshots in progress: under another key, they must treat it as a new list.
     pub(crate) fn forget_copies(&mut self) {
         self.copies = Copies::default();
     }
 
-    /// Who copies it in parts.
+    /// The snapshots that are copying it in parts.
     pub(crate) fn copies(&self) -> &Copies {
         &self.copies
     }
@@ -188,7 +188,7 @@ impl List {
         self.totals.count
     }
 
-    /// What its allocations take, without the list itself.
+    /// Heap bytes, without the list itself.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.totals.heap_bytes + slice_bytes::<Segment>(self.segments.capacity())
     }
@@ -232,8 +232,8 @@ impl List {
         listpack::FRAME_BYTES + self.totals.listpack_bytes
     }
 
-    /// As `listTypeTryConvertListpack` has it: the bytes of the elements to come, without their headers, are added to
-    /// what is there before anything is removed.
+    /// As `listTypeTryConvertListpack` has it: the bytes of the elements to come, without their headers, are
+    /// added to what is there before anything is removed.
     fn note_growth(&mut self, elements: Elements<'_>) {
         if !self.is_quicklist && !elements.is_empty() {
             let added: usize = elements.iter().map(<[u8]>::len).sum();
@@ -323,8 +323,8 @@ impl List {
         self.change(place, |segment| segment.remove(index, count, dropped)).unwrap_or(0)
     }
 
-    /// Merges chunks and segments that a removal at `index` has left small, so that a list that loses elements all over
-    /// does not end as many nearly empty parts.
+    /// Merges chunks and segments that a removal at `index` has left small, so that scattered removals do not
+    /// leave many nearly empty parts.
     fn merge_around(&mut self, index: usize) {
         let (place, within) = self.locate(index);
         self.change(place, |segment| segment.merge_around(within));
@@ -343,8 +343,8 @@ impl List {
         }
     }
 
-    /// Which segment has the element at `index`, and where; the end of the last segment for the list's own end. Walks
-    /// from the nearer end.
+    /// Which segment has the element at `index`, and where; the end of the last segment for the list's own
+    /// end. Walks from the nearer end.
     fn locate(&self, index: usize) -> (usize, usize) {
         if index <= self.len() / 2 {
             let mut before = 0;
@@ -370,7 +370,7 @@ impl List {
         segment::insert_into(&mut self.segments, place, segment);
     }
 
-    /// Changes the segment at `place`, if there is one, and the totals by what it comes to.
+    /// Changes the segment at `place`, if there is one, and updates the totals.
     fn change<T>(&mut self, place: usize, change: impl FnOnce(&mut Segment) -> T) -> Option<T> {
         let segment = self.segments.get_mut(place)?;
         self.totals -= segment.totals();

@@ -1,4 +1,4 @@
-//! What elements would take in a listpack of Redis: some of its answers depend on that, though nothing here is one.
+//! Sizes of elements in a Redis listpack. The store has no listpacks, but some replies depend on these sizes.
 //!
 //! Source: listpack.c, `lpEncodeGetType` and `lpEncodeBacklen`.
 
@@ -31,7 +31,7 @@ pub(crate) fn integer_bytes(integer: i64) -> usize {
     })
 }
 
-/// With the length behind it.
+/// Adds the trailing length field.
 fn framed(encoded: usize) -> usize {
     let back_len = match encoded {
         0..=127 => 1,

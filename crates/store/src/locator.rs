@@ -5,10 +5,10 @@ use crate::segment::mark_of;
 /// A segment that no table has.
 const NOWHERE: u32 = u32::MAX;
 
-/// A key's hash and, once it was warmed up, the slot that it was seen in, or that it is looked for from.
+/// A key's hash and, after a prefetch, the slot where it was seen or where its probe starts.
 ///
-/// The slot is a guess: what stands there may be another key, or nothing. A look-up that finds its key there is
-/// done; any other begins anew from the hash. So a guess may be kept for as long as one likes.
+/// The slot is a guess: it may hold another key, or nothing. A look-up that does not find its key there
+/// starts again from the hash, so a guess may be kept indefinitely.
 #[derive(Clone, Copy, Debug)]
 pub struct Locator {
     hash: u64,

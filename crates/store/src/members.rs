@@ -1,7 +1,7 @@
 //! The large form of sets and hashes: a table of members, each with some bytes of its own.
 //!
-//! It is the table that keys stand in, so it grows by segments, is walked by positions that survive growth, and a member takes a
-//! block of its bytes and a slot.
+//! It uses the same table as the keys, so it grows by segments and is scanned by positions that survive
+//! growth. A member takes one block and one slot.
 
 use crate::garbage::Remains;
 use crate::locator::Locator;
@@ -27,7 +27,7 @@ pub(crate) struct Members {
 #[derive(Debug)]
 pub(crate) struct FormerMember {
     node: KeyRecord,
-    /// If not, the node only has its name.
+    /// If not, the record only has its name.
     was_member: bool,
 }
 
@@ -60,7 +60,7 @@ impl Members {
         self.table.find(self.locator(member), member).map(KeyRecord::stored)
     }
 
-    /// Adds a member, or replaces its bytes. What that leaves behind and is not small goes to `remains`.
+    /// Adds a member, or replaces its bytes. A large replaced record goes to `remains`.
     pub(crate) fn put(&mut self, member: &[u8], bytes: &[u8], remains: &mut Vec<Remains>) {
         let at = self.locator(member);
         let Some(node) = self.table.find_mut(at, member) else {
@@ -81,7 +81,7 @@ impl Members {
         self.add_at(self.locator(member), member, bytes)
     }
 
-    /// The node of a member, if it is one, to overwrite its bytes by as many.
+    /// The record of a member, if any, for overwriting its bytes at the same length.
     pub(crate) fn node_mut(&mut self, member: &[u8]) -> Option<&mut KeyRecord> {
         self.table.find_mut(self.locator(member), member)
     }
@@ -95,7 +95,7 @@ impl Members {
         }
     }
 
-    /// A member as it is, before it is put or dropped. One with many bytes is taken out instead of being copied.
+    /// Saves a member's state before it is put or dropped. A large one is moved out instead of copied.
     pub(crate) fn former(&mut self, member: &[u8]) -> FormerMember {
         let bytes = self.get(member);
         if bytes.is_none_or(|bytes| bytes.len() <= PACKED_BYTES_MAX) {
@@ -109,7 +109,7 @@ impl Members {
         FormerMember { node, was_member: true }
     }
 
-    /// Makes a member what it was.
+    /// Restores a member's saved state.
     pub(crate) fn restore(&mut self, former: FormerMember, remains: &mut Vec<Remains>) {
         self.drop(former.name(), remains);
         if former.was_member {
@@ -122,7 +122,8 @@ impl Members {
         self.table.iter().map(|node| (node.key(), node.stored()))
     }
 
-    /// Visits about `count` members from `cursor` on and gives the next cursor, 0 at the end, as [`crate::Partition::scan`].
+    /// Visits about `count` members from `cursor` on and gives the next cursor, 0 at the end, as
+    /// [`crate::Partition::scan`].
     pub(crate) fn scan(&self, cursor: u64, count: usize, visit: &mut dyn FnMut(&[u8], &[u8])) -> u64 {
         let (mut position, mut met, mut homes) = (cursor, 0, 0);
         let count = count.max(1);
@@ -138,8 +139,8 @@ impl Members {
         if position < POSITIONS { position } else { 0 }
     }
 
-    /// Visits members from the position `from` on until they and their bytes take `bytes_max`, and gives the position to go
-    /// on from: [`POSITIONS`] at the end.
+    /// Visits members from the position `from` on until they and their bytes take `bytes_max`, and gives the
+    /// position to go on from: [`POSITIONS`] at the end.
     pub(crate) fn walk(&self, from: u64, bytes_max: usize, visit: &mut dyn FnMut(&[u8], &[u8])) -> u64 {
         let (mut position, mut bytes) = (from, 0);
         while position < POSITIONS && bytes < bytes_max.max(1) {
@@ -153,12 +154,12 @@ impl Members {
         position
     }
 
-    /// A member by chance, each about equally likely; `None` if there is none.
+    /// A random member, each about equally likely; `None` if there is none.
     pub(crate) fn random(&self, random: &mut Random) -> Option<(&[u8], &[u8])> {
         self.table.random(random, |_| true).map(|node| (node.key(), node.stored()))
     }
 
-    /// What it takes on the heap.
+    /// Heap bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.table.bytes() + self.node_bytes
     }

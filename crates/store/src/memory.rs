@@ -1,9 +1,9 @@
 //! What an allocation costs: the one model that all memory accounting uses.
 //!
-//! A limit of memory that counted only requested bytes would be overrun by a third with small values. The model is
-//! that of mimalloc, which the server runs on (`mi_good_size`): blocks of whole words up to eight of them, then four
-//! sizes to a doubling. Nodes and slots ask for exactly such a size, so nothing of what they
-//! pay for lies idle, and a value may grow within its block.
+//! A memory limit that counted only requested bytes would be overrun by a third with small values. The model
+//! is that of mimalloc, the server's allocator (`mi_good_size`): multiples of a word up to eight words, then
+//! four size classes per doubling. Records and slot arrays request exactly such a size, so no padding is
+//! wasted and a value can grow within its block.
 
 pub(crate) use stdx::allocator::class_bytes as allocation_bytes;
 
@@ -13,7 +13,7 @@ pub(crate) const fn filling_len<T>(len: usize) -> usize {
     allocation_bytes(len * size_of::<T>()) / size_of::<T>()
 }
 
-/// What elements of `capacity` take, be it one of [`filling_len`] or not.
+/// Allocated bytes for `capacity` elements, whether or not that is a [`filling_len`].
 #[inline]
 pub(crate) const fn slice_bytes<T>(capacity: usize) -> usize {
     allocation_bytes(capacity * size_of::<T>())

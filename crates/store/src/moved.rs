@@ -8,19 +8,20 @@ use crate::{Locator, Partition};
 use effect::{Cause, Effect};
 use stdx::Wall;
 
-/// A large value without a key, with its deadline.
+/// A large value without a key, with its expiry time.
 #[derive(Debug)]
 #[must_use = "it is in no partition"]
 pub struct Moved(KeyRecord);
 
 impl Partition {
-    /// Takes a large value, and its key out of the partition; `None`, and nothing happens, if there is no such value.
+    /// Removes a key and returns its large value; `None`, and no change, if it has no such value.
     ///
-    /// Whoever does so rather than by [`Partition::apply`], which would need a copy of the value, owes the effect that repeats it: an
+    /// This avoids the copy that [`Partition::apply`] would need. The caller must log the matching
     /// [`Effect::Remove`].
     ///
-    /// Also `None` while changes are [recorded](Partition::begin_undo), so that the caller copies the value: a roll-back needs it here,
-    /// whatever becomes of it under its other key, which may be in another partition and another log.
+    /// Also `None` while changes are [recorded](Partition::begin_undo), so that the caller copies the value:
+    /// a rollback needs it here, whatever happens to it under its new key, which may be in another partition
+    /// and another log.
     pub fn take_large(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) -> Option<Moved> {
         self.peek(db, key, at, now)?;
         if self.is_recording() || !self.database(db)?.table().find(at, key)?.is_large() {
@@ -32,7 +33,8 @@ impl Partition {
         Some(Moved(node))
     }
 
-    /// Puts a large value, with its deadline, in the place of what the key has. The effect that repeats it is what [`Partition::with_key`] says.
+    /// Stores a large value, with its expiry time, replacing the key's value. [`Partition::with_key`] gives
+    /// the effect to log.
     pub fn put_large(&mut self, db: u8, key: &[u8], at: Locator, moved: Moved, now: Wall) {
         let Moved(mut node) = moved;
         let (kind, expire_at) = (node.kind(), node.expire_at());

@@ -1,9 +1,9 @@
-//! A node: one key with its value, deadline and access clock, packed when small and in parts when large.
+//! A key record: one key with its value, expiry time and access data; packed if small, in parts if large.
 //!
-//! Packed nodes are copied when their block changes its size, which is cheap because they are small. Large ones never
-//! are: a new deadline or an APPEND must not copy megabytes. A node is large from the bytes of key and value, not from
-//! the history; a large one replaced by a small one is garbage for the caller to hand on. How either lies in memory is
-//! drawn in `raw`.
+//! Packed records are copied when their block changes size, which is cheap because they are small. Large ones
+//! never are: a new TTL or an APPEND must not copy megabytes. Whether a record is large depends on the size
+//! of key and value, not on its history; a large one replaced by a small one is garbage for the caller to
+//! hand on. `raw` shows the memory layout of both.
 
 use crate::access::Access;
 use crate::collection::{Collection, packed_ref, place};
@@ -15,7 +15,7 @@ use crate::value::{INTEGER_CHARS_MAX, Repr, StringRef, ValueRef};
 use effect::Kind;
 use stdx::{Wall, copying};
 
-/// Room beyond the need that a growing large value gets at most, as Redis's `SDS_MAX_PREALLOC`.
+/// Most spare capacity that a growing large value gets, as Redis's `SDS_MAX_PREALLOC`.
 const GROWTH_BYTES_MAX: usize = 1024 * 1024;
 
 /// A large string before a splice.
@@ -43,7 +43,7 @@ impl KeyRecord {
         KeyRecord::large(key, 0, LargeValue::Bytes(value), expire_at, access)
     }
 
-    /// A node that holds a filter.
+    /// A record that holds a filter.
     pub(crate) fn of_filter(
         key: &[u8],
         filter: Filter,
@@ -53,7 +53,7 @@ impl KeyRecord {
         KeyRecord::large(key, 0, LargeValue::Filter(Box::new(filter)), expire_at, access)
     }
 
-    /// A node that holds a packed collection.
+    /// A record that holds a packed collection.
     pub(crate) fn of_packed(
         key: &[u8],
         kind: Kind,
@@ -67,7 +67,7 @@ impl KeyRecord {
         KeyRecord::large(key, shape_of(kind), LargeValue::Bytes(packed.to_vec()), expire_at, access)
     }
 
-    /// A node that holds a large collection.
+    /// A record that holds a large collection.
     pub(crate) fn of_collection(
         key: &[u8],
         collection: Collection,
@@ -78,7 +78,7 @@ impl KeyRecord {
         KeyRecord::large(key, shape, LargeValue::Collection(Box::new(collection)), expire_at, access)
     }
 
-    /// A node of a member or a field, whose value are these very bytes.
+    /// A record for a member or a field, with exactly these bytes as its value.
     pub(crate) fn of_member(key: &[u8], value: &[u8]) -> KeyRecord {
         let access = Access::from_bits(0);
         if fits(key.len(), value.len()) {
@@ -135,13 +135,13 @@ impl KeyRecord {
         }
     }
 
-    /// When the first field of its hash is due, if it holds one whose fields have deadlines.
+    /// When the first field of its hash is due, if it holds one whose fields have TTLs.
     #[inline]
     pub(crate) fn next_field_deadline(&self) -> Option<Wall> {
         self.expiring_hash()?.next_deadline()
     }
 
-    /// The hash that it holds, if its fields have, or had, deadlines.
+    /// The hash that it holds, if its fields have, or had, TTLs.
     #[inline]
     pub(crate) fn expiring_hash(&self) -> Option<&ExpiringHash> {
         match &self.as_large()?.value {
@@ -150,7 +150,7 @@ impl KeyRecord {
         }
     }
 
-    /// Replaces the packed collection that it holds, deadline and access clock stay.
+    /// Replaces its packed collection; keeps the expiry time and access data.
     pub(crate) fn set_packed(&mut self, packed: Vec<u8>) {
         let kind = self.kind();
         if let Some(large) = self.as_large_mut()
@@ -167,12 +167,12 @@ impl KeyRecord {
         self.replace(KeyRecord::of_packed(self.key(), kind, &packed, expire_at, self.access()));
     }
 
-    /// Replaces the packed collection that it holds by a large one, deadline and access clock stay.
+    /// Replaces its packed collection by a large one; keeps the expiry time and access data.
     pub(crate) fn set_collection(&mut self, collection: Collection) {
         self.replace(KeyRecord::of_collection(self.key(), collection, self.expire_at(), self.access()));
     }
 
-    /// Replaces the value of a member or a field; gives back the former node if its memory could not be used again.
+    /// Replaces the value of a member or a field; returns the old record if its block could not be reused.
     pub(crate) fn set_member_value(&mut self, value: &[u8]) -> Option<KeyRecord> {
         if fits(self.key().len(), value.len()) && self.overwrite(RAW, value, None) {
             return None;
@@ -189,8 +189,8 @@ impl KeyRecord {
         }
     }
 
-    /// Replaces value and deadline; gives back the former node if its memory could not be used again. Without one,
-    /// the node takes as much memory as before.
+    /// Replaces value and expiry time; returns the old record if its block could not be reused. With `None`,
+    /// memory usage is unchanged.
     pub(crate) fn set(&mut self, value: StringRef<'_>, expire_at: Option<Wall>) -> Option<KeyRecord> {
         let stored = Stored::of(value);
         if fits(self.key().len(), stored.bytes().len())
@@ -209,7 +209,7 @@ impl KeyRecord {
         }
     }
 
-    /// Writes `part` at `offset` of the value, which grows with zeros as far as needed. What is no string stays as it is.
+    /// Writes `part` at `offset` of a string, padding with zeros as needed. Other types are left as they are.
     pub(crate) fn splice(&mut self, offset: usize, part: &[u8]) {
         if self.collection_kind().is_some() {
             return;
@@ -239,14 +239,14 @@ impl KeyRecord {
         }
     }
 
-    /// Whether it is a packed node or holds a packed collection: either is small enough to be copied.
+    /// Whether it is a packed record or holds a packed collection: either is small enough to be copied.
     pub(crate) fn is_packed(&self) -> bool {
         self.as_large().is_none_or(|large| {
             matches!(large.value, LargeValue::Bytes(_)) && self.collection_kind().is_some()
         })
     }
 
-    /// A copy of one that [is packed](Node::is_packed).
+    /// A copy of a record that [is packed](KeyRecord::is_packed).
     pub(crate) fn copy_packed(&self) -> KeyRecord {
         debug_assert!(self.is_packed());
         let (key, kind, expire_at, access) = (self.key(), self.kind(), self.expire_at(), self.access());
@@ -280,7 +280,7 @@ impl KeyRecord {
         }
     }
 
-    /// Takes the place, and the tag, of this node.
+    /// Replaces this record by `new`, which takes over its tag; returns the old one.
     pub(crate) fn replace(&mut self, mut new: KeyRecord) -> KeyRecord {
         new.set_tag(self.tag());
         std::mem::replace(self, new)
@@ -305,7 +305,7 @@ impl Large {
     }
 }
 
-/// A value's bytes as a packed node stores them.
+/// A value's bytes as a packed record stores them.
 enum Stored<'a> {
     Integer([u8; 8]),
     Bytes(&'a [u8], u8),
@@ -392,7 +392,7 @@ mod tests {
         node
     }
 
-    /// Every way from one size, kind and deadline to another.
+    /// Every transition from one size, kind and expiry time to another.
     #[test]
     fn set_reaches_every_form_from_every_form() {
         let (large, small) = (vec![b'v'; 5_000], vec![b'w'; 30]);
@@ -467,7 +467,7 @@ mod tests {
         node.replace(KeyRecord::of_filter(node.key(), filter, expire_at, node.access()))
     }
 
-    /// What a pointer to a filter goes through: made over every form, changed, given a deadline, replaced by every form.
+    /// The life of a filter's record: set over every form, changed, given a TTL, replaced by every form.
     #[test]
     fn a_filter_takes_the_place_of_every_form_and_gives_it_back() {
         let filter = |capacity| Filter::decode_empty(&BloomConfig::new(capacity, 0.1, 2).unwrap().header());

@@ -3,8 +3,8 @@
 //! ```text
 //! | count: u16 | length: u8, bytes | length: u8, bytes | ...
 //! ```
-//! Entries are at most [`ENTRY_BYTES_MAX`] long, so a byte has their length, and are found by walking. An empty run has no
-//! bytes at all. The order is that in which they were added, which is what readers of small collections see in Redis.
+//! Entries are at most [`ENTRY_BYTES_MAX`] long, so one byte holds the length, and are found by a linear
+//! scan. An empty run has no bytes. Entries are in insertion order, as in Redis's small collections.
 
 /// Longest entry of a packed collection (`hash-max-listpack-value`, `set-max-listpack-value`).
 pub(crate) const ENTRY_BYTES_MAX: usize = 64;
@@ -55,13 +55,13 @@ pub(crate) fn push_all<'a>(bytes: &mut Vec<u8>, start: usize, entries: impl Iter
     set_count(&mut bytes[start..], count);
 }
 
-/// Replaces what stands from one place up to another, both of them [`Entry::at`] or [`Entry::end`], by one entry.
+/// Replaces the bytes `from..to` by one entry. Both offsets are an [`Entry::at`] or [`Entry::end`].
 pub(crate) fn replace(run: &mut Vec<u8>, from: usize, to: usize, entry: &[u8]) {
     debug_assert!(fits(entry));
     run.splice(from..to, std::iter::once(entry.len() as u8).chain(entry.iter().copied()));
 }
 
-/// Removes what stands from one place up to another, which are so many entries.
+/// Removes the bytes `from..to`, which hold `entries` entries.
 pub(crate) fn remove(run: &mut Vec<u8>, from: usize, to: usize, entries: usize) {
     let left = count(run) - entries;
     run.drain(from..to);
@@ -72,13 +72,13 @@ pub(crate) fn remove(run: &mut Vec<u8>, from: usize, to: usize, entries: usize) 
     }
 }
 
-/// One entry and where it stands.
+/// One entry and its offsets.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Entry<'a> {
     pub(crate) bytes: &'a [u8],
-    /// Of its length.
+    /// Offset of its length byte.
     pub(crate) at: usize,
-    /// Behind its bytes.
+    /// Offset after its last byte.
     pub(crate) end: usize,
 }
 

@@ -1,8 +1,8 @@
 //! One partition: 16 databases, allocated when first written, and the garbage that changes leave.
 //!
-//! Callers hold a partition's lock while they use it, so nothing in here waits, and nothing takes long: see the limits
-//! in `table` and `segment`. Reads take the time of the command, and hide what is expired by then; only
-//! [`Effect::Remove`] makes it gone.
+//! Callers hold a partition's lock while they use it, so nothing here blocks or takes long: see the limits in
+//! `table` and `segment`. Reads are given the command's time and hide keys that have expired by then; only
+//! [`Effect::Remove`] removes them.
 
 mod recording;
 #[cfg(test)]
@@ -46,7 +46,7 @@ pub struct Partition {
     /// Changes append their inverses to `undo`.
     is_recording: bool,
     databases: [Option<Box<Database>>; DATABASES_LEN],
-    /// None from this number on was ever allocated.
+    /// No database from this number on was ever allocated.
     databases_end: u8,
     hash_seed: u64,
     /// Where the next search for expired keys begins, so that no database starves.
@@ -73,7 +73,7 @@ impl Partition {
         }
     }
 
-    /// Has this partition draw other random numbers than those that were made with the same seed.
+    /// Makes this partition's random numbers differ from those of others with the same seed.
     pub fn set_number(&mut self, number: u16) {
         self.noise.set(mix64(self.noise.get().wrapping_add(u64::from(number))));
     }
@@ -98,7 +98,7 @@ impl Partition {
         node.map(|node| EntryRef::new(node, now))
     }
 
-    /// A key was asked for, and this node found.
+    /// Records a read of a key; `node` is `None` on a miss.
     #[inline(always)]
     pub(crate) fn note_use(&self, db: u8, hash: u64, node: Option<&KeyRecord>, now: Wall) {
         let moment = match &self.watch {
@@ -119,21 +119,20 @@ impl Partition {
         self.noise.get()
     }
 
-    /// Whether the time of a key is over, and it has not been removed yet.
+    /// Whether a key has expired but has not been removed yet.
     pub fn is_overdue(&self, db: u8, key: &[u8], at: Locator, now: Wall) -> bool {
         let node = self.database(db).and_then(|database| database.table().find(at, key));
         node.is_some_and(|node| is_expired(node.expire_at(), now))
     }
 
-    /// Looks a key up without a trace. An expired key is not there.
+    /// Looks a key up without counting the use. An expired key is not there.
     #[inline]
     pub fn peek(&self, db: u8, key: &[u8], locator: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {
         let node = self.database(db)?.table().find(locator.into(), key)?;
         (!is_expired(node.expire_at(), now)).then(|| EntryRef::new(node, now))
     }
 
-    /// First half of warming up for a key that will be looked up soon: brings its place in the table closer, and says
-    /// where that is.
+    /// First prefetch stage for an upcoming look-up: prefetches the key's home slot and returns its location.
     #[inline(always)]
     pub fn prefetch_place(&self, db: u8, hash: u64) -> Locator {
         match self.database(db) {
@@ -142,7 +141,7 @@ impl Partition {
         }
     }
 
-    /// Second half, some time later, with what the first half gave: brings the entry closer, and says where it is.
+    /// Second stage, some time later, with the result of the first: prefetches the record and locates it.
     #[inline(always)]
     pub fn prefetch_entry(&self, db: u8, place: Locator) -> Locator {
         match self.database(db) {
@@ -151,12 +150,13 @@ impl Partition {
         }
     }
 
-    /// Applies an effect: the only way in which content changes. `locator` is that of the effect's key and ignored by
-    /// effects without one; `now` only sets the access clock. The same effects in the same order give the same content.
+    /// Applies an effect: the only way in which content changes. `locator` is that of the effect's key and
+    /// ignored by effects without one; `now` only sets the access clock. The same effects in the same order
+    /// give the same content.
     ///
     /// A splice of an expired key changes the expired value: the command removes the key first.
     ///
-    /// False, and nothing is changed, if the effect brings a filter whose bytes are none: it was not made by a partition.
+    /// False, and nothing is changed, if the effect carries an invalid filter, which no partition produces.
     #[inline]
     pub fn apply(&mut self, effect: &Effect<'_>, locator: impl Into<Locator>, now: Wall) -> bool {
         let at: Locator = locator.into();
@@ -279,7 +279,7 @@ impl Partition {
                 return true;
             }
             Effect::LoadFilter { db, key, offset, bytes } => {
-                // What does not follow has been loaded already, or will come with the whole.
+                // A piece out of sequence was already loaded, or will arrive with the whole filter.
                 self.change_filter(db, key, at, now, |filter| filter.load(offset, bytes).is_ok());
                 return true;
             }
@@ -290,10 +290,10 @@ impl Partition {
         true
     }
 
-    /// Changes the filter of a key by `change`, whose outcome it gives back; `None` if the key holds no filter.
+    /// Runs `change` on the key's filter and returns its result; `None` if the key holds no filter.
     ///
-    /// Whoever changes a filter this way rather than by [`Partition::apply`], because only trying tells what comes of
-    /// it, owes the effect that repeats the change.
+    /// For changes whose outcome is known only by trying. Unlike with [`Partition::apply`], the caller must
+    /// then log the effect that repeats the change.
     pub fn change_filter<T>(
         &mut self,
         db: u8,
@@ -316,7 +316,7 @@ impl Partition {
         changed
     }
 
-    /// A random number, from which a command that takes something by chance may begin.
+    /// A random seed for commands that choose at random.
     pub fn draw(&mut self) -> u64 {
         mix64(self.next_noise())
     }
@@ -337,12 +337,12 @@ impl Partition {
         self.database(db).map_or(0, |database| database.table().len())
     }
 
-    /// Keys of a database that have a deadline.
+    /// Keys of a database that have a TTL.
     pub fn expires_len(&self, db: u8) -> u64 {
         self.database(db).map_or(0, |database| database.deadlines().len())
     }
 
-    /// The databases that were ever used: their keys, as [`Partition::len`] has them, and those with a deadline.
+    /// For each allocated database: its number, its keys (as [`Partition::len`]) and its keys with a TTL.
     pub fn lens(&self) -> impl Iterator<Item = (u8, u64, u64)> {
         let used = (0..).zip(&self.databases).filter_map(|(db, database)| Some((db, database.as_ref()?)));
         used.map(|(db, database)| (db, database.table().len(), database.deadlines().len()))
@@ -353,14 +353,15 @@ impl Partition {
         (0..DATABASES).all(|db| self.len(db) == 0)
     }
 
-    /// Memory that keys, values, tables and transaction records take, as an allocator would count it; garbage and undo logs are not in it.
+    /// Memory that keys, values, tables and transaction records take, as an allocator would count it; garbage
+    /// and undo logs are not in it.
     pub fn memory_bytes(&self) -> u64 {
         let used = self.databases.iter().take(usize::from(self.databases_end)).flatten();
         let databases: usize = used.map(|database| database.bytes()).sum();
         (databases + self.transactions.bytes()) as u64
     }
 
-    /// What the filters of all databases are.
+    /// Filter metrics over all databases.
     pub fn filter_totals(&self) -> FilterTotals {
         self.databases.iter().flatten().fold(FilterTotals::default(), |mut totals, database| {
             totals += database.filters();
@@ -368,9 +369,9 @@ impl Partition {
         })
     }
 
-    /// Visits about `count` keys from `cursor` (0 at the start) on and gives the next cursor, 0 at the end. Cursors
-    /// take 32 bits. A key that is there from the first call to the last is visited at least once, whatever else
-    /// changes in between.
+    /// Visits about `count` keys from `cursor` (0 at the start) on and gives the next cursor, 0 at the end.
+    /// Cursors take 32 bits. A key that is there from the first call to the last is visited at least once,
+    /// whatever else changes in between.
     pub fn scan(
         &self,
         db: u8,
@@ -383,7 +384,7 @@ impl Partition {
         let count = count.max(1);
         let mut position = cursor;
         let (mut met, mut homes) = (0, 0);
-        // Met, not visited: a run of expired keys must not make one step long.
+        // Count expired keys too: a run of them must not make one step long.
         while position < POSITIONS && met < count && homes < count.saturating_mul(SCAN_HOMES_PER_KEY) {
             let (nodes, next) = database.table().home_at(position);
             for node in nodes {
@@ -406,16 +407,16 @@ impl Partition {
         }
     }
 
-    /// A key that is not expired, each about equally likely; `None` if there is none, or none was met in bounded time
-    /// among many expired ones.
+    /// A key that is not expired, each about equally likely; `None` if there is none, or none was met in
+    /// bounded time among many expired ones.
     pub fn random_key(&self, db: u8, random: &mut Random, now: Wall) -> Option<&[u8]> {
         let table = self.database(db)?.table();
         table.random(random, |node| !is_expired(node.expire_at(), now)).map(KeyRecord::key)
     }
 
-    /// Visits keys whose deadline has passed (database, key, hash), at most `budget`, and says how many; those of one
-    /// database roughly in order, the earliest first. They stay until the caller applies their [`Effect::Remove`].
-    /// Costs what is due, not what is stored.
+    /// Visits up to `budget` expired keys (database, key, hash) and returns the count; within a database
+    /// roughly the earliest first. They stay until the caller applies their [`Effect::Remove`]. The cost
+    /// depends on what is due, not on what is stored.
     pub fn expired(&mut self, now: Wall, budget: usize, visit: &mut dyn FnMut(u8, &[u8], u64)) -> usize {
         let first = self.expiry_turn;
         self.expiry_turn = (first + 1) % DATABASES;
@@ -428,13 +429,13 @@ impl Partition {
         visited
     }
 
-    /// A time before which no key is due: the earliest deadline, or an earlier one of a key that is gone or has another
-    /// deadline since the last [`Partition::expired`]. `None` if no key has one.
+    /// A lower bound on all expiry times; it may be that of a key removed or changed since the last
+    /// [`Partition::expired`]. `None` if no key has a TTL.
     pub fn next_deadline(&self) -> Option<Wall> {
         self.databases.iter().flatten().filter_map(|database| database.deadlines().bound()).min()
     }
 
-    /// Removes everything: what is left is as [`Partition::new`] made it, and garbage.
+    /// Removes everything, leaving the state of [`Partition::new`] plus garbage.
     pub fn clear(&mut self) {
         self.clear_transactions();
         for db in 0..DATABASES {
@@ -456,7 +457,7 @@ impl Partition {
         self.watch = watch;
     }
 
-    /// What a use of a key notes now; counts it.
+    /// Counts a use, and returns what to record in the entry.
     fn moment(&self, now: Wall) -> Moment {
         let seconds = seconds_of(now);
         self.watch.as_ref().map_or(Moment::plain(seconds), |watch| watch.use_at(seconds))
@@ -480,18 +481,18 @@ impl Partition {
         self.discard(removed);
     }
 
-    /// Takes a key out, with what it has.
+    /// Removes a key and returns its record.
     pub(crate) fn unlink(&mut self, db: u8, key: &[u8], mark: u32) -> Option<KeyRecord> {
         let database = self.databases[usize::from(db)].as_mut()?;
         let removed = database.remove(mark, key);
-        // The last key gone, a table that was big gives its segments back as a whole; a small one stays for the next.
+        // After its last key, a big table is freed as a whole; a small one is kept for reuse.
         if database.table().len() == 0 && database.table().is_big() {
             self.flush(db);
         }
         removed
     }
 
-    /// Puts the node that `make` makes for an access clock in the place of what the key has.
+    /// Replaces the key's record by the one that `make` builds from the access data.
     pub(crate) fn set_node(
         &mut self,
         db: u8,

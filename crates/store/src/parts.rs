@@ -1,10 +1,11 @@
-//! Large values in parts, so that copying one holds nobody up.
+//! Snapshots of large values in parts, so that copying one does not block clients.
 //!
-//! The first part is an effect that sets the key, the others change it: what comes of them is the value as it is now, whatever was
-//! written between two parts, because whoever gets them also gets every write in its order. An element before the place that the copy
-//! has come to is kept right by the writes; one behind it may be wrong or missing until its part comes.
+//! The first part is an effect that sets the key; the others change it. The result is the current value,
+//! whatever was written between two parts, because the receiver also gets every write, in order. Those writes
+//! keep the elements before the cursor correct; later elements may be wrong or missing until their part
+//! arrives.
 //!
-//! Filters go as a whole. How lists do it, whose elements have no names, is told in `list::copies`.
+//! Filters are sent whole. List elements have no names; `list::copies` describes how lists are sent.
 
 use crate::hash::HashRef;
 use crate::list::{List, ListRef, PART};
@@ -29,7 +30,7 @@ struct Key<'a> {
     is_new: bool,
 }
 
-/// Pushes the part of a value that begins at `from`, some `bytes_max` long; where the next one begins, if there is one.
+/// Pushes about `bytes_max` bytes of a value, starting at `from`; returns where the next part begins, if any.
 pub(crate) fn copy_part(
     db: u8,
     node: &KeyRecord,
@@ -117,7 +118,7 @@ fn copy_members(
     (next < POSITIONS).then_some((next, 0))
 }
 
-/// Behind the number of a list's copy, so that no place in a value of another type, which the key had before, is taken for one.
+/// Paired with a list's copy id, so that a position in an earlier value of another type is not taken for one.
 const OF_LIST: u64 = u64::MAX;
 
 /// Elements from the left, by the number of the copy, which the list keeps.
@@ -128,7 +129,8 @@ fn copy_list(
     bytes_max: usize,
     out: &mut RecordBuilder,
 ) -> Option<From> {
-    // One that the list does not know is of another list, or of too many: then this part is the first once more.
+    // An unknown id belongs to another list, or was displaced by newer copies: start again with the first
+    // part.
     let (id, of) = from;
     let known = list.copies().len_of(id).filter(|_| of == OF_LIST);
     let (id, start) = known.map_or_else(|| (list.copies().begin(), 0), |len| (id, len));
@@ -156,8 +158,8 @@ fn copy_list(
     (!is_last).then_some((id, OF_LIST))
 }
 
-/// Groups and consumers with the first part; entries, and what is pending, by their ids. In between the stream has its last id, so that
-/// writes add their entries at the end.
+/// Groups and consumers go with the first part; entries and pending entries follow by id. Between parts the
+/// stream has its real last id, so that writes append at the end.
 fn copy_stream(
     key: &Key<'_>,
     stream: &Stream,

@@ -1,23 +1,23 @@
-//! A node in memory: the owned, tagged, thin pointer that a slot of a segment is.
+//! The memory layout of a key record: an owned, tagged, thin pointer that fills one slot of a segment.
 //!
 //! ```text
 //! slot:  | tag (16) | address (48) |
 //!
 //!         0          4       5            6              8
 //! packed: +----------+-------+------------+--------------+ - - - - - +=====+=======+- - - +
-//!         | access   | flags | key length | value length | deadline  | key | value | rest |
+//!         | access   | flags | key length | value length | expiry    | key | value | rest |
 //!         |   4      |   1   |     1      |      2       |     8     |     |       |      |
 //!         +----------+-------+------------+--------------+ - - - - - +=====+=======+- - - +
 //! large:  the same header, then the fields of `Large`
 //! ```
-//! A packed node's block is as large as the allocator would make it anyway ([`allocation_bytes`]): a value that stays
-//! within the size is overwritten in place, and the layout can be told from the lengths when the block is freed. An
-//! integer's value is its 8 bytes. The upper half of the flags is the kind of a collection, or zero: a small one is packed like
-//! a string, its value in the form of its kind. What is long lies in a [`Large`], of which an address is all that a slot holds, too.
+//! A packed record's block has the full size of its allocator class ([`allocation_bytes`]): a value that
+//! stays within it is overwritten in place, and the layout can be derived from the lengths when the block is
+//! freed. An integer is stored as 8 bytes. The upper half of the flags is the kind of a collection, or zero;
+//! a small collection is packed like a string, in the format of its kind. Long keys and values are in a
+//! [`Large`], which also takes only an address in the slot.
 //!
-//! `unsafe`: everything that reads or writes through the
-//! pointer is here, behind methods that cannot be misused; of an [`Alias`] alone the owner has to be named that keeps
-//! it right. Run by Miri with all tests of the crate.
+//! `unsafe`: every access through the pointer is here, behind methods that cannot be misused. Only an
+//! [`Alias`] relies on its owner to keep it valid. Miri runs all tests of the crate.
 #![allow(unsafe_code)]
 
 use crate::access::Access;
@@ -31,12 +31,12 @@ use std::ptr::{self, NonNull};
 use stdx::Wall;
 use stdx::prefetch::prefetch_address;
 
-/// Most bytes of a packed node's key and value together.
+/// Most bytes of a packed record's key and value together.
 pub(crate) const PACKED_BYTES_MAX: usize = 4096;
-/// Longest key of a packed node.
+/// Longest key of a packed record.
 pub(crate) const PACKED_KEY_BYTES_MAX: usize = u8::MAX as usize;
 
-/// The node has a deadline; as a number, the bytes that it takes.
+/// The record has an expiry time; as a number, the bytes that it takes.
 const EXPIRES: u8 = DEADLINE_BYTES as u8;
 const LARGE: u8 = 1;
 /// The value is an integer.
@@ -51,7 +51,7 @@ const SHAPE: u8 = INTEGER | RAW | KIND_MASK;
 
 const HEADER_BYTES: usize = size_of::<Header>();
 const DEADLINE_BYTES: usize = 8;
-/// Blocks are asked for without alignment, which nothing in here needs: an allocator that pads for it takes a larger size.
+/// Blocks are allocated unaligned: nothing here needs alignment, and padding for it can cost a size class.
 const NODE_ALIGN: usize = 1;
 const TAG_SHIFT: u32 = 48;
 const ADDRESS_MASK: usize = (1 << TAG_SHIFT) - 1;
@@ -66,17 +66,17 @@ const _: () = assert!(HEADER_BYTES == 8);
 const _: () =
     assert!(size_of::<[Option<KeyRecord>; WINDOW_SLOTS]>() == 4 * 16, "four registers hold a window");
 
-/// One key and what belongs to it, owned; and the tag of its slot, which is the table's to use.
+/// An owned key with its value and metadata, plus the tag of its slot, which the table uses.
 #[derive(Debug)]
 #[repr(transparent)]
 pub(crate) struct KeyRecord(NonNull<u8>);
 
-/// A second pointer to a node, which does not own it: the place of a sorted set's element in its order.
+/// A second pointer to a record, which does not own it: the place of a sorted set's element in its order.
 ///
-/// A node's block stays where it is while the table moves the slot that owns it, so that the alias stays right until the
-/// node is dropped. That it is not read afterwards is the promise of the one type that holds both, `SortedSet`: an alias
-/// is added after its node and taken away before it, and neither leaves the set. The block of its nodes is never exchanged
-/// either: their value is always a score's 8 bytes, overwritten in place, and they have no deadline.
+/// A record's block stays in place while the table moves its slot, so the alias is valid until the record is
+/// dropped. `SortedSet`, the only type that holds both, never reads it afterwards: an alias is added after
+/// its record and removed before it, and neither leaves the set. Its records are never reallocated either:
+/// the value is always an 8-byte score, overwritten in place, and they have no TTL.
 #[derive(Clone, Copy, Debug)]
 #[repr(transparent)]
 pub(crate) struct Alias(NonNull<u8>);
@@ -90,7 +90,7 @@ struct Header {
     value_len: u16,
 }
 
-/// Parts of a node whose key or value is long.
+/// Parts of a record whose key or value is long.
 #[repr(C)]
 pub(crate) struct Large {
     header: Cell<Header>,
@@ -99,7 +99,7 @@ pub(crate) struct Large {
     pub(crate) expire_at: Option<Wall>,
 }
 
-/// What a large node holds. A filter is large however little it takes; a collection may be packed into the bytes.
+/// What a large record holds. A filter is always large; a packed collection may be in `Bytes`.
 #[derive(Debug)]
 pub(crate) enum LargeValue {
     Bytes(Vec<u8>),
@@ -118,19 +118,19 @@ const _: () =
 const fn is_send<T: Send>() {}
 const _: () = is_send::<Large>();
 
-// SAFETY: a node owns its block alone, and what lies in it is plain bytes, or a `Large`, which is `Send`.
+// SAFETY: a record owns its block alone, and what lies in it is plain bytes, or a `Large`, which is `Send`.
 unsafe impl Send for KeyRecord {}
 
-// SAFETY: an alias never leaves the set that owns its node, so both go to another thread together.
+// SAFETY: an alias never leaves the set that owns its record, so both go to another thread together.
 unsafe impl Send for Alias {}
 
 impl Alias {
-    /// The node, which is still owned by its table (see the type).
+    /// The record, which is still owned by its table (see the type).
     #[inline]
     pub(crate) fn node(&self) -> &KeyRecord {
-        // SAFETY: both types are transparent over the same pointer, copied with its provenance from a node that is alive
-        // as long as its set keeps the alias. The set is borrowed as long as this reference is, so that none of its nodes
-        // is borrowed mutably or dropped meanwhile.
+        // SAFETY: both types are transparent over the same pointer, copied with its provenance from a record
+        // that lives as long as its set keeps the alias. The set is borrowed as long as this reference is, so
+        // none of its records is borrowed mutably or dropped meanwhile.
         unsafe { NonNull::from(&self.0).cast::<KeyRecord>().as_ref() }
     }
 }
@@ -154,7 +154,7 @@ impl Large {
 }
 
 impl KeyRecord {
-    /// A packed node. `kind` is [`INTEGER`], [`RAW`], [`shape_of`] a collection or 0; key and value are within the maxima.
+    /// A packed record within the size limits. `kind` is [`INTEGER`], [`RAW`], a [`shape_of`] or 0.
     pub(crate) fn packed(
         key: &[u8],
         kind: u8,
@@ -173,8 +173,8 @@ impl KeyRecord {
         let block = unsafe { alloc(layout) };
         let Some(block) = NonNull::new(block) else { handle_alloc_error(layout) };
         let node = KeyRecord::untagged(block);
-        // SAFETY: the block is new and as long as the lengths in the header ask for; deadline,
-        // key and value come one after the other behind it. The sources cannot lie in it.
+        // SAFETY: the block is new and as long as the lengths in the header ask for; expiry time, key and
+        // value come one after the other behind it. The sources cannot lie in it.
         unsafe {
             block.cast::<Header>().write_unaligned(header);
             if let Some(at) = expire_at {
@@ -186,7 +186,7 @@ impl KeyRecord {
         node
     }
 
-    /// A large node.
+    /// A large record.
     pub(crate) fn large(
         key: &[u8],
         kind: u8,
@@ -211,7 +211,7 @@ impl KeyRecord {
         (self.0.addr().get() >> TAG_SHIFT) as u16
     }
 
-    /// Which slots of a window have a node with this tag, as bits; of the tag 0 unused ones seem to have one as well.
+    /// A bit mask of the slots in a window that have this tag. Unused slots match tag 0.
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     #[inline(always)]
     pub(crate) fn tagged(window: &[Option<KeyRecord>; WINDOW_SLOTS], tag: u16) -> u32 {
@@ -221,11 +221,11 @@ impl KeyRecord {
         };
         const PAIRS: usize = WINDOW_SLOTS / 2;
         let pairs = window.as_ptr().cast::<[f32; 4]>();
-        // SAFETY: SSE2 is part of every x86-64. A slot is eight initialised bytes, also an unused one, which is the word zero
-        // (see the layout of `Option<NonNull>`), so that a window is as many bytes as are read here, four times sixteen.
+        // SAFETY: SSE2 is part of every x86-64. Every slot is eight initialised bytes (an unused one is zero:
+        // see the layout of `Option<NonNull>`), so a window has the 4 x 16 bytes read here.
         let pair = |at: usize| -> __m128 { unsafe { _mm_loadu_ps(pairs.add(at % PAIRS).cast()) } };
-        // SAFETY: registers only. Of four slots the upper halves, which end in the tags, are compared by words of two bytes; what
-        // the tag's word came to is the sign of its half.
+        // SAFETY: registers only. The upper halves of four slots, which end in the tags, are compared as
+        // 16-bit words; the result for the tag is the sign bit of its half.
         unsafe {
             let tags = _mm_set1_epi16(tag.cast_signed());
             let upper = |low: usize| -> __m128i {
@@ -237,18 +237,18 @@ impl KeyRecord {
         }
     }
 
-    /// Which slots of a window have a node with this tag, as bits; of the tag 0 unused ones seem to have one as well.
+    /// A bit mask of the slots in a window that have this tag. Unused slots match tag 0.
     #[cfg(not(all(target_arch = "x86_64", not(miri))))]
     #[inline(always)]
     pub(crate) fn tagged(window: &[Option<KeyRecord>; WINDOW_SLOTS], tag: u16) -> u32 {
         KeyRecord::tagged_one_by_one(window, tag)
     }
 
-    /// The same for any processor.
+    /// Portable version of `tagged`.
     #[cfg(any(test, miri, not(target_arch = "x86_64")))]
     fn tagged_one_by_one(window: &[Option<KeyRecord>; WINDOW_SLOTS], tag: u16) -> u32 {
         window.iter().enumerate().fold(0, |found, (place, slot)| {
-            // No node is the word zero: see the layout of `Option<NonNull>`.
+            // An empty slot is the word zero: see the layout of `Option<NonNull>`.
             let word = slot.as_ref().map_or(0, |node| node.0.addr().get());
             found | u32::from(word >> TAG_SHIFT == usize::from(tag)) << place
         })
@@ -258,12 +258,12 @@ impl KeyRecord {
         self.0 = self.block().map_addr(|address| address | usize::from(tag) << TAG_SHIFT);
     }
 
-    /// Brings header, key and the start of the value closer.
+    /// Prefetches header, key and the start of the value.
     #[inline]
     pub(crate) fn prefetch(&self) {
         let block = self.block().as_ptr();
         prefetch_address(block);
-        // The line after it as well: a value of usual size ends there, and one that does not costs no more than a hint.
+        // The next line too: a typical value ends there, and otherwise it costs only a hint.
         prefetch_address(block.wrapping_add(LINE_BYTES));
     }
 
@@ -275,12 +275,12 @@ impl KeyRecord {
     /// The parts, if it is large.
     #[inline]
     pub(crate) fn as_large(&self) -> Option<&Large> {
-        // SAFETY: the flag says that the block is a `Large`, boxed by `KeyRecord::large` and owned by this node.
+        // SAFETY: the flag says that the block is a `Large`, boxed by `KeyRecord::large` and owned by `self`.
         self.is_large().then(|| unsafe { self.block().cast().as_ref() })
     }
 
     pub(crate) fn as_large_mut(&mut self) -> Option<&mut Large> {
-        // SAFETY: as in `as_large`; the node is borrowed mutably.
+        // SAFETY: as in `as_large`; the record is borrowed mutably.
         self.is_large().then(|| unsafe { self.block().cast().as_mut() })
     }
 
@@ -302,7 +302,7 @@ impl KeyRecord {
         self.set_header(Header { flags: header.flags | RAW, ..header });
     }
 
-    /// Takes [`KeyRecord::set_raw`] back.
+    /// Undoes [`KeyRecord::set_raw`].
     pub(crate) fn clear_raw(&mut self) {
         let header = self.header();
         self.set_header(Header { flags: header.flags & !RAW, ..header });
@@ -314,7 +314,7 @@ impl KeyRecord {
         if header.flags & LARGE != 0 {
             return self.as_large().map_or(&[], |large| &large.key);
         }
-        // SAFETY: a packed node's key was written there when the node was made, and moves only with the flags.
+        // SAFETY: a packed record's key was written there at creation, and moves only with the flags.
         unsafe { self.bytes_at(header.key_start(), header.key_len.into()) }
     }
 
@@ -325,15 +325,15 @@ impl KeyRecord {
         if header.flags & LARGE != 0 {
             return self.as_large().map_or(&[], Large::bytes);
         }
-        // SAFETY: a packed node's value was written there, as many bytes as the header says.
+        // SAFETY: a packed record's value was written there, as many bytes as the header says.
         unsafe { self.bytes_at(header.value_start(), header.value_len.into()) }
     }
 
-    /// The value of a packed node that is a string and kept as its bytes: most are.
+    /// The value of a packed record that is a string and kept as its bytes: most are.
     #[inline(always)]
     pub(crate) fn plain(&self) -> Option<&[u8]> {
         let header = self.header();
-        // SAFETY: a packed node's value was written there, as many bytes as the header says.
+        // SAFETY: a packed record's value was written there, as many bytes as the header says.
         let value = || unsafe { self.bytes_at(header.value_start(), header.value_len.into()) };
         (header.flags & (LARGE | INTEGER | KIND_MASK) == 0).then(value)
     }
@@ -344,7 +344,7 @@ impl KeyRecord {
         if header.flags & LARGE != 0 {
             return self.as_large_mut().map_or(&mut [], Large::bytes_mut);
         }
-        // SAFETY: as in `stored`; the node is borrowed mutably.
+        // SAFETY: as in `stored`; the record is borrowed mutably.
         unsafe {
             let start = self.block().add(header.value_start());
             std::slice::from_raw_parts_mut(start.as_ptr(), header.value_len.into())
@@ -360,7 +360,7 @@ impl KeyRecord {
         if flags & LARGE != 0 {
             return self.as_large().and_then(|large| large.expire_at);
         }
-        // SAFETY: the flag says that a deadline lies behind the header.
+        // SAFETY: the flag says that an expiry time lies behind the header.
         Some(Wall(unsafe { self.block().add(HEADER_BYTES).cast::<u64>().read_unaligned() }))
     }
 
@@ -369,18 +369,18 @@ impl KeyRecord {
         Access::from_bits(self.header().access)
     }
 
-    /// The one thing that readers change, as in a [`Cell`]. It is written even if it stays the same: whether it does, the processor cannot
-    /// foresee.
+    /// The only thing that readers change, as in a [`Cell`]. Written even if unchanged, because a branch on
+    /// that would be unpredictable.
     #[inline]
     pub(crate) fn set_access(&self, access: Access) {
         let header = Header { access: access.bits(), ..self.header() };
-        // SAFETY: as in `header`. No reference to the header of a packed node is ever made, that of a large one is a `Cell`, and no
-        // other thread has the node, which is not `Sync`.
+        // SAFETY: as in `header`. No reference to the header of a packed record is ever made, that of a large
+        // one is a `Cell`, and no other thread has the record, which is not `Sync`.
         unsafe { self.block().cast::<Header>().write_unaligned(header) }
     }
 
-    /// Overwrites value and deadline of a packed node in place; `false`, and nothing is changed, if it is large or its
-    /// block would have another size then.
+    /// Overwrites value and expiry time of a packed record in place; `false`, and nothing is changed, if it
+    /// is large or its block would have another size then.
     pub(crate) fn overwrite(&mut self, kind: u8, value: &[u8], expire_at: Option<Wall>) -> bool {
         let former = self.header();
         let Ok(value_len) = u16::try_from(value.len()) else { return false };
@@ -390,8 +390,8 @@ impl KeyRecord {
             return false;
         }
         let block = self.block();
-        // SAFETY: the block is as long as the new header asks for, too. The key is moved before the deadline or the
-        // value is written over its former place; the value does not lie in this node, which is borrowed mutably.
+        // SAFETY: the block is long enough for the new header too. The key is moved before the expiry time or
+        // value overwrites its old place; `value` cannot overlap this mutably borrowed record.
         unsafe {
             if header.key_start() != former.key_start() {
                 let key_len = usize::from(header.key_len);
@@ -410,7 +410,7 @@ impl KeyRecord {
         true
     }
 
-    /// Overwrites the deadline in place; `false`, and nothing is changed, if there is no room or too much for it.
+    /// Overwrites the expiry time in place; `false`, and no change, if the block would need another size.
     pub(crate) fn overwrite_deadline(&mut self, expire_at: Option<Wall>) -> bool {
         if let Some(large) = self.as_large_mut() {
             large.expire_at = expire_at;
@@ -423,8 +423,8 @@ impl KeyRecord {
             return false;
         }
         let block = self.block();
-        // SAFETY: the block is as long as the new header asks for, too; key and value lie next to each other and are
-        // moved before the deadline is written over their former place.
+        // SAFETY: the block is as long as the new header asks for, too; key and value lie next to each other
+        // and are moved before the expiry time is written over their former place.
         unsafe {
             if header.key_start() != former.key_start() {
                 let len = usize::from(header.key_len) + usize::from(header.value_len);
@@ -442,7 +442,7 @@ impl KeyRecord {
         true
     }
 
-    /// What its allocations take.
+    /// Heap bytes.
     #[inline]
     pub(crate) fn bytes(&self) -> usize {
         match self.as_large() {
@@ -485,7 +485,7 @@ impl KeyRecord {
 
     #[inline]
     fn set_header(&mut self, header: Header) {
-        // SAFETY: as in `header`; the node is borrowed mutably.
+        // SAFETY: as in `header`; the record is borrowed mutably.
         unsafe { self.block().cast::<Header>().write_unaligned(header) }
     }
 
@@ -501,8 +501,8 @@ impl KeyRecord {
 impl Drop for KeyRecord {
     fn drop(&mut self) {
         let header = self.header();
-        // SAFETY: the block was made by `large` from a box, or by `packed` with the layout that the header tells, for
-        // `overwrite` never changes that; nothing uses the node after its drop.
+        // SAFETY: the block was made by `large` from a box, or by `packed` with the layout that the header
+        // tells, for `overwrite` never changes that; nothing uses the record after its drop.
         unsafe {
             if header.flags & LARGE != 0 {
                 drop(Box::from_raw(self.block().cast::<Large>().as_ptr()));
@@ -540,7 +540,7 @@ mod tests {
     fn a_window_is_compared_as_slot_by_slot() {
         let mut random = Random::seeded(8);
         for _ in 0..if cfg!(miri) { 20 } else { 5_000 } {
-            // Few tags, the extremes and those next to them among them, so that most windows have several of one.
+            // Few tags, with the extremes and their neighbours, so most windows have duplicates.
             let tags = [0, 1, 0x7fff, 0x8000, 0xfffe, u16::MAX, random.next_u64() as u16];
             let window: [Option<KeyRecord>; WINDOW_SLOTS] = std::array::from_fn(|_| {
                 let mut node = KeyRecord::packed(b"key", 0, b"value", None, Access::new(0));

@@ -1,15 +1,15 @@
-//! A segment: an open-addressing table of bounded size that keeps nodes in the order of their homes.
+//! A segment: an open-addressing table of bounded size that keeps records in the order of their home slots.
 //!
-//! A *mark* is the upper half of a key's hash. The nodes of a segment share the first `depth` bits of it; the 16 bits
-//! after them are a node's *tag*, kept in the slot beside the node's address. The tag, taken as a fraction, gives the
-//! home slot: a higher tag never has a lower home. A node stands at its home or behind it, after all nodes of lower
-//! homes and before all of higher ones, with no unused slot in between (linear probing, kept in order as by Robin Hood
-//! hashing). That is what lets SCAN walk in hash order without any state, through growth and splits alike.
+//! A *mark* is the upper half of a key's hash. The records of a segment share its first `depth` bits; the
+//! next 16 bits are a record's *tag*, kept in the slot beside its address. The tag, taken as a fraction,
+//! gives the home slot: a higher tag never has a lower home. A record is at or after its home, after all
+//! records of lower homes and before all of higher ones, with no unused slot in between (linear probing, kept
+//! in order as in Robin Hood hashing). So SCAN can walk in hash order statelessly, across growth and splits.
 //!
-//! Since homes follow from tags alone, nothing but a split looks at a node other than the one asked for: a look-up
-//! passes over the others (of a thousand nodes one percent share a tag with another) and stops at the first that
-//! stands nearer to its home, and removal and growth move slots. A split needs one more bit of every hash, and hashes
-//! the keys again, with the nodes brought closer ahead of that.
+//! Homes follow from tags alone, so only a split reads records other than the one asked for. A look-up skips
+//! the others (among a thousand records, one percent share a tag) and stops at the first that is nearer to
+//! its home; removal and growth only move slots. A split needs one more bit of every hash, so it rehashes the
+//! keys, prefetching the records.
 
 use crate::memory::{filling_len, slice_bytes};
 use crate::node::KeyRecord;
@@ -17,27 +17,27 @@ use crate::raw::WINDOW_SLOTS;
 use std::ops::{ControlFlow, Range};
 use stdx::prefetch::prefetch_address;
 
-/// Slots of a segment before it is split: bounds the work of one split or growth. So many words are a size of which nine fill
-/// a page of the allocator; of a thousand and twenty-four, an eighth of the page would lie idle.
+/// Slots of a segment before it is split: bounds the work of one split or growth. Nine arrays of this size
+/// fill an allocator page; with 1,024 slots an eighth of the page would be wasted.
 pub(crate) const SEGMENT_SLOTS_MAX: usize = 896;
-/// Nodes that so many slots take.
+/// Records that a segment of the maximum size holds.
 const SEGMENT_LEN_MAX: usize = SEGMENT_SLOTS_MAX / 8 * 7;
 const SEGMENT_SLOTS_MIN: usize = 8;
-/// How many slots a segment may have; above, as many as the allocator has sizes. Few sizes, because the segments of a table grow at
-/// about the same time, and what they leave behind is of use only to those that come to the same size.
+/// The allowed slot counts; above them, any allocator size class. There are few because the segments of a
+/// table grow at about the same time, and a freed array is only reused by a segment of the same size.
 const SIZES: [usize; 9] = [SEGMENT_SLOTS_MIN, 16, 32, 64, 128, 256, 448, 640, SEGMENT_SLOTS_MAX];
 /// Memory of one slot.
 pub(crate) const SLOT_BYTES: usize = size_of::<Option<KeyRecord>>();
-/// Slots by which a split and a walk ask for nodes ahead of reading them.
+/// Prefetch distance of splits and walks, in slots.
 const SLOTS_AHEAD: usize = 16;
-/// Slots whose nodes [`Segment::walk`] asks for at once.
+/// Slots whose records [`Segment::walk`] prefetches at once.
 const WALK_SLOTS: usize = 64;
-/// Steps from its home that a node stands in one of ten thousand cases, if homes are random and the segment is full. More say
-/// that nodes arrive in the order of their marks: so many come to one end that only more slots hold them apart.
+/// The displacement that one in ten thousand records reaches in a full segment with random homes. More means
+/// that records arrive in mark order and crowd at one end, where only more slots can spread them.
 const CROWD_STEPS: usize = 32;
-/// Windows, from that of a node's home on, in which it most likely stands. A window is a cache line of slots.
+/// Windows, starting with its home's, that most likely contain a record. A window is a cache line of slots.
 const WINDOWS_MAX: usize = 2;
-/// Steps from its home within which a node is looked for ahead of time without waiting for memory.
+/// Slots past the home that its prefetch also covers.
 const NEAR_HOME: usize = 3;
 
 const _: () = assert!(SEGMENT_SLOTS_MIN >= WINDOW_SLOTS, "every segment has a window");
@@ -51,7 +51,7 @@ pub(crate) fn mark_of(hash: u64) -> u32 {
     (hash >> MARK_BITS) as u32
 }
 
-/// Nodes whose marks share the first `depth` bits.
+/// Records whose marks share the first `depth` bits.
 #[derive(Debug)]
 pub(crate) struct Segment {
     slots: Box<[Option<KeyRecord>]>,
@@ -64,7 +64,7 @@ impl Segment {
         Segment::with_slots(depth, SEGMENT_SLOTS_MIN)
     }
 
-    /// Bits of the mark that all nodes here share.
+    /// Bits of the mark that all records here share.
     pub(crate) fn depth(&self) -> u32 {
         self.depth
     }
@@ -81,7 +81,7 @@ impl Segment {
         slice_bytes::<Option<KeyRecord>>(self.slots())
     }
 
-    /// Whether one more node keeps the load at seven eighths: beyond, probing gets long.
+    /// Whether one more record keeps the load at seven eighths: beyond, probing gets long.
     pub(crate) fn has_room(&self) -> bool {
         (self.len() + 1) * 8 <= self.slots() * 7
     }
@@ -106,31 +106,31 @@ impl Segment {
         }
     }
 
-    /// Brings the home of a mark closer: where [`Segment::find`] will begin.
+    /// Prefetches the home slot of a mark, where [`Segment::find`] will begin.
     #[inline(always)]
     pub(crate) fn prefetch_home(&self, mark: u32) -> usize {
         let home = self.home(self.tag(mark));
         let first = std::ptr::from_ref(&self.slots[home]);
         prefetch_address(first.cast());
-        // The next line too if the home is one of the last slots of its own: most nodes stand this near to their homes.
+        // Also the next line if the home is near the end of its own: most records are this close to home.
         prefetch_address(first.wrapping_add(NEAR_HOME).cast());
         home
     }
 
-    /// Brings the node closer that `find` will most likely end at, and says where it stands.
+    /// Prefetches the record that `find` will most likely return, and returns its slot.
     ///
-    /// All of a window are compared at once, those before the home too, among which none has this tag: how far a node stands from
-    /// its home is a coin's toss, on which a loop that leaves early would guess wrong for every other key.
+    /// Compares a whole window at once, including slots before the home, which never have this tag. The
+    /// displacement is random, so a loop with an early exit would mispredict for every other key.
     #[inline]
     pub(crate) fn prefetch_node(&self, mark: u32) -> Option<usize> {
         self.prefetch_from(self.home(self.tag(mark)), mark)
     }
 
-    /// The same, given the home.
+    /// Like `prefetch_node`, given the home slot.
     #[inline(always)]
     pub(crate) fn prefetch_from(&self, home: usize, mark: u32) -> Option<usize> {
         let tag = self.tag(mark);
-        // Hardly any node stands further from its home; the look-up itself walks all the way, and around the end.
+        // Hardly any record is further from home; the look-up itself probes all the way, and wraps around.
         let mut start = (home & !(WINDOW_SLOTS - 1)).min(self.slots.len() - WINDOW_SLOTS);
         for _ in 0..WINDOWS_MAX {
             let window = self.slots.get(start..)?.first_chunk::<WINDOW_SLOTS>()?;
@@ -145,19 +145,19 @@ impl Segment {
         None
     }
 
-    /// The node in `slot`, if one is there.
+    /// The record in `slot`, if one is there.
     #[inline]
     pub(crate) fn node(&self, slot: usize) -> Option<&KeyRecord> {
         self.slots[slot].as_ref()
     }
 
-    /// The same of a slot that there may not be.
+    /// Like `node`, but `slot` may be out of range.
     #[inline]
     pub(crate) fn node_if_any(&self, slot: usize) -> Option<&KeyRecord> {
         self.slots.get(slot)?.as_ref()
     }
 
-    /// The node in a slot that there may not be.
+    /// Like `node_mut`, but `slot` may be out of range.
     #[inline]
     pub(crate) fn node_mut_if_any(&mut self, slot: usize) -> Option<&mut KeyRecord> {
         self.slots.get_mut(slot)?.as_mut()
@@ -168,15 +168,14 @@ impl Segment {
         self.slots[slot].as_mut()
     }
 
-    /// Adds a node whose key is not here yet. The caller has made room. Whether nodes crowd together here.
+    /// Adds a record with a new key; the caller has made room. Returns whether records are crowding here.
     pub(crate) fn insert(&mut self, mark: u32, mut node: KeyRecord) -> bool {
         debug_assert!(self.len() < self.slots());
         node.set_tag(self.tag(mark));
         self.insert_tagged(node) > CROWD_STEPS
     }
 
-    /// Whether there will be more nodes than a segment holds, if those with higher marks than any here are yet to come, and are
-    /// as many in proportion.
+    /// Whether the segment will overflow if records with higher marks keep arriving at the same density.
     pub(crate) fn will_overflow(&self) -> bool {
         let is_low =
             |node: &KeyRecord| (usize::from(node.tag()) + 1) * SEGMENT_LEN_MAX < self.len() << TAG_BITS;
@@ -184,7 +183,7 @@ impl Segment {
         self.slots.iter().rev().flatten().all(is_low)
     }
 
-    /// Takes the node out of `slot` and moves back those behind it that are not at home.
+    /// Takes the record out of `slot` and moves back those behind it that are not at home.
     pub(crate) fn remove(&mut self, slot: usize) -> Option<KeyRecord> {
         let removed = self.slots[slot].take()?;
         self.len -= 1;
@@ -200,7 +199,7 @@ impl Segment {
         Some(removed)
     }
 
-    /// Moves all nodes into the next larger size.
+    /// Moves all records into the next larger size.
     pub(crate) fn grow(&mut self) {
         self.rebuild(slots_from(self.slots() + 1));
     }
@@ -212,12 +211,12 @@ impl Segment {
         }
     }
 
-    /// How many nodes have the bit after the shared prefix set: those that a split would move.
+    /// How many records have the bit after the shared prefix set: those that a split would move.
     pub(crate) fn upper_len(&self) -> usize {
         self.iter().filter(|node| is_upper(node.tag())).count()
     }
 
-    /// Keeps the nodes whose next bit is zero and gives the others to a new segment. `mark_of_key` makes a mark anew.
+    /// Keeps the records whose next bit is zero and moves the rest to a new segment. `mark_of_key` rehashes.
     pub(crate) fn split(&mut self, mark_of_key: impl Fn(&[u8]) -> u32) -> Segment {
         let upper_len = self.upper_len();
         let mut upper = Segment::with_slots(self.depth + 1, slots_for(upper_len));
@@ -247,7 +246,7 @@ impl Segment {
         tag << (MARK_BITS - TAG_BITS - self.depth)
     }
 
-    /// The nodes whose home is `home`. Brings one closer that a walk from home to home comes to soon.
+    /// The records whose home is `home`. Prefetches one that a walk from home to home will soon reach.
     pub(crate) fn at_home(&self, home: usize) -> impl Iterator<Item = &KeyRecord> {
         if let Some(Some(ahead)) = self.slots.get(home + SLOTS_AHEAD) {
             ahead.prefetch();
@@ -255,14 +254,14 @@ impl Segment {
         self.probe(home).filter(move |node| self.home(node.tag()) == home)
     }
 
-    /// Visits the nodes of these homes in their order, up to the end of the home in which `visit` has had enough. The home after that.
+    /// Visits these homes' records in order, finishing the home where `visit` breaks; returns the next home.
     pub(crate) fn walk(
         &self,
         homes: Range<usize>,
         mut visit: impl FnMut(&KeyRecord) -> ControlFlow<()>,
     ) -> usize {
         let Range { start, mut end } = homes;
-        // Nodes of the last homes may stand in the first slots, whose numbers go on counting then.
+        // Records of the last homes may have wrapped into the first slots, so `at` counts past the end.
         for at in start..2 * self.slots() {
             let slot = if at < self.slots() { at } else { at - self.slots() };
             if (at - start).is_multiple_of(WALK_SLOTS) {
@@ -282,14 +281,14 @@ impl Segment {
         end
     }
 
-    /// The nodes whose tag is that of this mark: one, as a rule.
+    /// The records with this mark's tag: usually one.
     #[inline]
     pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &KeyRecord> {
         let tag = self.tag(mark);
         self.probe(self.home(tag)).filter(move |node| node.tag() == tag)
     }
 
-    /// The slot of a node whose tag is that of this mark and which is accepted.
+    /// The slot of a record whose tag is that of this mark and which is accepted.
     pub(crate) fn find_where(&self, mark: u32, accept: impl Fn(&KeyRecord) -> bool) -> Option<usize> {
         let tag = self.tag(mark);
         let home = self.home(tag);
@@ -297,7 +296,7 @@ impl Segment {
         Some((home + steps) % self.slots())
     }
 
-    /// All nodes, each of which is asked for ahead of being reached.
+    /// All records, with prefetching.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &KeyRecord> {
         self.slots.iter().enumerate().filter_map(|(slot, node)| {
             if let Some(Some(ahead)) = self.slots.get(slot + SLOTS_AHEAD) {
@@ -307,7 +306,7 @@ impl Segment {
         })
     }
 
-    /// The nodes among which those of a home are: from there to an unused slot or a node of a higher home.
+    /// The probe sequence of a home: up to an unused slot or a record of a higher home.
     #[inline]
     fn probe(&self, home: usize) -> impl Iterator<Item = &KeyRecord> {
         let mut slot = home;
@@ -335,7 +334,7 @@ impl Segment {
         *self = rebuilt;
     }
 
-    /// Puts a node behind all of its home and before those of higher homes, which move on by one slot. Steps from its home.
+    /// Inserts a record last in its home, shifting higher homes by one slot. Returns its displacement.
     fn insert_tagged(&mut self, node: KeyRecord) -> usize {
         let mut slot = self.home(node.tag());
         let mut steps = 0;
@@ -382,14 +381,14 @@ fn is_upper(tag: u16) -> bool {
     tag >> (TAG_BITS - 1) == 1
 }
 
-/// Slots that give `len` nodes a load of about three quarters; of seven eighths where a segment that is split holds them.
+/// Slots that give `len` records a load of about 3/4, or up to 7/8 if that fits the maximum size.
 fn slots_for(len: usize) -> usize {
     let wanted = (len * 5 / 4).max(SEGMENT_SLOTS_MIN);
     let fit = len <= SEGMENT_LEN_MAX;
     slots_from(if fit { wanted.min(SEGMENT_SLOTS_MAX) } else { wanted })
 }
 
-/// The least number of slots, from this one on, that a segment has.
+/// The smallest allowed segment size of at least `slots`.
 fn slots_from(slots: usize) -> usize {
     match SIZES.into_iter().find(|&size| size >= slots) {
         Some(size) => size,
@@ -404,7 +403,7 @@ mod tests {
     use crate::value::StringRef;
     use stdx::Random;
 
-    /// A key that says its mark, as a hash would give it.
+    /// A key that encodes its own mark, in place of a hash.
     fn key(mark: u32, number: u32) -> [u8; 8] {
         let [a, b, c, d] = mark.to_le_bytes();
         let [e, f, g, h] = number.to_le_bytes();
@@ -419,7 +418,7 @@ mod tests {
         KeyRecord::new(key, StringRef::of(b"v"), None, Access::new(0))
     }
 
-    /// Every node is found, stands where its home reaches it and in the order of homes, and the counts agree.
+    /// Every record is found, reachable from its home and in home order, and the counts agree.
     #[track_caller]
     fn check(segment: &Segment, keys: &[[u8; 8]]) {
         assert_eq!(segment.len(), keys.len());

@@ -1,8 +1,8 @@
 //! Sets: members without values.
 //!
-//! A small one is packed: as sorted integers of equal width as long as all members are integers and Redis would keep them as an
-//! intset (`set-max-intset-entries 512`), else one after another, as long as Redis would keep them as a listpack
-//! (`set-max-listpack-entries 128`, `set-max-listpack-value 64`). It never goes back.
+//! A small set is packed: as sorted integers of equal width while Redis would use an intset
+//! (`set-max-intset-entries 512`), otherwise in sequence while Redis would use a listpack
+//! (`set-max-listpack-entries 128`, `set-max-listpack-value 64`). It never converts back.
 //!
 //! ```text
 //! | width: u8 (2, 4 or 8) | integer, lowest byte first | ...      or      | 0 | run of `packed` |
@@ -90,8 +90,8 @@ impl<'a> SetRef<'a> {
         });
     }
 
-    /// Visits about `count` members from `cursor` (0 at the start) on and gives the next cursor, 0 at the end; a packed set is
-    /// visited at once.
+    /// Visits about `count` members from `cursor` (0 at the start) on and gives the next cursor, 0 at the
+    /// end; a packed set is visited at once.
     pub fn scan(&self, cursor: u64, count: usize, visit: &mut dyn FnMut(&[u8])) -> u64 {
         match self.0 {
             Repr::Large(members) => members.scan(cursor, count, &mut |member, _| visit(member)),
@@ -102,7 +102,7 @@ impl<'a> SetRef<'a> {
         }
     }
 
-    /// A member by chance, each about equally likely; `None` if there is none.
+    /// A random member, each about equally likely; `None` if there is none.
     pub fn random(&self, random: &mut Random) -> Option<Vec<u8>> {
         let mut place = || random_place(self.len(), random);
         match self.0 {
@@ -256,7 +256,7 @@ impl<'a> Integers<'a> {
 
     fn at(&self, place: usize) -> i64 {
         let bytes = &self.bytes[place * self.width..(place + 1) * self.width];
-        // The sign goes on in the bytes that are not there.
+        // Sign extension.
         let mut whole = if bytes[self.width - 1] >= 0x80 { [0xff; 8] } else { [0; 8] };
         whole[..self.width].copy_from_slice(bytes);
         i64::from_le_bytes(whole)

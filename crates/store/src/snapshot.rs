@@ -1,10 +1,10 @@
 //! The content of a partition as effects, in order of positions: for learners, and for comparing partitions.
 //!
-//! A snapshot is taken in chunks, between which the partition goes on changing. The learner gets chunks and records in
-//! the order in which they happened here, and applies both alike. A key behind the cursor is kept right by the
-//! records; a key ahead of it may be wrong or partial at the learner (a splice of a value not sent yet) until its chunk
-//! sets the whole of it, and a key removed before its chunk is in neither. A large value takes several chunks (see `parts`). What is
-//! left out: the access clock, which is a node's own.
+//! A snapshot is taken in chunks, between which the partition keeps changing. The learner gets chunks and log
+//! records in the order in which they happened here, and applies both alike. The records keep keys behind the
+//! cursor correct; a key ahead of it may be wrong or partial on the learner (a splice of a value not sent
+//! yet) until its chunk sets all of it, and a key removed before its chunk is in neither. A large value takes
+//! several chunks (see `parts`). Left out: access data, which is local to a node.
 
 use crate::Partition;
 use crate::hash_range::{place, place_of};
@@ -21,7 +21,7 @@ use stdx::{Cursor, Part, Wall};
 
 /// Seed of content digests: the same everywhere, unlike that of look-ups.
 const DIGEST_SEED: u64 = 0x6879_7065_7263_6163;
-/// Makes another seed for filters: one whose bytes are those of a string differs from it.
+/// Changes the seed for filters, so that a filter and a string with the same bytes differ.
 const FILTER: u64 = 0x0e10_1c11_1711_4c52;
 /// Makes other seeds for collections.
 const COLLECTION: u64 = 0x5e17_0f3a_9c44_d2b6;
@@ -35,9 +35,9 @@ impl Partition {
         }
     }
 
-    /// Pushes what comes from `cursor` on and before the place `to`, expired keys included, until it takes `bytes_max` or more; where to
-    /// go on, or `None` if that was all. Begin with [`Cursor::at`]. A piece exceeds `bytes_max` by at most the keys of one home slot, usually
-    /// one, or by a value that does not go in parts. It may have keys beyond `to`.
+    /// Pushes the keys from `cursor` (at first [`Cursor::at`]) up to place `to`, expired ones too, until they
+    /// take `bytes_max`; returns where to resume, if anywhere. A piece may have keys beyond `to`, and exceeds
+    /// `bytes_max` by at most one home slot's keys (usually one) or an unsplittable value.
     pub fn copy_piece(
         &self,
         cursor: Cursor,
@@ -61,8 +61,8 @@ impl Partition {
         None
     }
 
-    /// Pushes the keys of some home slots at these places: until `out` has `end` bytes, or up to a home with values that are to go in
-    /// parts, of which the next cursor has the first. `None` if nothing is there any more.
+    /// Pushes the keys of home slots in `places` until `out` has `end` bytes, or up to a home with values
+    /// that must be sent in parts; the returned cursor then names the first. `None` if nothing is left.
     fn copy_homes(
         &self,
         places: Range<u64>,
@@ -90,8 +90,8 @@ impl Partition {
         Some(Cursor { place: place(db, next), part })
     }
 
-    /// Pushes a part of a large value. What comes next of it, or of the key behind it, if there is one before `to`: what is not large,
-    /// or not any more, goes once more with those that wait for their turn.
+    /// Pushes a part of a large value. Returns the next part of it, or of the next key before `to`, if any.
+    /// Keys that are not (or no longer) large are sent again along with the large ones still waiting.
     fn copy_large(&self, part: Part, to: u64, bytes_max: usize, out: &mut RecordBuilder) -> Option<Part> {
         let Part { db, hash, from } = part;
         let table = self.database(db)?.table();
@@ -113,8 +113,8 @@ impl Partition {
         None
     }
 
-    /// A digest of what stands at a key, deadline included, that is the same on every node: 0 if nothing does, and `None` if it takes more
-    /// than `bytes_max`.
+    /// A digest of a key's value and expiry time that is the same on every node: 0 for a missing key, and
+    /// `None` if it takes more than `bytes_max`.
     pub fn digest_of(&self, db: u8, key: &[u8], now: Wall, bytes_max: usize) -> Option<u64> {
         let hash = self.hash(key);
         let node = self.database(db).and_then(|database| database.table().find(hash.into(), key));
@@ -127,8 +127,8 @@ impl Partition {
         Some(digest.max(1))
     }
 
-    /// A digest of the whole content (keys, values, deadlines), independent of order, hash seed and layout: equal
-    /// partitions have equal digests. Takes time in proportion to the content.
+    /// A digest of the whole content (keys, values, expiry times), independent of order, hash seed and
+    /// layout: equal partitions have equal digests. Takes time in proportion to the content.
     pub fn digest(&self) -> u64 {
         let mut sum = 0u64;
         self.for_each(&mut |effect| sum = sum.wrapping_add(entry_digest(DIGEST_SEED, &effect)));
@@ -136,7 +136,7 @@ impl Partition {
     }
 }
 
-/// Digest of a key with everything that the effect which sets it says: database, kind, value, deadline.
+/// Digest of a key with everything that the effect which sets it says: database, kind, value, expiry time.
 pub(crate) fn entry_digest(seed: u64, effect: &Effect<'_>) -> u64 {
     let (seed, db, key, value, expire_at) = match *effect {
         Effect::SetString { db, key, value, expire_at } => (seed, db, key, value, expire_at),

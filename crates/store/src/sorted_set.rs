@@ -1,16 +1,16 @@
 //! Sorted sets: members with a score each, in the order of scores and then of the members' bytes.
 //!
-//! A small one is packed ([`packed`]): its elements one after the other in order, read by walking. A large one keeps
-//! every element once, as one of [`Members`] whose bytes are its score, and its order apart from that, as a tree of pointers to those nodes ([`order`]). Looking a member up is a hash table's two cache lines;
-//! what asks for ranks or ranges goes through the tree, whose inner nodes know how many elements are below them.
+//! A small one is packed ([`packed`]): its elements in order, read by a linear scan. A large one stores each
+//! element once, in [`Members`] with its score as the value, and keeps the order separately in a tree of
+//! pointers to those records ([`order`]). A member look-up costs a hash table's two cache lines; rank and
+//! range queries use the tree, whose inner nodes count the elements below them.
 //!
-//! An element takes its node (8 bytes, member and score, rounded up to the allocator's size), about ten bytes of slots
-//! and about as many of the order. Redis's skip list has about 40 bytes of pointers and spans besides member, score and the
-//! entry of its dictionary. No step touches more than a segment of the table and two leaves of the tree per level.
+//! An element takes its record (8 bytes, member and score, rounded up to a size class), about ten bytes of
+//! slots and as many in the tree. Redis's skip list has about 40 bytes of pointers and spans besides member,
+//! score and dictionary entry. No step touches more than one table segment and two tree nodes per level.
 //!
-//! There is one zero: a negative one is kept as the positive, as in Redis's listpacks. Commands let no NaN in; should one
-//! come by a damaged record, it has a place in the order all the same, because an order that depends on the way would
-//! lose elements.
+//! Negative zero is stored as positive zero, as in Redis's listpacks. Commands reject NaN; one from a corrupt
+//! log record still has a place in the order, because an inconsistent order would lose elements.
 
 mod entries;
 mod order;
@@ -32,7 +32,7 @@ pub(crate) use packed::{drop_packed, put_packed, put_whole_packed};
 pub(crate) struct SortedSet {
     /// The members, each with the 8 bytes of its score.
     members: Members,
-    /// Aliases of all their nodes, and of no others.
+    /// Aliases of all their records, and of no others.
     order: Order,
 }
 
@@ -48,7 +48,7 @@ impl SortedSet {
     pub(crate) fn put_whole<'a>(&mut self, elements: impl Iterator<Item = Entry<'a>>) {
         let mut order = Vec::new();
         for (score, member) in elements {
-            // A damaged record may have a member twice: then the first counts, since every node has one place in the order.
+            // A corrupt effect may repeat a member. The first counts: each has only one place in the order.
             if self.members.get(member).is_none() {
                 order.push(self.members.add(member, &unsigned_zero(score).to_le_bytes()));
             }
@@ -73,14 +73,14 @@ impl SortedSet {
         self.order.insert(alias);
     }
 
-    /// Takes a member out, if it is here. What that leaves behind and is not small goes to `remains`.
+    /// Removes a member, if present. A large record goes to `remains`.
     pub(crate) fn drop(&mut self, member: &[u8], remains: &mut Vec<Remains>) {
         let Some(score) = self.score(member) else { return };
         self.order.remove(score, member);
         self.members.drop(member, remains);
     }
 
-    /// What its allocations take.
+    /// Heap bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.members.memory_bytes() + self.order.bytes()
     }
@@ -93,7 +93,7 @@ impl SortedSet {
 /// An element: score and member.
 type Entry<'a> = (f64, &'a [u8]);
 
-/// The score that an element's node has for its value.
+/// The score that an element's record has for its value.
 #[inline]
 fn score_of(node: &KeyRecord) -> f64 {
     score_from(node.stored())
@@ -109,7 +109,7 @@ fn unsigned_zero(score: f64) -> f64 {
     if score == 0.0 { 0.0 } else { score }
 }
 
-/// The order of scores: that of numbers, with the zeros equal; whatever is none comes before or after all of them.
+/// The order of scores: numeric, with both zeros equal; NaN sorts before or after all numbers.
 #[inline]
 fn compare_scores(a: f64, b: f64) -> Ordering {
     unsigned_zero(a).total_cmp(&unsigned_zero(b))

@@ -1,14 +1,14 @@
-//! Streams: entries by rising ids, and groups of consumers who share them.
+//! Streams: entries in id order, and their consumer groups.
 //!
 //! ```text
 //! Stream -> blocks by first id -> up to a hundred entries each, in the order of their ids
-//!        -> groups by name     -> pending entries by id, consumers by name -> ids of what is pending for them
+//!        -> groups by name     -> pending entries by id, consumers by name -> their pending ids
 //! ```
-//! A stream has no packed form: its parts are small from the start, and trees of blocks grow without stalls. It changes by
-//! [`StreamChange`]s, each of which may come once more over a stream that has seen it already: an entry is appended if
-//! the stream is not past its id, and all else says what is.
+//! A stream has no packed form: its parts are small from the start, and trees of blocks grow without stalls.
+//! It changes by [`StreamChange`]s, which are idempotent: an entry is appended only if the stream is not past
+//! its id, and every other change sets absolute state.
 //!
-//! What is left out: the radix tree that Redis has, of which XINFO shows the numbers; here it shows those of the blocks.
+//! Left out: Redis's radix tree. Where XINFO reports on that, it reports on the blocks here.
 
 mod block;
 mod entry;
@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 pub use trim::{Trim, Trimmed};
 pub(crate) use undo::StreamUndo;
 
-/// More blocks than these are parted from the tree at once when they go, instead of one by one.
+/// More blocks than this are split off the tree at once, instead of being removed one by one.
 const SINGLE_BLOCKS_MAX: usize = 64;
 /// Bytes of names' allocations beyond their own: two counts of references.
 const SHARED_NAME_BYTES: usize = 16;
@@ -42,7 +42,7 @@ pub struct Stream {
     len: u64,
     /// The last entry that is there.
     newest: Option<StreamId>,
-    /// Everything that was ever appended is not greater.
+    /// No id that was ever appended is greater.
     last: StreamId,
     /// Greatest id that was deleted.
     deleted: StreamId,
@@ -64,7 +64,7 @@ pub(crate) enum StreamParts {
     Group(Group),
 }
 
-/// The stream of a key that is about to have one.
+/// The empty stream, for a key that is about to get one.
 pub(crate) static EMPTY: Stream = Stream::new();
 
 impl Stream {
@@ -125,7 +125,7 @@ impl Stream {
         StreamRange::new(self, start, end)
     }
 
-    /// The same, the last first.
+    /// Like [`Stream::range`], in reverse.
     pub fn range_back(&self, start: StreamId, end: StreamId) -> StreamRangeBack<'_> {
         StreamRangeBack::new(self, start, end)
     }
@@ -135,7 +135,7 @@ impl Stream {
         self.range(id, id).next()
     }
 
-    /// The groups with their names, in the order of these.
+    /// The groups with their names, in name order.
     pub fn groups(&self) -> impl ExactSizeIterator<Item = (&[u8], &Group)> {
         self.groups.iter().map(|(name, group)| (&**name, group))
     }
@@ -145,7 +145,7 @@ impl Stream {
         self.groups.get(name)
     }
 
-    /// What it takes on the heap, as near as trees tell.
+    /// Heap bytes, with an estimate for the trees.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.block_bytes
             + self.blocks.len() * share_of::<StreamId, Block>()
@@ -153,7 +153,7 @@ impl Stream {
             + self.pending * PENDING_BYTES
     }
 
-    /// Makes a change. What that leaves behind and is not small goes to `remains`.
+    /// Applies a change. Large garbage goes to `remains`.
     pub(crate) fn change(&mut self, change: StreamChange<'_>, remains: &mut Vec<Remains>) {
         match change {
             StreamChange::Append { id, fields } => self.append(id, fields),
@@ -185,8 +185,8 @@ impl Stream {
         }
     }
 
-    /// Stores an entry before others, unless it is there: as the parts of a copy do between which others were appended, or a replay of
-    /// what came after the last id was set back, over a state that has some of it.
+    /// Stores an entry before others, unless it exists. Needed for snapshot parts that arrive after later
+    /// appends, and for replaying, over a state that has some, appends made after the last id was set back.
     fn insert(&mut self, id: StreamId, fields: Elements<'_>) {
         if let Some((&first, block)) = self.blocks.range_mut(..=id).next_back()
             && (block.has_room(fields) || block.reaches(first, id))
@@ -225,7 +225,7 @@ impl Stream {
         self.blocks.insert(id, block);
     }
 
-    /// Gives back the entry's block if that has no other.
+    /// Deletes an entry; returns its block if that is now empty.
     fn delete(&mut self, id: StreamId) -> Option<(StreamId, Block)> {
         self.deleted = self.deleted.max(id);
         let (&first, block) = self.blocks.range_mut(..=id).next_back()?;
@@ -244,7 +244,7 @@ impl Stream {
         emptied
     }
 
-    /// Gives back the block in which the trim ends, if no entry is left in it.
+    /// Trims; returns the block in which the trim ends, if that is now empty.
     fn trim(&mut self, through: StreamId, remains: &mut Vec<Remains>) -> Option<(StreamId, Block)> {
         let whole: Vec<StreamId> = self.blocks_through(through).take(SINGLE_BLOCKS_MAX + 1).collect();
         if whole.len() > SINGLE_BLOCKS_MAX {
@@ -273,7 +273,7 @@ impl Stream {
         emptied
     }
 
-    /// First ids of the blocks that have nothing behind this id, but perhaps for the last of them.
+    /// First ids of the blocks that lie wholly at or before `through`, possibly without the last of them.
     fn blocks_through(&self, through: StreamId) -> impl Iterator<Item = StreamId> {
         let mut blocks = self.blocks.keys().copied().peekable();
         std::iter::from_fn(move || {
@@ -282,7 +282,7 @@ impl Stream {
         })
     }
 
-    /// Parts all blocks from the tree that have nothing behind this id, but perhaps for the last of them.
+    /// Splits off the blocks that lie wholly at or before `through`, possibly without the last of them.
     fn part(&mut self, through: StreamId) -> BTreeMap<StreamId, Block> {
         let Some((&last, _)) = self.blocks.range(..=through).next_back() else { return BTreeMap::new() };
         let kept = self.blocks.split_off(&last);

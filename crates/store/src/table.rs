@@ -1,11 +1,11 @@
 //! A table: extendible hashing over segments.
 //!
-//! The first bits of a mark choose a segment through the directory; a full segment is split in two by its next bit, so
-//! growth never touches more than one segment (and, when the directory doubles, four bytes per segment). Segments are
-//! not merged again: sparse ones give their slots back, and an empty table is dropped as a whole.
+//! The first bits of a mark choose a segment through the directory. A full segment is split by its next bit,
+//! so growth touches only one segment (plus four bytes per segment when the directory doubles). Segments are
+//! never merged: sparse ones shrink, and an empty table is dropped as a whole.
 //!
-//! A *position* is a place in the order of marks, 0 to [`POSITIONS`]. It names the same place through every growth and
-//! split, because a node's mark never changes: that is the cursor of SCAN and of snapshots.
+//! A *position* is a place in the order of marks, 0 to [`POSITIONS`]. It names the same place through every
+//! growth and split, because a record's mark never changes: that is the cursor of SCAN and of snapshots.
 
 use crate::locator::Locator;
 use crate::memory::slice_bytes;
@@ -16,20 +16,20 @@ use stdx::Random;
 
 /// One past the last position.
 pub(crate) const POSITIONS: u64 = 1 << MARK_BITS;
-/// Most bits of the directory: a mark's other bits are the tag. Beyond fifty million keys of one database in one
-/// partition, segments grow instead.
+/// Most bits of the directory: a mark's other bits are the tag. Beyond fifty million keys of one database in
+/// one partition, segments grow instead.
 const DEPTH_MAX: u32 = MARK_BITS - TAG_BITS;
 /// A split that leaves less than this share on one side does not help: the marks are not random there.
 const SPLIT_SHARE: usize = 16;
-/// Up to this depth it is made all the same: keys that arrive in the order of their marks, as those of a snapshot do, would else
-/// crowd together at the lower end of ever larger segments. A directory of that depth takes 16 KiB.
+/// Up to this depth a lopsided split is made anyway: keys that arrive in mark order, as from a snapshot,
+/// would otherwise crowd at the lower end of ever larger segments. A directory of that depth takes 16 KiB.
 const LOPSIDED_DEPTH_MAX: u32 = 12;
-/// Tries to meet a node by chance before walking.
+/// Random probes for a record before falling back to a walk.
 const RANDOM_TRIES_MAX: usize = 100;
-/// Homes walked in search of a node that is accepted.
+/// Homes walked in search of a record that is accepted.
 const RANDOM_WALK_MAX: usize = 16 * 1024;
 
-/// All nodes of one database.
+/// All records of one database.
 // What a look-up needs comes first, within one cache line.
 #[derive(Debug)]
 #[repr(C)]
@@ -68,7 +68,7 @@ impl Table {
         self.len
     }
 
-    /// Memory of the table without what its nodes point to.
+    /// Memory of the table without what its records point to.
     pub(crate) fn bytes(&self) -> usize {
         self.segment_bytes + self.index_bytes
     }
@@ -91,7 +91,7 @@ impl Table {
     #[inline(always)]
     pub(crate) fn find_mut(&mut self, at: Locator, key: &[u8]) -> Option<&mut KeyRecord> {
         let (index, slot) = at.guess();
-        // Asked for twice, which the compiler sees and the borrow checker does not.
+        // Looked up twice to satisfy the borrow checker; the compiler merges the two.
         if self.at(index, slot, key).is_some() {
             return self.segments.get_mut(index)?.node_mut_if_any(slot);
         }
@@ -99,7 +99,7 @@ impl Table {
         self.segments[index].node_mut(slot)
     }
 
-    /// The node of a key, if it stands in this slot of this segment.
+    /// The record of a key, if it is in this slot of this segment.
     #[inline(always)]
     fn at(&self, index: usize, slot: usize, key: &[u8]) -> Option<&KeyRecord> {
         self.segments.get(index)?.node_if_any(slot).filter(|node| node.has_key(key))
@@ -111,7 +111,7 @@ impl Table {
         Some((index, self.segments[index].find(mark, key)?))
     }
 
-    /// Adds a node whose key is not here yet. `mark_of_key` makes the mark of another node's key anew, for a split.
+    /// Adds a record with a new key. `mark_of_key` rehashes other keys for a split.
     pub(crate) fn insert(&mut self, mark: u32, node: KeyRecord, mark_of_key: impl Fn(&[u8]) -> u32) {
         loop {
             let index = self.index(mark);
@@ -132,8 +132,8 @@ impl Table {
         }
     }
 
-    /// Makes room where nodes crowd together. As a rule they arrive in the order of their marks, like those of a snapshot, and
-    /// what is coming is foreseen: if a segment were split only once it is full, each of its nodes would pass by all others.
+    /// Makes room where records crowd together. Usually they arrive in mark order, as from a snapshot, so the
+    /// segment is split early: otherwise each insert would probe past all its records.
     fn relieve(&mut self, mark: u32, mark_of_key: &impl Fn(&[u8]) -> u32) {
         let mut index = self.index(mark);
         let will_split = |segment: &Segment| segment.depth() < LOPSIDED_DEPTH_MAX && segment.will_overflow();
@@ -165,7 +165,7 @@ impl Table {
         node
     }
 
-    /// The nodes of the home that `position` falls into, and the position after that home.
+    /// The records of the home that `position` falls into, and the position after that home.
     pub(crate) fn home_at(&self, position: u64) -> (impl Iterator<Item = &KeyRecord>, u64) {
         debug_assert!(position < POSITIONS);
         let mark = position as u32;
@@ -178,8 +178,8 @@ impl Table {
         (segment.at_home(home), start + next)
     }
 
-    /// Visits the nodes of the homes that these positions fall into, up to the end of a segment, or of the home in which `visit` has had
-    /// enough. The position after that.
+    /// Visits the records of the homes that these positions fall into, to the end of a segment or of the home
+    /// in which `visit` breaks. Returns the next position.
     pub(crate) fn walk(
         &self,
         positions: Range<u64>,
@@ -194,17 +194,17 @@ impl Table {
         start + segment.first_of_home(segment.walk(homes, visit))
     }
 
-    /// The segment of this number, for what leaves its nodes in their slots.
+    /// The segment with this number, only for changes that leave its records in their slots.
     pub(crate) fn nth_segment_mut(&mut self, number: usize) -> Option<&mut Segment> {
         self.segments.get_mut(number)
     }
 
-    /// The nodes whose mark may be this one, by the bits of it that the table keeps: one, as a rule.
+    /// The records that match this mark in the bits that the table keeps: usually one.
     pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &KeyRecord> {
         self.segment(mark).with_tag_of(mark)
     }
 
-    /// A node whose mark may be this one and which is accepted.
+    /// A record whose mark may be this one and which is accepted.
     pub(crate) fn find_where(
         &mut self,
         mark: u32,
@@ -215,13 +215,13 @@ impl Table {
         self.segments[index].node_mut(slot)
     }
 
-    /// A node that is accepted, each about equally likely; `None` if none is met in bounded time.
+    /// A record that is accepted, each about equally likely; `None` if none is met in bounded time.
     pub(crate) fn random(
         &self,
         random: &mut Random,
         accept: impl Fn(&KeyRecord) -> bool,
     ) -> Option<&KeyRecord> {
-        // A place in the order of marks finds a segment as likely as it has nodes; any slot of it does then.
+        // A random mark picks a segment in proportion to its records; then pick a random slot in it.
         for _ in 0..RANDOM_TRIES_MAX {
             let segment = self.segment(random.next_u64() as u32);
             let tries = if segment.len() == 0 { 0 } else { RANDOM_TRIES_MAX };
@@ -238,7 +238,7 @@ impl Table {
             }
             position = next % POSITIONS;
         }
-        // A few are left of many: the first of them.
+        // Only a few of many are left: take the first.
         let left = self.segments.iter().filter(|segment| segment.len() > 0).flat_map(Segment::iter);
         left.take(RANDOM_WALK_MAX).find(|node| accept(node))
     }
@@ -247,7 +247,7 @@ impl Table {
         self.segments.iter().flat_map(Segment::iter)
     }
 
-    /// Brings the place of a key closer, and says where that is.
+    /// Prefetches a key's home slot and returns its location.
     #[inline(always)]
     pub(crate) fn prefetch_home(&self, hash: u64) -> Locator {
         let mark = mark_of(hash);
@@ -255,14 +255,14 @@ impl Table {
         Locator::guessed(hash, index, self.segments[index as usize].prefetch_home(mark))
     }
 
-    /// Brings the node closer whose place was brought closer before, and says where it stands.
+    /// Prefetches the record after `prefetch_home`, and returns its location.
     #[inline(always)]
     pub(crate) fn prefetch_node(&self, at: Locator) -> Locator {
         let (index, home) = at.guess();
         let segment = self.segments.get(index);
         match segment.and_then(|segment| segment.prefetch_from(home, at.mark())) {
             Some(slot) => at.moved_to(slot),
-            // A look-up would first look at the node at home, which is another one and far away.
+            // Drop the guess: the look-up would take a cache miss on another key's record in the home slot.
             None => at.hash().into(),
         }
     }
@@ -292,7 +292,7 @@ impl Table {
         segment.depth() < LOPSIDED_DEPTH_MAX || segment.depth() < DEPTH_MAX && is_even()
     }
 
-    /// Splits the segment that `mark` belongs to; its own bytes are the caller's to count.
+    /// Splits the segment that `mark` belongs to; the caller accounts for that segment's bytes.
     fn split(&mut self, mark: u32, mark_of_key: impl Fn(&[u8]) -> u32) {
         let index = self.index(mark);
         let depth = self.segments[index].depth();
@@ -303,8 +303,8 @@ impl Table {
         let upper = self.segments[index].split(mark_of_key);
         self.segment_bytes += upper.bytes();
         let upper_index = u32::try_from(self.segments.len()).expect("there are fewer segments than marks");
-        // The directory is in the order of prefixes, so a segment's entries are neighbours: the second half of them
-        // is the new segment's.
+        // The directory is in the order of prefixes, so a segment's entries are neighbours: the second half
+        // of them is the new segment's.
         let entries = 1usize << (self.depth - depth);
         let first = (u64::from(mark) >> (MARK_BITS - depth)) as usize * entries;
         self.directory[first + entries / 2..first + entries].fill(upper_index);

@@ -1,7 +1,7 @@
 //! The undo log of a partition: for each change, what it takes to restore the state before it.
 //!
-//! A roll-back is exact, because replicas never see the undone effects and later ones must come to the same on both sides.
-//! What an inverse holds depends on the value:
+//! A rollback is exact, because replicas never see the undone effects and later effects must give the same
+//! result on both sides. What an inverse holds depends on the value:
 //!
 //! | change | inverse |
 //! |---|---|
@@ -9,11 +9,11 @@
 //! | a large value is replaced or removed, a database is flushed | the value or the database itself, moved |
 //! | within a large value | the bytes, members, elements, entries or slots that change |
 //!
-//! A whole value restores its key whatever came later, so further changes of that key need no inverse. The log makes use of that
-//! where copies would add up: a script that changes one hash a million times keeps one copy.
+//! A saved whole value restores its key whatever came later, so further changes need no inverse. The log uses
+//! that where copies would add up: a script that changes one hash a million times keeps one copy.
 //!
-//! Left out: the layout of tables and of the chunks of lists, and with it the room that they have to spare; access clocks; transaction
-//! records. Replicas differ in layout and access clocks anyway.
+//! Not restored: the layout and spare capacity of tables and list chunks; access data; transaction records.
+//! Replicas differ in layout and access data anyway.
 
 #[cfg(test)]
 mod random;
@@ -32,7 +32,7 @@ use stdx::Wall;
 /// A smaller value is copied at each change, which costs less than remembering that it has been.
 const REMEMBERED_BYTES_MIN: usize = 128;
 
-/// The inverses of changes of one partition, oldest first: see [`crate::Partition::begin_undo`]. Allocates nothing while empty.
+/// A partition's inverses, oldest first: see [`crate::Partition::begin_undo`]. No allocation while empty.
 #[derive(Default, Debug)]
 pub struct Undo {
     pub(crate) entries: Vec<Entry>,
@@ -57,7 +57,7 @@ pub(crate) struct Entry {
 pub(crate) enum Inverse {
     /// The whole database.
     Database(Option<Box<Database>>),
-    /// The whole value with its deadline, or no key.
+    /// The whole value with its expiry time, or no key.
     Key(Option<KeyRecord>),
     Deadline(Option<Wall>),
     Splice(SpliceUndo),

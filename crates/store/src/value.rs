@@ -1,7 +1,7 @@
 //! What a reader sees of a value, whatever its layout in memory.
 //!
-//! A string that is the shortest decimal form of a 64-bit integer is kept as that integer (Redis's `string2ll`), and
-//! is rendered into the reader's scratch space when its bytes are asked for.
+//! A string that is the shortest decimal form of a 64-bit integer is kept as that integer (Redis's
+//! `string2ll`), and is rendered into the reader's scratch space when its bytes are asked for.
 
 use crate::filter::Filter;
 use crate::hash::HashRef;
@@ -79,7 +79,7 @@ pub(crate) enum Repr<'a> {
 }
 
 impl<'a> StringRef<'a> {
-    /// As a value that was set as a whole is kept.
+    /// The representation of a value that was set as a whole.
     #[inline]
     pub(crate) fn of(bytes: &'a [u8]) -> StringRef<'a> {
         match parse_integer(bytes) {
@@ -88,7 +88,7 @@ impl<'a> StringRef<'a> {
         }
     }
 
-    /// As a value that was changed in place is kept.
+    /// The representation of a value that was changed in place.
     #[inline]
     pub(crate) fn raw(bytes: &'a [u8]) -> StringRef<'a> {
         StringRef(Repr::Bytes { bytes, raw: true })

@@ -1,4 +1,4 @@
-//! A partition as an evictor sees it: what it notes for the evictor, and how a token leads back to a key.
+//! Eviction hooks (unrelated to WATCH): what a partition reports to the evictor, and how a token finds a key.
 
 use crate::Partition;
 use crate::access::{Counting, Moment, Use, seconds_of};
@@ -19,13 +19,13 @@ use stdx::{PartitionId, Random, Wall};
 /// Keys of one sample.
 const SAMPLE_KEYS_MAX: usize = 8;
 
-/// The pulse that a partition has to do with.
+/// A partition's connection to an evictor's access clock.
 #[derive(Debug)]
 pub(crate) struct Watch {
     access_clock: Arc<AccessClock>,
-    /// The partition's own.
+    /// The partition's id.
     id: PartitionId,
-    /// Uses that were not told yet.
+    /// Uses not yet reported.
     uses: Cell<u32>,
     /// The evictor knows of the keys before this place, and of no others.
     enrolled: Cell<u64>,
@@ -37,7 +37,7 @@ impl Watch {
         self.access_clock.is_sampled(hash)
     }
 
-    /// What a use notes; counts it.
+    /// Counts a use, and returns what to record in the entry.
     #[inline]
     pub(crate) fn use_at(&self, seconds: u32) -> Moment {
         self.uses.set(self.uses.get() + 1);
@@ -47,7 +47,7 @@ impl Watch {
         self.access_clock.moment(seconds)
     }
 
-    /// The same of a read; tells of it if the key is a sampled one.
+    /// Like `use_at`, for a read; reports the read if the key is sampled.
     #[inline(never)]
     pub(crate) fn read_at(&self, db: u8, hash: u64, exists: bool, seconds: u32) -> Moment {
         if self.is_sampled(hash) {
@@ -67,13 +67,13 @@ impl Watch {
 }
 
 impl Partition {
-    /// Tells the evictor of this pulse from now on what comes and goes; or, with
-    /// `None`, that all keys are gone from its view. `id` is this partition's.
+    /// Attaches the partition to this clock's evictor, which is told of inserts and removals from now on.
+    /// `None` detaches it, and the evictor forgets its keys. `id` is this partition's.
     ///
-    /// Under policies that ask for nothing of the kind it is as with `None`: such a partition pays nothing for them.
+    /// A policy that tracks no keys acts like `None`, and costs the partition nothing.
     ///
-    /// Keys that are there already are told by [`Partition::enrol`]. Do it when the policy is set and when the partition becomes one whose keys
-    /// may be evicted here, or ceases to be.
+    /// Existing keys are reported by [`Partition::enrol`]. Call this when the policy is set, and when the
+    /// partition's keys become evictable on this node or cease to be.
     pub fn watch(&mut self, access_clock: Option<(Arc<AccessClock>, PartitionId)>) {
         (0..DATABASES).for_each(|db| self.note_flush(db));
         let access_clock = access_clock.filter(|(access_clock, _)| access_clock.tracked().is_some());
@@ -86,13 +86,13 @@ impl Partition {
         }));
     }
 
-    /// Whether the evictor has been told of all keys that it wants to know of.
+    /// Whether all existing keys have been reported to the evictor.
     pub fn is_enrolled(&self) -> bool {
         self.watched().is_none_or(|watch| watch.enrolled.get() == PLACE_END)
     }
 
-    /// Tells the evictor of the next keys that it does not know yet, about `keys_max` at most. To be called until the partition
-    /// [is enrolled](Partition::is_enrolled); it may change in any way in between.
+    /// Reports up to about `keys_max` more existing keys to the evictor. Call until the partition [is
+    /// enrolled](Partition::is_enrolled); it may change in any way in between.
     pub fn enrol(&mut self, keys_max: usize) {
         let Some((watch, scope)) =
             self.watched().and_then(|watch| Some((watch, watch.access_clock.tracked()?)))
@@ -106,7 +106,7 @@ impl Partition {
             };
             let next = database.table().walk(from % POSITIONS..POSITIONS, |node| {
                 let hash = self.hash(node.key());
-                // Homes are others when the table has grown or shrunk: the first may reach back.
+                // Homes shift when the table is resized, so the first may start before `from`.
                 if place_of(db, hash) >= from && is_in(scope, node) {
                     watch.inserted(db, hash, node);
                 }
@@ -125,13 +125,13 @@ impl Partition {
         Some((node.key(), hash))
     }
 
-    /// What is known of the key that a token leads to; `None` if there is none, or none that the policy may evict.
+    /// The facts about the key that a token leads to; `None` if there is no such key.
     pub fn facts(&self, token: Token, now: Wall) -> Option<Facts> {
         let (node, _) = self.database(token.db())?.find_token(token)?;
         Some(facts_of(node, now))
     }
 
-    /// Sets the byte of uses of the key that a token leads to.
+    /// Sets the use counter byte of the key that a token leads to.
     pub fn set_bits(&mut self, token: Token, bits: u8) {
         let database = self.database_mut_if_any(token.db());
         if let Some(node) = database.and_then(|database| database.find_token_mut(token)) {
@@ -139,7 +139,7 @@ impl Partition {
         }
     }
 
-    /// Sets how a key is said to have been used before it came here.
+    /// Sets a restored key's idle time or frequency.
     pub fn set_use(&mut self, db: u8, key: &[u8], at: Locator, used: Use, now: Wall) {
         let counting =
             self.watched().map_or(Counting::Logarithmic, |watch| watch.access_clock.moment(0).counting);
@@ -159,8 +159,8 @@ impl Partition {
         (0..DATABASES).map(|db| self.len(db)).sum()
     }
 
-    /// Visits `count` keys, eight at most, of one database; none if the partition is empty. Each key of the partition is about equally
-    /// likely, and may come twice. `id` is this partition's.
+    /// Visits `count` keys, eight at most, of one database; none if the partition is empty. Each key of the
+    /// partition is about equally likely, and may come twice. `id` is this partition's.
     pub fn sample(
         &self,
         id: PartitionId,
@@ -188,7 +188,7 @@ impl Partition {
         }
     }
 
-    /// The earliest deadline of any database, and the token of the key that has it. `id` is this partition's.
+    /// The earliest expiry time of any database, and its key's token. `id` is this partition's.
     pub fn soonest_token(&mut self, id: PartitionId) -> Option<(Wall, Token)> {
         let soonest = (0..DATABASES).filter_map(|db| {
             let (at, hash) = self.database_mut_if_any(db)?.soonest()?;
@@ -197,7 +197,7 @@ impl Partition {
         soonest.min_by_key(|(at, _)| *at)
     }
 
-    /// Keys of a database that the evictor has tokens of: by a change of it, one was added or taken away.
+    /// Tracked keys of a database. A change of this count shows that one was added or removed.
     #[inline]
     pub(crate) fn watched_len(&self, db: u8) -> u64 {
         match self.watched().and_then(|watch| watch.access_clock.tracked()) {
@@ -207,7 +207,7 @@ impl Partition {
         }
     }
 
-    /// Tells what an effect has changed, of which there were `before` keys.
+    /// Reports an effect's change to the evictor; `before` is the earlier `watched_len`.
     #[inline(never)]
     pub(crate) fn note_change(&self, effect: &Effect<'_>, at: Locator, before: u64) {
         let Some(watch) = self.watched() else { return };
@@ -231,7 +231,7 @@ impl Partition {
         }
     }
 
-    /// Tells that a database has got all its keys back.
+    /// Reports that a rollback has restored all keys of a database.
     pub(crate) fn note_restored(&self, db: u8) {
         self.note_flush(db);
         let Some((watch, scope)) =
@@ -248,7 +248,7 @@ impl Partition {
         }
     }
 
-    /// Tells that a database is empty.
+    /// Reports that a database is empty.
     pub(crate) fn note_flush(&self, db: u8) {
         if let Some(watch) = self.watched() {
             watch.access_clock.note(Note::Flushed(watch.token(db, 0)));

@@ -1,4 +1,4 @@
-//! Hashes, sets and sorted sets against simple models: what is put, replaced, dropped, packed and unpacked, walked, counted and replayed.
+//! Hashes, sets and sorted sets against simple models: changes, encodings, scans, accounting and replay.
 
 use effect::{Cause, Effect, Elements, Kind, RecordBuilder};
 use std::collections::{BTreeMap, BTreeSet};
@@ -273,7 +273,7 @@ fn expire(partition: &mut Partition, fields: &[&[u8]], at: Option<Wall>) {
     apply(partition, &Effect::ExpireFields { db: 0, key: KEY, at, fields: Elements::words(fields) });
 }
 
-/// Random fields with random deadlines: what is there at a time, what is due then, and what a copy holds.
+/// Random fields with random TTLs: what is there at a time, what is due then, and what a copy holds.
 #[test]
 fn fields_are_there_until_their_deadlines() {
     for seed in 0..if cfg!(miri) { 1 } else { 30 } {

@@ -1,7 +1,7 @@
-//! Eviction as a node uses it: partitions, an evictor that they tell of changes, and a limit that is kept.
+//! Eviction as a node uses it: partitions, an evictor that they report changes to, and a limit that is kept.
 //!
-//! Hit ratios are compared with plain implementations of LRU and S3-FIFO, on requests that bring out what is hard for
-//! either; accounting is checked to the last token. Long under Miri, and without `unsafe` of its own.
+//! Hit ratios are compared with plain LRU and S3-FIFO on requests that are hard for either; accounting is
+//! checked to the last token. Skipped under Miri: it is slow and has no `unsafe` of its own.
 #![cfg(not(miri))]
 
 mod reference;
@@ -137,7 +137,7 @@ fn volatile_policies_leave_other_keys_alone() {
         if rule == Rule::Ttl {
             assert!((800..1_000).filter(|&key| cache.get(key)).count() > 150, "late ones stay");
         }
-        // A key that gets a deadline may go, and one that loses it may not.
+        // A key that gets a TTL may go, and one that loses it may not.
         cache.set(0, 1, deadline(0));
         (100..1_000).for_each(|key| {
             if cache.get(key) {
@@ -254,7 +254,7 @@ fn a_partition_that_is_watched_late_is_known_whole() {
     assert_eq!((cache.keys(), cache.used), (gone, gone));
 }
 
-/// Partitions from which another thread removes a key when the evictor has taken in all notes and asks for it.
+/// Partitions in which another thread removes a key between the evictor's last note and its look-up.
 struct Vanishing<'a>(&'a mut Held, Option<u64>);
 
 impl Partitions for Vanishing<'_> {
@@ -334,7 +334,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
-    /// Every policy keeps the limit and holds exactly one token for each key that it may evict, whatever happens.
+    /// Every policy always keeps the limit and holds exactly one token per evictable key.
     #[test]
     fn accounting_is_exact(steps in steps()) {
         for policy in Policy::all() {
@@ -376,7 +376,7 @@ proptest! {
     }
 }
 
-/// Keys without a deadline.
+/// Keys without a TTL.
 fn tracked_rest(cache: &Cache) -> u64 {
     cache.keys() - cache.partitions.0.iter().map(|partition| partition.expires_len(0)).sum::<u64>()
 }

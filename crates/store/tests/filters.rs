@@ -1,5 +1,5 @@
-//! Filters as values: random programs over strings and filters leave the same content on whoever repeats their effects,
-//! be it from the start, after a snapshot, or twice; and every byte is accounted for.
+//! Filters as values: a replica that replays the effects of random programs over strings and filters (from
+//! the start, after a snapshot, or twice) has the same content, and every byte is accounted for.
 
 use effect::{Cause, Effect, Hashes, RecordBuilder, decode};
 use stdx::{Cursor, Random, Wall};
@@ -187,7 +187,7 @@ fn replay_gives_the_same_state_even_if_a_part_comes_twice() {
         primary
             .store
             .for_each(&mut |effect| filters += u64::from(matches!(effect, Effect::SetFilter { .. })));
-        // A snapshot of the end, and then the whole log: as if nothing was known of where the snapshot was taken.
+        // A final snapshot, then the whole log, as if the snapshot's position were unknown.
         let mut snapshot = RecordBuilder::new();
         assert_eq!(primary.store.copy_piece(Cursor::default(), PLACE_END, usize::MAX, &mut snapshot), None);
         let mut late = Partition::new(10);
@@ -203,7 +203,7 @@ fn replay_gives_the_same_state_even_if_a_part_comes_twice() {
     assert!(cfg!(miri) || filters > 150, "{filters}");
 }
 
-/// A learner that gets chunks and the records in between in the order in which they happened has the same bytes.
+/// A learner that gets chunks and the records in between in their original order has the same bytes.
 #[test]
 #[cfg_attr(miri, ignore)]
 fn snapshot_and_tail_give_the_same_state() {

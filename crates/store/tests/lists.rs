@@ -1,5 +1,5 @@
-//! Lists through effects: against a deque, and that a replay over a state which has some of the effects already ends where
-//! the first run did.
+//! Lists through effects: against a deque, and that a replay over a state which has some of the effects
+//! already ends where the first run did.
 
 use effect::{Cause, Effect, Elements, Kind, RecordBuilder, decode};
 use std::collections::VecDeque;

@@ -1,5 +1,5 @@
-//! The partition against a plain map under random effects, and the guarantees of scans, expiry and snapshots while the
-//! partition changes.
+//! The partition against a plain map under random effects, and the guarantees of scans, expiry and snapshots
+//! while the partition changes.
 
 use effect::{Cause, Effect, RecordBuilder, decode};
 use proptest::collection::vec;
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use stdx::{Cursor, Random, Wall};
 use store::{EntryRef, PLACE_END, Partition, ValueRef};
 
-/// Between the deadlines that effects use, so that some are past and some are to come.
+/// Between the expiry times that effects use, so that some are past and some are to come.
 const NOW: Wall = Wall(50_000);
 
 /// An effect that owns its bytes. Few keys and databases, so that effects meet.
@@ -81,7 +81,7 @@ fn changes(keys: u16, flushes: u32, count: usize) -> impl Strategy<Value = Vec<C
 #[derive(Default, PartialEq, Eq, Debug)]
 struct Model(BTreeMap<(u8, Vec<u8>), Expiring>);
 
-/// A value and its deadline.
+/// A value and its expiry time.
 type Expiring = (Vec<u8>, Option<Wall>);
 
 impl Model {
@@ -290,8 +290,8 @@ proptest! {
         prop_assert_eq!(Model::of(&learner), Model::of(&primary));
     }
 
-    /// Redis's guarantee of SCAN: what is there from start to end is visited, though others come and go in between,
-    /// enough of them to split and to shrink segments.
+    /// Redis's guarantee of SCAN: what is there from start to end is visited, though others come and go in
+    /// between, enough of them to split and to shrink segments.
     #[test]
     #[cfg_attr(miri, ignore)]
     fn a_scan_misses_nothing_that_stays(
@@ -342,7 +342,7 @@ fn a_quiet_scan_visits_every_key_once() {
     assert!((250..=300).contains(&steps), "{steps} steps");
 }
 
-/// The index of deadlines holds keys, not the history of their deadlines.
+/// The expiry index holds keys, not the history of their expiry times.
 #[test]
 #[cfg_attr(miri, ignore)]
 fn moving_deadlines_take_no_memory() {
@@ -359,7 +359,7 @@ fn moving_deadlines_take_no_memory() {
     assert_eq!(partition.memory_bytes(), bytes);
 }
 
-/// A few hundred changes of all kinds and forms, small enough for Miri: what the pointers of nodes go through.
+/// A few hundred changes of all kinds and forms, small enough for Miri to check the record pointers.
 #[test]
 fn a_short_churn_agrees_with_a_map() {
     let mut random = Random::seeded(4);
@@ -393,7 +393,7 @@ fn a_short_churn_agrees_with_a_map() {
     drop(partition.take_garbage());
 }
 
-/// The digest of a partition with these keys: database, key, value, deadline.
+/// The digest of a partition with these keys: database, key, value, expiry time.
 fn digest(sets: &[(u8, &str, &str, Option<u64>)]) -> u64 {
     let mut partition = Partition::new(sets.len() as u64);
     for &(db, key, value, at) in sets {

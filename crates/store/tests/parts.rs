@@ -1,4 +1,4 @@
-//! Large values are copied in parts while they change: whoever gets the parts with the writes in between has the same in the end.
+//! Large values copied in parts while they change: the parts plus the writes in between give equal content.
 
 use effect::{Cause, Delivery, Effect, Elements, Items, Kind, RecordBuilder, StreamChange, StreamId, decode};
 use stdx::{Cursor, Random, Wall};
@@ -143,7 +143,7 @@ fn parts_and_what_is_written_between_them_make_the_same() {
     assert!(parts.iter().all(|count| *count > 20), "strings, hashes, lists, sets, sorted sets: {parts:?}");
 }
 
-/// However large a value is, a piece is not: nobody waits for more than that.
+/// Pieces stay small however large a value is, which bounds how long clients wait.
 #[test]
 #[cfg_attr(miri, ignore)]
 fn pieces_are_small() {

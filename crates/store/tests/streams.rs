@@ -1,4 +1,4 @@
-//! Streams through effects: a replay over a state which has some of the effects already ends where the first run did.
+//! Streams through effects: a replay over a state that has some of the effects ends like the first run.
 
 use effect::{Cause, Delivery, Effect, Elements, Items, Kind, RecordBuilder, StreamChange, StreamId, decode};
 use stdx::{Cursor, Random, Wall};

@@ -1,4 +1,4 @@
-//! Eviction where a hash tag has put most keys into one partition: where a key lies must not decide whether it stays.
+//! Eviction when a hash tag puts most keys into one partition: a key's partition must not decide its fate.
 #![cfg(not(miri))]
 
 mod replay;
@@ -11,7 +11,7 @@ use store::eviction::{Evictor, Group, Policy, Rule};
 const SPREAD: u64 = 1_000;
 const TAGGED: usize = 19_000;
 
-/// Keys below [`SPREAD`] lie anywhere, were used last and often, and expire late. The others are in partition 0.
+/// Keys below [`SPREAD`] are spread out, hot, and expire late. The others are in partition 0.
 fn filled(policy: Policy) -> Cache {
     let mut cache = Cache::new(policy, 32, Unit::Objects, u64::MAX);
     let tagged: Vec<u64> = (SPREAD..).filter(|key| cache.place(*key).2 == 0).take(TAGGED).collect();

@@ -1,7 +1,7 @@
-//! A filter as bytes and back: docs/formats/bloom.md.
+//! Encoding and decoding of Bloom filters: docs/formats/bloom.md.
 //!
-//! All that gives the size of the rest stands in front, so a reader knows from the first piece how much is to come, and
-//! every length is compared with the input before anything is allocated. No checksum: what carries the bytes has one.
+//! The header determines the total size, so a reader knows it from the first piece, and every length is
+//! checked against the input before allocation. There is no checksum: the enclosing format has one.
 
 use super::config::{BloomConfig, Shape};
 use super::{BloomFilter, ENCODED_BYTES_MAX, SUB_FILTERS_MAX, SubFilter};
@@ -12,7 +12,7 @@ pub(crate) const FORMAT: u8 = 0x41;
 /// Bytes before the first array.
 pub(super) const HEADER_BYTES: usize = 25;
 
-/// Why bytes are not a filter.
+/// Why decoding failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BloomDecodeError {
     /// A format that this version does not know.
@@ -21,7 +21,7 @@ pub enum BloomDecodeError {
     Truncated,
     /// Bytes follow after the end of the filter.
     Trailing,
-    /// A field that no filter has.
+    /// The named field has an invalid value.
     Invalid(&'static str),
 }
 
@@ -39,7 +39,7 @@ impl fmt::Display for BloomDecodeError {
 impl std::error::Error for BloomDecodeError {}
 
 impl BloomConfig {
-    /// The header of an empty filter of this kind: what makes it anywhere.
+    /// The header of an empty filter with this configuration; enough to create it on any node.
     pub fn header(&self) -> Vec<u8> {
         header(*self, 1, 0)
     }
@@ -77,7 +77,7 @@ impl BloomFilter {
     /// Reads a filter from exactly these bytes.
     ///
     /// # Errors
-    /// When the bytes are no filter. Damage that leaves a filter is not noticed: the carrier has the checksum.
+    /// When the bytes are invalid. Corruption that leaves a valid filter is not detected here.
     pub fn decode(bytes: &[u8]) -> Result<BloomFilter, BloomDecodeError> {
         let (header, mut rest) = Header::read(bytes)?;
         let needed = header.data_len();
@@ -111,7 +111,7 @@ impl BloomFilter {
         Ok(BloomFilter::new(header.config))
     }
 
-    /// Bytes of the header that an encoded filter begins with, and of the whole.
+    /// Lengths of the header and of the whole encoded filter.
     ///
     /// # Errors
     /// When the bytes do not begin with a header.
@@ -137,11 +137,11 @@ fn header(config: BloomConfig, sub_filters: usize, items: u64) -> Vec<u8> {
     out
 }
 
-/// All before the arrays.
+/// Everything before the arrays.
 struct Header {
     config: BloomConfig,
     items: u64,
-    /// Of each sub-filter; together they fit into an encoded filter.
+    /// One per sub-filter; together they fit the size limit.
     shapes: Vec<Shape>,
 }
 
@@ -178,7 +178,7 @@ impl Header {
     }
 }
 
-/// The shapes of so many sub-filters; `None` if they do not fit into an encoded filter.
+/// The shapes of `sub_filters` sub-filters; `None` if they exceed the size limit.
 fn shapes(config: BloomConfig, sub_filters: usize) -> Option<Vec<Shape>> {
     let mut shape = config.first();
     let mut shapes = vec![shape];

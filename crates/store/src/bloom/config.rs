@@ -1,4 +1,4 @@
-//! What a filter is made from: a capacity, a rate of false positives and how it grows; and the sizes that follow.
+//! A filter's configuration (capacity, false positive rate, expansion) and the sizes derived from it.
 
 use super::{ENCODED_BYTES_MAX, codec};
 use std::f64::consts::LN_2;
@@ -9,16 +9,15 @@ pub const CAPACITY_MAX: u64 = 1 << 30;
 /// How many times larger a further sub-filter may be (RedisBloom's limit).
 pub const EXPANSION_MAX: u16 = 32_768;
 
-/// Bits of the fraction of a number of bits an item.
+/// Fraction bits of the fixed-point bits per item.
 const FRACTION_BITS: u32 = 16;
-/// More than the 1,550 bits an item of the least positive rate, which is that of a double.
+/// Above the 1,550 bits per item that the smallest positive double needs as a rate.
 pub(super) const BITS_PER_ITEM_MAX: u32 = 2_048 << FRACTION_BITS;
-/// Half the rate of false positives takes 1 / ln 2 bits more an item, rounded up.
+/// Halving the false positive rate takes 1 / ln 2 more bits per item, rounded up.
 const HALVING: u32 = 94_549;
-/// ln 2: a filter is best with so many places an item for each bit an item.
+/// ln 2: the optimal number of hash functions, divided by the bits per item.
 const PLACES_PER_BIT: u64 = 45_426;
-/// What is added before a number of places is cut to a whole one: it is rounded up unless it exceeds a whole one by less
-/// than a thousandth, which is rounding.
+/// Rounds the number of hash functions up, unless it is less than 0.001 above an integer (rounding error).
 const PLACES_ROUNDING: u64 = (1 << (2 * FRACTION_BITS)) - (1 << 22);
 /// Arrays are whole words, as RedisBloom's.
 const WORD_BITS: u128 = 64;
@@ -72,11 +71,11 @@ impl std::error::Error for BloomConfigError {}
 
 impl BloomConfig {
     /// A filter that takes `capacity` items before it grows to `expansion` times that, and answers at most
-    /// `false_positive_rate` (0.0 to 1.0) of look-ups of absent items wrongly, however often it grows. With an expansion
-    /// of 0 a full filter refuses items.
+    /// `false_positive_rate` (0.0 to 1.0) of look-ups of absent items wrongly, however often it grows. With
+    /// an expansion of 0 a full filter refuses items.
     ///
     /// # Errors
-    /// When one of them is out of range, or all together ask for too much.
+    /// When an argument is out of range, or the filter would be too large.
     pub fn new(
         capacity: u64,
         false_positive_rate: f64,
@@ -91,13 +90,13 @@ impl BloomConfig {
         if !(false_positive_rate > 0.0 && false_positive_rate < 1.0) {
             return Err(BloomConfigError::FalsePositiveRate);
         }
-        // A filter that may grow begins with half the rate: all that come later have the other half.
+        // A scalable filter starts with half the rate; all later sub-filters share the other half.
         let ln_rate = false_positive_rate.ln() - if expansion > 0 { LN_2 } else { 0.0 };
         let bits_per_item = bits_for(ln_rate);
         BloomConfig::from_parts(capacity, bits_per_item, expansion).ok_or(BloomConfigError::TooLarge)
     }
 
-    /// `None` if a part is out of range or all together ask for too much.
+    /// `None` if an argument is out of range or the filter would be too large.
     pub(super) fn from_parts(capacity: u64, bits_per_item: u32, expansion: u16) -> Option<BloomConfig> {
         let in_range = (1..=CAPACITY_MAX).contains(&capacity)
             && (1..=BITS_PER_ITEM_MAX).contains(&bits_per_item)
@@ -109,7 +108,7 @@ impl BloomConfig {
         fits.then_some(config)
     }
 
-    /// Bytes that the first sub-filter will take: what to hold against a limit before the filter is made.
+    /// Bytes that the first sub-filter will take, to check against a limit before creating the filter.
     pub fn memory_bytes(&self) -> usize {
         self.first().bytes
     }
@@ -138,19 +137,19 @@ impl BloomConfig {
     }
 }
 
-/// Bits an item that give the rate with this logarithm.
+/// Bits per item for the rate whose logarithm is `ln_rate`.
 ///
-/// The best number of places is seldom a whole one; with the next whole one a few bits more are needed, which RedisBloom
-/// forgets: its filters for a rate of 0.2 have one of 0.207.
+/// The optimal number of hash functions is rarely an integer, and rounding it up needs a few more bits.
+/// RedisBloom omits them: its filters for a rate of 0.2 have one of 0.207.
 fn bits_for(ln_rate: f64) -> u32 {
     let unit = f64::from(1u32 << FRACTION_BITS);
     let places = f64::from(places_for((-ln_rate / (LN_2 * LN_2) * unit).ceil() as u32));
-    // The rate is the share of set bits to the power of places, and a bit is not set with e^(-places / bits per item).
+    // rate = (share of set bits)^places, and a bit is unset with probability e^(-places / bits per item).
     let set = (ln_rate / places).exp();
     ((-places / (-set).ln_1p() * unit).ceil() as u32).max(1)
 }
 
-/// Bits that an item sets: ln 2 for each bit an item, rounded up.
+/// Bits that an item sets: ln 2 times the bits per item, rounded up.
 fn places_for(bits_per_item: u32) -> u32 {
     let places = (u64::from(bits_per_item) * PLACES_PER_BIT + PLACES_ROUNDING) >> (2 * FRACTION_BITS);
     (places as u32).max(1)
@@ -170,7 +169,7 @@ impl Shape {
 mod tests {
     use super::*;
 
-    /// The sizes that RedisBloom's `bloom_init` comes to, but for what it forgets.
+    /// The sizes of RedisBloom's `bloom_init`, apart from the correction in `bits_for`.
     #[test]
     fn sizes_are_close_to_those_of_redisbloom() {
         for (capacity, rate, expansion, bytes, hashes) in [

@@ -1,4 +1,4 @@
-//! What a filter promises: no item lost, the configured rate however often it grew, the same bytes everywhere.
+//! Filter guarantees: no false negatives, the configured rate after any growth, deterministic bytes.
 
 use super::*;
 use stdx::Random;
@@ -18,7 +18,7 @@ fn config(capacity: u64, rate: f64, expansion: u16) -> BloomConfig {
     BloomConfig::new(capacity, rate, expansion).unwrap()
 }
 
-/// A filter with so many items added, less those that it took for present; none of them is lost.
+/// A filter with `items` items added, less the false positives; checks that none is lost.
 fn filled(config: BloomConfig, items: u64) -> BloomFilter {
     let mut filter = BloomFilter::new(config);
     let mut added = 0;
@@ -47,7 +47,7 @@ fn the_rate_of_false_positives_is_the_configured_one() {
             assert_eq!(filter.sub_filters(), 1);
             let lookups = 300_000;
             let measured = measured_rate(&filter, capacity, lookups);
-            // What is added for chance is four standard deviations.
+            // The tolerance is four standard deviations.
             let bound = rate + 4.0 * (rate / lookups as f64).sqrt();
             assert!(measured <= bound, "{capacity} {rate} {expansion}: {measured}");
             assert!(measured >= rate / 4.0, "{capacity} {rate} {expansion}: {measured}");
@@ -178,8 +178,8 @@ fn bytes_that_are_no_filter_are_refused() {
     }
 }
 
-/// Damaged bytes are refused or are another filter that works; they never panic, and never take more memory than
-/// themselves.
+/// Corrupt bytes are rejected or decode to a working filter, with no panic and no allocation larger than the
+/// input.
 #[test]
 fn damaged_bytes_never_panic() {
     let mut random = Random::seeded(11);

@@ -1,4 +1,4 @@
-//! Inverses of changes within large collections: the members, elements or entries that a change concerns, as they were.
+//! Undo records for large collections: the former state of the members, elements or entries that changed.
 
 use super::{Change, Collection, scored};
 use crate::garbage::Remains;
@@ -13,11 +13,11 @@ use stdx::Wall;
 /// What a large collection had before a change. Members are restored last first, so one may come twice.
 #[derive(Debug)]
 pub(crate) enum CollectionUndo {
-    /// Of a set, or of a hash without deadlines.
+    /// Of a set, or of a hash without TTLs.
     Members(Vec<FormerMember>),
-    /// Fields of a hash with deadlines, and whether Redis would have had it packed.
+    /// Fields of a hash with TTLs, and whether Redis would have had it packed.
     Fields(Vec<(FormerMember, Option<Wall>)>, bool),
-    /// Deadlines of fields, and whether the hash had the form for them.
+    /// Expiry times of fields, and whether the hash had the form for them.
     Deadlines(ElementsBuilder, Vec<Option<Wall>>, bool),
     /// Scores of members; `None` if it was no member.
     Scores(ElementsBuilder, Vec<Option<f64>>),
@@ -74,7 +74,7 @@ impl Collection {
         }
     }
 
-    /// The inverse of a change that is made next. Long values that it replaces or drops are moved out already.
+    /// The inverse of a change about to be made. Moves out the long values that it will replace or drop.
     fn before(&mut self, change: Change<'_>) -> Option<CollectionUndo> {
         let is_set = matches!(self, Collection::Set(_));
         Some(match (self, change) {

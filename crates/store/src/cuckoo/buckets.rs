@@ -1,8 +1,8 @@
 //! Buckets of four fingerprints, packed bit by bit into bytes.
 //!
-//! A bucket is read as one little-endian word that holds its four lanes, and all four are compared at once. Four lanes
-//! of `bits` bits begin on a half byte at worst, so that up to 16 bits a bucket lies within one 64-bit load and up to
-//! 32 bits within one 128-bit load. A lane of zero is empty.
+//! A bucket is read as one little-endian word of four SWAR lanes, and all four are compared at once. Four
+//! lanes of `bits` bits begin on a half byte at worst, so that up to 16 bits a bucket lies within one 64-bit
+//! load and up to 32 bits within one 128-bit load. A lane of zero is empty.
 
 use crate::memory::allocation_bytes;
 use stdx::prefetch::prefetch;
@@ -21,7 +21,7 @@ const PADDING_BYTES: usize = 16;
 pub(super) struct Buckets {
     bytes: Box<[u8]>,
     bits: u32,
-    /// The lowest bit of every lane, and the highest: what finds a lane of zero without a loop.
+    /// The lowest and the highest bit of every lane, for finding a zero lane without a loop.
     low: u128,
     high: u128,
 }
@@ -47,7 +47,7 @@ impl Buckets {
 
     /// Bytes that `count` buckets of fingerprints of `bits` bits take when written out.
     pub(super) fn data_bytes(count: u32, bits: u32) -> usize {
-        // Four lanes of so many bits are so many half bytes.
+        // Four lanes of `bits` bits are `bits` half bytes.
         (count as usize * bits as usize).div_ceil(2)
     }
 
@@ -66,14 +66,14 @@ impl Buckets {
         allocation_bytes(self.bytes.len())
     }
 
-    /// Asks for the cache lines of a bucket.
+    /// Prefetches the cache lines of a bucket.
     #[inline]
     pub(super) fn prefetch(&self, bucket: u32) {
         let (offset, _) = self.position(bucket);
         prefetch(&self.bytes[offset]);
     }
 
-    /// Whether one of the two buckets holds `fingerprint`. Both are loaded at once: their cache misses overlap.
+    /// Whether either bucket holds `fingerprint`. Both are loaded at once, so their cache misses overlap.
     #[inline]
     pub(super) fn either_has(&self, buckets: [u32; 2], fingerprint: u32) -> bool {
         if self.bits > NARROW_BITS_MAX {
@@ -142,8 +142,8 @@ impl Buckets {
         u64::from_le_bytes(bytes) >> shift
     }
 
-    /// The highest bit of every lane that equals `fingerprint`, and perhaps of lanes above such a one; zero if none
-    /// does. Neighbours' bits above the lanes cannot reach down into them.
+    /// The highest bit of every lane that equals `fingerprint`, and perhaps of lanes above such a one; zero
+    /// if none does. Neighbours' bits above the lanes cannot reach down into them.
     #[inline]
     fn equal_lanes(&self, word: u128, fingerprint: u32) -> u128 {
         let different = word ^ (self.low * u128::from(fingerprint));

@@ -1,7 +1,7 @@
-//! A filter as bytes and back: docs/formats/cuckoo.md.
+//! Encoding and decoding of cuckoo filters: docs/formats/cuckoo.md.
 //!
-//! All that gives the size of the rest stands in front, so a reader knows from the first piece how much is to come, and
-//! every length is compared with the input before anything is allocated. No checksum: what carries the bytes has one.
+//! The header determines the total size, so a reader knows it from the first piece, and every length is
+//! checked against the input before allocation. There is no checksum: the enclosing format has one.
 
 use super::buckets::Buckets;
 use super::config::{BUCKETS_MAX, CuckooConfig, FINGERPRINT_BITS_MAX, FINGERPRINT_BITS_MIN};
@@ -13,10 +13,10 @@ use std::fmt;
 pub(crate) const FORMAT: u8 = 1;
 /// Bytes that give a sub-filter's number of buckets.
 const COUNT_BYTES: usize = size_of::<u32>();
-/// Most deletes that a filter has seen: so many that none ever has, and few enough to count on from.
+/// Limit of the delete counter: never reached in practice, and far from overflow.
 const DELETED_MAX: u64 = 1 << 60;
 
-/// Why bytes are not a filter.
+/// Why decoding failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CuckooDecodeError {
     /// A format that this version does not know.
@@ -25,7 +25,7 @@ pub enum CuckooDecodeError {
     Truncated,
     /// Bytes follow after the end of the filter.
     Trailing,
-    /// A field that no filter has.
+    /// The named field has an invalid value.
     Invalid(&'static str),
 }
 
@@ -74,7 +74,7 @@ impl CuckooFilter {
     /// Reads a filter from exactly these bytes.
     ///
     /// # Errors
-    /// When the bytes are no filter. Damage that leaves a filter is not noticed: the carrier has the checksum.
+    /// When the bytes are invalid. Corruption that leaves a valid filter is not detected here.
     pub fn decode(bytes: &[u8]) -> Result<CuckooFilter, CuckooDecodeError> {
         let (header, mut rest) = Header::read(bytes)?;
         let base_bits = header.config.fingerprint_bits;
@@ -108,7 +108,7 @@ impl CuckooFilter {
         Ok(CuckooFilter::new(header.config))
     }
 
-    /// Bytes of the header that an encoded filter begins with, and of the whole.
+    /// Lengths of the header and of the whole encoded filter.
     ///
     /// # Errors
     /// When the bytes do not begin with a header.
@@ -125,7 +125,7 @@ impl CuckooFilter {
 }
 
 impl CuckooConfig {
-    /// The header of an empty filter of this kind: what makes it anywhere. `None` if it would be too large.
+    /// The header of an empty filter, enough to create it on any node. `None` if it would be too large.
     pub fn header(&self) -> Option<Vec<u8>> {
         let header = header(*self, 0, std::iter::once(self.buckets));
         (header.len() + self.memory_bytes() <= ENCODED_BYTES_MAX).then_some(header)
@@ -145,7 +145,7 @@ fn header(config: CuckooConfig, deleted: u64, buckets: impl ExactSizeIterator<It
     out
 }
 
-/// All before the packed buckets.
+/// Everything before the packed buckets.
 struct Header {
     config: CuckooConfig,
     deleted: u64,

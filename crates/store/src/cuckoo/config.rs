@@ -1,4 +1,4 @@
-//! What a filter is made from: a capacity, a rate of false positives, and how it grows.
+//! A filter's configuration: capacity, false positive rate and expansion.
 
 use super::buckets::{Buckets, SLOTS};
 use std::fmt;
@@ -10,8 +10,8 @@ pub const FINGERPRINT_BITS_MAX: u32 = 32;
 /// Buckets of one filter, all its sub-filters together: 2^30 slots, at most 4 GiB.
 pub const BUCKETS_MAX: u32 = 1 << 28;
 
-/// The share of slots that `capacity` items fill. Two buckets of four hold 98% before an insert fails (Fan et al.,
-/// "Cuckoo Filter: Practically Better Than Bloom", 2014); what is between is the margin of chance.
+/// The share of slots that `capacity` items fill. Two buckets of four hold 98% before an insert fails (Fan et
+/// al., "Cuckoo Filter: Practically Better Than Bloom", 2014); the gap is a safety margin.
 pub(super) const LOAD: f64 = 0.95;
 
 /// Fingerprints that one look-up compares.
@@ -49,8 +49,8 @@ impl fmt::Display for CuckooConfigError {
 impl std::error::Error for CuckooConfigError {}
 
 impl CuckooConfig {
-    /// A filter that holds `capacity` items and then answers at most `false_positive_rate` (0.0 to 1.0) of look-ups of
-    /// absent items wrongly. It does not grow unless [`CuckooConfig::with_expansion`] says so.
+    /// A filter that holds `capacity` items and then answers at most `false_positive_rate` (0.0 to 1.0) of
+    /// look-ups of absent items wrongly. It does not grow unless [`CuckooConfig::with_expansion`] says so.
     ///
     /// # Errors
     /// When the capacity or the rate is out of range.
@@ -64,7 +64,7 @@ impl CuckooConfig {
         CuckooConfig::with_bits(capacity, bits)
     }
 
-    /// A filter that holds `capacity` items with fingerprints of so many bits.
+    /// A filter for `capacity` items with fingerprints of `fingerprint_bits` bits.
     ///
     /// # Errors
     /// When the capacity or the width is out of range.
@@ -85,14 +85,14 @@ impl CuckooConfig {
         }
     }
 
-    /// The same with growth: a full filter gets another sub-filter, `expansion` times as large as the one before.
+    /// Enables growth: a full filter gets another sub-filter, `expansion` times as large as the one before.
     /// With 0 a full filter refuses inserts.
     #[must_use]
     pub fn with_expansion(self, expansion: u16) -> CuckooConfig {
         CuckooConfig { expansion, ..self }
     }
 
-    /// Bytes that the first sub-filter will take: what to hold against a limit before the filter is made.
+    /// Bytes that the first sub-filter will take, to check against a limit before creating the filter.
     pub fn memory_bytes(&self) -> usize {
         Buckets::data_bytes(self.buckets, self.fingerprint_bits)
     }
@@ -113,7 +113,7 @@ impl CuckooConfig {
     }
 }
 
-/// The rate of false positives of one sub-filter with fingerprints of `bits` bits and this share of its slots in use.
+/// The false positive rate of one sub-filter with `bits`-bit fingerprints at this load factor.
 ///
 /// One value of a fingerprint means an empty slot.
 pub(super) fn rate(bits: u32, load: f64) -> f64 {

@@ -1,30 +1,30 @@
-//! One sub-filter: an item's two buckets, and the search for room when both are full.
+//! One sub-filter: an item's two buckets, and the search for a free slot when both are full.
 //!
 //! ```text
 //! hash (64 bits) --- mod buckets ----------------------------> first bucket
 //!   |
-//!   +-- upper 32 bits * (2^bits - 1) = 32.32 fixed point ----> fingerprint = 1 + integer part, fraction bits appended
-//!                                                                  |            in later, wider sub-filters
-//!                                          turn = mix64(integer part) --> second = (turn - first) mod buckets
+//!   +-- upper 32 bits * (2^bits - 1) = 32.32 fixed point ----> fingerprint = 1 + integer part; fraction
+//!                                                                  |      bits appended in wider sub-filters
+//!                                      turn = mix64(integer part) --> second = (turn - first) mod buckets
 //! ```
-//! `(turn - x) mod buckets` is its own inverse for any number of buckets, so either bucket of a fingerprint gives the
-//! other, and nothing asks for a power of two.
+//! `(turn - x) mod buckets` is its own inverse for any number of buckets, so either bucket of a fingerprint
+//! gives the other, and the count need not be a power of two.
 //!
-//! When both buckets are full, room is searched in breadth: the alternates of all fingerprints in the two buckets, then
-//! theirs, until a bucket has a free slot; only then is the chain of fingerprints moved, from its free end. So a search
-//! that finds nothing has changed nothing, the chain is the shortest there is, and no random choice is needed: equal
-//! operations give equal bytes. A random walk with its state kept in the filter would do the same, but needs undoing and
-//! moves more.
+//! When both buckets are full, a breadth-first search visits the alternate buckets of their fingerprints,
+//! then theirs, until it finds a free slot. Only then is the chain of fingerprints moved, from its free end.
+//! So a failed search changes nothing, the chain is the shortest possible, and no random choice is needed:
+//! equal operations give equal bytes. A random walk with its state kept in the filter would also be
+//! deterministic, but needs undo and moves more.
 
 use super::buckets::{Buckets, SLOTS};
 use stdx::hash::mix64;
 
-/// Buckets whose alternates one search may ask for; with their own alternates it looks into up to four times as many.
+/// Buckets that one search may expand; counting their alternates, it examines up to four times as many.
 ///
 /// Part of the format: where a fingerprint ends up depends on it.
 pub const SEARCH_MAX: usize = 256;
 
-/// What is known of an item before the sub-filter.
+/// The part of an item's position that is the same in all sub-filters.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Probe {
     hash: u64,
@@ -42,7 +42,7 @@ impl Probe {
     }
 }
 
-/// Where an item may stand in one sub-filter, and what stands for it.
+/// An item's two buckets and fingerprint in one sub-filter.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     buckets: [u32; 2],
@@ -69,7 +69,7 @@ pub(crate) struct Slot {
     fingerprint: u32,
 }
 
-/// A bucket in the search for room: reached by moving the fingerprint in `slot` of the bucket of step `from`.
+/// A bucket in the search, reached by moving the fingerprint in `slot` of the bucket of step `from`.
 #[derive(Clone, Copy)]
 struct Step {
     bucket: u32,
@@ -91,8 +91,8 @@ impl SubFilter {
         SubFilter { cells, buckets, reciprocal: u64::MAX / u64::from(buckets), extra_bits, items }
     }
 
-    /// A sub-filter with the content that [`SubFilter::data`] gave; `data` has as many bytes as that would have. `None`
-    /// if it holds what no insert can have written.
+    /// A sub-filter with the content that [`SubFilter::data`] gave; `data` has as many bytes as that would
+    /// have. `None` if it holds what no insert can have written.
     pub(super) fn from_data(data: &[u8], buckets: u32, base_bits: u32, extra_bits: u32) -> Option<SubFilter> {
         let cells = Buckets::from_data(data, base_bits + extra_bits);
         let mut items = 0;
@@ -138,7 +138,7 @@ impl SubFilter {
         self.items as f64 / (u64::from(self.buckets) * SLOTS as u64) as f64
     }
 
-    /// Where an item may stand here.
+    /// The item's buckets and fingerprint in this sub-filter.
     #[inline]
     pub(super) fn place(&self, probe: Probe) -> Place {
         let first = self.reduce(probe.hash);
@@ -192,7 +192,7 @@ impl SubFilter {
         false
     }
 
-    /// Adds a copy whose two buckets are full by moving others; false, and no change, if no room is in reach.
+    /// Adds a copy whose buckets are full by moving others; false, and no change, if the search fails.
     pub(super) fn insert_evicting(&mut self, place: Place, note: &mut impl FnMut(Slot)) -> bool {
         let mut steps = [Step { bucket: 0, from: ROOT, slot: 0 }; SEARCH_MAX];
         let (mut head, mut tail) = (0, 0);
@@ -221,16 +221,16 @@ impl SubFilter {
         false
     }
 
-    /// Gives a slot what it held.
+    /// Restores a slot's former content.
     pub(super) fn restore(&mut self, Slot { bucket, slot, fingerprint }: Slot) {
         let held = self.cells.lanes(bucket)[usize::from(slot)];
         self.items = self.items + u64::from(fingerprint != 0) - u64::from(held != 0);
         self.cells.set(bucket, usize::from(slot), fingerprint);
     }
 
-    /// Moves the fingerprints of a chain one step each, from the free slot at its end to the item's own bucket.
+    /// Moves each fingerprint of a chain one step, from the free slot at its end back to the item's bucket.
     ///
-    /// The search is in breadth, so the chain is a shortest one and meets no bucket twice: no move disturbs another.
+    /// A breadth-first chain is a shortest one and visits no bucket twice, so moves do not interfere.
     fn shift_along(
         &mut self,
         steps: &[Step; SEARCH_MAX],
@@ -257,7 +257,7 @@ impl SubFilter {
         self.items += 1;
     }
 
-    /// The other bucket of a fingerprint that stands in `bucket`. Only the bits that the first sub-filter has too decide.
+    /// The alternate of `bucket` for a fingerprint. Depends only on the bits that the first sub-filter has.
     #[inline]
     fn alternate(&self, bucket: u32, fingerprint: u32) -> u32 {
         self.reflect(mix64(u64::from(fingerprint >> self.extra_bits)), bucket)

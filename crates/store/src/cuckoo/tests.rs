@@ -1,4 +1,4 @@
-//! What a filter promises, against a multiset: no item lost, the configured rate, the same bytes everywhere.
+//! Filter guarantees, checked against a multiset: no lost items, the configured rate, deterministic bytes.
 
 use super::*;
 use std::collections::HashMap;
@@ -15,12 +15,12 @@ fn encoded(filter: &CuckooFilter) -> Vec<u8> {
     out
 }
 
-/// A filter of exactly so many buckets.
+/// A filter of exactly `buckets` buckets.
 fn config(buckets: u32, bits: u32, expansion: u16) -> CuckooConfig {
     CuckooConfig { buckets, fingerprint_bits: bits, expansion }
 }
 
-/// Holds a filter and a multiset against each other under random operations.
+/// Compares a filter with a multiset under random operations.
 fn check_against_multiset(config: CuckooConfig, seed: u64, operations: u64) -> CuckooFilter {
     let (mut random, mut filter) = (Random::seeded(seed), CuckooFilter::new(config));
     let mut model: HashMap<u64, u64> = HashMap::new();
@@ -84,7 +84,7 @@ fn no_item_is_ever_lost() {
     check_against_multiset(config(2_003, 13, 2), 99, 60_000);
 }
 
-/// The acceptance figure: seconds in a release build, minutes without.
+/// The acceptance test: seconds in a release build, minutes otherwise.
 #[test]
 #[ignore = "100 M operations; run with --release -- --ignored"]
 fn no_item_is_lost_in_100_million_operations() {
@@ -124,8 +124,8 @@ fn the_rate_of_false_positives_is_the_configured_one() {
         let measured = wrong as f64 / lookups as f64;
         assert!(measured <= rate * 1.2, "{rate}: {measured}");
         let expected = stats.false_positive_rate;
-        // 12% is 3.6 standard deviations at the lowest of the rates. The expectation counts lanes and forgets that two
-        // may match at once, which shows at high rates only.
+        // 12% is 3.6 standard deviations at the lowest of the rates. The expectation counts lanes and forgets
+        // that two may match at once, which shows at high rates only.
         assert!(
             measured <= expected * 1.12 && measured >= expected * 0.88 - expected * expected,
             "{measured}"
@@ -286,8 +286,8 @@ fn bytes_that_are_no_filter_are_refused() {
     assert_eq!(refusal(&empty_base), CuckooDecodeError::Invalid("fingerprint"));
 }
 
-/// Damaged bytes are refused or are another filter that works; they never panic, and never take more memory than
-/// themselves.
+/// Corrupt bytes are rejected or decode to a working filter, with no panic and no allocation larger than the
+/// input.
 #[test]
 fn damaged_bytes_never_panic() {
     let mut random = Random::seeded(11);

@@ -1,9 +1,9 @@
-//! What an evictor and the partitions it evicts from share: the clock of recency, and an inbox.
+//! State shared by an evictor and its partitions: the LRU clock and an inbox.
 //!
-//! Redis's clock of recency ticks once a second, so that a cache which turns over faster cannot tell what was used from
-//! what was not. This one ticks by uses: so and so many of them are a tick, and the evictor chooses how many, so that the
-//! whole of the cache spans a few dozen ticks. A read costs a few instructions: it counts itself in its partition and
-//! notes the present tick in the entry. Only what is sampled, new or gone is told to the evictor, through the inbox.
+//! Redis's LRU clock ticks once a second, so a cache that turns over faster cannot tell used keys from unused
+//! ones. This clock ticks by uses, and the evictor sets the uses per tick so that the whole cache spans a few
+//! dozen ticks. A read costs a few instructions: it increments its partition's counter and stores the current
+//! tick in the entry. Only sampled, new and removed keys are reported to the evictor, through the inbox.
 
 use crate::access::{Counting, Moment};
 use crate::eviction::policy::{Policy, Rule, Scope};
@@ -12,21 +12,21 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use stdx::PartitionId;
 
-/// Counts are brought together by so many parts of a tick.
+/// How many times per tick the partitions' local use counts are added to the shared count.
 const SPILLS_PER_TICK: u32 = 256;
 /// No key is sampled.
 const SAMPLE_NONE: u64 = u64::MAX;
 
-/// Something that happened to a key which the evictor has to know of.
+/// A key event that the evictor has to know of.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Note {
-    /// It is there, and takes so many bytes (0 if nobody asks).
+    /// The key was inserted, with its size in bytes (0 if the policy ignores sizes).
     Inserted(Token, u32),
-    /// It is gone, or out of scope.
+    /// The key was removed, or left the policy's scope.
     Removed(Token),
-    /// It was overwritten, and is sampled.
+    /// A sampled key was overwritten.
     Written(Token),
-    /// It was asked for, and is sampled; whether it was there.
+    /// A sampled key was read; true on a hit.
     Read(Token, bool),
     /// All keys of the token's partition and database are gone.
     Flushed(Token),
@@ -43,7 +43,7 @@ pub struct AccessClock {
     told: Told,
 }
 
-/// What is written often, away from what is read often.
+/// Frequently written state, on a separate cache line from the frequently read.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Told {
@@ -92,7 +92,7 @@ impl AccessClock {
         self.is_sampled_token(Token::new(PartitionId(0), 0, hash))
     }
 
-    /// The same of a key's token.
+    /// Like `is_sampled`, for a token.
     #[inline]
     pub(crate) fn is_sampled_token(&self, token: Token) -> bool {
         token.hash_bits() & self.sample_mask.load(Relaxed) == 0
@@ -115,12 +115,12 @@ impl AccessClock {
         self.uses_per_tick.store(uses.max(1), Relaxed);
     }
 
-    /// The clock stands at this tick until the evictor has caught up.
+    /// The clock stops at this tick until the evictor has caught up.
     pub(crate) fn set_tick_max(&self, tick: u32) {
         self.tick_max.store(tick, Relaxed);
     }
 
-    /// How many uses a partition counts by itself before it tells them.
+    /// How many uses a partition counts locally before it reports them.
     #[inline]
     pub(crate) fn spill(&self) -> u32 {
         self.uses_per_tick.load(Relaxed) / SPILLS_PER_TICK + 1
@@ -142,14 +142,14 @@ impl AccessClock {
         self.inbox().push(note);
     }
 
-    /// Exchanges what was noted for an empty list.
+    /// Swaps the pending notes for an empty list.
     pub(crate) fn take_notes(&self, empty: &mut Vec<Note>) {
         debug_assert!(empty.is_empty());
         std::mem::swap(&mut *self.inbox(), empty);
     }
 
     fn inbox(&self) -> MutexGuard<'_, Vec<Note>> {
-        // What is pushed is whole, whatever happened to the thread that pushed it.
+        // A push is never left half done, even if its thread panicked.
         self.told.inbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,7 +1,8 @@
 //! In which partition to look for a victim, under the policies that keep nothing per key.
 //!
-//! A hash tag can put most keys, or all that expire soon, into one partition, so a partition drawn by chance would sacrifice the keys of
-//! all the others. Asking every partition for every victim takes too long. They are asked now and then, and the answers serve for a while.
+//! A hash tag can put most keys, or all that expire soon, into one partition, so a uniform choice of
+//! partition would be unfair to the others. Querying all of them per victim is too slow, so results are
+//! cached.
 
 use crate::eviction::entries::{Entries, Facts};
 use crate::eviction::token::Token;
@@ -9,17 +10,17 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use stdx::{PartitionId, Random, Wall};
 
-/// For how many victims, and for how long, the answers of the partitions serve.
+/// For how many victims, and for how long, the cached results are valid.
 const USES_MAX: u64 = 256;
 const AGE_MS_MAX: u64 = 100;
-/// A small cache is counted anew when one key in so many may have gone.
+/// A small cache is recounted once 1/N of its keys may have been evicted.
 const TURNOVER_SHARE: u64 = 8;
-/// Mean keys of a partition from which on several of them are as good a sample as keys of several partitions.
+/// Mean keys per partition from which sampling within one partition is as good as sampling across several.
 const SAMPLED_TOGETHER_MIN: u64 = 32;
-/// Partitions whose first keys are looked at for one victim: two as a rule, more while bounds are out of date.
+/// Partitions examined for one victim: usually two, more while bounds are out of date.
 const ASKED_MAX: usize = 8;
 
-/// How long answers serve.
+/// How long cached results stay valid.
 #[derive(Debug, Default)]
 struct Validity {
     taken: Wall,
@@ -69,7 +70,7 @@ impl Census {
         self.draw(entries, count, random, &mut visit);
     }
 
-    /// Samples partitions by the sizes that they had; false if no key was met.
+    /// Samples partitions, weighted by their cached sizes; false if no key was found.
     fn draw(
         &self,
         entries: &mut impl Entries,
@@ -92,10 +93,10 @@ impl Census {
     }
 }
 
-/// The partitions in the order of their next deadlines.
+/// The partitions in the order of their next expiry times.
 #[derive(Debug, Default)]
 pub(crate) struct Soonest {
-    /// Each with a time before which none of its keys was due when it was last asked.
+    /// Each with a lower bound on its expiry times, as of its last query.
     bounds: BinaryHeap<Reverse<(Wall, PartitionId)>>,
     validity: Validity,
 }
@@ -105,7 +106,7 @@ impl Soonest {
         self.bounds.capacity() * size_of::<(Wall, PartitionId)>()
     }
 
-    /// The key that expires first, but for those that have got their deadlines since the partitions were last asked.
+    /// The key that expires first, ignoring TTLs set since the partitions were last queried.
     pub(crate) fn victim(&mut self, entries: &mut impl Entries) -> Option<Token> {
         if self.validity.spend(entries.now())
             && let Some(victim) = self.first(entries)

@@ -1,8 +1,8 @@
 //! Queues of tokens in linked chunks.
 //!
-//! One arena holds the chunks of all queues of an evictor: a queue takes eight bytes a token and grows and shrinks by half
-//! a kilobyte, never by copying what is there. A queue can be put behind another in one step. Tokens that are known to be
-//! of removed keys are taken out of the middle by a sweep that goes from chunk to chunk, whichever queue they belong to.
+//! One arena holds the chunks of all of an evictor's queues. A queue takes eight bytes per token, grows and
+//! shrinks by half a kilobyte without copying, and can be appended to another in one step. A sweep over all
+//! chunks, whatever their queue, removes dead tokens from the middle.
 
 use crate::eviction::token::Token;
 use crate::memory::{allocation_bytes, slice_bytes};
@@ -129,7 +129,7 @@ impl Chunks {
         }
     }
 
-    /// Takes the tokens that `is_dead` out of the next chunk; how many there were before.
+    /// Removes dead tokens from the next chunk; returns how many tokens it had before.
     pub(crate) fn sweep(&mut self, is_dead: &mut dyn FnMut(Token) -> bool) -> usize {
         if self.chunks.is_empty() {
             return 0;
@@ -154,7 +154,7 @@ impl Chunks {
         usize::from(before)
     }
 
-    /// Moves what a sparse chunk has into the one before it. Not the last of a queue: who owns that is not known here.
+    /// Merges a sparse chunk into its predecessor. Skips a queue's last chunk: its `Queue` is not known here.
     fn join(&mut self, index: u32) {
         let Some(chunk) = self.chunk(index) else { return };
         let (former, len) = (chunk.former, usize::from(chunk.end - chunk.start));

@@ -1,4 +1,4 @@
-//! Which tokens in the queues lead nowhere any more.
+//! Which queued tokens no longer refer to a key.
 
 use crate::eviction::entries::{Entries, Facts};
 use crate::eviction::removed::Removed;
@@ -9,7 +9,7 @@ use stdx::limits::DATABASES;
 #[derive(Debug, Default)]
 pub(crate) struct Dead {
     removed: Removed,
-    /// Keys without a token, because they were given out to be evicted or found gone: the news that they are gone is none.
+    /// Keys without a token, because they were chosen as victims or found missing; their removal is expected.
     given_out: Removed,
     /// By partition and database; databases that were never flushed may be beyond the end.
     generations: Vec<u8>,
@@ -25,33 +25,33 @@ impl Dead {
         self.removed.bytes() + self.given_out.bytes() + self.generations.capacity()
     }
 
-    /// A token as it lies in a queue from now on.
+    /// The token with its database's current generation, as it is queued.
     pub(crate) fn current(&self, token: Token) -> Token {
         token.with_generation(self.generation(token))
     }
 
-    /// Whether a token that comes up is to be dropped; it is counted no more then.
+    /// Whether a dequeued token is dead; if so, it is no longer counted.
     pub(crate) fn drops(&mut self, token: Token) -> bool {
-        // A count that stays behind would be taken for that of a later key: generations come again.
+        // Generations repeat, so a leftover count would be applied to a later key.
         let is_removed = self.removed.take(token.identity());
         is_removed || token.generation() != self.generation(token)
     }
 
-    /// What is known of the key of a token that comes up; `None` if the token is to be dropped.
+    /// The facts about a dequeued token's key; `None` if the token is dead.
     pub(crate) fn facts(&mut self, token: Token, entries: &mut impl Entries) -> Option<Facts> {
         if self.drops(token) {
             return None;
         }
         let facts = entries.facts(token);
         if facts.is_none() {
-            // Another thread has removed it a moment ago: that will be told, and must not be held against the key should it
-            // be set again.
+            // Another thread has just removed the key. Its note is still to come, and must not count against
+            // the key if it is set again.
             self.give_out(token);
         }
         facts
     }
 
-    /// A key is gone; `false` if that was expected.
+    /// Records a key's removal; `false` if that was expected.
     pub(crate) fn remove(&mut self, token: Token) -> bool {
         let identity = self.current(token).identity();
         let is_news = !self.given_out.take(identity);
@@ -61,20 +61,19 @@ impl Dead {
         is_news
     }
 
-    /// A key will be gone, and has no token any more.
+    /// Records that a key has lost its token and is about to be removed.
     pub(crate) fn give_out(&mut self, token: Token) {
         self.given_out.add(token.identity());
     }
 
-    /// All that is known of keys that are gone has been taken in: what was expected and has not come never will, as after a
-    /// flush.
+    /// Call after processing all notes: expected removals that have not come never will, as after a flush.
     pub(crate) fn expect_nothing(&mut self) {
         if self.given_out.len() > 0 {
             self.given_out = Removed::default();
         }
     }
 
-    /// It will not, after all; `false` if that is not known of it.
+    /// Cancels `give_out`; `false` if the removal was not expected.
     pub(crate) fn give_back(&mut self, token: Token) -> bool {
         self.given_out.take(self.current(token).identity())
     }

@@ -7,7 +7,7 @@ use stdx::{PartitionId, Random, Wall};
 /// What is known of one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Facts {
-    /// The byte in which uses are counted, as the policy has it.
+    /// The use counter byte, in the policy's format.
     pub bits: u8,
     /// Redis's logarithmic counter, decayed until now.
     pub frequency: u8,
@@ -15,7 +15,7 @@ pub struct Facts {
     pub idle_seconds: u32,
     /// Memory that the key takes.
     pub bytes: u64,
-    /// Whether the key has a deadline.
+    /// Whether the key has a TTL.
     pub expires: bool,
 }
 
@@ -24,13 +24,13 @@ pub trait Entries {
     /// What is known of a key; `None` if it is not there (any more).
     fn facts(&mut self, token: Token) -> Option<Facts>;
 
-    /// Sets the byte in which uses are counted, of a key that is there.
+    /// Sets the use counter byte of an existing key.
     fn set_bits(&mut self, token: Token, bits: u8);
 
-    /// The time at which they are looked at.
+    /// The current time.
     fn now(&self) -> Wall;
 
-    /// How many partitions there are, the first being 0. Those from which nothing may be evicted look empty.
+    /// The number of partitions, numbered from 0. Those that allow no eviction look empty.
     fn partitions(&self) -> u16;
 
     /// Keys of a partition.
@@ -39,14 +39,14 @@ pub trait Entries {
     /// Visits a few keys of a partition: see [`Partition::sample`].
     fn sample(&mut self, id: PartitionId, count: usize, random: &mut Random, visit: impl FnMut(Token, Facts));
 
-    /// A time before which no key of a partition is due; `None` if none has a deadline.
+    /// A time before which no key of a partition is due; `None` if none has a TTL.
     fn next_deadline(&mut self, id: PartitionId) -> Option<Wall>;
 
     /// The key of a partition that expires first, and when.
     fn soonest(&mut self, id: PartitionId) -> Option<(Wall, Token)>;
 }
 
-/// Partitions behind whatever guards them.
+/// Access to partitions, whatever locks protect them.
 pub trait Partitions {
     /// How many there are, the first being 0.
     fn len(&self) -> u16;

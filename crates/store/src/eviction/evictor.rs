@@ -1,4 +1,4 @@
-//! What a node asks for keys to evict.
+//! The evictor, which a node asks for keys to evict.
 
 use crate::eviction::access_clock::{AccessClock, Note};
 use crate::eviction::census::Soonest;
@@ -16,12 +16,12 @@ use stdx::Random;
 const REMOVALS_PER_SWEEP: u32 = 4;
 const DEAD_SHARE: u64 = 16;
 const DEAD_MIN: u64 = 64;
-/// Notes for which room is kept.
+/// Capacity that the note buffer retains.
 const NOTES_KEPT: usize = 1_024;
 /// Steps of the sweep after a flush, per note.
 const SWEEPS_PER_NOTE: u32 = 2;
 
-/// Chooses keys to evict, by one policy, among the partitions that watch its pulse.
+/// Chooses keys to evict, by one policy, among the partitions attached to its access clock.
 ///
 /// All work is bounded: per note, and per key evicted.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ enum Order {
 }
 
 impl Evictor {
-    /// An evictor that no partition watches yet. `seed` is for what the policy draws at random.
+    /// An evictor with no partitions attached yet. `seed` drives the policy's random choices.
     pub fn new(policy: Policy, seed: u64) -> Evictor {
         let order = match policy {
             Policy::NoEviction => Order::None,
@@ -59,7 +59,7 @@ impl Evictor {
             Policy::Evict(_, Rule::Gdsf) => Order::Sized(Sized::default()),
             Policy::Evict(scope, Rule::Lfu) => Order::LeastFrequent(Sampled::new(scope)),
             Policy::Evict(scope, Rule::Random) => Order::Any(Sampled::new(scope)),
-            // Without a deadline there is no order of them, whatever the name.
+            // Only keys with a TTL can be ordered by it, whatever the scope.
             Policy::Evict(Scope::All | Scope::Volatile, Rule::Ttl) => Order::Soonest(Soonest::default()),
         };
         Evictor {
@@ -79,13 +79,13 @@ impl Evictor {
         self.policy
     }
 
-    /// What partitions have to watch.
+    /// The clock to attach partitions to.
     pub fn access_clock(&self) -> &Arc<AccessClock> {
         &self.access_clock
     }
 
-    /// Takes in what partitions have noted since. Call it now and then also while nothing is evicted, once per turn of
-    /// an event loop for example: notes take memory.
+    /// Processes the partitions' pending notes. Notes take memory, so call this regularly even while nothing
+    /// is evicted, for example once per event loop iteration.
     pub fn digest(&mut self) {
         let mut notes = std::mem::take(&mut self.notes);
         self.access_clock.take_notes(&mut notes);
@@ -97,9 +97,9 @@ impl Evictor {
         self.notes = notes;
     }
 
-    /// The key to be removed next, which the caller does before he calls anything else, or says so by
-    /// [`Evictor::give_back`]. `None` if there is none to be had now: under `volatile-` perhaps none at all, and after many
-    /// removals perhaps at the next call.
+    /// The next key to evict. Before any other call, the caller must remove it or call
+    /// [`Evictor::give_back`]. `None` if there is no victim now: under `volatile-` there may be none at all;
+    /// after many removals the next call may find one.
     pub fn victim(&mut self, entries: &mut impl Entries) -> Option<Token> {
         self.digest();
         let (dead, random) = (&mut self.dead, &mut self.random);
@@ -117,18 +117,17 @@ impl Evictor {
         Some(victim)
     }
 
-    /// The victim was not removed: it is one among all again.
+    /// Reports that the victim was not removed; it becomes a candidate again.
     pub fn give_back(&mut self, victim: Token) {
         if let Order::Soonest(soonest) = &mut self.order {
             soonest.pass_over(victim.partition());
         } else if self.has_token_left_out() && self.dead.give_back(victim) {
-            // By size it is worth most now, lest it is the next victim again.
+            // Size 0 gives it the highest priority under `gdsf`, so it is not the next victim again.
             self.take(Note::Inserted(victim, 0));
         }
     }
 
-    /// Tokens held: one for each key that may be evicted, and those of removed keys that were not met yet. 0 for policies
-    /// that hold none.
+    /// Tokens held: one per evictable key, plus dead tokens not yet dropped. 0 for policies that hold none.
     pub fn len(&self) -> u64 {
         match &self.order {
             Order::None | Order::Soonest(_) => 0,
@@ -143,7 +142,7 @@ impl Evictor {
         self.len() == 0
     }
 
-    /// Tokens of removed keys that were not met yet.
+    /// Dead tokens not yet dropped.
     pub fn dead_len(&self) -> u64 {
         self.dead.len()
     }

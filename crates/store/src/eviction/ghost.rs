@@ -1,8 +1,8 @@
 //! Fingerprints of keys that were evicted not long ago.
 //!
-//! Two bytes a key: twelve bits of a hash and four of age, in buckets of eight. Age counts in *epochs* of a twelfth of
-//! the capacity, so that a key is remembered for between eleven and twelve twelfths of it. A fingerprint may be another
-//! key's once in five hundred times, which only lets that key pass for one that was here before.
+//! Two bytes per key: twelve bits of hash and four of age, in buckets of eight. Age counts in *epochs* of
+//! 1/12 of the capacity, so a key is remembered for 11 to 12 epochs. One look-up in five hundred is a false
+//! positive, which only makes that key count as recently evicted.
 
 use crate::memory::slice_bytes;
 use stdx::hash::mix64;
@@ -31,13 +31,13 @@ impl Ghost {
         slice_bytes::<[u16; BUCKET_SLOTS]>(self.buckets.capacity())
     }
 
-    /// Remembers about so many keys from now on. A change of size by much forgets all.
+    /// Sets the capacity to about `keys_max` keys. A large change clears the table.
     pub(crate) fn set_keys_max(&mut self, keys_max: u64) {
         self.keys_max = keys_max.max(KEYS_MIN);
         let slots = self.keys_max as usize * SLOTS_PER_KEY_QUARTERS / 4;
         let buckets = slots.div_ceil(BUCKET_SLOTS);
         if buckets > self.buckets.len() || buckets * 3 < self.buckets.len() {
-            // A quarter more than needed, lest every small change asks for another table.
+            // A quarter more than needed, so that small changes do not reallocate.
             self.buckets = vec![[0; BUCKET_SLOTS]; buckets + buckets / 4];
             self.clear_at = 0;
         }
@@ -62,7 +62,7 @@ impl Ghost {
         bucket[oldest.expect("a bucket has slots")] = fingerprint << AGE_BITS | (epoch % AGES) as u16;
     }
 
-    /// Whether a key is remembered; it is not any more afterwards.
+    /// Whether a key is remembered; forgets it if so.
     pub(crate) fn take(&mut self, key: u64) -> bool {
         if self.buckets.is_empty() {
             return false;
@@ -73,8 +73,8 @@ impl Ghost {
         self.buckets[bucket].iter_mut().find(is_it).is_some_and(|slot| std::mem::take(slot) != 0)
     }
 
-    /// Clears what is too old in the next bucket. All of them have their turn within the epochs that are left before an
-    /// age comes round, since there are no more buckets than a third of the keys.
+    /// Clears expired slots in the next bucket. Every bucket is visited before an age wraps around, since
+    /// there are at most a third as many buckets as keys.
     fn clear_next(&mut self) {
         let epoch = self.epoch;
         self.clear_at = (self.clear_at + 1) % self.buckets.len();

@@ -15,7 +15,7 @@ impl Model {
         Token::new(PartitionId(0), 0, mix64(key))
     }
 
-    /// A key that is there from now on.
+    /// Adds a key.
     pub(crate) fn add(&mut self, key: u64, bits: u8, bytes: u64) -> Token {
         self.0.insert(self.token(key).key(), (key, bits, bytes));
         self.token(key)

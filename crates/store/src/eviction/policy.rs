@@ -1,6 +1,6 @@
 //! What may be evicted, and by which rule: the values of `maxmemory-policy`.
 
-/// Whether every key may be evicted or only those with a deadline.
+/// Whether every key may be evicted or only those with a TTL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {
     /// `allkeys-`.
@@ -12,11 +12,11 @@ pub enum Scope {
 /// How the key to be evicted is chosen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rule {
-    /// The one that was not used for longest.
+    /// The least recently used key.
     Lru,
     /// The one that was used least often, by Redis's decaying counter.
     Lfu,
-    /// Any.
+    /// A random key.
     Random,
     /// The one that expires soonest.
     Ttl,
@@ -34,7 +34,7 @@ pub enum Policy {
     /// Nothing is evicted: writes that need memory are refused.
     #[default]
     NoEviction,
-    /// Keys of the scope go by the rule.
+    /// Evicts keys of the scope by the rule.
     Evict(Scope, Rule),
 }
 

@@ -7,12 +7,12 @@
 //!                 v                                      v not used
 //!            evicted, remembered in the ghost         evicted
 //! ```
-//! Under S3-FIFO (Yang et al., SOSP 2023) the ring is the small queue, a tenth of the keys, and is emptied in the order of
-//! arrival. Under LRU it holds all keys, and what was used since it came moves to its tick ([`Ring`]). So changing from
-//! one to the other moves nothing at once: the main queue drains into the ring over the next evictions, or fills from it.
+//! Under S3-FIFO (Yang et al., SOSP 2023) the ring is the small FIFO queue, a tenth of the keys. Under LRU it
+//! holds all keys, and a key used since it was queued moves to its tick ([`Ring`]). So a switch moves nothing
+//! at once: the main queue drains into the ring over the next evictions, or fills from it.
 //!
-//! A key has one token, of eight bytes. All steps of one eviction are bounded; when the bound is reached, the key of
-//! those looked at which was used longest ago goes.
+//! A key has one eight-byte token. The steps of one eviction are bounded; at the bound, the least recently
+//! used of the examined keys is evicted.
 
 use crate::eviction::access_clock::AccessClock;
 use crate::eviction::chunks::{Chunks, Queue, Region};
@@ -24,15 +24,15 @@ use crate::eviction::ring::Ring;
 use crate::eviction::shadow::{Shadows, shift_for};
 use crate::eviction::token::Token;
 
-/// Keys that one eviction looks at, most.
+/// Most keys that one eviction examines.
 const LOOKS_MAX: u32 = 32;
-/// Dead tokens that it drops on the way, most.
+/// Most dead tokens that one eviction drops.
 const DROPS_MAX: u32 = 1_024;
 /// Tokens that move from the main queue to the ring per eviction, while LRU is followed.
 const MOVES: u32 = 4;
-/// One in so many keys is in the small queue under S3-FIFO.
+/// Under S3-FIFO the small queue holds 1/N of the keys.
 const SMALL_SHARE: u64 = 10;
-/// Uses in the small queue after which a key moves to the main one: at least.
+/// Uses in the small queue that promote a key to the main queue.
 const PROMOTED_USES: u8 = 2;
 /// Keys that the ghost remembers, in tenths of those there are.
 const GHOST_TENTHS: u64 = 9;
@@ -93,8 +93,8 @@ impl Queues {
         } else {
             self.ring.push(token, &mut self.chunks);
         }
-        // Until something is evicted, all but the newest are in the main queue: what does not fit into the cache cannot
-        // push out what was there first (a loop would leave nothing that is ever hit).
+        // Until the first eviction, all but the newest keys go to the main queue, so that overflow cannot
+        // push out the first keys (a looping scan would otherwise never hit).
         if !self.by_recency && !self.has_evicted && self.is_small_full() {
             let oldest = self.ring.pop(&mut self.chunks);
             oldest.into_iter().for_each(|token| self.chunks.push(&mut self.main, token));
@@ -112,7 +112,7 @@ impl Queues {
         }
     }
 
-    /// A sampled key was asked for.
+    /// A sampled key was read.
     pub(crate) fn read(&mut self, token: Token, exists: bool, access_clock: &AccessClock) {
         // The sample may have become smaller since this was noted.
         if let Some(shadows) = self.shadows.as_mut().filter(|_| access_clock.is_sampled_token(token)) {
@@ -121,7 +121,7 @@ impl Queues {
         self.judge(access_clock);
     }
 
-    /// A sampled key is gone, and not for want of room.
+    /// A sampled key was removed, other than by eviction.
     pub(crate) fn removed(&mut self, token: Token) {
         if let Some(shadows) = &mut self.shadows {
             shadows.remove(token.key());
@@ -155,7 +155,7 @@ impl Queues {
         self.least_used(entries, dead)
     }
 
-    /// LRU.
+    /// Takes a victim by LRU.
     fn least_recent(
         &mut self,
         entries: &mut impl Entries,
@@ -189,7 +189,7 @@ impl Queues {
         held
     }
 
-    /// S3-FIFO.
+    /// Takes a victim by S3-FIFO.
     fn least_used(&mut self, entries: &mut impl Entries, dead: &mut Dead) -> Option<Token> {
         let (mut looks, mut drops) = (0, 0);
         while drops < DROPS_MAX {
@@ -236,13 +236,13 @@ impl Queues {
         self.chunks.len(Region::Small) * SMALL_SHARE > self.len()
     }
 
-    /// Follows what the shadows find.
+    /// Switches to the rule that does better in the shadow caches.
     fn judge(&mut self, access_clock: &AccessClock) {
         let Some(shadows) = &mut self.shadows else { return };
         let keys = self.chunks.len(Region::Small) + self.chunks.len(Region::Main);
         let shift = shift_for(keys);
         access_clock.sample(shift);
-        // As long as there is room, the shadows have room as well: what they would have to evict nobody has to.
+        // Until the real cache evicts, the shadow caches are unbounded too.
         let keys_max = if self.has_evicted { keys >> shift } else { u64::MAX };
         shadows.set_keys_max(keys_max, (1 << shift) - 1);
         self.by_recency = shadows.prefer_recency();
@@ -262,7 +262,7 @@ mod tests {
         let access_clock = AccessClock::new(Policy::Evict(Scope::All, Rule::Adaptive));
         let mut queues = Queues::new(Rule::Adaptive);
         let token = |number: u64| Token::new(PartitionId(0), 0, mix64(number));
-        // All were noted while every key was sampled, and are taken in one after the other, as after a long pause.
+        // All were noted while every key was sampled, and are processed in one go, as after a long pause.
         (0..20_000).for_each(|number| {
             queues.insert(token(number), &access_clock);
             queues.read(token(number / 2), true, &access_clock);

@@ -1,20 +1,20 @@
-//! How many tokens of which keys are dead, although they still lie in a queue.
+//! Counts, per key, of dead tokens that are still queued.
 //!
-//! A key that is deleted or expires leaves its token where it is; finding it would take a link in every entry. Were the
-//! key set again, two tokens would lead to it. So the evictor counts per token how many are to be dropped when they come
-//! up; which of two equal ones goes does not matter.
+//! A key that is deleted or expires leaves its token where it is; finding it would take a link in every
+//! entry. Were the key set again, two tokens would lead to it. So the evictor counts per token how many are
+//! to be dropped when they come up; which of two equal ones goes does not matter.
 
 use crate::memory::allocation_bytes;
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use stdx::hash::mix64;
 
-/// Parts, so that none is long to grow.
+/// Shards of the map, so that no resize takes long.
 const PARTS: usize = 64;
-/// What an entry of a hash map takes about, at the usual loads.
+/// Approximate size of a hash map entry at typical load.
 const ENTRY_BYTES: usize = 28;
 
-/// A map by what is a hash already.
+/// A map whose keys are already hashes.
 pub(crate) type ByHash<V> = HashMap<u64, V, BuildHasherDefault<Mix>>;
 
 /// Mixes one word: keys of an evictor are hashes under a secret seed already.

@@ -1,11 +1,11 @@
 //! Tokens in the order of ticks: a queue for each tick that an entry can tell apart.
 //!
-//! A token lies in the queue of the tick at which its key was last used *as far as the evictor knows*. Reads only note the
-//! tick in the entry; when a token comes up and its entry has another tick, it was used since, and moves. So the key
-//! that was not used for longest is found without anything being moved on reads, to the precision of a tick.
+//! A token is queued under the tick of its key's last use *as far as the evictor knows*. Reads only store the
+//! tick in the entry; a dequeued token whose entry has another tick was used since, and is requeued. This
+//! finds the least recently used key, to within a tick, without moving anything on reads.
 //!
-//! The clock is made faster or slower so that the tokens span a few dozen ticks. Where that does not suffice, the two
-//! oldest queues become one, and a tick of that age may pass for one that is [`TICKS`] younger.
+//! The clock's rate is adjusted so that the tokens span a few dozen ticks. If that is not enough, the two
+//! oldest queues are merged, and a tick that old may be mistaken for one [`TICKS`] younger.
 
 use crate::eviction::access_clock::AccessClock;
 use crate::eviction::chunks::{Chunks, Queue, Region};
@@ -14,9 +14,9 @@ use crate::eviction::token::{TICKS, Token};
 /// Ticks that the tokens may span before the clock is made slower, and below which it is made faster.
 const SPAN_MAX: u32 = 48;
 const SPAN_MIN: u32 = 20;
-/// Ticks between two changes of the clock: it takes as long to see what one has done.
+/// Ticks between two rate changes: the time it takes to see the effect of one.
 const PATIENCE: u32 = 8;
-/// The clock stands still so many ticks after the oldest token.
+/// The clock stops this many ticks after the oldest token.
 const REACH: u32 = TICKS - 2;
 
 /// The queues, one for each tick.
@@ -29,7 +29,7 @@ pub(crate) struct Ring {
     oldest: u32,
     /// When the clock was last changed.
     changed: u32,
-    /// Evictions since.
+    /// Evictions since that change.
     evictions: u64,
 }
 
@@ -65,7 +65,7 @@ impl Ring {
         access_clock.set_tick_max(self.oldest.wrapping_add(REACH));
     }
 
-    /// Makes the clock faster if that is called for. To be called at every eviction by recency, from so many keys.
+    /// Speeds the clock up if needed. Call on every LRU eviction, with the current number of keys.
     pub(crate) fn regulate(&mut self, access_clock: &AccessClock, keys: u64) {
         self.evictions += 1;
         let is_settled = self.now.wrapping_sub(self.changed) >= 2 * PATIENCE || self.evictions > keys;
@@ -75,7 +75,7 @@ impl Ring {
         }
     }
 
-    /// Puts a token in the queue of its tick; what is too old for that, in that of the oldest.
+    /// Queues a token under its tick, or under the oldest tick if it is older than the ring can span.
     pub(crate) fn push(&mut self, token: Token, chunks: &mut Chunks) {
         let age = self.age(token).min(self.span().max(SPAN_MAX));
         if age > self.span() {
@@ -142,7 +142,7 @@ mod tests {
         for (number, age) in ages.into_iter().enumerate() {
             ring.push(token(number as u64).with_tick((access_clock.tick() - age) as u8), &mut chunks);
         }
-        // What is older than the ring may span is taken for as old as that.
+        // Ages beyond the ring's span are clamped to it.
         ring.push(token(9).with_tick((access_clock.tick().wrapping_sub(60)) as u8), &mut chunks);
         ring.push(token(8).with_tick((access_clock.tick().wrapping_sub(48)) as u8), &mut chunks);
         let order: Vec<u64> =
@@ -162,7 +162,7 @@ mod tests {
             assert!(ring.span() <= REACH);
         }
         assert!((1_000..20_000).contains(&access_clock.uses_per_tick()), "{}", access_clock.uses_per_tick());
-        // First in, first out, whatever was put together on the way.
+        // First in, first out, even after queues were merged.
         (0..100_000).for_each(|number| assert_eq!(ring.pop(&mut chunks).map(Token::mark), Some(number)));
         assert!(ring.pop(&mut chunks).is_none());
     }

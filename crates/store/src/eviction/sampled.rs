@@ -1,7 +1,7 @@
-//! Policies that draw keys at random: any, or the one used least often of a few.
+//! Policies that sample keys: a random key, or the least frequently used of a sample.
 //!
-//! Nothing is kept per key when all keys may go: the tables are drawn from. Where only keys with a deadline may, there is
-//! a list of them, eight bytes each, because they can be few among many.
+//! Under `allkeys-` nothing is kept per key: the tables are sampled directly. Under `volatile-` there is a
+//! list of the keys with a TTL, eight bytes each, because they may be a small minority.
 
 use crate::eviction::census::Census;
 use crate::eviction::dead::Dead;
@@ -10,11 +10,11 @@ use crate::eviction::policy::Scope;
 use crate::eviction::token::Token;
 use stdx::Random;
 
-/// Keys drawn per eviction, as Redis's `maxmemory-samples`.
+/// Keys sampled per eviction, as Redis's `maxmemory-samples`.
 const SAMPLES: usize = 5;
-/// The best of former draws that are compared with them, as Redis's eviction pool.
+/// Best candidates kept from earlier samples, as in Redis's eviction pool.
 const POOL: usize = 16;
-/// Dead tokens that an eviction drops on the way, most.
+/// Most dead tokens that one eviction drops.
 const DROPS_MAX: u32 = 1_024;
 /// Tokens of a chunk of the list.
 const CHUNK: usize = 512;
@@ -23,13 +23,13 @@ const CHUNK: usize = 512;
 #[derive(Debug)]
 pub(crate) struct Sampled {
     list: Option<List>,
-    /// Where there is no list.
+    /// Used when there is no list.
     census: Census,
-    /// The best of former draws, the best last.
+    /// The best of earlier samples, the best last.
     pool: Vec<Candidate>,
 }
 
-/// A key that was drawn, and what was known of it then: the lower the rank, the better to evict.
+/// A sampled key with its rank at that time: the lower the rank, the better to evict.
 #[derive(Clone, Copy, Debug)]
 struct Candidate {
     rank: (u8, u32),
@@ -42,7 +42,7 @@ impl Candidate {
     }
 }
 
-/// Tokens in no order, from which one is drawn.
+/// Unordered tokens to sample from.
 #[derive(Debug, Default)]
 struct List {
     chunks: Vec<Box<[Token]>>,
@@ -82,7 +82,7 @@ impl Sampled {
         self.list.as_mut().map_or(0, |list| list.sweep(dead))
     }
 
-    /// Any key.
+    /// A random key.
     pub(crate) fn any(
         &mut self,
         entries: &mut impl Entries,
@@ -98,7 +98,7 @@ impl Sampled {
         list.take(at)
     }
 
-    /// The key used least often of those drawn now and the best of those drawn before.
+    /// The least frequently used key of a new sample and the pool.
     pub(crate) fn least_frequent(
         &mut self,
         entries: &mut impl Entries,
@@ -121,10 +121,10 @@ impl Sampled {
                 }
             }
         }
-        // Used since it was drawn, and still the best if the rest of the pool is gone.
+        // Used since it was sampled, but still the best if the rest of the pool is gone.
         let mut passed_over: Option<Candidate> = None;
         while let Some(least) = self.pool.pop() {
-            // What was drawn before may be gone, or used since, or have lost its deadline.
+            // A pooled key may since have been removed, used, or lost its TTL.
             let facts = entries.facts(least.token).filter(|facts| facts.expires || self.list.is_none());
             let Some(now) = facts.map(|facts| Candidate::new(least.token, facts)) else { continue };
             if now.rank <= least.rank || self.pool.last().is_none_or(|next| now.rank <= next.rank) {
@@ -166,7 +166,7 @@ impl List {
         Some(taken)
     }
 
-    /// Where the token of some key lies, and what is known of the key.
+    /// The position of a random live token, and the facts about its key.
     fn draw(
         &mut self,
         entries: &mut impl Entries,

@@ -1,45 +1,44 @@
-//! Small simulations of LRU and S3-FIFO on a sample of the keys, to know which of them would serve better.
+//! Shadow caches: small simulations of LRU and S3-FIFO on a sample of the keys, to find the better rule.
 //!
-//! A cache of n keys sees of one in r keys what a cache of n / r keys would (Waldspurger et al., SHARDS, FAST 2015). Both
-//! simulations are told the same: reads, and what was set. They hold keys alone, a thousand at most.
+//! A cache of n / r keys that sees one in r keys behaves like a cache of n keys (Waldspurger et al., SHARDS,
+//! FAST 2015). Both simulations get the same reads and writes. They hold only keys, up to about `KEYS_MAX`.
 
 use crate::eviction::removed::ByHash;
 use std::collections::VecDeque;
 
-/// Keys of a shadow, at least half of it, unless the cache has fewer.
+/// Most keys in a shadow cache. It holds at least half as many, unless the real cache has fewer.
 const KEYS_MAX: u64 = 2_048;
-/// A queue is cleaned when it is so many times as long as it should be.
+/// A queue is compacted when it has this many entries per live key.
 const STALE_TIMES: usize = 2;
 /// Share of the small queue, and of the keys remembered, in tenths.
 const SMALL_TENTHS: usize = 1;
 const GHOST_TENTHS: usize = 9;
-/// Hits that the other rule must have had more to be followed: about what a change costs, because keys that were kept by
-/// one rule are not those that the other would have kept. A share of the keys of the cache, and so many besides, lest
-/// chance rules a small one.
+/// Extra hits that the other rule needs before a switch: about what a switch costs, because the two rules
+/// keep different keys. A share of the cache's keys, plus a constant against noise in small caches.
 const CHANGE_SHARE: f64 = 0.35;
 const CHANGE_HITS: f64 = 120.0;
 /// Advantage per read that does not count: less is noise.
 const NOISE: f64 = 0.001;
-/// Every change makes the next one cost twice as much, up to so many times; every so many reads per key without one, half
-/// as much.
+/// Each switch doubles the threshold, up to `RELUCTANCE_MAX` times; `CALM_READS` reads per key without a
+/// switch halve it.
 const RELUCTANCE_MAX: f64 = 16.0;
 const CALM_READS: f64 = 64.0;
-/// A change costs so much of that for the first reads per key after the first eviction: nothing speaks for the rule that is
-/// followed at first, while one that has been followed for long was not worse so far.
+/// The threshold factor for the first `FIRST_READS` reads per key after the first eviction: there is no
+/// evidence for the initial rule yet, unlike for one that has been followed for long.
 const RELUCTANCE_FIRST: f64 = 0.4;
 const FIRST_READS: f64 = 16.0;
 
-/// Both simulations, and what they say.
+/// Both simulations, and their verdict.
 #[derive(Debug)]
 pub(crate) struct Shadows {
     keys_max: usize,
-    /// No bit of this is set in the hash of a key that is followed.
+    /// A key is sampled if its hash has none of these bits set.
     mask: u64,
     recency: Recency,
     fifo: Fifo,
     /// Whether LRU is the rule to be followed.
     by_recency: bool,
-    /// Hits that the other rule has had more of, since it was last no better (a CUSUM test).
+    /// The other rule's lead in hits since it was last no better (a CUSUM test).
     evidence: f64,
     reluctance: f64,
     /// Reads since the last change, of the rule or of the reluctance.
@@ -61,13 +60,13 @@ impl Default for Shadows {
     }
 }
 
-/// How many keys of how many to sample, as a power of two, for a cache of so many keys.
+/// The shift for a cache of `keys` keys: one key in 2^shift is sampled.
 pub(crate) fn shift_for(keys: u64) -> u32 {
     (keys / KEYS_MAX + 1).next_power_of_two().trailing_zeros()
 }
 
 impl Shadows {
-    /// Holds so many keys from now on, those of whose bits none is in `mask`.
+    /// Sets the capacity, and keeps only keys that have no bit of `mask` set.
     pub(crate) fn set_keys_max(&mut self, keys_max: u64, mask: u64) {
         self.keys_max = usize::try_from(keys_max).unwrap_or(usize::MAX);
         if self.mask != mask {
@@ -81,7 +80,7 @@ impl Shadows {
     pub(crate) fn read(&mut self, key: u64, exists: bool) {
         let (recency, fifo) = (self.recency.read(key), self.fifo.read(key));
         self.weigh(f64::from(fifo) - f64::from(recency));
-        // What the cache has nobody will set: the shadow that missed it would never get it.
+        // No client will set a key that it found, so a shadow cache that missed would never get it.
         if exists {
             self.write(key);
         }
@@ -258,7 +257,7 @@ mod tests {
     use super::*;
     use stdx::hash::mix64;
 
-    /// Asks for a key as from a cache that never has it.
+    /// Reads a key as if the real cache always missed.
     fn ask(shadows: &mut Shadows, key: u64) {
         shadows.read(mix64(key), false);
         shadows.write(mix64(key));
@@ -300,7 +299,7 @@ mod tests {
         };
         let at_first = reads(&mut filled());
         let mut settled = filled();
-        // Both keep what is asked for all the time.
+        // Both keep keys that are read all the time.
         (0..=(FIRST_READS as u64 + 1) * 200).for_each(|at| ask(&mut settled, (at % 10) << 20));
         let later = reads(&mut settled);
         assert!(at_first * 2 < later, "{at_first} and {later} pairs");

@@ -1,17 +1,17 @@
 //! Greedy-Dual-Size-Frequency (Cherkasova 1998): large and seldom used keys go first.
 //!
-//! A key's priority is the *inflation* at its last use plus uses per byte; the least goes, and the inflation rises to its
-//! priority, which is how old popularity fades. Priorities lie in a heap of twelve bytes a key, in chunks, so that it grows
-//! without being copied. A read does not touch the heap: when a key comes up whose uses have risen since, it gets a new
-//! priority, counted from the present inflation. Priorities go round; all of them lie within half of the round.
+//! A key's priority is the *inflation* at its last use plus its uses per byte. The lowest is evicted and the
+//! inflation rises to its priority, which ages out old popularity. The heap takes twelve bytes per key, in
+//! chunks, so it grows without copying. Reads do not touch it: a key that reaches the top with more uses is
+//! requeued from the current inflation. Priorities wrap around, and span at most half the range.
 
 use crate::eviction::dead::Dead;
 use crate::eviction::entries::{Entries, Facts};
 use crate::eviction::token::{TICKS, Token};
 
-/// Keys that one eviction looks at, most.
+/// Most keys that one eviction examines.
 const LOOKS_MAX: u32 = 32;
-/// Dead tokens that it drops on the way, most.
+/// Most dead tokens that one eviction drops.
 const DROPS_MAX: u32 = 1_024;
 /// Priority of one use of a key of one byte.
 const SCALE: u64 = 1 << 27;
@@ -38,7 +38,7 @@ pub(crate) struct Sized {
     sweep_at: usize,
 }
 
-/// What so many uses of so many bytes are worth.
+/// The priority above the inflation for `uses` uses of a key of size `bytes`.
 fn worth(uses: u8, bytes: u64) -> u32 {
     let worth = u64::from(uses.max(1)) * SCALE / bytes.max(1);
     worth.clamp(1, WORTH_MAX) as u32
@@ -87,7 +87,7 @@ impl Sized {
     pub(crate) fn sweep(&mut self, dead: &mut Dead) -> usize {
         let looks = SWEPT.min(self.len);
         for _ in 0..looks {
-            // Downwards: what takes the place of a dead one comes from the end, where the sweep has been.
+            // Sweep downwards: a dead token is replaced by one from the end, which is already swept.
             self.sweep_at = if self.sweep_at == 0 { self.len } else { self.sweep_at.min(self.len) } - 1;
             if dead.drops(Token::from_words(self.get(self.sweep_at).token)) {
                 self.remove(self.sweep_at);

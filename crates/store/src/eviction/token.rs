@@ -25,8 +25,8 @@ pub(crate) const GENERATIONS: u8 = 1 << GENERATION_BITS;
 /// ```text
 /// | partition (14) | generation (2) | tick (6) | database (4) | hash (38) |
 /// ```
-/// Two keys of one database share a token about once in 2^38 / keys; the store then finds either of them, which an
-/// eviction policy can live with. Generation and tick are notes of the queue that a token lies in.
+/// Two keys of one database share a token about once in 2^38 / keys; the store then finds either of them,
+/// which is acceptable for eviction. Generation and tick are bookkeeping of the queue that holds the token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Token(u64);
 
@@ -105,7 +105,7 @@ impl Token {
         Token(self.0 & !mask | u64::from(generation) << GENERATION_SHIFT & mask)
     }
 
-    /// As two words, for what keeps it beside a third.
+    /// As two `u32`s, so that it packs with a third without padding.
     #[inline]
     pub(crate) fn to_words(self) -> [u32; 2] {
         [(self.0 >> 32) as u32, self.0 as u32]

@@ -1,6 +1,6 @@
-//! The inverse of changes of a filter: every bit and slot that was written, so that the bytes are the same again.
+//! Undo records for filters: every bit and slot that was written, so that rollback restores the exact bytes.
 //!
-//! Deleting what was added would not do. A Bloom filter cannot, and in a cuckoo filter other fingerprints may have moved.
+//! Deleting the added items would not do: a Bloom filter cannot, and cuckoo fingerprints may have moved.
 
 use super::{Filter, Loading};
 use crate::garbage::Remains;
@@ -15,7 +15,7 @@ pub(crate) struct FilterUndo(Vec<Step>);
 pub(super) enum Step {
     Bloom(bloom::Step),
     Cuckoo(cuckoo::Step),
-    /// A piece was appended to so many bytes, which had so much room.
+    /// A piece was appended to a buffer of this length and capacity.
     Loaded {
         len: usize,
         capacity: usize,
@@ -38,7 +38,7 @@ impl FilterUndo {
         }
     }
 
-    /// Takes the steps back.
+    /// Undoes the steps.
     pub(crate) fn roll_back(self, filter: &mut Filter, remains: &mut Vec<Remains>) {
         for step in self.0.into_iter().rev() {
             match (&mut *filter, step) {

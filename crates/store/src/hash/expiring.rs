@@ -1,8 +1,8 @@
-//! A hash some of whose fields have deadlines.
+//! A hash some of whose fields have TTLs.
 //!
-//! Its fields are kept as those of any large hash. The deadlines stand beside them, in a sorted set of fields by time, which knows the
-//! deadline of a field as well as those that are due. So hashes without such fields pay nothing, and fields without a deadline
-//! hardly more than before.
+//! Its fields are kept as in any large hash. The expiry times are in a separate sorted set of fields by time,
+//! which gives both a field's expiry time and the fields that are due. So hashes without field TTLs pay
+//! nothing, and fields without a TTL hardly anything.
 
 use crate::garbage::Remains;
 use crate::members::{FormerMember, Members};
@@ -13,7 +13,7 @@ use effect::Elements;
 use std::ops::Bound;
 use stdx::Wall;
 
-/// Fields, values and deadlines.
+/// Fields, values and expiry times.
 #[derive(Debug)]
 pub(crate) struct ExpiringHash {
     fields: Members,
@@ -24,7 +24,7 @@ pub(crate) struct ExpiringHash {
 }
 
 impl ExpiringHash {
-    /// A hash of these fields, none of which has a deadline yet.
+    /// A hash of these fields, none of which has a TTL yet.
     pub(crate) fn new(fields: Members, is_small: bool) -> ExpiringHash {
         let deadlines = SortedSet::from_packed(&[], fields.hash_seed());
         ExpiringHash { fields, deadlines, is_small }
@@ -45,7 +45,7 @@ impl ExpiringHash {
         hash
     }
 
-    /// Sets a field, which has no deadline then.
+    /// Sets a field, which has no TTL then.
     pub(crate) fn put(&mut self, field: &[u8], value: &[u8], remains: &mut Vec<Remains>) {
         self.deadlines.drop(field, remains);
         self.fields.put(field, value, remains);
@@ -58,7 +58,7 @@ impl ExpiringHash {
         self.fields.drop(field, remains);
     }
 
-    /// Gives a field a deadline or takes it away; a missing field stays missing.
+    /// Sets or clears a field's expiry time; a missing field stays missing.
     pub(crate) fn expire(&mut self, field: &[u8], at: Option<Wall>, remains: &mut Vec<Remains>) {
         match at {
             Some(at) if self.fields.get(field).is_some() => self.deadlines.put(at.0 as f64, field),
@@ -67,12 +67,12 @@ impl ExpiringHash {
         }
     }
 
-    /// A field as it is, with its deadline, before it is put or dropped: see [`Members::former`].
+    /// A field as it is, with its expiry time, before it is put or dropped: see [`Members::former`].
     pub(crate) fn former(&mut self, field: &[u8]) -> (FormerMember, Option<Wall>) {
         (self.fields.former(field), self.deadline(field))
     }
 
-    /// Makes fields what they were, and the hash as small as it was.
+    /// Restores fields and the `is_small` flag.
     pub(crate) fn restore(
         &mut self,
         fields: impl Iterator<Item = (FormerMember, Option<Wall>)>,
@@ -94,7 +94,7 @@ impl ExpiringHash {
         self.is_small
     }
 
-    /// The fields without their deadlines.
+    /// The fields without their expiry times.
     pub(crate) fn into_fields(self) -> Members {
         self.fields
     }
@@ -108,27 +108,27 @@ impl ExpiringHash {
         self.by_time().score(field).map(wall)
     }
 
-    /// The earliest deadline.
+    /// The earliest expiry time.
     pub(crate) fn next_deadline(&self) -> Option<Wall> {
         self.by_time().iter().next().map(|(at, _)| wall(at))
     }
 
-    /// Fields whose deadline has passed, the earliest first.
+    /// Expired fields, the earliest first.
     pub(crate) fn due(&self, now: Wall) -> impl Iterator<Item = &[u8]> {
         self.by_time().range(0..self.due_len(now)).map(|(_, field)| field)
     }
 
-    /// How many there are.
+    /// The number of expired fields.
     pub(crate) fn due_len(&self, now: Wall) -> usize {
         self.by_time().first_by_score(Bound::Excluded(now.0 as f64))
     }
 
-    /// Fields with a deadline, due or not.
+    /// Fields with a TTL, due or not.
     pub(crate) fn deadlines_len(&self) -> usize {
         self.by_time().len()
     }
 
-    /// What it takes on the heap.
+    /// Heap bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         allocation_bytes(size_of::<ExpiringHash>())
             + self.fields.memory_bytes()

@@ -6,20 +6,20 @@
 //! |  room  | entry | entry |         | entry |    room     |
 //! +- - - - +-------+-------+-- ... --+-------+ - - - - - - +
 //! ```
-//! A push or pop moves nothing as long as its end has room; when it has none, what the chunk has to spare is moved
-//! there at once. Everything else moves at most one chunk.
+//! A push or pop moves nothing while its end has free space; when it has none, all of the chunk's free space
+//! is moved there at once. Any other operation moves at most one chunk.
 
 use super::entry;
 use super::segment::{End, Totals};
 use crate::listpack;
 use crate::memory::{allocation_bytes, slice_bytes};
 
-/// Most bytes of entries in a chunk with more than one: few enough to be moved or walked in a microsecond, and so many that the
-/// chunk's own parts are a hundredth of them.
+/// Most entry bytes in a chunk with several entries: small enough to move or walk in a microsecond, large
+/// enough that the chunk's overhead is a hundredth.
 pub(super) const CHUNK_BYTES_MAX: usize = 8192;
 /// A chunk grows by doubling from here.
 const CAPACITY_MIN: usize = 1024;
-/// Beside so many chunks another one that is nearly empty is a fifth of the list at most.
+/// With this many neighbours, a nearly empty chunk is at most a fifth of the list.
 const NEIGHBOURS_GROWN: usize = 4;
 
 /// A run of entries. One that is in a list has at least one.
@@ -34,9 +34,9 @@ pub(super) struct Chunk {
 }
 
 impl Chunk {
-    /// A chunk of one element, at an end of a list that has so many others next to it. Behind [`NEIGHBOURS_GROWN`] it is as large as
-    /// it will be from the start: it is likely to be filled, and the smaller blocks that it would grow through stay with the
-    /// allocator, which in a list of a million elements was 0.2 bytes each.
+    /// A chunk of one element, for the end of a list that has `neighbours` other chunks. From
+    /// [`NEIGHBOURS_GROWN`] on it starts at full size: it is likely to fill up, and the smaller blocks that
+    /// it would grow through stay with the allocator (0.2 bytes per element in a list of a million).
     pub(super) fn of(element: &[u8], neighbours: usize) -> Chunk {
         let mut chunk = Chunk::default();
         if neighbours >= NEIGHBOURS_GROWN {
@@ -85,7 +85,7 @@ impl Chunk {
         self.write(0, 0, element);
     }
 
-    /// Adds an element at an end that has room for it: by how much the totals grow. `None`, and nothing is changed, if it has none.
+    /// Adds an element at an end and returns the change in totals; `None`, and no change, without space.
     #[inline]
     pub(super) fn push_in_place(&mut self, end: End, element: &[u8]) -> Option<Totals> {
         let len = entry::entry_len(element.len());
@@ -113,8 +113,8 @@ impl Chunk {
         Some(Totals { count: 1, heap_bytes: 0, listpack_bytes })
     }
 
-    /// Removes the element at an end: by how much the totals shrink. `None`, and nothing is changed, if it is the last or if
-    /// room were to be given back.
+    /// Removes the element at an end and returns the change in totals. `None`, and nothing is changed, if it
+    /// is the only one or the chunk would have to shrink.
     #[inline]
     pub(super) fn pop_in_place(&mut self, end: End) -> Option<Totals> {
         let entries = self.entries();
@@ -135,14 +135,13 @@ impl Chunk {
         Some(Totals { count: 1, heap_bytes: 0, listpack_bytes })
     }
 
-    /// Makes `element` the one at `index`.
+    /// Inserts `element` at `index`.
     pub(super) fn insert(&mut self, index: usize, element: &[u8]) {
         let at = self.offset_of(index);
         self.write(at, at, element);
     }
 
-    /// Makes `element` the one at `index` in place of that which is; false, and nothing is changed, if it takes a chunk
-    /// of its own.
+    /// Replaces the element at `index`; false, and nothing is changed, if the new one does not fit.
     pub(super) fn replace(&mut self, index: usize, element: &[u8]) -> bool {
         let start = self.offset_of(index);
         let Some((former, behind)) = entry::first(&self.entries()[start..]) else { return false };
@@ -186,7 +185,7 @@ impl Chunk {
         self.append_entries(other.entries());
     }
 
-    /// Gives back room that is more than a quarter of what it holds: it is no longer at an end of its list.
+    /// Frees spare capacity above a quarter of the content, once the chunk is no longer at an end.
     pub(super) fn settle(&mut self) {
         let capacity = allocation_bytes(self.len());
         if self.bytes.capacity().saturating_sub(capacity) > self.len() / 4 {
@@ -194,8 +193,8 @@ impl Chunk {
         }
     }
 
-    /// Where the entry at `index` begins among the entries, walked to from the nearer end; their end for an index as
-    /// large as the count.
+    /// Byte offset of the entry at `index`, found from the nearer end; the end offset if `index` is the
+    /// count.
     pub(super) fn offset_of(&self, index: usize) -> usize {
         const COUNTED: &str = "a chunk has as many entries as it counts";
         let mut rest = self.entries();
@@ -207,13 +206,13 @@ impl Chunk {
         rest.len()
     }
 
-    /// Whether three quarters of its room lie idle with so many bytes of entries.
+    /// Whether `len` bytes of entries leave three quarters of the capacity unused.
     #[inline]
     fn is_idle(&self, len: usize) -> bool {
         self.bytes.capacity() > CAPACITY_MIN && len * 4 < self.bytes.capacity()
     }
 
-    /// Gives back half of its room or more when three quarters of it lie idle.
+    /// Frees half of the capacity or more when three quarters of it are unused.
     fn shrink(&mut self) {
         if self.is_idle(self.len()) {
             self.move_to(allocation_bytes((self.len() * 2).max(CAPACITY_MIN)), false);
@@ -237,7 +236,7 @@ impl Chunk {
         self.listpack_bytes += listpack::element_bytes(element) as u32;
     }
 
-    /// Makes the entries' bytes from `start` to `end` so many, to be written.
+    /// Resizes the byte range `start..end` of the entries to `len` and returns it for writing.
     fn open(&mut self, start: usize, end: usize, len: usize) -> &mut [u8] {
         let needed = self.len() - (end - start) + len;
         if start == 0 && self.len() > 0 {
@@ -266,7 +265,7 @@ impl Chunk {
         allocation_bytes((needed + needed / 4).clamp(CAPACITY_MIN, CHUNK_BYTES_MAX).max(needed))
     }
 
-    /// Moves the entries to the front, or all room there, in an allocation of this size.
+    /// Moves the entries to the front, or with `room_at_front` to the back, of an allocation of this size.
     fn move_to(&mut self, capacity: usize, room_at_front: bool) {
         let (len, start) = (self.len(), self.start as usize);
         let new_start = if room_at_front { capacity - len } else { 0 };

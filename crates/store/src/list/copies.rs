@@ -1,15 +1,16 @@
-//! Copies of a list that are taken in parts.
+//! Snapshots of a list that are taken in parts.
 //!
-//! Elements are named by their places, which every push and pop moves. So whoever has a part has the first elements of the list, and
-//! both sides follow the same rule ([`len_after`]): of a splice only that counts which is among them, and what is put right behind the last of
-//! them is not. The list knows of each copy how many those are now; the copy itself is marked as a part until the last has come.
+//! Elements are identified by index, which every push and pop can shift. So the receiver always holds a
+//! prefix of the list, and both sides follow the same rule ([`len_after`]): only the part of a splice within
+//! the prefix counts, and an insert right after the prefix does not. The source list tracks each copy's
+//! prefix length; the copy is marked as partial until its last part has arrived.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// In the revision that an effect names: the list is, or was before this, a part of one.
+/// Flag in an effect's revision: the list is, or was until this effect, a partial copy.
 pub(crate) const PART: u64 = 1 << 63;
-/// Copies of one list at a time. Of more, those that began first begin anew.
+/// Concurrent copies of one list. Beyond this, the oldest start over.
 const COPIES_MAX: usize = 4;
 
 /// How many elements each copy has.
@@ -23,7 +24,7 @@ struct Copied {
     len: usize,
 }
 
-/// How many elements the first `len` of a list are after a splice of it.
+/// The length of a prefix of `len` elements after a splice of the list.
 pub(crate) fn len_after(len: usize, index: usize, removed: usize, added: usize) -> usize {
     if index >= len { len } else { len - removed.min(len - index) + added }
 }
@@ -49,7 +50,7 @@ impl Copies {
         copies.iter().find(|copied| copied.id == id).map(|copied| copied.len)
     }
 
-    /// A copy begins; its number, which no other copy of any list has.
+    /// Starts a copy and returns its id, which is unique across all lists.
     pub(crate) fn begin(&self) -> u64 {
         static BEGUN: AtomicU64 = AtomicU64::new(1);
         let id = BEGUN.fetch_add(1, Ordering::Relaxed);
@@ -61,7 +62,7 @@ impl Copies {
         id
     }
 
-    /// A copy has so many elements now; `None`: all of them, and it is over.
+    /// Sets a copy's prefix length; `None` ends a completed copy.
     pub(crate) fn set(&self, id: u64, len: Option<usize>) {
         let mut copies = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match len {

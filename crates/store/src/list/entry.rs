@@ -5,8 +5,8 @@
 //! | varint length | element | the length, backwards |
 //! +---------------+=========+-----------------------+
 //! ```
-//! The length behind the element is its varint with the bytes in reverse order, so that a reader that comes from the
-//! right finds it as one from the left does. Most elements are shorter than 128 bytes: two bytes more than they are.
+//! The trailing length is the same varint with its bytes reversed, so that entries can be read from either
+//! end. Most elements are shorter than 128 bytes and have two bytes of overhead.
 
 use crate::varint::{read_varint, varint_len, write_varint};
 

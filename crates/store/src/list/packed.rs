@@ -1,4 +1,4 @@
-//! The packed form of a short list: bytes that stand in the node's own block.
+//! The packed form of a short list, stored inline in the key's record.
 //!
 //! ```text
 //!  0          8
@@ -7,21 +7,21 @@
 //! |    8     |
 //! +----------+---------------+=========+---------------+=========+
 //! ```
-//! No bytes at all are an empty list of revision 0. There is no way from the right end but through the whole, which is
-//! why it is short.
+//! Zero bytes are an empty list of revision 0. The format can only be read from the left, so it is kept
+//! short.
 
 use super::copies::PART;
 use crate::varint::{push_bytes, split_bytes, varint_len, write_varint};
 use effect::Elements;
 
-/// Most bytes of a packed list. What is longer pays for the parts of the large form with a small share of its own.
+/// Most bytes of a packed list. Above this, the large form's overhead is a small share of the list.
 pub(super) const PACKED_BYTES_MAX: usize = 512;
 /// Most elements of a packed list.
 pub(super) const PACKED_ENTRIES_MAX: usize = 64;
 const REVISION_BYTES: usize = 8;
 
-/// Replaces `removed` elements from `index` on by these; false, and nothing is changed, if it does not fit the packed
-/// form then. What is not there is not removed.
+/// Replaces `removed` elements from `index` on by these; false, and nothing is changed, if it does not fit
+/// the packed form then. What is not there is not removed.
 pub(crate) fn splice_packed(
     packed: &mut Vec<u8>,
     index: usize,
@@ -53,8 +53,8 @@ pub(crate) fn splice_packed(
     true
 }
 
-/// Fills an empty packed list with all that a list has, its revision first; false, and nothing is changed, if it does not
-/// fit.
+/// Fills an empty packed list from a serialized one (the revision, then the elements); false, and nothing is
+/// changed, if it does not fit.
 pub(crate) fn put_whole_packed(packed: &mut Vec<u8>, whole: Elements<'_>) -> bool {
     let mut elements = whole.iter();
     let revision = elements.next().map_or(0, packed_revision);

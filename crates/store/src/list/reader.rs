@@ -103,7 +103,7 @@ impl<'a> ListRef<'a> {
         }
     }
 
-    /// How many splices the list has seen: what its next [`effect::Effect::SpliceList`] has to say.
+    /// The number of splices so far, which its next [`effect::Effect::SpliceList`] must carry.
     pub fn revision(&self) -> u64 {
         match self.0 {
             Form::Packed(packed) => packed::packed_revision(packed),
@@ -194,7 +194,7 @@ impl<'a> Iterator for IterBack<'a> {
 
 impl FusedIterator for IterBack<'_> {}
 
-/// The packed form read backwards: where the entries begin has been found on the way to the last.
+/// Reads the packed form backwards, using the entry offsets found in one forward pass.
 #[derive(Clone, Debug)]
 pub(super) struct Ends<'a> {
     entries: &'a [u8],

@@ -1,8 +1,7 @@
-//! A segment: up to 256 chunks in order, about a megabyte of entries, and what they come to.
+//! A segment: up to 256 chunks in order, about a megabyte of entries, and their totals.
 //!
-//! Chunks stand in segments for the sake of lists of millions of elements: a place is found by the counts of segments,
-//! then of chunks, and neither a new chunk in the middle nor the growth of a deque ever moves more than a few tens of
-//! kilobytes.
+//! Segments exist for lists of millions of elements: a position is found by the counts of segments, then of
+//! chunks, and neither inserting a chunk nor growing a deque moves more than a few tens of kilobytes.
 
 use super::chunk::{CHUNK_BYTES_MAX, Chunk};
 use crate::memory::slice_bytes;
@@ -11,16 +10,16 @@ use std::ops::{AddAssign, SubAssign};
 
 /// Most chunks of a segment.
 pub(super) const SEGMENT_CHUNKS_MAX: usize = if cfg!(any(test, miri)) { 8 } else { 256 };
-/// Chunks that have not more than so many bytes together become one: a quarter below the maximum, so that the next insert does
-/// not part them again.
+/// Two chunks up to this combined size are merged: a quarter below the maximum, so that the next insert does
+/// not split them again.
 const MERGED_BYTES_MAX: usize = CHUNK_BYTES_MAX / 4 * 3;
 
-/// What some part of a list comes to.
+/// Totals of a part of a list.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(super) struct Totals {
     /// Elements.
     pub(super) count: usize,
-    /// What its allocations take.
+    /// Heap bytes.
     pub(super) heap_bytes: usize,
     /// What its elements would take in a listpack.
     pub(super) listpack_bytes: usize,
@@ -59,7 +58,7 @@ impl End {
         }
     }
 
-    /// The same, to be changed.
+    /// The part at this end, mutably.
     #[inline]
     pub(super) fn of_mut<T>(self, parts: &mut VecDeque<T>) -> Option<&mut T> {
         match self {
@@ -77,7 +76,7 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// What the chunks and the segment's own part come to.
+    /// Totals of the chunks, plus the segment's own allocation.
     pub(super) fn totals(&self) -> Totals {
         let heap_bytes = self.totals.heap_bytes + slice_bytes::<Chunk>(self.chunks.capacity());
         Totals { heap_bytes, ..self.totals }
@@ -136,8 +135,8 @@ impl Segment {
         true
     }
 
-    /// Which chunk has the element at `index`, and where; the end of the last chunk for the segment's own end. Walks
-    /// from the nearer end.
+    /// Which chunk has the element at `index`, and where; the end of the last chunk for the segment's own
+    /// end. Walks from the nearer end.
     pub(super) fn locate(&self, index: usize) -> (usize, usize) {
         if index <= self.count() / 2 {
             let mut before = 0;
@@ -158,7 +157,7 @@ impl Segment {
         (0, 0)
     }
 
-    /// Makes `element` the one at `index`; the segment may have two chunks too many then.
+    /// Inserts `element` at `index`; the segment may then have two chunks too many.
     pub(super) fn insert(&mut self, index: usize, element: &[u8]) {
         let (mut place, mut within) = self.locate(index);
         if !self.has_room(place, element) {
@@ -174,7 +173,7 @@ impl Segment {
         self.change(place, |chunk| chunk.insert(within, element));
     }
 
-    /// Puts `element` in the place of the one at `index`; false, and nothing is changed, if that takes another chunk.
+    /// Replaces the element at `index`; false, and nothing is changed, if that takes another chunk.
     pub(super) fn replace(&mut self, index: usize, element: &[u8]) -> bool {
         let (place, within) = self.locate(index);
         // What is long and alone in its chunk may take long to free.
@@ -182,8 +181,8 @@ impl Segment {
         is_small && self.change(place, |chunk| chunk.replace(within, element)) == Some(true)
     }
 
-    /// Removes up to `count` elements from `index` on; how many there were. Chunks that go as a whole are left in
-    /// `dropped`.
+    /// Removes up to `count` elements from `index` on; how many there were. Chunks that go as a whole are
+    /// left in `dropped`.
     pub(super) fn remove(&mut self, index: usize, count: usize, dropped: &mut Vec<Chunk>) -> usize {
         let count = count.min(self.count() - index);
         let (mut place, mut within) = self.locate(index);
@@ -243,7 +242,7 @@ impl Segment {
         self.chunks.get(place).is_some_and(|chunk| chunk.has_room(element.len()))
     }
 
-    /// Parts a chunk in two before an element, unless that is its first or its end; which one follows the gap.
+    /// Splits a chunk before an element (unless first or at the end); returns the chunk after the gap.
     fn part(&mut self, place: usize, within: usize) -> usize {
         if within == 0 {
             return place;
@@ -272,7 +271,7 @@ impl Segment {
         insert_into(&mut self.chunks, place, chunk);
     }
 
-    /// Changes the chunk at `place`, if there is one, and the totals by what it comes to.
+    /// Changes the chunk at `place`, if there is one, and updates the totals.
     fn change<T>(&mut self, place: usize, change: impl FnOnce(&mut Chunk) -> T) -> Option<T> {
         let chunk = self.chunks.get_mut(place)?;
         self.totals -= chunk.totals();
@@ -282,7 +281,7 @@ impl Segment {
     }
 }
 
-/// Inserts a part; the first takes no room for others, because most lists never have a second.
+/// Inserts a part. The first gets no spare capacity, because most lists never have a second.
 pub(super) fn insert_into<T>(parts: &mut VecDeque<T>, place: usize, part: T) {
     if parts.capacity() == 0 {
         parts.reserve_exact(1);
@@ -290,7 +289,7 @@ pub(super) fn insert_into<T>(parts: &mut VecDeque<T>, place: usize, part: T) {
     parts.insert(place, part);
 }
 
-/// Gives back half of the room or more when three quarters of it lie idle.
+/// Frees half of the capacity or more when three quarters of it are unused.
 pub(super) fn give_back_room<T>(parts: &mut VecDeque<T>) {
     if parts.len() * 4 < parts.capacity() {
         parts.shrink_to(parts.len() * 2);

@@ -1,10 +1,10 @@
-//! Lists against a deque of byte strings under every shape of splice, and what they promise about memory.
+//! Lists against a deque of byte strings under every shape of splice, and their memory guarantees.
 
 use super::*;
 use crate::listpack;
 use stdx::Random;
 
-/// A list in either form and what it has to be.
+/// A list in either form, and its model.
 #[derive(Default)]
 struct Pair {
     packed: Vec<u8>,
@@ -62,7 +62,7 @@ impl Pair {
 }
 
 impl List {
-    /// Holds what is counted against what is there.
+    /// Verifies the totals against the content.
     fn check(&self) {
         let mut totals = Totals::default();
         for segment in &self.segments {

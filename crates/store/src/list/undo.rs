@@ -1,4 +1,4 @@
-//! The inverse of a splice of a large list: the elements that it removed, and all that a splice changes besides elements.
+//! Undo records for large lists: the elements that a splice removed, and the other state that it changes.
 
 use super::copies::{Copies, PART};
 use super::{List, place};
@@ -20,7 +20,7 @@ pub(crate) struct ListUndo {
 }
 
 impl List {
-    /// The inverse of a splice that is applied next; `None` if the list passes over it.
+    /// The inverse of a splice about to be applied; `None` if the list will skip it.
     pub(crate) fn before(&self, splice: Splice<'_>) -> Option<ListUndo> {
         let index = match splice.revision {
             revision if revision & PART != 0 => self.len(),

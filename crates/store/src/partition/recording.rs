@@ -1,4 +1,4 @@
-//! Recording the inverses of changes, and applying them. What an inverse holds is told in [`crate::undo`].
+//! Recording the inverses of changes, and applying them. [`crate::undo`] describes what an inverse holds.
 
 use super::Partition;
 use crate::collection::Change;
@@ -12,8 +12,9 @@ use stdx::Wall;
 impl Partition {
     /// From now on every change appends its inverse to `undo`, which may hold earlier ones of this partition.
     ///
-    /// Until the log is rolled back or discarded, the keys in it may change only while it records, and no piece of a copy may be
-    /// taken of them. Other keys may change in any way, also into other logs. A log with a flush needs the partition to itself.
+    /// Until the log is rolled back or discarded, the keys in it may change only while it records, and no
+    /// snapshot piece may include them. Other keys may change in any way, also into other logs. A log with a
+    /// flush needs the partition to itself.
     ///
     /// # Panics
     /// If the partition is recording already.
@@ -31,7 +32,7 @@ impl Partition {
     /// Applies the inverses, newest first. `now` only sets access clocks.
     ///
     /// # Panics
-    /// If the partition is recording. It may if a key of the log was changed outside it.
+    /// If the partition is recording. May panic if a key of the log was changed outside the log.
     pub fn roll_back(&mut self, undo: Undo, now: Wall) {
         assert!(!self.is_recording, "a roll-back is not recorded");
         for Entry { db, hash, key, inverse } in undo.entries.into_iter().rev() {
@@ -99,7 +100,8 @@ impl Partition {
         self.apply_unrecorded(effect, at, now)
     }
 
-    /// Records what a key holds before `replace` replaces or removes it; nothing if that says false, and has changed nothing.
+    /// Records a key's value before `replace` replaces or removes it. If `replace` returns false, it has
+    /// changed nothing and nothing is recorded.
     pub(crate) fn replacing(
         &mut self,
         db: u8,
@@ -156,7 +158,7 @@ impl Partition {
                 undo.roll_back(node.filter_mut().expect("the key holds what the change left"), remains);
             }),
         }
-        // As of a new deadline, the evictor hears that the key has come or gone, and of no write.
+        // Reported like a TTL change: the evictor sees the key come or go, but no write.
         self.note_change(&Effect::ExpireAt { db, key, at: None }, at, before);
     }
 

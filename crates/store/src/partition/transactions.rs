@@ -1,13 +1,13 @@
 //! Records of transactions over several partitions: replicated like keys, and opaque here.
 //!
-//! They belong to no database, so a flush leaves them. They are in no digest: a record goes a moment after its transaction has ended,
-//! and copies with the same keys would differ until then.
+//! They belong to no database, so a flush leaves them. Digests exclude them: a record is removed shortly
+//! after its transaction ends, and replicas with the same keys would differ until then.
 
 use super::Partition;
 use crate::memory::allocation_bytes;
 use std::collections::BTreeMap;
 
-/// What an entry takes in the tree besides its record: 32 bytes in nodes that are filled by two thirds or more.
+/// Tree overhead per entry, besides its record: 32 bytes in B-tree nodes at least two-thirds full.
 const ENTRY_BYTES: usize = 48;
 
 /// Records by the ids of their transactions.

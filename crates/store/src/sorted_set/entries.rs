@@ -8,10 +8,10 @@ use crate::raw::Alias;
 use std::ops::{Bound, Range};
 use stdx::Random;
 
-/// Elements by which a walk asks for nodes ahead of reading them.
+/// Prefetch distance of a walk, in elements.
 const AHEAD: usize = 8;
 
-/// A sorted set. Elements are pairs of score and member; the *rank* of one is the number of elements before it.
+/// A sorted set. Elements are pairs of score and member; an element's *rank* is the number before it.
 #[derive(Clone, Copy, Debug)]
 pub struct SortedSetRef<'a>(Form<'a>);
 
@@ -22,8 +22,7 @@ enum Form<'a> {
 }
 
 impl<'a> SortedSetRef<'a> {
-    /// A packed one.
-    /// The table of a large one, whose members have the eight bytes of their scores.
+    /// The table of a large set, in which each member's value is its 8-byte score.
     pub(crate) fn members(&self) -> Option<&'a Members> {
         if let Form::Large(set) = self.0 { Some(&set.members) } else { None }
     }
@@ -116,7 +115,7 @@ impl<'a> SortedSetRef<'a> {
         self.range(0..usize::MAX)
     }
 
-    /// The elements of these ranks, as far as there are such, in order; from the last one backwards in reverse.
+    /// The elements with these ranks, clamped to the set, in order. The iterator can be reversed.
     pub fn range(&self, ranks: Range<usize>) -> SortedSetEntries<'a> {
         let end = ranks.end.min(self.len());
         let source = match self.0 {
@@ -126,8 +125,8 @@ impl<'a> SortedSetRef<'a> {
         SortedSetEntries { source, ranks: ranks.start.min(end)..end }
     }
 
-    /// Visits elements from a cursor on, about `count` of them, in no order; the next cursor, 0 after the last. An element
-    /// that is here from the first step to the last is met; a packed set is met as a whole.
+    /// Visits elements from a cursor on, about `count` of them, in no order; the next cursor, 0 after the
+    /// last. An element that is here from the first step to the last is met; a packed set is met as a whole.
     pub fn scan(&self, cursor: u64, count: usize, visit: &mut dyn FnMut(f64, &[u8])) -> u64 {
         match self.0 {
             Form::Packed(packed) => {
@@ -140,7 +139,7 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// An element by chance, all equally likely.
+    /// A uniformly random element.
     pub fn random(&self, random: &mut Random) -> Option<(f64, &'a [u8])> {
         let rank = random.below(self.len() as u64) as usize;
         match self.0 {

@@ -1,13 +1,13 @@
 //! The order of a large sorted set: a B+ tree of pointers to the elements, which knows ranks.
 //!
-//! Leaves hold aliases of the table's nodes and nothing else, 8 bytes for an element. An inner node holds for each of its
-//! children how many elements are below it and which is the first of them, with a copy of that one's score: most steps
-//! down are decided without a look at any element. All leaves are at the same depth.
+//! Leaves hold only aliases of the table's records, 8 bytes per element. For each child, an inner node holds
+//! its element count, its first element and a copy of that one's score, so most steps down read no element.
+//! All leaves are at the same depth.
 //!
-//! Lists are as large as the allocator would make them anyway, and grow and shrink with what they hold, so that a leaf
-//! split in two takes hardly more memory than before. What is added at either end splits a leaf where it leaves three
-//! quarters full: scores that rise, as those of a log do, fill leaf after leaf. A list with less than a quarter joins a
-//! neighbour or takes from it.
+//! Vectors are sized to the allocator's classes and grow and shrink with their content, so a leaf split in
+//! two takes hardly more memory than before. An insert at either end splits a leaf so that it stays three
+//! quarters full: rising scores, as in a log, fill leaf after leaf. A tree node less than a quarter full
+//! merges with a neighbour or borrows from it.
 
 use super::{compare_scores, score_of};
 use crate::memory::{filling_len, slice_bytes};
@@ -16,10 +16,10 @@ use std::cmp::Ordering;
 
 /// Elements of a leaf.
 const LEAF_MAX: usize = if cfg!(miri) { 8 } else { 128 };
-/// Children of an inner node. Few: what adds their counts up for a rank walks over half of them.
+/// Children of an inner node. Few, because computing a rank sums the counts of half of them.
 const CHILDREN_MAX: usize = if cfg!(miri) { 8 } else { 32 };
 
-/// Elements of a leaf that are asked for at once.
+/// Elements of a leaf that are prefetched at once.
 const ASKED_MAX: usize = if cfg!(miri) { 3 } else { 12 };
 
 const _: () = assert!(LEAF_MAX >= 4, "no leaf but the root is empty");
@@ -58,7 +58,7 @@ impl Order {
         Order { root: Branch::Leaf(Vec::new()), bytes: 0 }
     }
 
-    /// Of these elements, in whatever order they are.
+    /// Builds the tree from elements in any order.
     pub(super) fn of(mut elements: Vec<Alias>) -> Order {
         // Most come in order, which the sort sees.
         elements.sort_by(|a, b| compare_alias(a, score_of(b.node()), b.node().key()));
@@ -72,7 +72,7 @@ impl Order {
         Order { root: level.pop().unwrap_or(Branch::Leaf(Vec::new())), bytes }
     }
 
-    /// What its allocations take.
+    /// Heap bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -89,7 +89,7 @@ impl Order {
     /// Takes an element out, by the score that it still has.
     ///
     /// # Panics
-    /// If it is not here: its node must not be freed then.
+    /// If it is not here: its record must not be freed then.
     pub(super) fn remove(&mut self, score: f64, member: &[u8]) -> Alias {
         let alias = self.root.remove(score, member, &mut self.bytes);
         if let Branch::Inner(children) = &mut self.root
@@ -102,8 +102,8 @@ impl Order {
         alias
     }
 
-    /// How many elements stand before the first for which `is_before` is false, given its score as well. It is true for
-    /// those before that one and for none behind it.
+    /// How many elements stand before the first for which `is_before` is false, given its score as well. It
+    /// is true for those before that one and for none behind it.
     pub(super) fn partition_point(&self, is_before: impl Fn(f64, &Alias) -> bool) -> usize {
         let (mut branch, mut rank) = (&self.root, 0);
         loop {
@@ -217,13 +217,13 @@ impl Child {
         Child { len, first, score: score_of(first.node()), branch }
     }
 
-    /// Says again what is below, after that was split, joined or levelled.
+    /// Recomputes the summary after the branch was split, merged or rebalanced.
     fn recount(&mut self) {
         let branch = std::mem::replace(&mut self.branch, Branch::Leaf(Vec::new()));
         *self = Child::of(branch);
     }
 
-    /// Says again which element is the first.
+    /// Recomputes the first element.
     fn set_first(&mut self) {
         match &self.branch {
             Branch::Leaf(leaf) => {
@@ -238,10 +238,10 @@ impl Child {
     }
 }
 
-/// How many elements of a leaf stand before the first for which `is_before` is false, as [`slice::partition_point`].
+/// The index of the first element of a leaf for which `is_before` is false, as [`slice::partition_point`].
 ///
-/// Hardly any of them is in a cache, and halving would wait for one after the other. Those that may be looked at next are asked
-/// for together instead, so that a leaf costs about two waits.
+/// Hardly any element is cached, so a binary search would take one miss after another. The next candidates
+/// are prefetched together instead, so a leaf costs about two stalls.
 fn search(leaf: &[Alias], is_before: impl Fn(&Alias) -> bool) -> usize {
     let (mut start, mut end) = (0, leaf.len());
     while end - start > ASKED_MAX {
@@ -279,7 +279,7 @@ fn child_of(children: &[Child], score: f64, member: &[u8]) -> usize {
     behind.saturating_sub(1)
 }
 
-/// Joins a sparse child with a neighbour, or levels the two if together they are more than three quarters of one.
+/// Merges a sparse child with a neighbour, or rebalances the two if they exceed three quarters of one.
 fn relieve(children: &mut Vec<Child>, place: usize, bytes: &mut Bytes) {
     let lower = place.saturating_sub(1);
     let Some([first, second]) = children.get_mut(lower..).and_then(|pair| pair.first_chunk_mut::<2>()) else {
@@ -318,7 +318,7 @@ fn insert_into<T>(list: &mut Vec<T>, place: usize, item: T, max: usize, bytes: &
     Some(upper)
 }
 
-/// Moves everything into the first of two neighbours, and says so, or half of it to each.
+/// Merges two neighbours into the first and returns true, or rebalances them evenly.
 fn join_or_level<T>(first: &mut Vec<T>, second: &mut Vec<T>, max: usize, bytes: &mut Bytes) -> bool {
     let len = first.len() + second.len();
     if len <= max - max / 4 {
@@ -378,7 +378,7 @@ fn grow<T>(list: &mut Vec<T>, len: usize, bytes: &mut Bytes) {
     }
 }
 
-/// Gives room back of which less than three quarters are in use.
+/// Frees spare capacity if less than three quarters are in use.
 fn shrink<T>(list: &mut Vec<T>, bytes: &mut Bytes) {
     if list.len() * 4 < list.capacity() * 3 {
         fit(list, bytes);
@@ -392,7 +392,7 @@ fn fit<T>(list: &mut Vec<T>, bytes: &mut Bytes) {
     *bytes += slice_bytes::<T>(list.capacity());
 }
 
-/// Gives all room back.
+/// Frees the whole allocation.
 fn give_up<T>(list: &mut Vec<T>, bytes: &mut Bytes) {
     *bytes -= slice_bytes::<T>(list.capacity());
     *list = Vec::new();
@@ -400,7 +400,7 @@ fn give_up<T>(list: &mut Vec<T>, bytes: &mut Bytes) {
 
 #[cfg(test)]
 impl Order {
-    /// Asserts what holds of every tree; the depth.
+    /// Asserts the tree's invariants; returns its depth.
     pub(super) fn check(&self) -> usize {
         let mut bytes = 0;
         let depth = self.root.check(true, &mut bytes);

@@ -8,8 +8,8 @@
 //! +---------------+========+-----------+ - - -
 //! ```
 //! The length is a varint, and of one byte because members are short. The limits are the defaults of Redis's
-//! `zset-max-listpack-entries` and `zset-max-listpack-value`, so that both call the same sets a listpack. Everything is
-//! found by walking, of a few kilobytes at most.
+//! `zset-max-listpack-entries` and `zset-max-listpack-value`, so that both call the same sets a listpack.
+//! Everything is found by walking, of a few kilobytes at most.
 
 use super::{Entry, compare, unsigned_zero};
 use std::ops::Range;
@@ -23,7 +23,7 @@ const ENTRY_BYTES_MAX: usize = 1 + MEMBER_BYTES_MAX + SCORE_BYTES;
 
 const _: () = assert!(MEMBER_BYTES_MAX < 128, "a varint of one byte");
 
-/// Fills an empty packed set with elements whose members all differ; `false`, and nothing is changed, if they do not fit.
+/// Fills an empty packed set with distinct members; `false`, and no change, if they do not fit.
 pub(crate) fn put_whole_packed<'a>(packed: &mut Vec<u8>, elements: impl Iterator<Item = Entry<'a>>) -> bool {
     let mut elements: Vec<Entry<'_>> = elements.take(ENTRIES_MAX + 1).collect();
     if elements.len() > ENTRIES_MAX || elements.iter().any(|(_, member)| member.len() > MEMBER_BYTES_MAX) {
@@ -38,7 +38,7 @@ pub(crate) fn put_whole_packed<'a>(packed: &mut Vec<u8>, elements: impl Iterator
     true
 }
 
-/// Gives a member its score; `false`, and nothing is changed, if the set does not fit the packed form any more.
+/// Sets a member's score; `false`, and nothing is changed, if the set no longer fits the packed form.
 pub(crate) fn put_packed(packed: &mut Vec<u8>, score: f64, member: &[u8]) -> bool {
     if member.len() > MEMBER_BYTES_MAX {
         return false;

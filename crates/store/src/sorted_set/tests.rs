@@ -261,7 +261,7 @@ fn damaged_bytes_are_read_as_far_as_they_make_sense() {
     }
 }
 
-/// No score of a command is not a number, but whatever comes must not get lost in the order.
+/// Commands reject NaN, but one that gets in anyway must not be lost in the order.
 #[test]
 fn what_is_no_number_has_a_place() {
     let count: u32 = if cfg!(miri) { 50 } else { 500 };
@@ -286,7 +286,7 @@ fn an_element_costs_what_the_module_says() {
     let per_element = |bytes: usize| bytes as f64 / 100_000.0;
     assert!(set.order.check() == 3);
     let (order, members) = (per_element(set.order.bytes()), per_element(set.members.memory_bytes()));
-    // A node of 32 bytes and a slot.
+    // A record of 32 bytes and a slot.
     assert!(order < 10.5 && members < 44.0, "{order} {members}");
     let full = set.memory_bytes();
     (0..99_000u64).for_each(|i| set.drop(&i.to_le_bytes(), &mut Vec::new()));

@@ -9,11 +9,11 @@
 //!         varint pairs; 0: as many as the first entry had, of the same fields
 //!         each value, behind its field unless the fields are the same
 //! ```
-//! Fields and values are bytes behind a varint length. The first id is the key of the block in its stream and stays when the
-//! entry that had it is gone, as do the fields. A removed entry's bytes are moved over, at most a few thousand.
+//! Fields and values are length-prefixed (varint). The first id is the block's key in its stream; it stays,
+//! as do the first entry's fields, after that entry is removed. A removal moves at most a few thousand bytes.
 //!
-//! Redis calls a block a node; where a new one begins shows in how much an approximate trim leaves, so it begins where
-//! one of Redis would, by what the entries would take in a listpack.
+//! Redis calls a block a node. Block boundaries decide how much an approximate trim leaves, so they are
+//! placed where Redis would place them, by the entries' size in a listpack.
 
 use super::entry::StreamEntry;
 use crate::listpack::{FRAME_BYTES, element_bytes, integer_bytes};
@@ -26,7 +26,7 @@ use std::ops::{Range, RangeInclusive};
 const ENTRIES_MAX: u32 = 100;
 /// Most bytes of a block as a listpack, unless one entry has more (`stream-node-max-bytes`).
 const LISTPACK_BYTES_MAX: usize = 4096;
-/// A block grows by doubling from here to there.
+/// A block grows by doubling between these capacities.
 const CAPACITY_MIN: usize = 256;
 const CAPACITY_MAX: usize = 4096;
 
@@ -150,7 +150,7 @@ impl Block {
         removed as usize
     }
 
-    /// Gives back the room that it has to spare: nothing is appended any more.
+    /// Frees spare capacity once nothing more will be appended.
     pub(super) fn close(&mut self) {
         self.bytes.shrink_to(allocation_bytes(self.bytes.len()));
     }
@@ -188,7 +188,7 @@ impl Block {
         self.count as usize
     }
 
-    /// What it takes on the heap.
+    /// Heap bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         slice_bytes::<u8>(self.bytes.capacity())
     }

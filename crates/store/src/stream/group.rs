@@ -1,6 +1,6 @@
-//! A consumer group: what was delivered last, who consumes, and what is pending for whom.
+//! A consumer group: its last delivered id, its consumers and their pending entries.
 //!
-//! A pending entry stands in two orders, that of its group and that of its consumer, each by id.
+//! A pending entry is indexed by id twice: in its group and in its consumer.
 
 use effect::{Delivery, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,7 +72,7 @@ impl Group {
         self.consumers.len()
     }
 
-    /// The consumers with their names, in the order of these.
+    /// The consumers with their names, in name order.
     pub fn consumers(&self) -> impl Iterator<Item = (&[u8], &Consumer)> {
         self.consumers.iter().map(|(name, consumer)| (&**name, consumer))
     }
@@ -96,14 +96,14 @@ impl Group {
         true
     }
 
-    /// Removes a consumer with all that is pending for it; how many entries that were, or `None` if there is none.
+    /// Removes a consumer and its pending entries; returns their count, or `None` if it does not exist.
     pub(super) fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let consumer = self.consumers.remove(name)?;
         consumer.pending.iter().for_each(|id| drop(self.pending.remove(id)));
         Some(consumer.pending.len())
     }
 
-    /// Makes an entry pending for a consumer that is there, whoever had it; whether it was not pending before.
+    /// Assigns a pending entry to an existing consumer, from any former owner; true if it is newly pending.
     pub(super) fn put_pending(&mut self, name: &[u8], delivery: Delivery) -> bool {
         let Some((name, _)) = self.consumers.get_key_value(name) else { return false };
         let Delivery { id, at, count } = delivery;

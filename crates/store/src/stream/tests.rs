@@ -1,4 +1,4 @@
-//! Streams against simple models: entries by id, and who has which pending entry.
+//! Streams against simple models: entries by id, and the owner of each pending entry.
 
 use super::*;
 use effect::{Delivery, ElementsBuilder, Items};
@@ -10,7 +10,7 @@ fn id(ms: u64, seq: u64) -> StreamId {
     StreamId { ms, seq }
 }
 
-/// A stream and what has to be in it.
+/// A stream and its model.
 struct Pair {
     stream: Stream,
     model: BTreeMap<StreamId, Fields>,
@@ -84,7 +84,7 @@ impl Pair {
 }
 
 impl Stream {
-    /// Holds what is counted against what is there.
+    /// Verifies the counters against the content.
     fn check(&self) {
         let mut before = None;
         for (first, block) in &self.blocks {
@@ -169,7 +169,7 @@ fn run(seed: u64, variety: u64, len_max: u64, turns: u64) {
     assert!(pair.model.is_empty() && pair.stream.block_bytes == 0);
 }
 
-/// A stream that is filled with all that another has is equal to it.
+/// A stream rebuilt from another's elements is equal to it.
 fn check_copy(stream: &Stream) {
     let whole = |stream: &Stream| {
         let mut whole = ElementsBuilder::new();
@@ -270,7 +270,7 @@ fn the_last_id_can_be_set_back() {
     pair.stream.change(set, &mut Vec::new());
     pair.append(id(3, 0), field());
     assert_eq!(pair.stream.entries_added(), 8);
-    // Once more, over what came of it.
+    // Replay over the resulting state.
     pair.stream.change(set, &mut Vec::new());
     pair.stream.change(
         StreamChange::Append { id: id(3, 0), fields: Elements::words(&[b"f", b"v"]) },

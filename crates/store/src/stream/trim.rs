@@ -1,30 +1,30 @@
-//! What a trim would remove, as Redis decides it (t_stream.c: `streamTrim`): whole blocks first, and single entries of the next
-//! only if the trim is exact.
+//! What a trim would remove, as Redis decides it (t_stream.c: `streamTrim`): whole blocks first, and single
+//! entries of the next only if the trim is exact.
 
 use super::Stream;
 use effect::StreamId;
 
-/// What is to be left.
+/// What a trim keeps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trim {
-    /// So many entries at most.
+    /// At most this many entries.
     Length(u64),
     /// No entry before this one.
     Before(StreamId),
 }
 
-/// What goes.
+/// What a trim removes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Trimmed {
-    /// The last entry that goes.
+    /// The last entry that is removed.
     pub through: StreamId,
     /// How many there are.
     pub count: u64,
 }
 
 impl Stream {
-    /// What a trim would remove, whole blocks only if it is approximate, and not more than `limit` entries in whole
-    /// blocks; `None` if nothing.
+    /// What a trim would remove, whole blocks only if it is approximate, and not more than `limit` entries in
+    /// whole blocks; `None` if nothing.
     pub fn trimmed(&self, trim: Trim, is_approximate: bool, limit: Option<u64>) -> Option<Trimmed> {
         let (mut count, mut last) = (0, None);
         let kept = |count: u64, trim| match trim {

@@ -1,7 +1,7 @@
 //! The inverse of a change of a stream.
 //!
-//! Blocks are restored byte for byte, since where one ends decides what an approximate trim removes. Changes of groups say what is,
-//! so their inverses are changes too; only a group that is removed is kept as it is.
+//! Blocks are restored byte for byte, since their boundaries decide what an approximate trim removes. Group
+//! changes set absolute state, so their inverses are changes too; only a removed group is kept as it is.
 
 use super::block::{Block, BlockUndo};
 use super::{Group, SINGLE_BLOCKS_MAX, Stream, StreamParts};
@@ -107,7 +107,7 @@ impl Stream {
         (self.group_bytes, self.pending) = (undo.group_bytes, undo.pending);
     }
 
-    /// Visits the changes that undo a change of a group which is made next, in the order in which to make them.
+    /// Visits, in the order to apply them, the changes that undo a group change about to be made.
     fn before_group_change(&self, change: StreamChange<'_>, visit: &mut dyn FnMut(StreamChange<'_>)) {
         match change {
             StreamChange::PutGroup { group: name, .. } => visit(match self.group(name) {
@@ -137,7 +137,7 @@ impl Stream {
         }
     }
 
-    /// Visits the change that says what a consumer is now.
+    /// Visits the change that restores a consumer's current state.
     fn consumer_as_change(&self, group: &[u8], consumer: &[u8], visit: &mut dyn FnMut(StreamChange<'_>)) {
         visit(match self.group(group).and_then(|group| group.consumer(consumer)) {
             Some(now) => {
@@ -147,7 +147,7 @@ impl Stream {
         });
     }
 
-    /// Visits the change that says for whom an entry is pending now.
+    /// Visits the change that restores an entry's current pending state.
     fn pending_as_change(&self, group: &[u8], id: StreamId, visit: &mut dyn FnMut(StreamChange<'_>)) {
         match self.group(group).and_then(|group| group.pending(id)) {
             Some(now) => {

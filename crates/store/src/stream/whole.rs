@@ -1,4 +1,4 @@
-//! A whole stream as elements: for copies, snapshots and comparisons.
+//! A whole stream as elements: for COPY, snapshots and comparisons.
 //!
 //! ```text
 //! numbers: last id, greatest deleted id, added, entries, groups
@@ -7,8 +7,8 @@
 //! consumer: name;  numbers: seen, active, pending
 //! pending: numbers: id, when, how often
 //! ```
-//! An id is two numbers. Numbers are eight bytes each, lowest first, those of one line in one element; what is not known is the
-//! greatest number. Groups, consumers and pending entries come in order, so equal streams are equal elements.
+//! An id is two numbers. Numbers are little-endian `u64`s, one element per line above; unknown is `u64::MAX`.
+//! Groups, consumers and pending entries are sorted, so equal streams give equal elements.
 
 use super::Stream;
 use effect::{Delivery, Elements, ElementsBuilder, Items, StreamChange, StreamId};
@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use stdx::Wall;
 
-/// What is not known, or never was.
+/// Unknown, or never set.
 const NONE: u64 = u64::MAX;
 
 impl Stream {
-    /// Everything.
+    /// Serializes the whole stream.
     pub(crate) fn push_whole(&self, out: &mut ElementsBuilder) {
         let (last, deleted) = (self.last, self.deleted);
         push(
@@ -62,7 +62,7 @@ impl Stream {
         }
     }
 
-    /// An id behind `start` before which, from there on, about `count` entries are pending at most; `None` if no more are at all.
+    /// An id that ends a range from `start` with at most about `count` pending entries; `None` if all fit.
     pub(crate) fn end_of_pending(&self, start: StreamId, count: usize) -> Option<StreamId> {
         let each = (count / self.groups.len().max(1)).max(1);
         let ends =
@@ -88,8 +88,8 @@ impl Stream {
         }
     }
 
-    /// Fills an empty stream with everything that another has. `None`, and it has a part, if these elements are none of a
-    /// stream.
+    /// Fills an empty stream from serialized elements. If they are invalid, returns `None` and leaves it
+    /// partly filled.
     pub(crate) fn put_whole(&mut self, whole: Elements<'_>) -> Option<()> {
         let mut elements = whole.iter();
         let [last_ms, last_seq, deleted_ms, deleted_seq, added, entries, groups] = numbers(elements.next()?)?;
@@ -135,7 +135,7 @@ fn push(out: &mut ElementsBuilder, numbers: &[u64]) {
     out.push(&bytes[..numbers.len() * 8]);
 }
 
-/// So many numbers, if these are as many.
+/// The `N` numbers of an element; `None` if its length is wrong.
 fn numbers<const N: usize>(element: &[u8]) -> Option<[u64; N]> {
     let (numbers, rest) = element.as_chunks();
     let numbers: &[[u8; 8]; N] = numbers.try_into().ok()?;

@@ -1,4 +1,4 @@
-//! Effects of every kind by chance, over a few keys whose values grow from packed to large.
+//! Random effects of every kind, over a few keys whose values grow from packed to large.
 
 use crate::bloom::BloomConfig;
 use crate::cuckoo::{CuckooConfig, CuckooFilter};
@@ -8,7 +8,7 @@ use stdx::{Random, Wall};
 
 /// Kinds of values. The key with this number, modulo these, is mostly of that kind.
 pub(super) const KINDS: u64 = 9;
-/// When effects are applied; half of all deadlines are earlier.
+/// When effects are applied; half of all expiry times are earlier.
 pub(super) const NOW: Wall = Wall(1_000_000);
 
 /// Makes effects for one key.
@@ -22,7 +22,7 @@ struct Maker<'a> {
 
 /// An encoded effect on the key with this number, which mostly fits what `partition` holds there.
 pub(super) fn effect_on(partition: &Partition, number: u64, random: &mut Random) -> Vec<u8> {
-    // A long key makes a large node of any value.
+    // A long key makes a large record of any value.
     let key = format!("key:{number:0width$}", width = if number % 7 == 6 { 300 } else { 1 });
     let (db, key) = ((number % 2) as u8, key.as_bytes());
     let value = partition.peek(db, key, partition.hash(key), Wall(0)).map(|entry| entry.value());

@@ -25,7 +25,7 @@ fn apply_one(partition: &mut Partition, effect: &Effect<'_>) -> bool {
     partition.apply(effect, effect.key().map_or(0, |key| partition.hash(key)), NOW)
 }
 
-/// All that a roll-back has to restore, a line for each key. Checks the accounting, too.
+/// All that a rollback has to restore, a line for each key. Checks the accounting, too.
 fn state(partition: &Partition) -> Vec<String> {
     let mut lines =
         vec![format!("{:?} {:?}", partition.filter_totals(), partition.expired_fields(NOW, usize::MAX))];
@@ -65,7 +65,7 @@ fn check_equal(undone: &Partition, never: &Partition, seed: u64) {
     assert_eq!(undone.len(), never.len(), "seed {seed}");
 }
 
-/// Changes three sets of keys in turns: two into logs, which are rolled back, and one for good. The effects on each.
+/// Changes three key sets in turn: two are rolled back, one is kept. Returns the effects on each.
 fn interleave(partition: &mut Partition, random: &mut Random) -> [Vec<u8>; 3] {
     let (mut logs, mut effects) = ([Undo::default(), Undo::default()], [const { Vec::new() }; 3]);
     let (is_alone, turn, kinds) =
@@ -129,7 +129,7 @@ fn a_roll_back_leaves_no_trace() {
                 lasting.extend(apply(&mut never, &first));
                 check_equal(&undone, &never, seed);
             }
-            // A learner gets what lasts, and pieces of a copy in between.
+            // A learner gets the lasting effects, with snapshot pieces in between.
             apply(&mut learner, &lasting);
             let mut piece = RecordBuilder::new();
             let next = undone.copy_piece(cursor, PLACE_END, 2_000, &mut piece);

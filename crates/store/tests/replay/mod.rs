@@ -56,7 +56,7 @@ impl Cache {
         Cache::seeded(policy, partitions, unit, limit, HASH_SEED)
     }
 
-    /// One whose samples are others.
+    /// A cache with another hash seed, which samples other keys.
     pub(crate) fn seeded(policy: Policy, partitions: u16, unit: Unit, limit: u64, seed: u64) -> Cache {
         let evictor = Evictor::new(policy, 5);
         let mut partitions: Vec<Partition> = (0..partitions).map(|_| Partition::new(seed)).collect();
