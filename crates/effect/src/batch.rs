@@ -1,9 +1,9 @@
-//! A batch: consecutive records of one partition under one CRC32C. Drawn in `docs/formats/effects.md`.
+//! A batch: consecutive records of one partition under one CRC32C. Format: `docs/formats/effects.md`.
 //!
-//! The checksum covers everything after itself, the length included, so that no single flipped bit goes unnoticed.
-//! Decoding checks the checksum and the frame of every record before it hands out the first; records are then read
-//! without copying. What is left out: a limit of the length, which is for the one who reads frames from a stream
-//! to set before it allocates.
+//! The checksum covers everything after itself, the length included, so that no single flipped bit goes
+//! unnoticed. Decoding checks the checksum and the frame of every record before it hands out the first;
+//! records are then read without copying. Left out: a length limit; a caller that reads frames from a stream
+//! must enforce one before it allocates.
 
 use crate::varint::{Reader, write_bytes, write_varint};
 use crate::{Corrupt, Record};
@@ -45,15 +45,15 @@ pub fn encode_batch<'r>(
     checksum.copy_from_slice(&crc32c::crc32c(covered).to_le_bytes());
 }
 
-/// Length of the whole batch that begins with `prefix`; `None` if the header is not complete yet. The length is not
-/// verified before [`decode_batch`]: bound it before allocating.
+/// Length of the whole batch that begins with `prefix`; `None` if the header is not complete yet. The length
+/// is not verified before [`decode_batch`]: bound it before allocating.
 pub fn batch_length(prefix: &[u8]) -> Option<u64> {
     let header = prefix.first_chunk::<BATCH_HEADER_BYTES>()?;
     let length = header.last_chunk::<8>()?;
     Some(u64::from_le_bytes(*length).saturating_add(BATCH_HEADER_BYTES as u64))
 }
 
-/// Verifies a whole batch and the frames of its records; what the effects say is for [`crate::decode`] to verify.
+/// Verifies a whole batch and the frames of its records; [`crate::decode`] verifies the effects.
 pub fn decode_batch(bytes: &[u8]) -> Result<Batch<'_>, Corrupt> {
     let whole = Reader::new(bytes);
     if batch_length(bytes) != Some(bytes.len() as u64) {

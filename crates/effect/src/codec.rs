@@ -1,7 +1,7 @@
-//! One effect as bytes: a tag, the database, then what the tag says. Drawn in `docs/formats/effects.md`.
+//! One effect as bytes: a tag, the database, then what the tag says. Format: `docs/formats/effects.md`.
 //!
-//! What is absent or one of few (a deadline, a cause) is in the tag rather than in a byte of its own. An unknown tag
-//! is corruption: a node never applies what it does not understand.
+//! Optional and enumerated fields (an expiry time, a cause) are in the tag rather than in a byte of their
+//! own. An unknown tag is corruption: a node never applies what it does not understand.
 
 use crate::varint::{Reader, write_bytes, write_varint};
 use crate::{Cause, Corrupt, Effect, Elements, Hashes, Kind, stream_codec};
@@ -111,7 +111,7 @@ fn encode_transaction(out: &mut Vec<u8>, id: &[u8; 16], record: &[u8]) {
     write_bytes(out, record);
 }
 
-/// The tag for an effect with this deadline, or the one without, the database and the deadline.
+/// Writes the tag (`with` or `without` an expiry time), the database and the expiry time.
 fn write_deadline(out: &mut Vec<u8>, [with, without]: [u8; 2], db: u8, at: Option<Wall>) {
     out.extend_from_slice(&[if at.is_some() { with } else { without }, db]);
     if let Some(at) = at {

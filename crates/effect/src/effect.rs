@@ -1,13 +1,13 @@
-//! What an effect is. The variants are the whole vocabulary in which state changes travel: a new type of value
-//! adds variants here and nothing else in the log, the links or the gate.
+//! The effect type. Its variants are the only form in which state changes travel: a new value type adds
+//! variants here, and needs no change to the log, the links or the commit gate.
 
 use crate::{Elements, Kind, StreamChange};
 use stdx::Wall;
 
-/// One change of one key, database or transaction record. Borrowed from the command that makes it or the record that carries it.
+/// One change of a key, database or transaction record. Borrowed from its command or its record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect<'a> {
-    /// The key holds this string now; its former value and deadline are gone.
+    /// Sets the key to this string, replacing its value and TTL.
     SetString {
         /// Database, 0 to 15.
         db: u8,
@@ -18,8 +18,8 @@ pub enum Effect<'a> {
         /// When the key expires, if ever.
         expire_at: Option<Wall>,
     },
-    /// Bytes of the string at `offset` are these now; missing bytes before are zero, a missing key is created,
-    /// the deadline stays (APPEND, SETRANGE, SETBIT).
+    /// Overwrites the string at `offset`, padding with zeros; creates a missing key and keeps the TTL
+    /// (APPEND, SETRANGE, SETBIT).
     Splice {
         /// Database, 0 to 15.
         db: u8,
@@ -27,11 +27,11 @@ pub enum Effect<'a> {
         key: &'a [u8],
         /// First byte that changes.
         offset: u64,
-        /// What stands there now.
+        /// The new bytes.
         bytes: &'a [u8],
     },
-    /// The key holds this filter now; its former value and deadline are gone (RESTORE, COPY, snapshots). Of a filter that
-    /// is being loaded, the beginning.
+    /// Sets the key to this filter, replacing its value and TTL (RESTORE, COPY, snapshots). For a filter that
+    /// is being loaded, the bytes are a prefix.
     SetFilter {
         /// Database, 0 to 15.
         db: u8,
@@ -42,16 +42,16 @@ pub enum Effect<'a> {
         /// When the key expires, if ever.
         expire_at: Option<Wall>,
     },
-    /// The key holds an empty filter now; its former value and deadline are gone.
+    /// Sets the key to an empty filter, replacing its value and TTL.
     CreateFilter {
         /// Database, 0 to 15.
         db: u8,
         /// The key.
         key: &'a [u8],
-        /// What the encoded filter begins with, before its content.
+        /// The header of the encoded filter.
         header: &'a [u8],
     },
-    /// The filter has these items more, one after another; the deadline stays. A key without a filter stays as it is.
+    /// Adds these items to the filter, in order; keeps the TTL. A key without a filter is unchanged.
     AddToFilter {
         /// Database, 0 to 15.
         db: u8,
@@ -62,7 +62,7 @@ pub enum Effect<'a> {
         /// Hashes of the items.
         hashes: Hashes<'a>,
     },
-    /// The filter has these items less; otherwise as [`Effect::AddToFilter`].
+    /// Deletes these items from the filter; otherwise as [`Effect::AddToFilter`].
     DeleteFromFilter {
         /// Database, 0 to 15.
         db: u8,
@@ -73,32 +73,32 @@ pub enum Effect<'a> {
         /// Hashes of the items.
         hashes: Hashes<'a>,
     },
-    /// The next piece of a filter that is being loaded (LOADCHUNK); the deadline stays.
+    /// The next piece of a filter that is being loaded (LOADCHUNK); keeps the TTL.
     LoadFilter {
         /// Database, 0 to 15.
         db: u8,
         /// The key.
         key: &'a [u8],
-        /// Where it stands in the encoded filter: after all that is there.
+        /// Its offset in the encoded filter: the length loaded so far.
         offset: u64,
         /// The piece.
         bytes: &'a [u8],
     },
-    /// The key holds this collection now; its former value and deadline are gone (RESTORE, COPY, SUNIONSTORE, snapshots).
+    /// Sets the key to this collection, replacing its value and TTL (RESTORE, COPY, SUNIONSTORE, snapshots).
     SetCollection {
         /// Database, 0 to 15.
         db: u8,
         /// The key.
         key: &'a [u8],
-        /// What it is.
+        /// The collection's type.
         kind: Kind,
-        /// All that is in it, as the kind has it: what [`Effect::PutElements`] would have, a list's revision before its elements, each field of
-        /// an expiring hash behind its deadline, the eight bytes of its milliseconds, lowest first, 0 for none.
+        /// The content, as in [`Effect::PutElements`]. A list has its revision first. An expiring hash has
+        /// each field's expiry time before the field: milliseconds, eight bytes little-endian, 0 for none.
         elements: Elements<'a>,
         /// When the key expires, if ever.
         expire_at: Option<Wall>,
     },
-    /// The collection has these elements now; a missing key is created, the deadline stays. A key of another kind stays as it is.
+    /// Adds or replaces these elements; creates a missing key, keeps the TTL, ignores another kind.
     PutElements {
         /// Database, 0 to 15.
         db: u8,
@@ -106,12 +106,12 @@ pub enum Effect<'a> {
         key: &'a [u8],
         /// A hash, a set or a sorted set.
         kind: Kind,
-        /// Members of a set; fields of a hash, each with its value behind it; members of a sorted set, each with its score before
-        /// it, the eight bytes of a double, lowest first.
+        /// Set: members. Hash: each field, then its value. Sorted set: each score (a little-endian double),
+        /// then its member.
         elements: Elements<'a>,
     },
-    /// The collection has these elements no longer; the deadline stays, and so does the key: the command that takes the last
-    /// element removes the key instead. A key of another kind stays as it is.
+    /// Removes these elements; keeps the TTL and the key: a command that takes the last element removes the
+    /// key instead. A key of another kind is unchanged.
     DropElements {
         /// Database, 0 to 15.
         db: u8,
@@ -122,8 +122,8 @@ pub enum Effect<'a> {
         /// Fields or members.
         elements: Elements<'a>,
     },
-    /// These fields of the hash have this deadline now; `None` takes it away. Missing fields stay missing, and a key of another kind
-    /// stays as it is. [`Effect::PutElements`] takes the deadlines of the fields that it sets away.
+    /// Sets the expiry time of these hash fields; `None` clears it. Missing fields stay missing, and a key of
+    /// another kind is unchanged. [`Effect::PutElements`] clears the TTLs of the fields that it sets.
     ExpireFields {
         /// Database, 0 to 15.
         db: u8,
@@ -134,29 +134,29 @@ pub enum Effect<'a> {
         /// The fields.
         fields: Elements<'a>,
     },
-    /// In the list, these elements stand where others stood; a missing key is created, the deadline stays. Pushes, pops,
-    /// insertions and changes all are splices.
+    /// Replaces a range of the list by these elements; creates a missing key and keeps the TTL. Pushes, pops,
+    /// insertions and updates are all splices.
     SpliceList {
         /// Database, 0 to 15.
         db: u8,
         /// The key.
         key: &'a [u8],
-        /// How many splices the list has seen before; on a list that has seen another number it changes nothing.
+        /// The list's number of splices so far; on a list at another revision the effect does nothing.
         revision: u64,
         /// The first that is replaced, counted from the left.
         index: u64,
         /// How many are replaced.
         removed: u64,
-        /// What stands there now.
+        /// The new elements.
         elements: Elements<'a>,
     },
-    /// The stream changes; the deadline stays. A key of another kind stays as it is.
+    /// Changes the stream; keeps the TTL. A key of another kind is unchanged.
     ChangeStream {
         /// Database, 0 to 15.
         db: u8,
         /// The key.
         key: &'a [u8],
-        /// How.
+        /// The change.
         change: StreamChange<'a>,
     },
     /// The key is gone.
@@ -168,13 +168,13 @@ pub enum Effect<'a> {
         /// Why; decides the keyspace event.
         cause: Cause,
     },
-    /// The key's deadline is this now; `None` makes it persistent.
+    /// Sets the key's expiry time; `None` makes it persistent.
     ExpireAt {
         /// Database, 0 to 15.
         db: u8,
         /// The key.
         key: &'a [u8],
-        /// The new deadline.
+        /// The new expiry time.
         at: Option<Wall>,
     },
     /// Every key of the database (in this partition) is gone.
@@ -191,7 +191,7 @@ pub enum Effect<'a> {
     },
 }
 
-/// Hashes of items, each eight bytes, lowest first.
+/// Hashes of items, each eight bytes, little-endian.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Hashes<'a>(&'a [[u8; 8]]);
 
@@ -223,9 +223,9 @@ impl<'a> Hashes<'a> {
 pub enum Cause {
     /// A command removed it.
     Deleted,
-    /// Its deadline passed.
+    /// It expired.
     Expired,
-    /// It was evicted to make room.
+    /// It was evicted to free memory.
     Evicted,
 }
 
@@ -253,7 +253,7 @@ impl<'a> Effect<'a> {
         }
     }
 
-    /// Whether it only takes away.
+    /// Whether it only removes data.
     pub fn takes_away(&self) -> bool {
         match self {
             Effect::Remove { .. } | Effect::DropElements { .. } | Effect::Flush { .. } => true,
@@ -290,7 +290,7 @@ impl<'a> Effect<'a> {
         }
     }
 
-    /// Whether a client that waits for the key may find something new: not if it only says which consumer has what of a stream.
+    /// Whether it may unblock a client: not if only a stream's consumers or pending entries change.
     #[inline]
     pub fn wakes_clients(&self) -> bool {
         use StreamChange::{PutConsumer, PutPending, RemoveConsumer, RemovePending};
@@ -301,8 +301,8 @@ impl<'a> Effect<'a> {
         )
     }
 
-    /// Whether to Redis it changes a key for those who watch it: not if it only says who reads a stream and how far, and not if it
-    /// only removes what nobody could see any longer.
+    /// Whether it counts as a change for WATCH, as in Redis: not if it only changes a stream's groups or ids,
+    /// or removes an expired key.
     pub fn ends_watches(&self) -> bool {
         match self {
             Effect::Remove { cause: Cause::Expired, .. } | Effect::Transaction { .. } => false,

@@ -22,8 +22,8 @@ pub enum Kind {
     SortedSet = 4,
     /// Entries by id.
     Stream = 5,
-    /// Fields with their deadlines and values: how [`crate::Effect::SetCollection`] has a hash some of whose fields have
-    /// deadlines.
+    /// Fields with expiry times and values: the form of a hash with field TTLs in
+    /// [`crate::Effect::SetCollection`].
     ExpiringHash = 6,
 }
 
@@ -32,20 +32,20 @@ impl Kind {
     pub const ALL: [Kind; 6] =
         [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet, Kind::Stream, Kind::ExpiringHash];
 
-    /// The kind with this number, which formats have.
+    /// The kind with this number in the encoded formats.
     pub fn from_number(number: u8) -> Option<Kind> {
         Kind::ALL.into_iter().find(|kind| *kind as u8 == number)
     }
 }
 
-/// Byte strings in order. Borrowed from the words of a command, or from a record.
+/// Byte strings in order. Borrowed from the arguments of a command, or from a record.
 #[derive(Clone, Copy)]
 pub struct Elements<'a>(Form<'a>);
 
 #[derive(Clone, Copy)]
 enum Form<'a> {
     Words(&'a [&'a [u8]]),
-    /// Each behind its length; that there are so many was seen when they were read or written.
+    /// Length-prefixed; `count` was verified when they were read or written.
     Encoded {
         bytes: &'a [u8],
         count: usize,
@@ -53,7 +53,7 @@ enum Form<'a> {
 }
 
 impl<'a> Elements<'a> {
-    /// These words.
+    /// Elements borrowed from a slice, such as a command's arguments.
     pub fn words(words: &'a [&'a [u8]]) -> Elements<'a> {
         Elements(Form::Words(words))
     }
@@ -80,20 +80,20 @@ impl<'a> Elements<'a> {
         }
     }
 
-    /// Two by two: fields with their values, scores with their members. A last one without another is left out.
+    /// Pairs: fields with their values, or scores with their members. An unpaired last element is skipped.
     #[inline]
     pub fn pairs(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
         let mut elements = self.iter();
         std::iter::from_fn(move || Some((elements.next()?, elements.next()?)))
     }
 
-    /// Three by three: deadlines, fields and values. Last ones that are no three are left out.
+    /// Triples of expiry time, field and value. An incomplete last triple is skipped.
     pub fn triples(&self) -> impl Iterator<Item = [&'a [u8]; 3]> + use<'a> {
         let mut elements = self.iter();
         std::iter::from_fn(move || Some([elements.next()?, elements.next()?, elements.next()?]))
     }
 
-    /// Bytes that they take in a record, but for some lengths.
+    /// Bytes that they take in a record, not counting some length prefixes.
     pub fn encoded_bytes(&self) -> usize {
         match self.0 {
             Form::Words(_) => self.content_bytes(),
@@ -171,12 +171,12 @@ pub struct ElementsBuilder {
 }
 
 impl ElementsBuilder {
-    /// None yet.
+    /// An empty builder.
     pub fn new() -> ElementsBuilder {
         ElementsBuilder::default()
     }
 
-    /// One more.
+    /// Appends an element.
     pub fn push(&mut self, element: &[u8]) {
         write_bytes(&mut self.bytes, element);
         self.count += 1;

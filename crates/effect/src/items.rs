@@ -1,4 +1,4 @@
-//! Things of a few numbers in order, as a command has them or as a record carries them: what [`crate::Elements`] is to byte
+//! Sequences of small numeric items, borrowed from a command or a record, as [`crate::Elements`] is for byte
 //! strings.
 
 use crate::Corrupt;
@@ -19,7 +19,7 @@ pub struct Items<'a, T>(Form<'a, T>);
 #[derive(Clone, Copy)]
 enum Form<'a, T> {
     Slice(&'a [T]),
-    /// One after the other; that there are so many was seen when they were read.
+    /// Encoded in sequence; `count` was verified when they were read.
     Encoded {
         bytes: &'a [u8],
         count: usize,

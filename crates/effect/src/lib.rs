@@ -1,13 +1,13 @@
 //! Effects: the deterministic outcome of a write, and their batch codec.
 //!
-//! An effect says what a key *is* after a write (absolute deadlines, final bytes), never how to compute it; of a filter it
-//! says which items were added or deleted, and after how many changes, because where they end up follows from that; of a
-//! collection, which elements it has from now on or no longer. The
-//! primary's store, the replicas, the log and the events all consume the same effects; that is why a write command's only
-//! way to change anything is to emit one. Must not know the store.
+//! An effect says what a key *is* after a write (absolute expiry times, final bytes), never how to compute
+//! it. For a filter it says which items were added or deleted, and at which revision, because their positions
+//! follow from that; for a collection, which elements were added or removed. The primary's store, the
+//! replicas, the log and the events all consume the same effects, so a write command can change state only by
+//! emitting one. Must not know the store.
 //!
 //! One atomic write makes one [`Record`]: its effects, encoded as they were emitted, and its [`stdx::Seq`].
-//! Consecutive records of one partition travel and rest as a batch under one checksum. The bytes are drawn in
+//! Consecutive records of one partition are sent and stored as a batch under one checksum. The format is in
 //! `docs/formats/effects.md`.
 
 mod batch;

@@ -4,7 +4,7 @@ use crate::{Effect, codec};
 use std::sync::Arc;
 use stdx::Seq;
 
-/// Room that [`RecordBuilder::clear`] keeps for the next write; a rare giant write does not hold memory for ever.
+/// Capacity that [`RecordBuilder::clear`] keeps, so that a rare giant write does not hold memory for ever.
 const RETAINED_BYTES_MAX: usize = 64 * 1024;
 
 /// Effects of one atomic write in one partition, being built: encoded as they are emitted.
@@ -47,14 +47,14 @@ impl RecordBuilder {
         &self.bytes
     }
 
-    /// Forgets the effects and keeps the room they took, up to 64 KiB.
+    /// Removes the effects and keeps up to 64 KiB of capacity.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.bytes.shrink_to(RETAINED_BYTES_MAX);
         self.count = 0;
     }
 
-    /// Gives the encoded effects away and starts anew.
+    /// Returns the encoded effects and leaves the builder empty.
     pub fn take(&mut self) -> Vec<u8> {
         self.count = 0;
         std::mem::take(&mut self.bytes)

@@ -1,6 +1,6 @@
-//! What changes of a stream say: ids, and every change so that it may come once more over a state which has it already.
+//! Stream ids and stream changes. Every change is idempotent, so it can be replayed.
 //!
-//! An entry is appended unless the stream is past its id; everything else says what is, not what to add.
+//! An entry is appended unless the stream is past its id; every other change sets absolute state.
 
 use crate::Corrupt;
 use crate::Elements;
@@ -89,10 +89,10 @@ impl Item for Delivery {
     }
 }
 
-/// One change of a stream. Those of a group concern a group that is there, those of a pending entry make their consumer.
+/// One change of a stream. Changes within a group need it to exist; a pending entry creates its consumer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StreamChange<'a> {
-    /// The stream, made if it is missing, has this entry at its end; nothing if its last id is not less.
+    /// Appends this entry, creating a missing stream; does nothing unless the last id is smaller.
     Append {
         /// Id of the entry, the last id from now on.
         id: StreamId,
@@ -118,7 +118,7 @@ pub enum StreamChange<'a> {
         /// Greatest id among the entries that were deleted.
         deleted: StreamId,
     },
-    /// The stream, made if it is missing, has this group.
+    /// Creates or updates this group, creating a missing stream.
     PutGroup {
         /// Its name.
         group: &'a [u8],

@@ -1,4 +1,4 @@
-//! Changes of a stream as bytes: which change, the key, then what the change says. Drawn in `docs/formats/effects.md`.
+//! The encoding of stream changes: type, key, then the change's fields. Format: `docs/formats/effects.md`.
 
 use crate::items::{Item, Items};
 use crate::varint::{Reader, write_bytes, write_varint};

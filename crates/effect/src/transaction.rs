@@ -6,7 +6,8 @@
 //! |                         |           | u16 each           | encoded                   |
 //! +-------------------------+-----------+--------------------+---------------------------+
 //! ```
-//! Numbers are little-endian. A transaction has committed if one participant has a committed record, or all have prepared ones.
+//! Numbers are little-endian. A transaction has committed if one participant has a committed record, or all
+//! have prepared ones.
 //!
 //! [`Effect::Transaction`]: crate::Effect::Transaction
 
@@ -22,7 +23,7 @@ const COMMITTED: u8 = 2;
 pub struct TransactionRecord<'a> {
     /// All partitions that take part.
     pub participants: Vec<PartitionId>,
-    /// The encoded effects on this partition, which are not applied yet; `None` once the transaction has committed here.
+    /// This partition's encoded effects, not yet applied; `None` once the transaction has committed here.
     pub prepared: Option<&'a [u8]>,
 }
 

@@ -1,4 +1,4 @@
-//! Unsigned LEB128 numbers, and a reader over borrowed bytes that knows where it stands.
+//! Unsigned LEB128 numbers, and a reader over borrowed bytes that tracks its offset.
 //!
 //! Only the shortest form of a number is accepted, so that equal effects have equal bytes.
 
@@ -38,7 +38,7 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// What was between this place and that of `later`, which went on from here.
+    /// The bytes from this position to that of `later`, a clone that has read further.
     pub(crate) fn until(&self, later: &Reader<'a>) -> &'a [u8] {
         &self.rest[..self.rest.len() - later.rest.len()]
     }

@@ -1,5 +1,5 @@
-//! Properties of the codec: everything encoded comes back, every flipped bit of a batch is noticed, and no input
-//! makes a decoder panic.
+//! Properties of the codec: everything encoded comes back, every flipped bit of a batch is noticed, and no
+//! input makes a decoder panic.
 
 use effect::{
     Cause, Effect, Elements, Hashes, Items, Kind, Record, RecordBuilder, StreamChange, StreamId,
