@@ -1,7 +1,7 @@
 //! What every key of every command pays before anything is looked up: its slot and its hash.
 //!
-//! 16 bytes is a usual key, 40 bytes a long one, 21 bytes one that is no multiple of a word, and the tagged one takes
-//! the way of keys with a `{hash tag}`.
+//! 16 bytes is a usual key, 40 bytes a long one, 21 bytes one that is no multiple of a word, and the tagged
+//! one takes the way of keys with a `{hash tag}`.
 
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use std::hint::black_box;

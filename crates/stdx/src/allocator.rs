@@ -1,12 +1,12 @@
-//! What the allocator holds, counted: the truth behind `used_memory`.
+//! Counting of allocated memory: the source of `used_memory`.
 //!
-//! [`Counting`] stands before an allocator and adds up the size classes of what it has handed out. Every thread counts
-//! in a place of its own, without an atomic exchange; whoever asks adds the places up. A place may be negative: memory
-//! is often given back by another thread than the one that asked for it.
+//! [`Counting`] wraps an allocator and adds up the size classes of its allocations. Each thread has its own
+//! counter (a *place*) and needs no atomic read-modify-write; a reader sums the counters. One may be
+//! negative: memory is often freed by a thread other than the one that allocated it.
 //!
-//! The size classes are mimalloc's (`mi_bin` of its `page-queue.c`): words up to 8, then four steps per power of two, as
-//! `.cargo/config.toml` has it built. They are worked out here rather than asked for, because giving back has to subtract exactly what
-//! asking has added, and because the same sum tells what one entry costs.
+//! The size classes are mimalloc's (`mi_bin` of its `page-queue.c`): words up to 8, then four steps per power
+//! of two, as `.cargo/config.toml` has it built. They are computed here rather than queried, because freeing
+//! must subtract exactly what allocating added, and because the same function gives the cost of one entry.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout};
@@ -67,11 +67,11 @@ impl<A> Counting<A> {
     pub fn held_bytes(&self) -> u64 {
         let taken = self.places.iter().take(THREADS.load(Relaxed));
         let sum: isize = taken.map(|place| place.0.load(Relaxed)).sum();
-        // Seen between two threads' halves of one movement, the sum may be off for a moment.
+        // The counters are not read at one instant, so the sum may be off for a moment.
         u64::try_from(sum).unwrap_or(0)
     }
 
-    /// What the thread with this place has asked for and not given back; it may have given back what others asked for.
+    /// Bytes allocated minus bytes freed by the thread with this place; it may free other threads' memory.
     pub fn bytes_of(&self, place: usize) -> i64 {
         self.places[place].0.load(Relaxed) as i64
     }
@@ -83,7 +83,7 @@ impl<A> Counting<A> {
         if index == SHARED_PLACE {
             place.fetch_add(by, Relaxed);
         } else {
-            // Nobody else writes here, so nothing can be lost between load and store.
+            // No other thread writes here, so nothing can be lost between load and store.
             place.store(place.load(Relaxed) + by, Relaxed);
         }
     }
@@ -107,8 +107,8 @@ fn counted(size: usize) -> isize {
     class_bytes(size).cast_signed()
 }
 
-// SAFETY: every call is handed on to `inner` as it came, and its result comes back as it is; counting neither allocates
-// nor unwinds.
+// SAFETY: every call is handed on to `inner` as it came, and its result comes back as it is; counting neither
+// allocates nor unwinds.
 unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {

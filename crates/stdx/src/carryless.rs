@@ -1,13 +1,13 @@
 //! Slots by carry-less multiplication, where the processor has it.
 //!
-//! The sum of a text of 128 bits is the remainder of a polynomial over two elements, times x^16, by P = x^16 + x^12 + x^5 + 1.
-//! The remainder follows from the quotient's lowest 16 bits q alone, since the text times x^16 has none there:
-//! q * P = q ^ q << 5 ^ q << 12, as far as 16 bits go. And q is what the text times the series 1/P gives at these places, the text
-//! being two words and the series 144 digits ([`SERIES`] and above). Three products that do not wait for each other take
-//! the place of sixteen look-ups in tables.
+//! The CRC of a 128-bit text is the remainder of a polynomial over GF(2), times x^16, by P = x^16 + x^12 +
+//! x^5 + 1. The remainder follows from the quotient's lowest 16 bits q alone, since the text times x^16 has
+//! none there: q * P = q ^ q << 5 ^ q << 12, as far as 16 bits go. And q is what the text times the series
+//! 1/P gives at these places, the text being two words and the series 144 digits ([`SERIES`] and above).
+//! Three products that do not wait for each other take the place of sixteen look-ups in tables.
 //!
-//! The idea is Barrett's, for polynomials: Gopal et al., "Fast CRC Computation for Generic Polynomials Using PCLMULQDQ
-//! Instruction", Intel, 2009. `unsafe`, because a processor without the instruction must not meet it.
+//! Barrett reduction for polynomials: Gopal et al., "Fast CRC Computation for Generic Polynomials Using
+//! PCLMULQDQ Instruction", Intel, 2009. `unsafe`, because not every processor has the instruction.
 #![allow(unsafe_code)]
 #![cfg_attr(any(not(target_arch = "x86_64"), miri), allow(dead_code, reason = "nothing multiplies there"))]
 
@@ -27,16 +27,16 @@ const fn quotient(n: u32) -> u128 {
     digits
 }
 
-/// The series 1/P from its first digit on, which is that of x^-16: for the lower word of a text, whose own digits stand for the
-/// first, and the second half of it.
+/// The series 1/P from its first digit on, which is that of x^-16: for the lower word of a text, whose own
+/// digits stand for the first, and the second half of it.
 const SERIES: u64 = quotient(80) as u64;
 /// The same 64 digits later: for the upper word.
 const SERIES_LATER: u64 = quotient(144) as u64;
 /// The sixteen digits before those.
 const SERIES_BETWEEN: u64 = (quotient(144) >> 64) as u64 & 0xffff;
 
-/// [`crate::crc16::crc16`] of the sixteen bytes that are `high` and `low` as big-endian words; `None` if the processor cannot
-/// multiply so.
+/// [`crate::crc16::crc16`] of the sixteen bytes that are `high` and `low` as big-endian words; `None` if the
+/// processor has no carry-less multiplication.
 #[inline(always)]
 pub(crate) fn sum(high: u64, low: u64) -> Option<u16> {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
@@ -48,7 +48,7 @@ pub(crate) fn sum(high: u64, low: u64) -> Option<u16> {
     None
 }
 
-/// In assembly, since a function that enables the instruction for its intrinsics is never inlined into one that does not.
+/// In assembly, because a `target_feature` function is never inlined into one without the feature.
 ///
 /// # Safety
 /// The processor has PCLMULQDQ.
@@ -56,7 +56,7 @@ pub(crate) fn sum(high: u64, low: u64) -> Option<u16> {
 #[inline(always)]
 unsafe fn multiply(high: u64, low: u64) -> u16 {
     let digits: u64;
-    // SAFETY: the caller vouches for PCLMULQDQ, the rest is SSE2; nothing but the named registers is read or written.
+    // SAFETY: the caller vouches for PCLMULQDQ, the rest is SSE2; only the named registers are accessed.
     unsafe {
         std::arch::asm!(
             "movdqa {shifted}, {upper}",

@@ -1,14 +1,14 @@
-//! Two clocks: a monotonic one for leases and timeouts, and the wall clock for deadlines of keys.
+//! Two clocks: a monotonic one for leases and timeouts, and the wall clock for key expiry.
 //!
-//! A `Clock` is either the system's or one that a test or the simulator moves by hand. This module is the only
-//! place that may read the system's clocks; `clippy.toml` bans `Instant::now` and `SystemTime::now` elsewhere.
+//! A `Clock` is either the system's or a manual one for tests and the simulator. Only this module may read
+//! the system's clocks; `clippy.toml` bans `Instant::now` and `SystemTime::now` elsewhere.
 
 use std::ops::{Add, Sub};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// A reading of the monotonic clock in nanoseconds since an arbitrary origin of this process. It goes on while the machine is suspended.
+/// A monotonic reading in nanoseconds since an arbitrary origin of this process, suspended time included.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Mono(pub u64);
 
@@ -171,8 +171,8 @@ impl Clock {
         }
     }
 
-    /// The same just before the monotonic clock is read for the `nth` time from now, counted from 1: a process that is paused
-    /// between two readings. 0 takes that back.
+    /// Like [`Clock::advance`], but just before the `nth` monotonic reading from now, counted from 1:
+    /// simulates a process paused between two readings. 0 cancels it.
     ///
     /// # Panics
     /// As [`Clock::advance`].

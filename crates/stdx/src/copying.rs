@@ -1,9 +1,9 @@
 //! Copies of long byte strings.
 //!
-//! From 2 KiB on glibc's `memcpy` may take `rep movsb`, which AMD's processors run at a tenth of the speed where the destination
-//! begins a little behind the source within a page (glibc bug 30994, mended in 2.40). Large allocations begin at a page and values
-//! stand behind short headers, so that is the usual case. Pieces below that length are moved by vectors, which is as fast
-//! everywhere.
+//! From 2 KiB on, glibc's `memcpy` may use `rep movsb`, which AMD processors run at a tenth of the speed when
+//! the destination's page offset is slightly above the source's (glibc bug 30994, fixed in 2.40). Large
+//! allocations are page-aligned and values follow short headers, so that is the usual case. Shorter pieces
+//! are copied with vector instructions, which is equally fast everywhere.
 
 /// Below every threshold of glibc, the lowest of which is 2,112 bytes.
 const PIECE_BYTES: usize = 2_048;
@@ -18,7 +18,7 @@ pub fn append(out: &mut Vec<u8>, bytes: &[u8]) {
     bytes.chunks(PIECE_BYTES).for_each(|piece| out.extend_from_slice(piece));
 }
 
-/// The bytes in an allocation of their own, which has room for nothing else.
+/// The bytes in a new allocation with no spare capacity.
 pub fn copy_of(bytes: &[u8]) -> Vec<u8> {
     let mut copy = Vec::with_capacity(bytes.len());
     append(&mut copy, bytes);

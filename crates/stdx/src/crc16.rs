@@ -1,10 +1,10 @@
 //! CRC16-CCITT (XMODEM) and the hash-tag rule: exactly Redis Cluster's slot of a key.
 //!
-//! Every key of every command pays for its slot, so the sum takes eight bytes a step ("slicing by 8": Kounavis and Berry,
-//! "A Systematic Approach to Building High Performance Software-Based CRC Generators", 2005): each of the eight
-//! bytes is looked up in a table of its own, and only two of the eight look-ups wait for the step before. The sum starts at
-//! zero and leading zeros leave it there, so what does not fill a step is put in front, behind zeros, and costs one step
-//! more rather than one look-up after another. The braces of a hash tag are searched for a word at a time as well.
+//! Every key of every command pays for its slot, so the CRC takes eight bytes a step ("slicing by 8":
+//! Kounavis and Berry, "A Systematic Approach to Building High Performance Software-Based CRC Generators",
+//! 2005): each byte has its own table, and only two of the eight look-ups wait for the previous step. Leading
+//! zeros leave the CRC at zero, so a partial step goes first, zero-padded, and costs one step rather than a
+//! chain of look-ups. Hash tag braces are also searched for a word at a time.
 //!
 //! Source: the Redis Cluster specification, "Key distribution model" and appendix A.
 
@@ -21,7 +21,7 @@ const ONES: u64 = u64::from_ne_bytes([0x01; STEP]);
 /// The highest bit of every byte of a word.
 const HIGHEST: u64 = u64::from_ne_bytes([0x80; STEP]);
 
-/// `TABLES[n][b]` is the sum of the byte `b` followed by `n` zero bytes.
+/// `TABLES[n][b]` is the CRC of the byte `b` followed by `n` zero bytes.
 static TABLES: [[u16; 256]; STEP] = tables();
 
 const fn tables() -> [[u16; 256]; STEP] {
@@ -83,7 +83,7 @@ fn head_word(bytes: &[u8], head: &[u8]) -> u64 {
     head.iter().fold(0, |word, byte| word << 8 | u64::from(*byte))
 }
 
-/// The sum after eight more bytes, given as a big-endian word.
+/// The CRC after eight more bytes, given as a big-endian word.
 #[inline(always)]
 pub(crate) fn step(crc: u16, word: u64) -> u16 {
     let [b0, b1, b2, b3, b4, b5, b6, b7] = (word ^ u64::from(crc) << 48).to_be_bytes().map(usize::from);
@@ -91,8 +91,8 @@ pub(crate) fn step(crc: u16, word: u64) -> u16 {
     t7[b0] ^ t6[b1] ^ t5[b2] ^ t4[b3] ^ t3[b4] ^ t2[b5] ^ t1[b6] ^ t0[b7]
 }
 
-/// Not zero if and only if `byte` is among the bytes of `word`; then the lowest bit that is set belongs to the lowest such byte.
-/// (Mycroft's test for a zero byte.)
+/// Not zero if and only if `byte` is among the bytes of `word`; then the lowest bit that is set belongs to
+/// the lowest such byte. (Mycroft's test for a zero byte.)
 #[inline]
 fn matches(byte: u8, word: u64) -> u64 {
     let zero_where_equal = word ^ ONES.wrapping_mul(u64::from(byte));

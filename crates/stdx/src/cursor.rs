@@ -1,9 +1,8 @@
-//! Where a copy of a partition stands that is taken piece by piece.
+//! The position of a partition snapshot that is taken piece by piece.
 
 /// Up to where keys have been copied, and how much of a large value before that place.
 ///
-/// Places are those of the walk that the copy takes: it says where they are, and whoever keeps a cursor between two pieces only
-/// gives it back.
+/// The snapshot's walk defines the places; a caller only keeps the cursor between pieces and passes it back.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Cursor {
     /// The first place that nothing has been copied of.

@@ -1,10 +1,10 @@
 //! The 64-bit hash of a key, computed once per command and used for table look-ups.
 //!
-//! A folded-multiply hash (the construction of wyhash) with a seed per process: fast on short keys, and a client
-//! cannot choose colliding keys without the seed. Every length takes words that overlap rather than a copy of its rest,
-//! so that a key of up to sixteen bytes costs two products and no call. Hashes under that seed are never written to disk
-//! or sent to another node. A cuckoo filter hashes its items under a seed of its own, fixed for ever, and what it writes
-//! depends on every bit: a change of this function needs a new format of filters (docs/formats/cuckoo.md).
+//! A folded-multiply hash (as in wyhash) with a seed per process: fast on short keys, and a client cannot
+//! choose colliding keys without the seed. The tail is read as overlapping words rather than copied, so a key
+//! of up to sixteen bytes costs two products and no call. Hashes under that seed are never written to disk or
+//! sent to another node. Cuckoo filters use their own fixed seed and depend on every bit, so changing this
+//! function needs a new filter format (docs/formats/cuckoo.md).
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -71,9 +71,9 @@ fn short_words(bytes: &[u8]) -> (u64, u64) {
     (bytes.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)), 0)
 }
 
-/// A map by byte strings, for as long as a command: clients choose the strings, so each has a seed of its own.
+/// A map keyed by byte strings, for one command. Clients choose the keys, so each map has its own seed.
 pub type BytesMap<K, V> = HashMap<K, V, BytesState>;
-/// A set of byte strings, likewise.
+/// A set of byte strings, seeded like [`BytesMap`].
 pub type BytesSet<K> = HashSet<K, BytesState>;
 
 /// Has byte strings hashed by [`hash64`], which takes a third of the time of the standard library's hash.

@@ -39,8 +39,8 @@ id! {
     MapVersion(u64)
 }
 
-/// The place of an effect record in its partition's log: the epoch it was written in, and a counter that never
-/// goes back within a partition. Ordered by epoch first.
+/// The place of an effect record in its partition's log: the epoch it was written in, and a counter that
+/// never goes back within a partition. Ordered by epoch first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Seq {
     /// Epoch of the primary that wrote the record.
@@ -50,7 +50,7 @@ pub struct Seq {
 }
 
 impl PartitionId {
-    /// The partition that holds `slot` when the cluster has `partitions` of them (a power of two, at most 16384).
+    /// The partition that holds `slot`, out of `partitions` (a power of two, at most 16384).
     #[inline]
     pub fn of_slot(slot: Slot, partitions: u16) -> PartitionId {
         debug_assert!(partitions.is_power_of_two() && partitions <= crate::crc16::SLOTS);

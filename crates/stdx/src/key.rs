@@ -1,8 +1,8 @@
 //! Slot and hash of a key together: what every command on a key begins with.
 //!
-//! Both look at all bytes of the key. Keys of 8 to 16 bytes, which most are, are read as two words that may overlap,
-//! once for everything: the search for a hash tag, the sum that makes the slot (by multiplication where the processor
-//! can, see `carryless`), and the hash.
+//! Both look at all bytes of the key. Keys of 8 to 16 bytes, which most are, are read as two words that may
+//! overlap, once for everything: the search for a hash tag, the slot's CRC (by multiplication where the
+//! processor can, see `carryless`), and the hash.
 
 use crate::carryless;
 use crate::crc16::{self, SLOTS};
@@ -14,8 +14,8 @@ const WORD: usize = 8;
 /// Longest key that two words cover.
 const SHORT_KEY_BYTES_MAX: usize = 2 * WORD;
 
-/// The slot of a key (its CRC16, or that of its hash tag) and its hash under `seed`: what [`crc16::slot_of`] and
-/// [`hash::hash64`] give.
+/// The slot of a key (its CRC16, or that of its hash tag) and its hash under `seed`: what [`crc16::slot_of`]
+/// and [`hash::hash64`] give.
 #[inline(always)]
 pub fn slot_and_hash(seed: u64, key: &[u8]) -> (Slot, u64) {
     if key.len() <= SHORT_KEY_BYTES_MAX

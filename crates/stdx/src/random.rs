@@ -1,4 +1,4 @@
-//! Seeded randomness (xoshiro-like splitmix sequence): repeatable under test, seeded by the system in production.
+//! Seeded randomness (a splitmix sequence): repeatable under test, seeded by the system in production.
 
 use crate::hash::mix64;
 

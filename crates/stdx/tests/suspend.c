@@ -1,4 +1,4 @@
-// Plays a suspended machine: from the second reading on, the clock that counts suspended time is an hour ahead.
+// Simulates a suspend: from the second reading on, the clock that counts suspended time is an hour ahead.
 #define _GNU_SOURCE
 #include <sys/syscall.h>
 #include <time.h>
