@@ -1,7 +1,7 @@
-//! What a command costs on its way in and its reply on the way out, beside everything else that happens to it.
+//! The cost of parsing a command and writing its reply, apart from everything else.
 //!
-//! Each iteration parses a pipeline of the same command, as the event loop does with what one read brought, and the
-//! throughput is given per command: nothing of the measuring is left in the figure then.
+//! Each iteration parses a pipeline of the same command, as the event loop does with what one read brought,
+//! and the throughput is given per command: the measuring overhead is then negligible.
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use protocol::{Args, Limits, Parsed, Parser, Reply, Version, encode_command};

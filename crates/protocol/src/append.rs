@@ -1,15 +1,15 @@
-//! Appending a short bulk: header, bytes and line end under one look at the buffer's room.
+//! Appending a short bulk string: header, bytes and line end with a single capacity check.
 //!
-//! Nearly every reply of a cache is a value of some dozen bytes. Taken one after the other, the three parts of its bulk
-//! ask the buffer for room three times and the library for a copy of so many bytes; here the room is made once, and copies
-//! are of sizes that the compiler knows. `unsafe`, because bytes are written before the buffer is told of them.
+//! Nearly every reply of a cache is a value of a few dozen bytes. Appended separately, the three parts of its
+//! bulk cost three capacity checks and a variable-length `memcpy`; here capacity is reserved once and the
+//! copies have fixed sizes. `unsafe`, because bytes are written before the buffer's length is set.
 #![allow(unsafe_code)]
 
 use std::ptr::copy_nonoverlapping;
 
 /// Most bytes of a short bulk: its length has two digits.
 pub(crate) const SHORT_BYTES_MAX: usize = 99;
-/// Header of a short bulk with room for one store of a word.
+/// Size of a short bulk's header, padded for a single word store.
 const HEADER_ROOM_BYTES: usize = 8;
 const LINE_END: [u8; 2] = *b"\r\n";
 /// The headers of all short bulks, padded with zeros.
@@ -25,8 +25,8 @@ pub(crate) fn short_bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     let header = *HEADERS.get(len).expect("a longer bulk has another header");
     let header_len = 4 + usize::from(len >= 10);
     out.reserve(HEADER_ROOM_BYTES + len + LINE_END.len());
-    // SAFETY: there is room for a header of eight bytes, of which the first four or five count, and for bytes and line end
-    // behind those; it is the buffer's own, so that the bytes lie elsewhere. All up to the new length is written.
+    // SAFETY: capacity is reserved for an eight-byte header (four or five count), the bytes and the line end.
+    // It is the buffer's own, so `bytes` cannot overlap it. All up to the new length is written.
     unsafe {
         let start = out.as_mut_ptr().add(out.len());
         start.cast::<[u8; HEADER_ROOM_BYTES]>().write_unaligned(header);

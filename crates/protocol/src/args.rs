@@ -32,7 +32,7 @@ impl Args {
         Args::default()
     }
 
-    /// Forgets the arguments, and gives back the space of an unusually large command.
+    /// Forgets the arguments, and frees the space of an unusually large command.
     #[inline]
     pub fn clear(&mut self) {
         self.spans.clear();
@@ -135,7 +135,7 @@ impl Args {
 }
 
 impl Span {
-    /// A range that ends within [`COMMAND_BYTES_MAX`](crate::limits::COMMAND_BYTES_MAX), as the caller has checked.
+    /// A range that the caller has checked against [`crate::limits::COMMAND_BYTES_MAX`].
     #[inline]
     pub(crate) fn within_command(start: usize, len: usize) -> Span {
         debug_assert!(start.saturating_add(len) <= crate::limits::COMMAND_BYTES_MAX);
@@ -148,7 +148,7 @@ impl Span {
         self.len as usize
     }
 
-    /// The place behind it.
+    /// The offset after its last byte.
     #[inline]
     pub(crate) fn end(self) -> usize {
         self.start as usize + self.len as usize

@@ -90,10 +90,10 @@ pub enum Item<'a> {
     Line {
         /// Its type.
         kind: u8,
-        /// What stands behind that.
+        /// The text after the type byte.
         text: &'a [u8],
     },
-    /// Bytes behind their length.
+    /// A length-prefixed string.
     Bulk {
         /// Its type.
         kind: u8,
@@ -104,7 +104,7 @@ pub enum Item<'a> {
     Null,
     /// `*-1`.
     NullArray,
-    /// So many values follow.
+    /// The header of an aggregate; `values` values follow.
     Aggregate {
         /// Its type.
         kind: u8,

@@ -1,6 +1,6 @@
 //! What can be wrong with bytes: one enum per operation family.
 //!
-//! A [`ProtocolError`] is a client's mistake and is told to it, in Redis's words, before the connection
+//! A [`ProtocolError`] is a client's mistake and is sent to it, with Redis's text, before the connection
 //! closes. A [`DecodeError`] is a peer's mistake and is never shown to a client. A [`FloatError`] is an
 //! ordinary outcome.
 

@@ -75,7 +75,7 @@ fn parse_hexadecimal(text: &[u8]) -> Option<f64> {
         let digit = u64::from(char::from(*byte).to_digit(16)?);
         digits += 1;
         let has_room = value >> 60 == 0;
-        // Of digits beyond a double's it only matters for rounding whether there is anything.
+        // Digits beyond a double's precision matter only for rounding: whether any is nonzero.
         value = if has_room { value * 16 + digit } else { value | u64::from(digit != 0) };
         exponent = exponent.checked_add(match (has_room, after_point) {
             (true, true) => -4,

@@ -1,9 +1,9 @@
-//! Inline commands: a line of words, for people at a terminal and for health checks.
+//! Inline commands: a line of arguments, for people at a terminal and for health checks.
 //!
-//! The rules are those of Redis's `sdssplitargs`. Words are separated by blanks. `"..."` understands `\xHH`,
-//! `\n`, `\r`, `\t`, `\b`, `\a` and otherwise takes the escaped byte as it is; `'...'` understands only `\'`.
-//! A closing quote must be followed by a blank or the end of the line. A line without quotes, which is nearly
-//! all of them, yields ranges of the input like any other command.
+//! The rules are those of Redis's `sdssplitargs`. Arguments are separated by blanks. `"..."` understands
+//! `\xHH`, `\n`, `\r`, `\t`, `\b`, `\a` and otherwise takes the escaped byte as it is; `'...'` understands
+//! only `\'`. A closing quote must be followed by a blank or the end of the line. A line without quotes,
+//! which is nearly all of them, yields ranges of the input like any other command.
 
 use memchr::memchr2;
 
@@ -16,7 +16,7 @@ pub(crate) fn split(line: &[u8], args: &mut Args) -> Result<(), ProtocolError> {
     if memchr2(b'"', b'\'', line).is_none() { split_plain(line, args) } else { split_quoted(line, args) }
 }
 
-/// The words of a line on its own, owned: for the first line of a script, which Redis reads by the same rules.
+/// Splits a line into owned arguments: for a script's first line, which Redis reads by the same rules.
 ///
 /// # Errors
 /// When a quote is not closed, or closed in the middle of a word.

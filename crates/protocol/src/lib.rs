@@ -10,8 +10,8 @@
 //! The other side of the wire (links, load generator, HTTP gateway, the merging of fan-out replies, tests)
 //! uses [`encode_command`], [`frame_len`] and [`decode`], whose [`Value`] owns its bytes.
 //!
-//! Both decoders read what a stranger sent. They never panic, never recurse deeper than a named maximum, and
-//! hold memory in proportion to the bytes that have arrived rather than to the lengths that were announced.
+//! Both decoders read untrusted input. They never panic, never recurse deeper than a named maximum, and hold
+//! memory in proportion to the bytes that have arrived rather than to the lengths that were announced.
 //!
 //! Behaviour and error texts are Redis 7.2's (`networking.c`, `sds.c`, `util.c`;
 //! <https://redis.io/docs/latest/develop/reference/protocol-spec/>), with two deliberate differences. A NUL

@@ -21,7 +21,7 @@ pub const NESTING_DEPTH_MAX: usize = 64;
 pub const REPLY_LINE_BYTES_MAX: usize = 1_024 * 1_024;
 /// Most elements that one aggregate of a reply may announce.
 pub const REPLY_ELEMENTS_MAX: usize = 1 << 32;
-/// Elements for which the decoder reserves room on the word of a header alone.
+/// Most elements for which the decoder reserves memory based on a header alone.
 pub const ELEMENTS_RESERVED_MAX: usize = 1_024;
 /// Longest text that is read as a floating-point number, as Redis's `MAX_LONG_DOUBLE_CHARS`.
 pub const FLOAT_BYTES_MAX: usize = 5 * 1_024;

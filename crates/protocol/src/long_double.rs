@@ -1,8 +1,8 @@
-//! Doubles written as Redis writes them after it has made a `long double` of them: all digits of the binary number count.
+//! Doubles formatted as Redis formats them after conversion to `long double`: every binary digit counts.
 //!
-//! These are the forms of `ld2string`. [`format_long_double`] is `%.17Lg` (the scores of ZSCAN), [`format_long_double_fixed`]
-//! is `%.17Lf` without the zeros at its end (coordinates). A double is exact as a long double, so the texts are exactly
-//! those of Redis; what is computed in long doubles is another matter, see [`crate::add_floats`].
+//! These are the forms of `ld2string`: [`format_long_double`] is `%.17Lg` (ZSCAN scores), and
+//! [`format_long_double_fixed`] is `%.17Lf` without trailing zeros (coordinates). A double converts exactly,
+//! so the texts match Redis's; for long double arithmetic see [`crate::add_floats`].
 
 use crate::float::format_double;
 use std::io::Write as _;
@@ -13,7 +13,7 @@ const PRECISION: usize = 17;
 const FIXED_EXPONENT_MIN: i32 = -4;
 const WRITTEN: &str = "a vector takes any bytes";
 
-/// Appends `value` with 17 significant digits, fewer if the last are zeros: `0.10000000000000001`, `1e+20`, `-inf`.
+/// Appends `value` with 17 significant digits, less trailing zeros: `0.10000000000000001`, `1e+20`, `-inf`.
 pub fn format_long_double(value: f64, out: &mut Vec<u8>) {
     if value == 0.0 || !value.is_finite() {
         return format_double(value, out);

@@ -42,7 +42,7 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
 /// the `\r` has arrived but was not looked at.
 #[inline]
 pub(crate) fn short_length(line: &[u8], kind: u8) -> Option<(usize, usize)> {
-    // Nearly all lengths have one to three digits, and nearly all lines are followed by enough bytes to read eight at once.
+    // Nearly all lengths have one to three digits, with enough bytes left to read eight at once.
     if let Some([first, a, b, c, d, ..]) = line.first_chunk::<8>()
         && *first == kind
     {

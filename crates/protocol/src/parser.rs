@@ -40,8 +40,8 @@ pub enum Parsed {
     /// The beginning of a command.
     Incomplete {
         /// At least this many more bytes are wanted (1 or more). A client controls this number, up to
-        /// [`Limits::bulk_bytes_max`], by sending a dozen bytes: a reader must cap what it reserves on its
-        /// word.
+        /// [`Limits::bulk_bytes_max`], by sending a dozen bytes: a reader must cap what it reserves based on
+        /// it.
         needed: usize,
     },
 }
@@ -64,7 +64,7 @@ impl Parser {
         Parser::default()
     }
 
-    /// Whether it stands at the start of a command.
+    /// Whether it is at the start of a command.
     #[inline]
     pub fn is_at_start(&self) -> bool {
         self.remaining == 0 && self.searched == 0
@@ -148,14 +148,14 @@ impl Parser {
 
     /// Reads arguments that have arrived until there is one with an unusual length line, and says how many.
     ///
-    /// They are collected in an array, not one by one in the vector, so that all that the loop needs stays in registers, which an
-    /// argument of a nanosecond notices.
+    /// They are collected in an array rather than pushed to the vector, so that the loop's state stays in
+    /// registers, which matters at about a nanosecond per argument.
     #[inline]
     fn simple_bulks(&mut self, buf: &[u8], spans: &mut [Span], limits: &Limits) -> usize {
         let end_max = buf.len().min(COMMAND_BYTES_MAX);
         let (mut position, mut found) = (self.position, 0);
-        // Many keys of a command are of one length: the start of its line, the length and where the bytes begin. The first is as good
-        // as any that is right.
+        // Keys of a command often have one length, so cache the last length line: its first bytes, the length
+        // and the data offset. Any valid line will do as the initial value.
         let mut last = (*b"$0\r\n", 0, 4);
         for span in spans {
             let rest = buf.get(position..).unwrap_or_default();

@@ -1,19 +1,19 @@
 //! Commands that begin like one seen before.
 //!
-//! What comes before the second word of a command (`*2\r\n$3\r\nGET`) is the same bytes for every GET that a client
-//! sends. A [`Shape`] is these bytes of a command that was parsed, and finds the words of the next one that begins with
-//! them: one comparison in place of two lengths and a name. It only knows short heads, few words and whole commands;
-//! whatever is different is left to the parser, which alone says what is wrong with a request.
+//! The bytes before a command's second argument (`*2\r\n$3\r\nGET`) are the same for every GET that a client
+//! sends. A [`Shape`] keeps these bytes of a parsed command, and finds the arguments of the next one that
+//! begins with them: one comparison instead of two lengths and a name. It handles only short heads, few
+//! arguments and complete commands; everything else is left to the parser, which alone reports errors.
 
 use crate::args::{Args, Span};
 use crate::limits::{COMMAND_BYTES_MAX, Limits};
 use crate::number::short_length;
 
-/// Longest head: a name of eight letters. What ends its line is not part of it, because the parser does not look at that either.
+/// Longest head: a name of eight letters. The line end is excluded, as the parser does not check it either.
 const HEAD_BYTES_MAX: usize = 16;
-/// Most words of a command with a shape.
+/// Most arguments of a command with a shape, the name included.
 pub const SHAPE_WORDS_MAX: usize = 4;
-/// Length of the `\r\n` after a word.
+/// Length of the `\r\n` after an argument.
 const TERMINATOR_BYTES: usize = 2;
 
 /// The beginning of a command.
@@ -22,22 +22,22 @@ pub struct Shape {
     /// The head as a number; bytes behind it are zero.
     head: u128,
     mask: u128,
-    /// Where the second word begins, with its length.
+    /// Offset of the second argument's length line.
     second: usize,
     /// Where the name begins, and its length.
     name: (u8, u8),
     words: u8,
 }
 
-/// The words of a command with a shape: ranges into the buffer, counted from the command's first byte.
+/// The arguments of a command with a shape: ranges into the buffer, counted from the command's first byte.
 ///
-/// There is one for every command that waits to be run, so it is small: what is within a head takes a byte.
+/// There is one for every queued command, so it is small: an offset within the head takes a byte.
 #[derive(Clone, Copy, Debug)]
 pub struct ShapedArgs {
     name: (u8, u8),
     len: u8,
     second: Span,
-    /// Empty if there are only two. A fourth word stands behind it and is found when it is asked for.
+    /// Empty if there are only two arguments. A fourth follows it and is located on demand.
     third: Span,
 }
 
@@ -63,14 +63,14 @@ impl Shape {
         Some(Shape { head: u128::from_le_bytes(head), mask, second, name, words })
     }
 
-    /// How many words its commands have, the name included.
+    /// How many arguments its commands have, the name included.
     #[inline]
     pub fn words(&self) -> usize {
         usize::from(self.words)
     }
 
-    /// The words of the command at the start of `buf`, and how many bytes it takes; `None` if it begins in another way, is
-    /// not there as a whole, or is not as simple.
+    /// The arguments of the command at the start of `buf`, and its length in bytes; `None` if it begins
+    /// differently, is incomplete, or needs the full parser.
     #[inline(always)]
     pub fn find(&self, buf: &[u8], limits: &Limits) -> Option<(ShapedArgs, usize)> {
         if u128::from_le_bytes(*buf.first_chunk()?) & self.mask != self.head {
@@ -99,7 +99,7 @@ fn bulk(buf: &[u8], position: usize, limits: &Limits) -> Option<(Span, usize)> {
 }
 
 impl ShapedArgs {
-    /// The words of the command at the start of `buf`, the rest of `room` being empty, and how many they are.
+    /// The arguments of the command at the start of `buf`, padded with empty slices, and their count.
     #[inline]
     pub fn fill<'a>(&self, buf: &'a [u8]) -> Option<([&'a [u8]; SHAPE_WORDS_MAX], usize)> {
         let (start, len) = (usize::from(self.name.0), usize::from(self.name.1));
@@ -114,13 +114,13 @@ impl ShapedArgs {
         buf.get(position + offset..position + offset + len)
     }
 
-    /// The second word of the command at the start of `buf`.
+    /// The second argument of the command at the start of `buf`.
     #[inline]
     pub fn second<'a>(&self, buf: &'a [u8]) -> Option<&'a [u8]> {
         self.second.of(buf)
     }
 
-    /// The third word of the command at the start of `buf`; empty if there is none.
+    /// The third argument of the command at the start of `buf`; empty if there is none.
     #[inline]
     pub fn third<'a>(&self, buf: &'a [u8]) -> Option<&'a [u8]> {
         self.third.of(buf)

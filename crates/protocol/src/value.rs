@@ -1,6 +1,6 @@
 //! A reply as a tree that owns its bytes, and the writing of commands: the client's side of the wire.
 //!
-//! Servers write replies with [`Reply`] and never build this tree; it is for those who read replies: links,
+//! Servers write replies with [`Reply`] and never build this tree; it is for code that reads replies: links,
 //! the merging of fan-out replies, the HTTP gateway, the load generator and tests.
 
 use crate::reply::{Reply, Version};
