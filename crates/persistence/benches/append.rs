@@ -6,7 +6,7 @@ use persistence::{Log, Options, Plan, Progress, RecoverySink, Share};
 use std::sync::Arc;
 use stdx::{Epoch, PartitionId, Seq};
 
-/// Appends to one log: what a flusher finds after a moment, within the room that an empty buffer keeps.
+/// Appends to one log: what a flusher finds after a moment, within the capacity that an empty buffer keeps.
 const APPENDS: u64 = 2_000;
 const PARTITION: PartitionId = PartitionId(7);
 const OPTIONS: Options =
@@ -16,7 +16,7 @@ fn plan(disk: &SimDisk) -> Plan {
     Plan::read(Arc::new(disk.clone()), Arc::new(Progress::default())).expect("readable")
 }
 
-/// A log whose buffer has its room already, as it has after the first writes.
+/// A log whose buffer has already grown, as after the first writes.
 fn warm_log(disk: &SimDisk, bytes: usize) -> Log {
     let mut log = plan(disk).begin(&[], OPTIONS).expect("a disk that works");
     for _ in 0..2 {

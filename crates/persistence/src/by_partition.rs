@@ -1,8 +1,8 @@
-//! Something of every partition, found in one step: a restart looks it up several times for each of millions of frames.
+//! A map indexed directly by partition: a restart looks it up several times for each of millions of frames.
 
 use stdx::PartitionId;
 
-/// A map from partitions, in their order. Takes room for every number below the highest.
+/// A map from partitions, in their order. Takes memory for every number below the highest.
 #[derive(Clone, Debug)]
 pub(crate) struct ByPartition<T>(Vec<Option<T>>);
 
@@ -22,7 +22,7 @@ impl<T> ByPartition<T> {
         self.0.get_mut(usize::from(partition.0))?.as_mut()
     }
 
-    /// What there is of a partition, made if there is nothing.
+    /// The partition's value, created if missing.
     #[inline]
     pub(crate) fn get_or_insert_with(&mut self, partition: PartitionId, new: impl FnOnce() -> T) -> &mut T {
         let index = usize::from(partition.0);

@@ -1,5 +1,5 @@
-//! Looks a directory over without changing it: what each file holds, what is damaged, what could be recovered; and reads out
-//! every sound frame, for the day on which recovery refuses.
+//! Read-only inspection of a directory: what each file holds, what is damaged and what can be recovered. Also
+//! extracts every valid frame, for when recovery refuses.
 
 use crate::disk::Disk;
 use crate::error::{Damage, IoError, RecoveryError};
@@ -22,11 +22,11 @@ pub struct FileReport {
     pub name: String,
     /// Its bytes.
     pub bytes: u64,
-    /// False for what a crash left and recovery does not look at: it is removed when a log begins.
+    /// False for a crash leftover that recovery ignores; it is removed when a log begins.
     pub needed: bool,
-    /// Sound frames by kind.
+    /// Valid frames by kind.
     pub frames: BTreeMap<Kind, u64>,
-    /// Places that are not sound. At the end of the last segment they may be the torn tail.
+    /// Invalid ranges. At the end of the last segment they may be the torn tail.
     pub unsound: Vec<Damage>,
 }
 
@@ -56,24 +56,24 @@ impl Report {
     }
 }
 
-/// One sound frame that was read out.
+/// One valid frame that was extracted.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
     /// The file's name.
     pub file: &'a str,
     /// Bytes into the file.
     pub offset: u64,
-    /// What the frame says.
+    /// The frame's kind.
     pub kind: Kind,
-    /// About which partition, where it is about one.
+    /// Its partition, if the kind has one.
     pub partition: PartitionId,
-    /// As of which sequence.
+    /// Its sequence.
     pub seq: Seq,
     /// Effects, the caller's state, or what else belongs to the kind.
     pub payload: &'a [u8],
 }
 
-/// Looks the directory over. Changes nothing.
+/// Inspects the directory. Changes nothing.
 ///
 /// # Errors
 /// If the disk cannot be read. Damage is in the report.
@@ -93,7 +93,7 @@ pub fn check(disk: &Arc<dyn Disk>) -> Result<Report, IoError> {
     Ok(report)
 }
 
-/// Gives every sound frame of every segment and snapshot to `take`, file by file. Changes nothing.
+/// Gives every valid frame of every segment and snapshot to `take`, file by file. Changes nothing.
 ///
 /// # Errors
 /// If the disk cannot be read.
@@ -140,7 +140,7 @@ fn walk_file(
                 let (kind, partition, seq) = (header.kind, header.partition, header.seq);
                 take(Entry { file: name, offset, kind, partition, seq, payload });
             }
-            // Where it is not room for more, whoever reads the plan is told.
+            // Zeros that are not really preallocated space are reported by the recovery plan.
             Item::Unsound(place) if place.is_room => {}
             Item::Unsound(place) => report.unsound.push(Damage {
                 file: name.to_owned(),
@@ -153,7 +153,7 @@ fn walk_file(
     Ok(report)
 }
 
-/// The log's id by the manifest, or by any segment whose header is sound; 0 if nothing says it.
+/// The log's id from the manifest, or from any valid segment header; 0 if there is none.
 pub(crate) fn log_id(disk: &dyn Disk, names: &[String]) -> Result<u64, IoError> {
     if let Ok(Some(manifest)) = Manifest::read(disk) {
         return Ok(manifest.log_id);
@@ -167,7 +167,7 @@ pub(crate) fn log_id(disk: &dyn Disk, names: &[String]) -> Result<u64, IoError> 
         }
         file.read_exact_at(0, &mut header).map_err(IoError::of("reading", name))?;
         let mut fields = Fields(&header);
-        // The magic stands before the id.
+        // The magic precedes the id.
         let id = fields.u64().and_then(|_| fields.u64()).unwrap_or_default();
         if segment::decode(Seed::of_log(id), id, number, &header).is_ok() {
             return Ok(id);

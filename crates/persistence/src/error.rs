@@ -1,5 +1,5 @@
-//! What can go wrong, one type for each family: the disk, the log that has failed for ever, appending, snapshots, recovery,
-//! and damage, which is a finding rather than an error of the system.
+//! One error type per family: disk, permanent log failure, appending, snapshots, recovery, and damage, which
+//! is a finding rather than a system error.
 
 use std::fmt;
 use std::io;
@@ -8,14 +8,14 @@ use stdx::PartitionId;
 
 use crate::log::Position;
 
-/// The disk refused something.
+/// A disk operation failed.
 #[derive(Debug)]
 pub struct IoError {
     /// What was tried: "reading", "syncing".
     pub action: &'static str,
     /// The file's name; empty for the directory.
     pub file: String,
-    /// What the system said.
+    /// The OS error.
     pub error: io::Error,
 }
 
@@ -40,7 +40,7 @@ impl std::error::Error for IoError {
     }
 }
 
-/// The log has failed for ever: nothing more is written or acknowledged, because what is on the disk is unknown.
+/// The log has failed permanently: nothing more is written or acknowledged, as the disk's state is unknown.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure(pub(crate) Arc<str>);
 
@@ -55,7 +55,7 @@ impl std::error::Error for Failure {}
 /// Why a record was not taken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AppendError {
-    /// The log has failed for ever.
+    /// The log has failed permanently.
     Failed(Failure),
     /// The record does not follow what the log holds of its partition: a mistake of the caller.
     OutOfOrder {
@@ -86,16 +86,16 @@ impl From<Failure> for AppendError {
     }
 }
 
-/// Why a snapshot was not written. Unless it says `Failed`, the log goes on and another snapshot may be begun.
+/// Why a snapshot was not written. Except after `Failed`, the log continues and another may be begun.
 #[derive(Debug)]
 pub enum SnapshotError {
-    /// The log has failed for ever, perhaps by a sync of this snapshot.
+    /// The log has failed permanently, perhaps by a sync of this snapshot.
     Failed(Failure),
     /// The disk refused to write the snapshot.
     Io(IoError),
     /// The log did not take the mark that ties a partition to the snapshot.
     Mark(AppendError),
-    /// The log is not durable up to this position yet, so what the snapshot relies on might be lost. Try again when it is.
+    /// The log that the snapshot relies on is not durable up to this position yet. Retry when it is.
     NotDurable(Position),
     /// This partition is held, but neither in the snapshot nor begun since the snapshot was.
     Uncovered(PartitionId),
@@ -130,7 +130,7 @@ impl From<IoError> for SnapshotError {
     }
 }
 
-/// Bytes that are not what was written, and what that concerns.
+/// Corrupt bytes, and which partition they affect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
     /// The file's name.
@@ -158,9 +158,9 @@ impl std::error::Error for Damage {}
 /// Why nothing can be recovered.
 #[derive(Debug)]
 pub enum RecoveryError {
-    /// The disk refused.
+    /// A disk operation failed.
     Io(IoError),
-    /// What everything else hangs on is damaged or missing.
+    /// Something that all partitions depend on is damaged or missing.
     Damage(Damage),
 }
 

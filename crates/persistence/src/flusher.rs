@@ -1,13 +1,13 @@
-//! The end of the log that has the files: one thread writes and syncs while workers go on appending; where nobody waits for
-//! a sync, another thread may run it while the first goes on writing ([`BackgroundSync`]).
+//! The file side of the log: one thread writes and syncs while workers keep appending. If no reply waits for
+//! a sync, a second thread may run it while the first keeps writing ([`BackgroundSync`]).
 //!
-//! Group commit: whatever was appended while one sync ran goes out with the next write and is made durable by the next
-//! sync, however many workers wait for it. Every write begins with a mark that says how far the segment was durable when it
-//! was written. So after a crash it is known of every damaged byte whether a crash may explain it (it was never known to be
-//! durable: the tail is cut) or not (it is refused as damage).
+//! Group commit: everything appended during one sync goes out with the next write and is made durable by the
+//! next sync, however many workers wait for it. Every write begins with a mark that says how far the segment
+//! was durable at that time. So recovery can tell for every damaged byte whether a crash explains it (never
+//! known to be durable: the tail is cut) or not (refused as damage).
 //!
-//! Any error of writing, and above all of syncing, fails the log for ever: the system may have thrown the pages away and
-//! marked them clean, so a second sync that succeeds proves nothing.
+//! Any write or sync error fails the log permanently: the kernel may have dropped the pages and marked them
+//! clean, so a second sync that succeeds proves nothing.
 
 use crate::disk::{AppendFile, Disk, SyncFile};
 use crate::error::{Failure, IoError};
@@ -31,7 +31,7 @@ pub enum SyncPolicy {
     Never,
 }
 
-/// Room is made only for writes of which at least so many fit into it.
+/// Space is preallocated only if at least this many writes of the current size fit into it.
 const ROOM_WRITES_MIN: usize = 8;
 
 /// How long [`SyncPolicy::EverySecond`] leaves written bytes unsynced.
@@ -43,7 +43,7 @@ pub struct Flusher {
     shared: Arc<Shared>,
     log_id: u64,
     segment_bytes_max: u64,
-    /// Zeros written at once ahead of the end, and where they end now.
+    /// Bytes preallocated at a time, and where the preallocated zeros end.
     room_bytes: usize,
     room_end: u64,
     file: Box<dyn AppendFile>,
@@ -65,8 +65,8 @@ pub struct Flusher {
     spare: Vec<u8>,
 }
 
-/// The syncs of one segment, one at a time. An error of the file's pages is reported to one sync only, so the one that meets it
-/// fails the log before the next may begin.
+/// Serializes the syncs of one segment. A writeback error is reported to one sync only, so that sync must
+/// fail the log before the next may begin.
 struct Syncing {
     shared: Arc<Shared>,
     number: u64,
@@ -107,7 +107,7 @@ impl BackgroundSync {
 /// A [`BackgroundSync`] that has succeeded.
 pub struct Synced(BackgroundSync);
 
-/// Creates segment `number` behind one that ended like `before`: durable, name and header, before anything is in it.
+/// Creates segment `number` after one that ended like `before`; its name and header are durable on return.
 pub(crate) fn create_segment(
     disk: &dyn Disk,
     (seed, log_id): (Seed, u64),
@@ -153,8 +153,7 @@ impl Flusher {
         }
     }
 
-    /// Hands everything appended so far to the system; the position of the last of it. Begins another segment first if
-    /// this one is full.
+    /// Writes everything appended so far and returns its end position. Rotates first if the segment is full.
     ///
     /// # Errors
     /// The log has failed, now or before.
@@ -179,7 +178,7 @@ impl Flusher {
         Ok(end)
     }
 
-    /// Makes everything written durable; the position of the last of it. One sync, or none if nothing was written since.
+    /// Makes everything written durable and returns its end position. Skips the sync if nothing is new.
     ///
     /// # Errors
     /// The log has failed, now or before.
@@ -196,8 +195,8 @@ impl Flusher {
         Ok(self.durable)
     }
 
-    /// Writes down how far the segment is durable, if the disk does not say so yet: for a moment without work. From then on
-    /// damage before that place is known for what it is.
+    /// Writes a mark of how far the segment is durable, if the file lacks one; for idle moments. Recovery can
+    /// then tell damage before that offset from a torn tail.
     ///
     /// # Errors
     /// The log has failed, now or before.
@@ -230,9 +229,9 @@ impl Flusher {
         Ok(())
     }
 
-    /// One round of the flusher's thread: writes what is there and syncs if `policy` asks for it by now: itself where replies
-    /// wait for it, else by what it hands out, one at a time. When there was nothing to do twice in a row it leaves a mark: between
-    /// the writes of clients that wait for their replies there is nothing to do for a moment as well.
+    /// One iteration of the flusher's thread: writes pending data, and syncs if `policy` requires it: inline
+    /// if replies wait for it, else by returning a background sync, one at a time. Writes a mark after two
+    /// idle iterations in a row, since one also occurs between the writes of clients that await replies.
     ///
     /// # Errors
     /// The log has failed, now or before.
@@ -260,8 +259,8 @@ impl Flusher {
         Ok(Turn { written: self.written, durable: self.durable, idle, sync })
     }
 
-    /// A sync of all that is written, to be run by another thread and reported by [`Flusher::synced`]; none if one is under way
-    /// or there is nothing to sync.
+    /// A sync of all that is written, to be run by another thread and reported by [`Flusher::synced`]; none
+    /// if one is in progress or there is nothing to sync.
     pub fn begin_sync(&mut self) -> Option<BackgroundSync> {
         if self.is_syncing || self.durable == self.written {
             return None;
@@ -271,8 +270,8 @@ impl Flusher {
         Some(BackgroundSync { syncing, length: self.ending.length, written: self.written })
     }
 
-    /// Ends the segment and begins another: everything written is durable afterwards. Done before a snapshot, it lets the
-    /// snapshot free everything before.
+    /// Ends the segment and begins another: everything written is durable afterwards. Done before a snapshot,
+    /// it lets the snapshot free everything before.
     ///
     /// # Errors
     /// The log has failed, now or before.
@@ -290,7 +289,7 @@ impl Flusher {
         Ok(())
     }
 
-    /// Writes and syncs all, and says in the file that it is complete: from then on any damage to it is noticed.
+    /// Writes and syncs everything, and marks the file complete, so that any later damage is detected.
     ///
     /// # Errors
     /// The log has failed, now or before.
@@ -315,8 +314,8 @@ impl Flusher {
         Ok(())
     }
 
-    /// Makes room if there is none for another write like the last one, which had so many bytes. Large ones do not need it: a sync
-    /// takes long enough for them, and the zeros would be as many as they.
+    /// Preallocates if another write of `written` bytes would not fit. Large writes skip it: their data
+    /// dominates the sync, and the zeros would double the bytes written.
     fn make_room(&mut self, written: usize) -> Result<(), Failure> {
         if self.room_end < self.ending.length + written as u64 && written < self.room_bytes / ROOM_WRITES_MIN
         {
@@ -326,7 +325,7 @@ impl Flusher {
         Ok(())
     }
 
-    /// Leaves the segment as long as its frames: the next one says how long that is.
+    /// Truncates the segment to its frames: the next segment's header records that length.
     fn cut_room(&mut self) -> Result<(), Failure> {
         if self.room_end > self.ending.length {
             self.file.cut_room().map_err(|error| self.failed("cutting", error))?;

@@ -1,8 +1,8 @@
-//! A frame: what the log and the snapshots are made of. Drawn in `docs/formats/append-only-log.md`.
+//! A frame: what the log and the snapshots are made of. Format: `docs/formats/append-only-log.md`.
 //!
-//! The header has a checksum of its own beside that of the payload. So when payload is damaged it is known whose it was and
-//! where the next frame begins, and one partition is refused instead of all of them. Checksums begin from a seed
-//! that names the log (or the snapshot): a frame that strays here from another file is no frame.
+//! The header has its own checksum, separate from the payload's. So for a damaged payload the partition and
+//! the next frame's offset are still known, and one partition is refused instead of all. Checksums start from
+//! a seed that identifies the log (or the snapshot), so a stray frame from another file is invalid.
 
 use crate::fields::Fields;
 use stdx::{Epoch, PartitionId, Seq};
@@ -12,27 +12,27 @@ pub const FRAME_HEADER_BYTES: usize = 32;
 /// The first checksum covers the header from here on.
 const COVERED_FROM: usize = 4;
 
-/// What a frame says. The numbers are the format; none is ever used again for something else.
+/// The type of a frame. The numbers are part of the format and are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum Kind {
     /// Log: effects of one write; the counter is one above the one before it in the partition.
     Effects = 1,
-    /// Log: the partition is held and empty as of the sequence; what came before is void. Payload: the caller's state.
+    /// Log: the partition is held and empty as of the sequence, voiding its past. Payload: caller's state.
     Emptied = 2,
-    /// Log: what came before is void; a copy as of the sequence follows in pieces. Payload: the caller's state.
+    /// Log: a full resync as of the sequence begins; earlier frames are void. Payload: the caller's state.
     CopyBegun = 3,
-    /// Log: a piece of the copy, effects.
+    /// Log: a piece of the full resync, as effects.
     CopyChunk = 4,
-    /// Log: the copy is whole.
+    /// Log: the full resync is complete.
     CopyEnded = 5,
     /// Log: the partition is no longer held; what came before is void.
     Dropped = 6,
-    /// Log: the caller's state of the partition (its reign, for instance) from here on.
+    /// Log: the caller's state of the partition (its primary epoch, for instance) from here on.
     State = 7,
-    /// Log: a snapshot has the partition as it is here. Payload: the snapshot's number, and whether the copy was whole.
+    /// Log: a snapshot has the partition as of here. Payload: snapshot number, whether it was complete.
     SnapshotMark = 8,
-    /// Log: the segment was durable up to the offset that stands in place of the counter when this was written.
+    /// Log: when this was written, the segment was durable up to the offset in the counter field.
     Durable = 9,
     /// Snapshot: a partition begins. Payload: the caller's state.
     PartitionBegun = 32,
@@ -40,11 +40,11 @@ pub enum Kind {
     Chunk = 33,
     /// Snapshot: effects of the partition, compressed: length when decompressed (4), then an LZ4 block.
     ChunkLz4 = 34,
-    /// Snapshot: the partition ends; its chunks are in place of the counter.
+    /// Snapshot: the partition ends; the counter field holds its number of chunks.
     PartitionEnded = 35,
     /// Snapshot: where each partition is.
     Table = 36,
-    /// Snapshot: the last frame; the offset of the table is in place of the counter.
+    /// Snapshot: the last frame; the counter field holds the offset of the table.
     Footer = 37,
 }
 
@@ -135,14 +135,14 @@ impl Header {
         bytes
     }
 
-    /// The header at the front of `bytes`; `None` if there is none that is sound.
+    /// The header at the front of `bytes`; `None` if there is none that is valid.
     pub(crate) fn decode(seed: Seed, bytes: &[u8]) -> Option<Header> {
         let (header, _) = bytes.split_first_chunk::<FRAME_HEADER_BYTES>()?;
         let (sum, covered) = header.split_first_chunk()?;
         (seed.sum(covered) == u32::from_le_bytes(*sum)).then(|| Header::glance(header))?
     }
 
-    /// What the front of `bytes` looks like, its checksum unseen: good for a guess.
+    /// Parses the header at the front of `bytes` without verifying its checksum: only a guess.
     pub(crate) fn glance(bytes: &[u8]) -> Option<Header> {
         let (header, _) = bytes.split_first_chunk::<FRAME_HEADER_BYTES>()?;
         let mut fields = Fields(header);

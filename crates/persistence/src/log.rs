@@ -1,12 +1,12 @@
-//! The end of the log that workers append to.
+//! The side of the log that workers append to.
 //!
-//! Appending copies a frame into a buffer in memory under a short lock; nothing here waits for the disk. The flusher swaps
-//! the buffer for an empty one and writes it while the next fills ([`crate::Flusher`]). A position counts the bytes ever
-//! appended; a commit gate compares the position of its record with [`Appender::written`] or [`Appender::durable`].
+//! Appending copies a frame into a buffer under a short lock and never waits for the disk. The
+//! [`crate::Flusher`] swaps buffers and writes one while the next fills. A position counts the bytes ever
+//! appended; a commit gate compares its record's with [`Appender::written`] or [`Appender::durable`].
 //!
-//! The lock also guards a small table with the place of every partition in the log, for three ends: a frame that
-//! recovery would refuse is refused here, while the mistake can still be found; frames that are about "the record before"
-//! need not be told which that was; and a snapshot can prove that it covers all that is held.
+//! The lock also guards a small table with every partition's state in the log, for three purposes: a frame
+//! that recovery would refuse is refused here, while the bug can still be traced; frames that refer to the
+//! previous record get its sequence from the table; and a snapshot can prove that it covers every partition.
 
 use crate::error::{AppendError, Failure};
 use crate::fields::Fields;
@@ -18,9 +18,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use stdx::prefetch::prefetch_address;
 use stdx::{PartitionId, Seq};
 
-/// Room that an empty buffer keeps.
+/// Capacity that an empty buffer keeps.
 const RETAINED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How far behind the last frame the cache lines are that are brought closer for the next ones.
+/// Offsets past the last frame that are prefetched for the next ones.
 const AHEAD_BYTES: [usize; 3] = [256, 320, 384];
 
 /// Bytes appended to the log by this process, up to and including some frame.
@@ -50,14 +50,14 @@ pub(crate) struct Buffer {
 #[derive(Clone, Copy, Debug, Default)]
 struct Place {
     track: Track,
-    /// Where it was last emptied, its copy begun, or dropped: nothing before matters once this is durable.
+    /// Where it was last emptied, dropped or began a resync: nothing earlier matters once this is durable.
     voided: Position,
     /// Number of the newest snapshot it was marked for; 0 for none.
     mark: u64,
 }
 
 impl Shared {
-    /// A log at its beginning, in which partitions stand as in `tracks`.
+    /// A newly opened log, with the partition states in `tracks`.
     pub(crate) fn new(seed: Seed, segment: u64, tracks: &BTreeMap<PartitionId, Track>) -> Arc<Shared> {
         let mut buffer = Buffer { bytes: empty_bytes(), end: Position(0), places: Vec::new() };
         for (partition, track) in tracks {
@@ -86,7 +86,7 @@ impl Shared {
         self.failure.get().map_or(Ok(()), |failure| Err(failure.clone()))
     }
 
-    /// Fails the log for ever; returns the first reason there was.
+    /// Fails the log permanently; returns the first failure.
     pub(crate) fn fail(&self, why: impl ToString) -> Failure {
         self.failure.get_or_init(|| Failure(why.to_string().into())).clone()
     }
@@ -95,8 +95,8 @@ impl Shared {
         self.failure.get().cloned()
     }
 
-    /// Exchanges the buffer for `spare`, which is emptied; the frames and the position of the last. The frames begin with
-    /// room for a frame without payload.
+    /// Swaps the buffer with the emptied `spare` and returns the end position. `spare` then holds the frames,
+    /// after space for one frame header.
     pub(crate) fn take(&self, spare: &mut Vec<u8>) -> Result<Position, Failure> {
         let mut buffer = self.lock()?;
         spare.clear();
@@ -119,7 +119,7 @@ impl Shared {
     }
 }
 
-/// The payload of a mark: the snapshot's number, and whether the partition's copy was whole.
+/// The payload of a mark: the snapshot's number, and whether the partition was complete.
 fn encode_mark(snapshot: u64, whole: bool) -> [u8; 9] {
     let mut payload = [u8::from(whole); 9];
     payload[..8].copy_from_slice(&snapshot.to_le_bytes());
@@ -167,15 +167,15 @@ impl Buffer {
         self.bytes.reserve(FRAME_HEADER_BYTES + payload.len());
         self.bytes.extend_from_slice(encoded);
         self.bytes.extend_from_slice(payload);
-        // Giving the lock back waits for all stores, and these lines were last used a whole buffer ago.
+        // Unlocking waits for all stores, and these cache lines were last used a whole buffer ago.
         let next = self.bytes.as_ptr_range().end;
         AHEAD_BYTES.into_iter().for_each(|ahead| prefetch_address(next.wrapping_add(ahead)));
         self.end = end;
         Ok(end)
     }
 
-    /// Whether `snapshot`, begun at `since`, has all that is held, or what of it began since: up to where the log has to be
-    /// durable for that to hold after a crash, or a partition that is missing.
+    /// Checks that every held partition is in `snapshot` (begun at `since`) or began after it. Returns how
+    /// far the log must be durable for that to hold after a crash, or a missing partition.
     pub(crate) fn coverage(&self, snapshot: u64, since: Position) -> Result<Position, PartitionId> {
         let mut durable = Position(0);
         for (index, place) in (0..).zip(&self.places) {
@@ -201,7 +201,7 @@ pub struct Appender {
 }
 
 impl Appender {
-    /// Appends a write of a partition that is held: its sequence and its encoded effects. Copies them and returns at once.
+    /// Appends a held partition's write: its sequence and encoded effects. Copies them and returns at once.
     ///
     /// # Errors
     /// [`AppendError`]; nothing was appended then.
@@ -209,8 +209,8 @@ impl Appender {
         self.push(Kind::Effects, partition, seq, effects)
     }
 
-    /// From here on the partition is held, empty as of `seq`, and whole; whatever the log has of it is void. `state` is what
-    /// the caller wants to be told about the partition by recovery: opaque here.
+    /// From here on the partition is held, complete, and empty as of `seq`; its earlier frames are void.
+    /// `state` is opaque here, and recovery returns it to the caller.
     ///
     /// # Errors
     /// [`AppendError`]; nothing was appended then.
@@ -218,8 +218,8 @@ impl Appender {
         self.push(Kind::Emptied, partition, seq, state)
     }
 
-    /// A copy of the partition as of `seq` begins to arrive; whatever the log has of it is void. Until
-    /// [`Appender::copy_ended`] recovery says that the partition is not whole. Records after `seq` may come in between.
+    /// A full resync of the partition as of `seq` begins; its earlier frames are void. Until
+    /// [`Appender::copy_ended`], recovery reports it as incomplete. Records after `seq` may come in between.
     ///
     /// # Errors
     /// [`AppendError`]; nothing was appended then.
@@ -232,7 +232,7 @@ impl Appender {
         self.push(Kind::CopyBegun, partition, seq, state)
     }
 
-    /// A piece of the copy.
+    /// Appends a piece of the full resync.
     ///
     /// # Errors
     /// [`AppendError`]; nothing was appended then.
@@ -240,7 +240,7 @@ impl Appender {
         self.push_at_last(Kind::CopyChunk, partition, effects)
     }
 
-    /// The copy is whole.
+    /// The full resync is complete.
     ///
     /// # Errors
     /// [`AppendError`]; nothing was appended then.
@@ -256,7 +256,7 @@ impl Appender {
         self.push_at_last(Kind::Dropped, partition, &[])
     }
 
-    /// Replaces what recovery will tell about the partition: its reign has changed, for instance.
+    /// Replaces the state that recovery returns for the partition, for instance after a new primary epoch.
     ///
     /// # Errors
     /// [`AppendError`]; nothing was appended then.
@@ -323,7 +323,7 @@ impl Appender {
         self.shared.lock()?.push(&header, &encoded, payload)
     }
 
-    /// A frame about the record before it.
+    /// Appends a frame that carries the sequence of the partition's last record.
     fn push_at_last(
         &self,
         kind: Kind,

@@ -1,7 +1,7 @@
-//! The manifest: which snapshots count, and from which segment on the log is needed.
+//! The manifest: which snapshots are committed, and from which segment on the log is needed.
 //!
-//! Replacing it is the one step that commits a snapshot. It is text, so that a person can read it, with a checksum in its
-//! last line; only the very text that is written is accepted.
+//! Replacing it is the one step that commits a snapshot. It is text, so that a person can read it, with a
+//! checksum in its last line; only the very text that is written is accepted.
 
 use crate::disk::{Disk, read_small};
 use crate::error::{Damage, IoError, RecoveryError};
@@ -25,7 +25,7 @@ pub(crate) struct Manifest {
     pub(crate) snapshots: Vec<Entry>,
 }
 
-/// A snapshot that counts.
+/// A committed snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) number: u64,
@@ -94,7 +94,7 @@ impl Manifest {
     /// Replaces the manifest durably: temporary file, sync, rename, sync of the directory.
     ///
     /// # Errors
-    /// What the disk says, and whether the old manifest counts for certain.
+    /// The disk's error, and whether the old manifest is certainly still in effect.
     pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), WriteError> {
         let refused = |action| move |error| WriteError::Refused(IoError::of(action, MANIFEST_NEW)(error));
         match disk.remove(MANIFEST_NEW) {
@@ -115,9 +115,9 @@ impl Manifest {
 /// Why a manifest was not written.
 #[derive(Debug)]
 pub(crate) enum WriteError {
-    /// The old one counts.
+    /// The old one is still in effect.
     Refused(IoError),
-    /// A sync or the rename failed: nobody knows which one counts, or what else is lost.
+    /// A sync or the rename failed: it is unknown which one is in effect, or what else is lost.
     Unknown(IoError),
 }
 

@@ -1,8 +1,8 @@
-//! Reads the frames of a file one after the other, and finds its way again behind damage.
+//! Reads the frames of a file in order, and resynchronizes after damage.
 //!
-//! The window over the file holds what one frame needs and at least a block, so memory is bounded by the largest frame.
-//! Behind a damaged header the next frame is looked for at every byte; it counts only if header and payload are both sound,
-//! so that 64 bits of checksum stand between noise and a frame.
+//! The window over the file holds one frame and at least a block, so memory is bounded by the largest frame.
+//! After a damaged header the next frame is searched for at every byte; it is accepted only if header and
+//! payload are both valid, so noise would have to match 64 bits of checksum.
 
 use crate::disk::ReadFile;
 use crate::frame::{FRAME_HEADER_BYTES, Header, Seed};
@@ -26,21 +26,21 @@ pub(crate) struct FrameReader {
     decoded: (u64, Option<Header>),
 }
 
-/// What stands at a place of the file.
+/// What is at an offset of the file.
 pub(crate) enum Item<'a> {
-    /// A sound frame; `bytes` are all of it.
+    /// A valid frame; `bytes` are all of it.
     Frame { offset: u64, header: Header, payload: &'a [u8], bytes: &'a [u8] },
     /// Anything else.
     Unsound(Unsound),
 }
 
-/// A stretch of a file that is not a sound frame.
+/// A range of a file that is not a valid frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Unsound {
     pub(crate) offset: u64,
-    /// The header, if it is sound and only the payload is not.
+    /// The header, if it is valid and only the payload is not.
     pub(crate) header: Option<Header>,
-    /// Only zeros up to the end, where a frame could begin: in the last segment of a log this is room for more.
+    /// Only zeros from a frame boundary to the end: preallocated space, if this is the last segment.
     pub(crate) is_room: bool,
     pub(crate) what: &'static str,
 }
@@ -67,7 +67,7 @@ impl FrameReader {
     /// What comes next; `None` at the end.
     ///
     /// # Errors
-    /// What the disk says.
+    /// If the disk cannot be read.
     pub(crate) fn next(&mut self) -> io::Result<Option<Item<'_>>> {
         let offset = self.next;
         if offset >= self.end {
@@ -101,7 +101,7 @@ impl FrameReader {
         Ok(Some(Item::Frame { offset, header, payload, bytes }))
     }
 
-    /// Goes on behind a frame without reading its payload, if the header is sound; false where it is not.
+    /// Skips a frame without reading its payload if its header is valid and `unwanted`; otherwise false.
     pub(crate) fn skip_if(&mut self, unwanted: impl FnOnce(&Header) -> bool) -> io::Result<bool> {
         let offset = self.next;
         match self.header_at(offset)? {
@@ -124,7 +124,7 @@ impl FrameReader {
         Ok(self.decoded.1)
     }
 
-    /// What most likely stands at `offset`, as far as that is in memory already: header and payload, neither verified.
+    /// The unverified header and payload at `offset`, if they are already in memory.
     pub(crate) fn glance(&self, offset: u64) -> Option<(Header, &[u8])> {
         let skip = usize::try_from(offset.checked_sub(self.window_at)?).ok()?;
         let window = self.window.get(skip..)?;
@@ -151,7 +151,7 @@ impl FrameReader {
         Ok(true)
     }
 
-    /// The next offset at which a whole sound frame begins, or the end.
+    /// The next offset at which a whole valid frame begins, or the end.
     fn resume_after(&mut self, offset: u64) -> io::Result<u64> {
         for candidate in offset + 1..self.end {
             let Some(header) = self.header_at(candidate)? else { continue };

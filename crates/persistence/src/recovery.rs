@@ -1,19 +1,19 @@
 //! Recovery: what a directory holds, given back partition by partition.
 //!
-//! It has three steps, so that nothing is handed out that is not known to be sound, and nothing is changed before all is known:
+//! It has three steps, so that only verified data is handed out and nothing changes before all is known:
 //!
-//! 1. [`Plan::read`] reads manifest, tables of snapshots and the whole log once, checks every frame and every sequence, and
-//!    decides for each partition from where it can be recovered, or why it cannot. It changes nothing.
-//! 2. [`Plan::replay`] gives a share of the partitions to a sink. Threads call it at the same time, each with a share of its own: a
-//!    thread reads its partitions' stretches of the snapshot, then all of the log, passing over the frames of the others, whose
-//!    payloads it neither verifies nor touches. It changes nothing either.
-//! 3. [`Plan::begin`] repairs what a crash left, and opens the log behind what was recovered.
+//! 1. [`Plan::read`] reads the manifest, the snapshots' tables and the whole log once, checks every frame and
+//!    sequence, and decides for each partition where to recover it from, or why not. It changes nothing.
+//! 2. [`Plan::replay`] feeds a share of the partitions to a sink. Threads call it concurrently, each with its
+//!    own share: a thread reads its partitions' ranges of the snapshot, then the whole log, skipping other
+//!    partitions' frames without reading their payloads. It changes nothing either.
+//! 3. [`Plan::begin`] repairs what a crash left, and opens the log after what was recovered.
 //!
 //! A crash in any of them leaves a directory from which the same is recovered again.
 //!
-//! The log is read once for the plan and once by each thread. The alternative, an index of the frames of each partition, takes
-//! memory for every record; a reader that hands frames out to threads copies each. The log is bounded by the snapshots and
-//! was read just before, so the repetition comes from the page cache.
+//! The log is read once for the plan and once by each thread. The alternative, an index of the frames of each
+//! partition, takes memory for every record; a reader that hands frames out to threads copies each. The log
+//! is bounded by the snapshots and was read just before, so the repetition comes from the page cache.
 
 mod begin;
 mod lenient;
@@ -61,7 +61,7 @@ impl Progress {
     }
 }
 
-/// The torn end of the log: nobody was ever told that these bytes are durable.
+/// The torn end of the log: these bytes were never acknowledged as durable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tail {
     /// The file's name.
@@ -70,7 +70,7 @@ pub struct Tail {
     pub offset: u64,
     /// Bytes that are cut.
     pub bytes: u64,
-    /// Sound frames among them: written, never known to be durable, and behind something that was lost.
+    /// Valid frames among them: written, never known to be durable, and after something that was lost.
     pub frames_behind: u64,
 }
 
@@ -81,7 +81,7 @@ pub struct Recoverable {
     pub partition: PartitionId,
     /// Sequence of its newest record.
     pub last: Seq,
-    /// False if a copy of it had not arrived completely.
+    /// False if a full resync of it had not completed.
     pub whole: bool,
 }
 
@@ -103,8 +103,8 @@ impl Plan {
     /// Reads the directory. Changes nothing.
     ///
     /// # Errors
-    /// If the disk cannot be read, or the manifest is damaged or missing while other files are there. Damage to anything else
-    /// is no error: see [`Plan::damage`] and [`Plan::refused`].
+    /// If the disk cannot be read, or the manifest is damaged or missing while other files are there. Damage
+    /// to anything else is no error: see [`Plan::damage`] and [`Plan::refused`].
     pub fn read(disk: Arc<dyn Disk>, progress: Arc<Progress>) -> Result<Plan, RecoveryError> {
         let names = disk.list().map_err(IoError::of("reading", ""))?;
         let manifest = Manifest::read(&*disk)?;
@@ -129,8 +129,8 @@ impl Plan {
         Plan::of(disk, progress, (&names, manifest, snapshots, damage))
     }
 
-    /// As [`Plan::read`], for whoever wants what is left and will not begin a log behind it: a manifest that is damaged or missing is
-    /// made from the other files, and the table of a snapshot from its frames.
+    /// Like [`Plan::read`], for salvage, when no log will be opened afterwards: a damaged or missing manifest
+    /// is rebuilt from the other files, and a snapshot's table from its frames.
     ///
     /// # Errors
     /// If the disk cannot be read.
@@ -235,13 +235,13 @@ impl Plan {
         Some(Recoverable { partition, last: track.last.unwrap_or_default(), whole })
     }
 
-    /// The partitions that were held and cannot be recovered, each with what is in the way.
+    /// The partitions that were held and cannot be recovered, each with the damage that prevents it.
     pub fn refused(&self) -> &BTreeMap<PartitionId, Damage> {
         &self.refused
     }
 
-    /// All damage, also where it harms nobody because its partitions begin anew behind it. If one of these is about any
-    /// partition, a partition that nothing else in the log mentions may have been lost with it.
+    /// All damage, including damage that is harmless because its partitions start afresh after it. Damage of
+    /// an unknown partition may have hidden a partition that nothing else in the log mentions.
     pub fn damage(&self) -> &[Damage] {
         &self.damage
     }

@@ -1,7 +1,7 @@
 //! The header of a segment: which log it belongs to, its number, and how the segment before it ended.
 //!
-//! Number, length and checksum of the one before chain the segments: none can be missing, exchanged or cut unnoticed,
-//! except at the end of the last.
+//! Number, length and checksum of the one before chain the segments: none can be missing, exchanged or cut
+//! unnoticed, except at the end of the last.
 
 use crate::fields::Fields;
 use crate::frame::Seed;

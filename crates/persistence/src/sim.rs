@@ -1,9 +1,9 @@
 //! A simulated disk that knows what is durable, and the enumeration of what a crash may leave of it.
 //!
-//! [`SimDisk`] keeps a journal of everything done to it. [`Replay`] goes through a journal operation by operation, and
-//! at every point gives [`images`](Replay::image): disks as a crash at that point may leave them. The model is harsher than any
-//! file system known to us: of what was not synced, any bytes may be missing or rubbish in any sector, any length in between may
-//! be found, and creations, renames and removals may be lost one by one, in any order.
+//! [`SimDisk`] journals every operation. [`Replay`] steps through a journal and at every point gives
+//! [`images`](Replay::image): disks as a crash there may leave them. The model is harsher than any file
+//! system we know: unsynced bytes may be missing or rubbish in any sector, a file may have any intermediate
+//! length, and creations, renames and removals may be lost individually, in any order.
 //!
 //! With [`campaign`] it runs random work on a log and checks the recovery of every image.
 

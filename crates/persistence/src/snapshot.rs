@@ -1,11 +1,11 @@
 //! A snapshot: one file with the effects that build every partition, each as of a sequence.
 //!
-//! It is written piece by piece at the caller's pace, and ends with a table of where each partition is, so that threads can
-//! recover their partitions without reading the others'. What ties a partition to the log is a mark: a frame in
-//! the log, appended in the moment as of which the snapshot has the partition. Recovery applies what follows the mark.
-//! Sequences alone could not say that: a partition can be emptied, copied anew or dropped without one.
+//! It is written piece by piece at the caller's pace, and ends with a table of partition offsets, so threads
+//! can recover their partitions without reading the others. A *mark* ties a partition to the log: a log frame
+//! appended at the moment that the snapshot represents. Recovery applies what follows the mark. Sequences
+//! alone would not do: a partition can be emptied, resynced or dropped without one.
 //!
-//! The file becomes part of anything only by the manifest that names it ([`Snapshots::commit`]). Drawn in
+//! The file takes effect only once a manifest names it ([`Snapshots::commit`]). Format:
 //! `docs/formats/snapshot.md`.
 
 mod format;

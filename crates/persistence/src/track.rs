@@ -1,20 +1,20 @@
 //! What the log holds of one partition, as far as the order of its frames depends on it.
 //!
-//! The same rules are checked where frames are appended and where they are read: what the first refuses as a mistake of the
-//! caller, the second refuses as damage.
+//! The same rules are checked where frames are appended and where they are read: what the first refuses as a
+//! mistake of the caller, the second refuses as damage.
 
 use crate::frame::Kind;
 use stdx::Seq;
 
-/// Whether a partition's data stand in the log.
+/// Whether the log holds a partition's data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Hold {
     /// Not held: there is nothing to recover.
     #[default]
     Nothing,
-    /// Reading began in the middle of the log, or behind damage: what came before is not known.
+    /// Reading began in the middle of the log, or after damage: what came before is not known.
     Unknown,
-    /// A copy is being received.
+    /// A full resync is in progress.
     Copying,
     /// Held.
     Whole,

@@ -1,4 +1,4 @@
-//! Crash images, failing disks and flipped bits. `PERSISTENCE_IMAGES` sets how many, `PERSISTENCE_SEED` where they begin.
+//! Crash images, failing disks and flipped bits. Set `PERSISTENCE_IMAGES` (count) and `PERSISTENCE_SEED`.
 
 use persistence::sim::{campaign, flips};
 

@@ -1,5 +1,5 @@
-//! Files of each version of the formats, kept for ever: every later version has to read them. How they were written is
-//! below; they are never written again, a new format gets new files beside them.
+//! Files of each version of the formats, kept for ever: every later version has to read them. How they were
+//! written is below; they are never written again, a new format gets new files beside them.
 
 mod common;
 
@@ -74,7 +74,7 @@ fn check(format: u8) {
     assert_eq!(model.partitions[&partition(1)].state, b"reign 4");
 }
 
-/// Finds a change that nobody meant to make.
+/// Detects an unintended change of the format.
 #[test]
 fn the_same_calls_still_give_the_same_bytes() {
     // How well a chunk is compressed is not part of the format.

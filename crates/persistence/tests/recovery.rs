@@ -8,7 +8,7 @@ use persistence::sim::model::Model;
 use persistence::{Damage, Options, Plan, Progress, RealDisk, RecoveryError, Share};
 use std::sync::Arc;
 
-/// Three segments: partition 1 has `a`, `b`, `c`, one in each; partition 2 has `x` in the first and `z` in the third.
+/// Three segments: partition 1 has `a`, `b`, `c`, one in each; partition 2 has `x` and `z` in 1 and 3.
 fn three_segments() -> SimDisk {
     let disk = SimDisk::default();
     let mut log = open(&disk);

@@ -241,7 +241,7 @@ fn a_check_tells_sound_from_torn_from_damaged() {
     assert_eq!(records, 6, "what is sound can be read out even without a manifest");
 }
 
-/// A snapshot of nothing, then a crash at every moment of the next start: the empty segment that it begins with is needed.
+/// An empty snapshot, then a crash at every moment of the next start: its empty first segment is needed.
 #[test]
 fn an_empty_first_segment_is_never_missing() {
     let disk = SimDisk::default();

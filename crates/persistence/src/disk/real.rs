@@ -14,7 +14,7 @@ const LOCK: &str = "aof.lock";
 #[derive(Debug)]
 pub struct RealDisk {
     dir: PathBuf,
-    /// The directory itself, for syncing it; kept open, so that an error of its pages cannot go to somebody else.
+    /// The directory itself, for syncing; kept open so that its writeback errors are reported to this handle.
     handle: File,
     /// The lock; `None` for a disk that is only read.
     lock: Option<File>,
@@ -24,7 +24,7 @@ impl RealDisk {
     /// Opens `dir`, making it if need be, and locks it for this process until the disk is dropped.
     ///
     /// # Errors
-    /// `WouldBlock` if another process (or another disk of this one) holds it; else as the system says.
+    /// `WouldBlock` if another process (or another disk of this one) holds it; else any I/O error.
     pub fn open(dir: &Path) -> io::Result<RealDisk> {
         make_directory(dir)?;
         let lock =
@@ -40,10 +40,10 @@ impl RealDisk {
         Ok(RealDisk { dir: dir.to_owned(), handle: File::open(dir)?, lock: Some(lock) })
     }
 
-    /// Opens `dir` to look at it: without the lock, and every write is refused. A log that grows meanwhile ends anywhere.
+    /// Opens `dir` read-only and without the lock. A log that is being written may end mid-frame.
     ///
     /// # Errors
-    /// As the system says.
+    /// Any I/O error.
     pub fn open_to_read(dir: &Path) -> io::Result<RealDisk> {
         Ok(RealDisk { dir: dir.to_owned(), handle: File::open(dir)?, lock: None })
     }
@@ -57,10 +57,10 @@ impl RealDisk {
     }
 }
 
-/// Makes `dir` and what is missing above it, each durable in its parent and for the user of this process only.
+/// Creates `dir` and any missing parents, each durably and accessible only to this process's user.
 ///
 /// # Errors
-/// As the system says.
+/// Any I/O error.
 pub fn make_directory(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
@@ -105,7 +105,7 @@ impl Disk for RealDisk {
         let mut names = Vec::new();
         for entry in std::fs::read_dir(&self.dir)? {
             let entry = entry?;
-            // A name that is no text is none of ours.
+            // A name that is not UTF-8 is not one of ours.
             if let (true, Some(name)) = (entry.file_type()?.is_file(), entry.file_name().to_str()) {
                 names.push(name.to_owned());
             }
@@ -120,13 +120,13 @@ impl Disk for RealDisk {
     }
 }
 
-/// One open file, however many hold it: an error of its pages is reported once, to whoever syncs first.
+/// One shared open file: a writeback error is reported once, to the first caller that syncs.
 struct RealFile(Arc<File>);
 
-/// A new file that nobody else writes to.
+/// A new file with a single writer.
 struct Growing {
     file: RealFile,
-    /// Bytes appended; behind them are zeros, or nothing.
+    /// Bytes appended; after them are zeros, or nothing.
     end: u64,
 }
 
@@ -157,7 +157,7 @@ impl AppendFile for Growing {
 
 impl SyncFile for RealFile {
     fn sync(&self) -> io::Result<()> {
-        // The length is part of the data: fdatasync(2) writes the metadata without which it could not be read.
+        // fdatasync(2) also writes the metadata needed to read the data, such as the length.
         self.0.sync_data()
     }
 }

@@ -1,8 +1,8 @@
-//! Opens the log behind what was recovered: the only step of recovery that changes the directory.
+//! Opens the log after what was recovered: the only step of recovery that changes the directory.
 //!
-//! In this order, so that a crash between any two steps loses nothing: what recovery has read is made durable, since it was
-//! perhaps only in memory when the process before ended; the torn tail and the zeros behind the last frame are cut; what
-//! nothing needs is removed; a new segment begins. An old segment is never appended to.
+//! The order ensures that a crash between any two steps loses nothing: make what recovery read durable, since
+//! it may have been only in the page cache; cut the torn tail and the zeros after the last frame; remove
+//! unneeded files; begin a new segment. An old segment is never appended to.
 
 use super::Plan;
 use crate::disk::Disk;
@@ -25,14 +25,14 @@ use stdx::PartitionId;
 pub struct Options {
     /// Bytes after which a segment is ended. One write may exceed it.
     pub segment_bytes_max: u64,
-    /// Snapshots that are kept, with the log that belongs to them: 1 to 4. An older one helps if the newest is damaged.
+    /// Snapshots to keep with their log: 1 to 4. An older one helps if the newest is damaged.
     pub snapshots_kept: usize,
     /// Whether chunks of snapshots are compressed.
     pub compress: bool,
-    /// Zeros that are written ahead of the log's end when it comes near to them: syncs of what takes their place are cheaper, which
-    /// pays where every write is synced. 0 for none.
+    /// Zeros to preallocate at a time ahead of the log's end; 0 for none. This makes syncs cheaper, which
+    /// pays where every write is synced.
     pub room_bytes: usize,
-    /// The id of the log if there is none yet: random, so that files of two logs are never taken for each other's.
+    /// The id for a new log: random, so that the files of two logs are never confused.
     pub new_log_id: u64,
 }
 
@@ -47,11 +47,11 @@ pub struct Log {
 }
 
 impl Plan {
-    /// Opens the log behind what was recovered. `lost` are partitions that the caller does not take over although the plan
-    /// has them; they and those that the plan refuses are noted as dropped, so that the next recovery does not find them again.
+    /// Opens the log after what was recovered. `lost` are recoverable partitions that the caller gives up;
+    /// they and the refused ones are logged as dropped, so the next recovery does not find them again.
     ///
     /// # Errors
-    /// If the disk refuses. The directory is as recoverable as before then, by a new plan.
+    /// If a disk operation fails. The directory is as recoverable as before then, by a new plan.
     pub fn begin(&self, lost: &[PartitionId], options: Options) -> Result<Log, RecoveryError> {
         let disk = &self.disk;
         let manifest = match &self.manifest {
@@ -92,7 +92,7 @@ impl Plan {
             }
             disk.sync_file(&name).map_err(IoError::of("syncing", &name))?;
         }
-        // The manifest that was read may not be durable yet; nothing may be removed by it before.
+        // The manifest that was read may not be durable yet; it must be before files are removed.
         disk.sync_directory().map_err(IoError::of("syncing", ""))?;
         remove_unneeded(disk, manifest);
         if let Some(unused) = self.scan.unused {
@@ -102,7 +102,7 @@ impl Plan {
         Ok(last.map_or_else(Ending::default, |last| last.ending))
     }
 
-    /// Where partitions stand in the log that goes on.
+    /// The partitions' states in the continued log.
     fn tracks(&self) -> BTreeMap<PartitionId, Track> {
         let held = self.sources.keys().chain(self.refused.keys());
         let traces = &self.scan.traces.partitions;
@@ -110,14 +110,14 @@ impl Plan {
     }
 }
 
-/// Removes what an ended process has left and nothing needs, such as a snapshot that was never finished: for a disk that is so full that
-/// nothing else can begin. How many files that were. No log may be open on `disk`.
+/// Removes unneeded files left by an earlier process, such as an unfinished snapshot: for a disk too full to
+/// begin anything else. Returns the number removed. No log may be open on `disk`.
 ///
 /// # Errors
-/// If the manifest cannot be read, or the disk refuses.
+/// If the manifest cannot be read, or a disk operation fails.
 pub fn make_room(disk: &dyn Disk) -> Result<usize, RecoveryError> {
     let Some(manifest) = Manifest::read(disk)? else { return Ok(0) };
-    // As when a log begins: by a manifest that is not durable nothing may be removed.
+    // As in `Plan::begin`: the manifest must be durable before files are removed.
     disk.sync_directory().map_err(IoError::of("syncing", ""))?;
     Ok(remove_unneeded(disk, &manifest))
 }

@@ -1,5 +1,5 @@
-//! What to go by when the manifest is damaged: the files themselves. Good enough to read what is left, not to go on from, because what
-//! the manifest had given up (an old snapshot, a segment that is not removed yet) cannot be told from what it needs.
+//! Rebuilds a damaged manifest from the files. Good enough for salvage but not for continuing the log,
+//! because obsolete files (an old snapshot, a segment not yet removed) look the same as needed ones.
 
 use crate::check::log_id;
 use crate::disk::Disk;
@@ -8,7 +8,7 @@ use crate::manifest::{Entry, Manifest, SNAPSHOTS_KEPT_MAX};
 use crate::names;
 use crate::snapshot::{Snapshot, first_segment};
 
-/// The manifest that would name all segments and the newest snapshots that are whole; `None` if there are no segments.
+/// A manifest of all segments and the newest complete snapshots; `None` if there are no segments.
 pub(super) fn manifest(disk: &dyn Disk, names: &[String]) -> Result<Option<Manifest>, IoError> {
     let segments = names.iter().filter_map(|name| names::segment_number(name));
     let Some(first) = segments.min() else { return Ok(None) };

@@ -11,16 +11,16 @@ use crate::segment::SEGMENT_HEADER_BYTES;
 use crate::snapshot::SnapshotFrame;
 use stdx::{PartitionId, Seq};
 
-/// Frames of the log that a sink is told of ahead of their turn.
+/// How many frames ahead a sink gets prefetch hints.
 const FRAMES_AHEAD: usize = 16;
 
 /// Takes what is recovered. Calls for one partition come in order; those for several are mixed.
 pub trait RecoverySink {
-    /// The partition begins: it is empty as of `seq`, whatever was said of it before. `state` is the caller's own.
+    /// Resets the partition to empty as of `seq`, discarding earlier calls. `state` is the caller's own.
     fn reset(&mut self, partition: PartitionId, seq: Seq, state: &[u8]);
 
-    /// Effects of a copy of the partition, from a snapshot or from a copy that stands in the log; `seq` is that of the newest
-    /// record in or before it. False if they cannot be applied.
+    /// Effects from a snapshot or a logged full resync; `seq` is that of the newest record in or before it.
+    /// False if they cannot be applied.
     fn snapshot_chunk(&mut self, partition: PartitionId, seq: Seq, effects: &[u8]) -> bool;
 
     /// One record. False if it cannot be applied.
@@ -29,12 +29,11 @@ pub trait RecoverySink {
     /// The caller's state of the partition is this from here on.
     fn state(&mut self, partition: PartitionId, state: &[u8]);
 
-    /// A record that will most likely come soon: a hint to bring what it is about closer. Neither is it known to be sound
-    /// nor to be wanted.
+    /// A prefetch hint for a record that will probably come soon. It is unverified and may not be wanted.
     fn soon(&mut self, _partition: PartitionId, _effects: &[u8]) {}
 }
 
-/// Looks ahead of a reader and tells the sink what comes.
+/// Looks ahead of a reader and gives the sink prefetch hints.
 #[derive(Default)]
 struct Scout {
     /// Where to look next, and by how many frames that is ahead.
@@ -86,9 +85,9 @@ pub struct Recovered {
     pub partition: Recoverable,
     /// Records that were given to the sink.
     pub records: u64,
-    /// Records from the damage on, which were not given; the damaged one is among them if its header is sound.
+    /// Records skipped from the damage on, including the damaged one if its header is valid.
     pub left_out: u64,
-    /// What was found only now; what the sink has of the partition is void then.
+    /// Damage found only during replay; the sink's data for the partition is then void.
     pub damage: Option<Damage>,
 }
 
@@ -98,7 +97,7 @@ struct Active {
     from: Place,
     /// Where nothing follows any more, if that is before the end of the log.
     until: Option<Place>,
-    /// Behind the frame at `from`, which is a mark.
+    /// After the frame at `from`, which is a mark.
     is_marked: bool,
     records: u64,
     left_out: u64,
@@ -106,7 +105,7 @@ struct Active {
 }
 
 impl Active {
-    /// Whether the frame at `place` is not to be given. Notes what is missed by it.
+    /// Whether to skip the frame at `place`. Counts the records lost to damage.
     fn passes_over(&mut self, place: Place, kind: Kind) -> bool {
         if place < self.from {
             return true;
@@ -120,11 +119,11 @@ impl Active {
 impl Plan {
     /// Recovers the partitions of `share` into `sink`. Changes nothing in the directory.
     ///
-    /// A partition is built from its newest snapshot. If that is damaged and an older one is kept, the sink is reset and the
-    /// older one is taken.
+    /// A partition is built from its newest snapshot. If that is damaged and an older one is kept, the sink
+    /// is reset and the older one is taken.
     ///
     /// # Errors
-    /// If the disk cannot be read. Damage is told partition by partition.
+    /// If the disk cannot be read. Damage is reported per partition.
     pub fn replay(&self, share: Share, sink: &mut dyn RecoverySink) -> Result<Vec<Recovered>, RecoveryError> {
         let mut active = ByPartition::default();
         for (partition, sources) in self.sources.iter().filter(|(partition, _)| share.has(**partition)) {
@@ -139,9 +138,9 @@ impl Plan {
         Ok(recovered.collect())
     }
 
-    /// Gives what is sound of the refused partitions to `sink`: each from its newest beginning up to the damage, so what was
-    /// removed or replaced behind that is there again. Changes nothing in the directory. Partitions of which there is nothing
-    /// before the damage are not among the answers.
+    /// Feeds the valid part of each refused partition to `sink`, from its newest beginning up to the damage,
+    /// so data removed or replaced after that reappears. Changes nothing in the directory. Partitions with
+    /// nothing before the damage are omitted from the result.
     ///
     /// # Errors
     /// If the disk cannot be read.
@@ -163,7 +162,7 @@ impl Plan {
         Ok(salvaged.collect())
     }
 
-    /// Gives the frames behind those that the partitions begin with.
+    /// Replays the log frames that follow each partition's starting point.
     fn replay_log(
         &self,
         share: Share,
@@ -181,7 +180,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Builds a partition from the newest of its snapshots that is sound.
+    /// Builds a partition from the newest of its snapshots that is valid.
     fn start(
         &self,
         partition: PartitionId,
@@ -247,7 +246,7 @@ impl Plan {
                     }
                 }
                 Some(Item::Unsound(unsound)) => {
-                    // What the plan knows concerns nobody who is recovered here, unless it is older than what is replayed.
+                    // Damage known to the plan affects these partitions only before their starting point.
                     let known = |known: &Damage| known.offset == unsound.offset && known.file == name;
                     if self.damage.iter().any(known) {
                         continue;

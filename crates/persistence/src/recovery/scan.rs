@@ -1,7 +1,7 @@
 //! Reads all needed segments once, verifies every frame, and finds out what can be recovered.
 //!
-//! Where a damaged byte may be explained by a crash the log ends, and what comes behind is cut. Such bytes can only be in the
-//! last segment, behind the place up to which a mark says that it was durable; every other damage is a finding.
+//! Damage that a crash can explain ends the log, and the rest is cut. It can only be in the last segment,
+//! after the offset that a mark declares durable; all other damage is reported.
 
 use super::trace::{Place, Traces};
 use super::{Progress, Tail};
@@ -23,7 +23,7 @@ const DAMAGE_MAX: usize = 10_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Segment {
     pub(crate) number: u64,
-    /// How it ends, a torn tail and room for more cut.
+    /// How it ends once a torn tail and preallocated space are cut.
     pub(crate) ending: Ending,
     /// Bytes of the file as it is.
     pub(crate) file_bytes: u64,
@@ -67,7 +67,7 @@ pub(super) fn scan(
     progress.expect(candidates.iter().map(|candidate| candidate.length).sum());
     let needed = |number| manifest.snapshots.iter().any(|entry| entry.first_segment == number);
     let unused = candidates.pop_if(|last| {
-        // The first segment of a snapshot stays, even if empty: there must be no moment in which it is missing.
+        // A snapshot's first segment stays even if empty: it must never be missing.
         last.length <= SEGMENT_HEADER_BYTES as u64 && (last.before.is_err() || !needed(last.number))
     });
     scan.unused = unused.as_ref().map(|unused| unused.number);
@@ -137,7 +137,7 @@ impl Scan {
         self.note(damage);
     }
 
-    /// Every segment from the first needed one on is there, and its header is sound.
+    /// Every segment from the first needed one on is there, and its header is valid.
     fn check_order(&mut self, candidate: &Candidate, expected: u64) {
         if candidate.number != expected {
             self.damage_to_all(&names::segment(expected), 0, "missing, but there are later segments");
@@ -190,7 +190,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Where the last segment ends: at the first unsound place that a crash explains, or with the file.
+    /// Where the last segment ends: at the first invalid place that a crash explains, or with the file.
     fn find_end(&mut self, name: &str, length: u64) -> Result<u64, IoError> {
         let mut frames = self.reader(name, length)?;
         let (mut claimed, mut unsound) = (0, Vec::new());
@@ -221,7 +221,7 @@ impl Reading<'_> {
         Ok(offset)
     }
 
-    /// Follows the frames of a segment; how it ends, if all are sound.
+    /// Follows the frames of a segment; how it ends, if all are valid.
     fn frames(&mut self, number: u64, name: &str, end: u64) -> Result<Ending, IoError> {
         let (file, _) = open(self.disk, name)?;
         let mut header = [0; SEGMENT_HEADER_BYTES];

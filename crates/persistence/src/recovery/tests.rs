@@ -1,4 +1,4 @@
-//! Segments of sound frames in an order in which nobody writes them: what a checksum cannot see.
+//! Valid frames in an order that no writer produces: damage that a checksum cannot see.
 
 use super::{Plan, Progress, Share};
 use crate::disk::Disk;

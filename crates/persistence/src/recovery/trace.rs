@@ -24,7 +24,7 @@ pub(crate) struct Source {
     pub(crate) from: Place,
 }
 
-/// What a partition could be built from if it were not for damage behind it.
+/// What a partition could be built from if it were not for damage after it.
 #[derive(Clone, Debug)]
 pub(crate) struct Cut {
     pub(crate) sources: Vec<Source>,
@@ -40,7 +40,7 @@ pub(crate) struct Trace {
     pub(crate) sources: Vec<Source>,
     /// Why sources before this place do not count.
     pub(crate) damage: Option<Damage>,
-    /// The newest sources that do not count, for whoever wants what there was before the damage.
+    /// The newest invalidated sources, for salvaging what precedes the damage.
     pub(crate) cut: Option<Cut>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct Trace {
 #[derive(Debug)]
 pub(crate) struct Traces {
     pub(crate) partitions: ByPartition<Trace>,
-    /// Where a partition stands that has not been seen.
+    /// The state of a partition that has not been seen.
     unseen: Track,
     /// Highest number of a snapshot that any mark names.
     pub(crate) marked: u64,
@@ -67,7 +67,7 @@ impl Traces {
         self.partitions.get_or_insert_with(partition, new)
     }
 
-    /// Takes a sound frame of a log. Returns what is wrong if it cannot stand where it stands.
+    /// Processes a valid log frame. Returns what is wrong if it is out of order.
     pub(crate) fn frame(
         &mut self,
         snapshots: &[Snapshot],
@@ -102,7 +102,7 @@ impl Traces {
     /// The payload of a frame is damaged: `damage` concerns its partition.
     pub(crate) fn damaged_payload(&mut self, header: &Header, damage: &Damage) {
         let trace = self.trace(header.partition);
-        // The order goes on behind it, if it did before.
+        // The order goes on after it, if it did before.
         if trace.track.admit(header.kind, header.seq).is_err() {
             trace.track = Track { hold: Hold::Unknown, last: Some(header.seq) };
         }
@@ -112,7 +112,7 @@ impl Traces {
         }
     }
 
-    /// Nobody knows what stood here: any partition may have lost something, unless it begins anew afterwards.
+    /// Unknown frames were lost here: any partition may be affected, unless it starts afresh later.
     pub(crate) fn damaged(&mut self, damage: &Damage) {
         self.unseen = Track::UNKNOWN;
         for (_, trace) in self.partitions.iter_mut() {

@@ -1,9 +1,9 @@
-//! Checks the recovery of crash images, many of them: of random work, at every operation of the disk, in every way a crash
-//! may leave it; of the recovery itself; and of work that goes on behind a recovery. And of work on a disk that fails.
+//! Checks the recovery of many crash images: of random work, at every disk operation and in every way a crash
+//! may leave it; of recovery itself; of work after a recovery; and of work on a failing disk.
 //!
-//! An image is right if nothing in it counts as damage and what is recovered is what had been appended at one moment, not
-//! before the last acknowledgement and not after the crash. That is all of it at once: nothing acknowledged is lost, nothing is made
-//! up, each partition is a prefix, nothing void comes back.
+//! An image passes if no damage is reported and recovery yields what had been appended at one moment between
+//! the last acknowledgement and the crash. That covers everything at once: nothing acknowledged is lost,
+//! nothing is made up, each partition is a prefix, nothing void comes back.
 
 use super::model::Model;
 use super::work::Work;
@@ -13,10 +13,10 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use stdx::Random;
 
-/// Steps of a piece of work, and of one that goes on behind a recovery.
+/// Steps of a run, and of a run that continues after a recovery.
 const STEPS: usize = 120;
 const STEPS_BEHIND: usize = 80;
-/// Of so many images one is worked on further.
+/// Work continues on one in this many images.
 const BEHIND_ONE_OF: u64 = 800;
 /// Images at every operation: how many of each kind.
 const IMAGES_AT: [(Image, usize); 4] =
@@ -27,7 +27,7 @@ const IMAGES_AT: [(Image, usize); 4] =
 pub struct Outcome {
     /// Images recovered.
     pub images: usize,
-    /// Those of them taken while a recovery, or work behind one, was under way.
+    /// Images taken during a recovery, or during work after one.
     pub images_behind: usize,
     /// Those of them with a torn tail.
     pub torn: usize,
@@ -44,7 +44,7 @@ pub struct Outcome {
 /// Recovers `images` crash images of work that `seed` decides.
 ///
 /// # Panics
-/// When one of them is not right; the message repeats it.
+/// When an image fails; the message says how to reproduce it.
 pub fn crash_images(seed: u64, images: usize) -> Outcome {
     let mut outcome = Outcome::default();
     let mut random = Random::seeded(seed);
@@ -59,8 +59,8 @@ pub fn crash_images(seed: u64, images: usize) -> Outcome {
     outcome
 }
 
-/// Goes through all that was done and checks images at each operation. Until the log was open, a crash may still go back to
-/// what `before` stands for.
+/// Goes through all that was done and checks images at each operation. Until the log was open, a crash may
+/// still go back to what `before` stands for.
 fn check_images(
     mut replay: Replay,
     work: &Work,
@@ -119,11 +119,11 @@ fn go_on(image: &SimDisk, place: (u64, usize), before: &[u64], images: usize, ou
     check_images(Replay::from(image, &disk), &work, place, before, images, outcome);
 }
 
-/// Ends the process at every operation of work that `seed` decides, starts it again, and checks images of the machine's crash at
-/// every operation of that start: what a process leaves behind is there and not durable, so that the start must not rely on it.
+/// Kills the process at every operation of the work that `seed` decides, and checks machine-crash images at
+/// every operation of the restart, which must not rely on data that is visible but not durable.
 ///
 /// # Panics
-/// When one of them is not right; the message repeats it.
+/// When an image fails; the message says how to reproduce it.
 pub fn restarts(seed: u64, steps: usize) -> Outcome {
     let mut outcome = Outcome::default();
     let disk = SimDisk::default();
@@ -143,11 +143,11 @@ pub fn restarts(seed: u64, steps: usize) -> Outcome {
     outcome
 }
 
-/// Lets every operation of work that `seed` decides fail, one at a time, and checks that the log has failed for ever if
-/// it should, that nothing is acknowledged that is not there after a crash, and that all images are right.
+/// Fails every operation of the work that `seed` decides, one at a time. Checks that the log fails
+/// permanently when it should, that everything acknowledged survives a crash, and that all images pass.
 ///
 /// # Panics
-/// When one of them is not; the message repeats it.
+/// When a check fails; the message says how to reproduce it.
 pub fn faults(seed: u64, steps: usize) -> Outcome {
     let mut outcome = Outcome::default();
     let whole = SimDisk::default();

@@ -41,7 +41,7 @@ pub(crate) enum Op {
     LoseDirectory,
 }
 
-/// An error to be made up.
+/// An injected error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fault {
     /// Which operation that changes or syncs something fails, counted from 0 over the life of the disk.

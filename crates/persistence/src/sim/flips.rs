@@ -1,6 +1,6 @@
-//! Flips bits and looks whether recovery notices.
+//! Flips bits and checks that recovery notices.
 //!
-//! A flip may cost a partition, which is refused then and copied from elsewhere. It must never change what is recovered.
+//! A flip may cost a partition, which is then refused and resynced. It must never change what is recovered.
 
 use super::SimDisk;
 use super::model::Model;
@@ -24,19 +24,19 @@ pub struct Flips {
     pub all_refused: usize,
     /// Noticed as damage; partitions were refused.
     pub some_refused: usize,
-    /// Noticed as damage that harms no partition: they begin anew behind it, or an older snapshot was there.
+    /// Noticed as damage that harms no partition: they begin anew after it, or an older snapshot was there.
     pub survived: usize,
-    /// Taken for a torn tail behind the last mark; no more than that was lost.
+    /// Taken for a torn tail after the last mark; no more than that was lost.
     pub cut: usize,
     /// Not noticed, because nothing was lost or changed.
     pub harmless: usize,
 }
 
-/// Flips `flips` bits, one at a time, in what work that `seed` decides has left. With `closed` the log was closed in order, so
-/// that its last mark protects all of it.
+/// Flips `flips` bits, one at a time, in what work that `seed` decides has left. With `closed` the log was
+/// closed in order, so that its last mark protects all of it.
 ///
 /// # Panics
-/// When a flip changes what is recovered; the message repeats it.
+/// When a flip changes what is recovered; the message says how to reproduce it.
 pub fn flips(seed: u64, flips: usize, closed: bool) -> Flips {
     let mut outcome = Flips::default();
     let mut random = Random::seeded(seed);

@@ -12,11 +12,11 @@ const SECTOR_BYTES: usize = 512;
 pub enum Image {
     /// Nothing.
     Synced,
-    /// Everything: the process ended, the machine did not. What was not durable is there, and still not durable.
+    /// Everything: the process ended but the machine did not. Unsynced data is there, and still not durable.
     Everything,
-    /// Of each file a prefix of what was written, cut at any byte; of the changes to names, the first so many.
+    /// A prefix of each file's writes, cut at any byte, and a prefix of the directory changes.
     Prefix,
-    /// Of each file every sector by itself: new, old, or rubbish; any length in between. Of the changes to names any.
+    /// Each sector independently new, old or rubbish; any length in between; any subset of directory changes.
     Sectors,
 }
 
@@ -39,9 +39,9 @@ pub(super) struct Inodes {
 struct Inode {
     now: Vec<u8>,
     durable: Vec<u8>,
-    /// Where what was written since the last sync begins: there, too, stands what a crash may leave of `durable`.
+    /// Offset of the first write since the last sync; from there on a crash may also alter `durable`.
     written_from: usize,
-    /// From here on `now` is lost for good, because a sync failed; what comes after cannot be read after a crash either.
+    /// From here on `now` is lost for good because a sync failed, as is everything after it in a crash.
     lost_from: Option<usize>,
 }
 
@@ -118,7 +118,7 @@ impl Inodes {
     }
 }
 
-/// Changes names. A name stands for a file, not for another name: a rename may survive although the creation did not.
+/// Applies a directory change. Names refer to inodes, so a rename may survive without the creation.
 fn change(names: &mut BTreeMap<String, usize>, op: &Op) {
     match op {
         Op::Create { name, inode } => {
@@ -198,7 +198,7 @@ impl Inode {
         bytes.resize(length, 0);
         for (index, sector) in bytes.chunks_mut(SECTOR_BYTES).enumerate() {
             let start = index * SECTOR_BYTES;
-            // What was durable and not written to keeps its bytes, whatever becomes of the rest of its sector.
+            // Durable bytes that were not rewritten survive, whatever happens to the rest of their sector.
             let kept = self.written_from.min(self.durable.len()).saturating_sub(start).min(sector.len());
             let Some((_, sector)) = sector.split_at_mut_checked(kept) else { continue };
             match random.below(8) {

@@ -1,7 +1,7 @@
-//! What a log should hold: partitions as lists of opaque items, and a number that stands for all of it.
+//! What a log should hold: partitions as lists of opaque items, and a digest of all of it.
 //!
-//! A record is one item; a chunk is several. The same type is the sink of recovery, so what is recovered is compared with
-//! what was appended by one number.
+//! A record is one item; a chunk is several. The same type is the sink of recovery, so what is recovered is
+//! compared with what was appended by one number.
 
 use crate::recovery::{Plan, RecoverySink, Share};
 use crate::{Recovered, RecoveryError};
@@ -14,13 +14,13 @@ use stdx::{PartitionId, Seq};
 pub struct Held {
     /// Newest record.
     pub last: Seq,
-    /// Whether its copy is whole.
+    /// False while a full resync is in progress.
     pub whole: bool,
     /// The caller's state.
     pub state: Vec<u8>,
     /// All items since it was empty.
     pub items: Vec<Vec<u8>>,
-    /// Stands for the items.
+    /// A digest of the items.
     items_hash: u64,
 }
 
@@ -73,13 +73,13 @@ pub struct Model {
 }
 
 impl Model {
-    /// Stands for everything.
+    /// A digest of all partitions.
     pub fn digest(&self) -> u64 {
         self.partitions.iter().fold(5, |digest, (partition, held)| mix64(digest ^ held.digest(*partition)))
     }
 
-    /// Recovers what `plan` offers, as if `threads` did it one after the other. Partitions with damage are left out and
-    /// returned beside.
+    /// Recovers what `plan` offers, as if `threads` did it one after the other. Partitions with damage are
+    /// left out and returned beside.
     ///
     /// # Errors
     /// What [`Plan::replay`] says.

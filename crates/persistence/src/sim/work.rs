@@ -1,4 +1,4 @@
-//! Random work on a log, with a book of what was appended and what was acknowledged at every point of the disk's journal.
+//! Random work on a log, recording what was appended and acknowledged at every point of the disk's journal.
 
 use super::SimDisk;
 use super::model::{Held, Model, encode_chunk};
@@ -20,7 +20,7 @@ const ROOM_BYTES: usize = 900;
 /// Items in a chunk of a snapshot.
 const CHUNK_ITEMS: usize = 8;
 
-/// A log being worked on, and the book.
+/// A log being worked on, with its history of appends and acknowledgements.
 pub struct Work {
     /// The disk.
     pub disk: SimDisk,
@@ -28,7 +28,7 @@ pub struct Work {
     pub log: Option<Log>,
     /// What the log should hold.
     pub model: Model,
-    /// `digests[n]` stands for the model after `n` appends.
+    /// `digests[n]` is the model's digest after `n` appends.
     pub digests: Vec<u64>,
     /// Where each append ends.
     ends: Vec<Position>,
@@ -47,7 +47,7 @@ pub struct Work {
     synced: Option<Synced>,
 }
 
-/// A snapshot under way.
+/// A snapshot in progress.
 struct Writing {
     writer: SnapshotWriter,
     done: BTreeSet<PartitionId>,
@@ -56,10 +56,10 @@ struct Writing {
 }
 
 impl Work {
-    /// Recovers what is on `disk` and opens the log behind it.
+    /// Recovers what is on `disk` and opens the log after it.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When a disk operation fails.
     pub fn start(disk: &SimDisk, seed: u64) -> Result<Work, crate::RecoveryError> {
         let plan = Plan::read(Arc::new(disk.clone()), Arc::new(Progress::default()))?;
         let (model, damaged) = Model::recover(&plan, 1)?;

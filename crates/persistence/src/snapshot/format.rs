@@ -36,8 +36,8 @@ pub(crate) fn encode_as_of(seq: Seq) -> Vec<u8> {
     [seq.epoch.0.to_le_bytes(), seq.counter.to_le_bytes()].concat()
 }
 
-/// As of which sequence a partition is, by the payload of the frame that ends it. In version 1 that is empty, and the frame that has
-/// `begun` it tells.
+/// A partition's sequence, from the payload of its end frame. In version 1 that is empty, and the sequence is
+/// `begun`, from its first frame.
 pub(crate) fn decode_as_of(payload: &[u8], begun: Seq) -> Option<Seq> {
     if payload.is_empty() {
         return Some(begun);
@@ -73,8 +73,8 @@ impl Table {
         bytes
     }
 
-    /// The table of a snapshot whose partitions follow each other between the header and `end`; `None` if they do not, or one of them is
-    /// there twice.
+    /// The table of a snapshot whose partitions follow each other between the header and `end`; `None` if
+    /// they do not, or one of them is there twice.
     pub(crate) fn decode(bytes: &[u8], end: u64) -> Option<Table> {
         let mut fields = Fields(bytes);
         let mut extents = Vec::with_capacity(bytes.len() / ENTRY_BYTES);

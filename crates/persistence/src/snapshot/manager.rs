@@ -47,13 +47,13 @@ impl Snapshots {
         Snapshots { disk, appender, manifest, next, kept, compress }
     }
 
-    /// Begins a snapshot. It frees the segments before the one that is written to now, so rotate the log first.
+    /// Begins a snapshot. It frees only segments before the current one, so rotate the log first.
     ///
     /// # Errors
-    /// The log has failed, or the disk refuses; another one may be begun then.
+    /// The log has failed, or a disk operation fails; another one may be begun then.
     pub fn begin(&mut self) -> Result<SnapshotWriter, SnapshotError> {
         self.appender.shared.check()?;
-        // What was given up before may take much room.
+        // Abandoned snapshots may take a lot of disk space.
         self.remove_unneeded();
         let number = self.next;
         self.next += 1;
@@ -65,12 +65,13 @@ impl Snapshots {
         Ok(SnapshotWriter::create(&*self.disk, appender, numbers, since, self.compress)?)
     }
 
-    /// Commits a snapshot: makes the file durable, then the manifest that names it, then removes snapshots and segments
-    /// that nothing needs any more. Blocks for the disk.
+    /// Commits a snapshot: makes the file durable, then the manifest that names it, then removes snapshots
+    /// and segments that nothing needs any more. Blocks for the disk.
     ///
     /// # Errors
-    /// `NotDurable` while the log is not durable up to that position: try again when it is. `Uncovered` if a partition is held and
-    /// neither in the snapshot nor begun since. After any other error the snapshot is to be dropped; a failed sync fails the log.
+    /// `NotDurable`: retry once the log is durable up to that position. `Uncovered`: a held partition is
+    /// neither in the snapshot nor begun since. After other errors drop the snapshot; a failed sync fails the
+    /// log.
     pub fn commit(&mut self, writer: &mut SnapshotWriter) -> Result<SnapshotSummary, SnapshotError> {
         let shared = Arc::clone(&self.appender.shared);
         if writer.number + 1 != self.next {
@@ -100,14 +101,14 @@ impl Snapshots {
         Ok(SnapshotSummary { number, partitions, effect_bytes, file_bytes, removed })
     }
 
-    /// Removes what the manifest does not need, as far as the disk lets it; how many files that were. Also for after a snapshot that was dropped.
+    /// Removes unneeded files where possible; returns their number. Also for after a dropped snapshot.
     pub fn remove_unneeded(&self) -> usize {
         remove_unneeded(&*self.disk, &self.manifest)
     }
 }
 
-/// Removes the files that `manifest`, which is durable, does not need. What cannot be removed is tried again at the next
-/// occasion; a removal that a crash undoes is repeated by recovery.
+/// Removes the files that `manifest`, which is durable, does not need. What cannot be removed is tried again
+/// at the next occasion; a removal that a crash undoes is repeated by recovery.
 pub(crate) fn remove_unneeded(disk: &dyn Disk, manifest: &Manifest) -> usize {
     let Ok(names) = disk.list() else { return 0 };
     let unneeded = |name: &&String| match (names::segment_number(name), names::snapshot_number(name)) {

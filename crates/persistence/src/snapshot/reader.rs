@@ -13,7 +13,7 @@ use stdx::{PartitionId, Seq};
 /// How many times longer than an LZ4 block its contents can be.
 const LZ4_RATIO_MAX: usize = 256;
 
-/// A snapshot whose table is sound.
+/// A snapshot whose table is valid.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) number: u64,
@@ -21,7 +21,7 @@ pub(crate) struct Snapshot {
     seed: Seed,
 }
 
-/// What a partition's stretch of a snapshot says, in order.
+/// The contents of a partition's range of a snapshot, in order.
 pub(crate) enum SnapshotFrame<'a> {
     /// The caller's state.
     Begun(&'a [u8]),
@@ -66,7 +66,7 @@ impl Snapshot {
         }
     }
 
-    /// A snapshot whose table cannot be read, with the partitions that its sound frames make.
+    /// A snapshot whose table cannot be read, with the partitions that its valid frames make.
     pub(crate) fn rebuilt(disk: &dyn Disk, log_id: u64, number: u64) -> Result<Snapshot, IoError> {
         let name = names::snapshot(number);
         let seed = Seed::of_snapshot(log_id, number);
@@ -94,8 +94,8 @@ impl Snapshot {
         Ok(Snapshot { number, table, seed })
     }
 
-    /// Gives what the snapshot says of the partition to `take`, which returns false to stop; the bytes read. `Err` of the
-    /// inner result is damage, after which what was given is void.
+    /// Passes the partition's frames to `take`, which returns false to stop. An inner `Err` is damage, which
+    /// voids what was already passed.
     pub(crate) fn read(
         &self,
         disk: &dyn Disk,
@@ -147,7 +147,7 @@ pub(crate) fn first_segment(disk: &dyn Disk, number: u64) -> Result<Option<u64>,
     }
     file.read_exact_at(0, &mut header).map_err(IoError::of("reading", &name))?;
     let mut fields = Fields(&header);
-    // The magic, the log and the number stand before it.
+    // The magic, the log and the number precede it.
     Ok((0..3).try_for_each(|_| fields.u64().map(drop)).and_then(|()| fields.u64()))
 }
 

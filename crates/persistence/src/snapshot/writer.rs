@@ -10,7 +10,7 @@ use stdx::{Epoch, PartitionId, Seq};
 
 /// Bytes gathered before they are handed to the disk.
 const WRITE_BYTES: usize = 256 * 1024;
-/// Bytes handed to the disk before they are synced. Gigabytes of them, synced at the end, would keep the log's own syncs waiting.
+/// Bytes written between syncs. Syncing gigabytes at the end would stall the log's own syncs.
 const SYNC_BYTES: u64 = 8 * 1024 * 1024;
 /// Shorter chunks are not worth compressing.
 const COMPRESS_BYTES_MIN: usize = 128;
@@ -19,8 +19,8 @@ const PARTITIONS_MAX: usize = 1 << 16;
 const NOT_BEGUN: SnapshotError = SnapshotError::Misuse("no partition of the snapshot has begun");
 const NONE_UNMARKED: SnapshotError = SnapshotError::Misuse("no partition of the snapshot awaits its mark");
 
-/// A snapshot being written. Dropped without [`super::Snapshots::commit`] it counts for nothing, and its file goes
-/// when the next one is begun.
+/// A snapshot being written. Dropped without [`super::Snapshots::commit`] it counts for nothing, and its file
+/// goes when the next one is begun.
 pub struct SnapshotWriter {
     appender: Appender,
     seed: Seed,
@@ -86,7 +86,7 @@ impl SnapshotWriter {
         })
     }
 
-    /// Begins a partition. `state` is what recovery is to tell about it, and has to hold until the [mark](Self::mark).
+    /// Begins a partition. Recovery returns `state`, which must hold until the [mark](Self::mark).
     ///
     /// # Errors
     /// [`SnapshotError`]; the snapshot is to be dropped then.
@@ -104,8 +104,8 @@ impl SnapshotWriter {
         self.put(Kind::PartitionBegun, (partition, Seq::default()), state)
     }
 
-    /// Marks this very moment in the log: all chunks of the partition, before and after this call, make it as it is now. Says as of which
-    /// sequence that is. To be called once, under the partition's lock; never waits for the disk.
+    /// Marks this moment in the log: the partition's chunks, before and after this call, together give its
+    /// current state. Returns its sequence. Call once, under the partition's lock; never waits for disk.
     ///
     /// # Errors
     /// [`SnapshotError`], as when the partition is not held; the snapshot is to be dropped then.
@@ -118,7 +118,7 @@ impl SnapshotWriter {
         Ok(seq)
     }
 
-    /// Gives the partition up before its mark. What was written of it counts for nothing, and it may be begun again.
+    /// Abandons the partition before its mark. What was written of it is ignored, and it may be begun again.
     ///
     /// # Errors
     /// [`SnapshotError::Misuse`] after the mark.
@@ -165,7 +165,7 @@ impl SnapshotWriter {
         (self.raw_bytes, self.end())
     }
 
-    /// The last mark of this snapshot in the log, which has to be durable before the snapshot can be committed.
+    /// This snapshot's last mark in the log, which must be durable before the snapshot can be committed.
     pub fn marked(&self) -> Position {
         self.marked
     }
