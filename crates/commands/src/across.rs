@@ -1,7 +1,7 @@
-//! What a transaction needs to know of commands whose keys have different primaries, and how values travel between them.
+//! Support for commands whose keys have different primaries: their operands, and moving values between nodes.
 //!
-//! Any such command can run on copies of its operands ([`fetch`]), after which its effects on the copies are applied to the keys
-//! ([`apply`]). One that moves a single element needs no copies ([`transfer`]).
+//! Any such command can run on copies of its operands ([`fetch`]), after which its effects on the copies are
+//! applied to the keys ([`apply`]). One that moves a single element needs no copies ([`transfer`]).
 
 use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
@@ -19,35 +19,35 @@ pub struct Operand<'a> {
     pub db: u8,
     /// The key.
     pub key: &'a [u8],
-    /// The command looks at most whether it exists.
+    /// The command reads at most whether the key exists.
     pub is_overwritten: bool,
 }
 
-/// What [`fetch`] has answered.
+/// The parsed reply of [`fetch`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Fetched {
-    /// The effect that sets the key, encoded; nothing if there is no such key.
+    /// The encoded effect that sets the key; empty if there is no such key.
     Value(Vec<u8>),
-    /// It takes so many bytes of memory, which is more than was asked for.
+    /// The value's size in memory in bytes, which exceeds the requested limit.
     Large(u64),
 }
 
 /// The commands by which one element goes from the first key of a command to its second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Transfer {
-    /// Answers with the element of a list, or whether a set has the member.
+    /// Returns the list element, or whether the set has the member.
     pub look: &'static [u8],
-    /// Where the element of a list is; `None` for a set, whose member is the command's fourth word.
+    /// Index of the list element; `None` for a set, whose member is argument 3.
     pub index: Option<&'static [u8]>,
-    /// Answers with the length of a key, if that is of the right type.
+    /// Returns the length of a key, if it has the right type.
     pub len: &'static [u8],
     /// Adds the element.
     pub add: &'static [u8],
-    /// Takes it away.
+    /// Removes the element.
     pub take: &'static [u8],
 }
 
-/// The keys that the words of a command name, each once.
+/// The distinct keys that a command names.
 pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a>> {
     let other_db = if command.name == "copy" { destination_of_copy(args) } else { None };
     let mut all: BTreeMap<(u8, &[u8]), bool> = BTreeMap::new();
@@ -61,8 +61,8 @@ pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a
     all.into_iter().map(|((db, key), is_overwritten)| Operand { db, key, is_overwritten }).collect()
 }
 
-/// The command that does the same as this one but for waiting, and has the timeout as its second word. It can run on some of its
-/// keys, which this one cannot.
+/// The blocking variant of this command, whose timeout is argument 1. Unlike this command, it can run on a
+/// subset of its keys.
 pub fn waiting_form(command: &Command) -> Option<&'static Command> {
     let name: &[u8] = match command.name {
         "lmpop" => b"blmpop",
@@ -96,7 +96,7 @@ pub fn transfer(command: &Command, args: Args<'_>) -> Option<Result<Transfer, Co
     })
 }
 
-/// Answers with the value of the key in the second word, unless it takes more bytes than the third says (eight bytes, lowest first).
+/// Returns the value of the key in argument 1, unless its size exceeds argument 2 (a little-endian `u64`).
 pub fn fetch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let bytes_max = args.get(2).and_then(|word| word.try_into().ok()).map_or(0, u64::from_le_bytes);
     let (db, mut record) = (ctx.db, RecordBuilder::new());
@@ -113,7 +113,7 @@ pub fn fetch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 /// Reads the reply of [`fetch`].
 pub fn fetched(reply: &[u8]) -> Option<Fetched> {
     let effect = match reply.first()? {
-        // Not by the decoder of replies, to which a bulk has a limit.
+        // Bypasses the reply decoder, which limits the size of a bulk string.
         b'$' => reply.strip_suffix(b"\r\n")?.splitn(2, |byte| *byte == b'\n').nth(1)?,
         _ => {
             return protocol::decode(reply)
@@ -126,7 +126,7 @@ pub fn fetched(reply: &[u8]) -> Option<Fetched> {
     Some(Fetched::Value(effect.to_vec()))
 }
 
-/// Applies the encoded effects in the third word to the key in the second.
+/// Applies the encoded effects in argument 2 to the key in argument 1.
 pub fn apply(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let key = args.at(1);
     let effects: Result<Vec<_>, _> = effect::decode(args.get(2).unwrap_or_default()).collect();
@@ -139,7 +139,7 @@ pub fn apply(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     reply.ok();
 }
 
-/// The command whose effects [`apply`] is given, for their keyspace events: it is named in the fourth word.
+/// The command that produced the effects given to [`apply`], for keyspace events. Argument 3 names it.
 pub fn origin(args: Args<'_>) -> Option<&'static Command> {
     lookup(args.get(3)?)
 }

@@ -1,7 +1,7 @@
-//! Commands that change what the whole cluster agrees on: users, and libraries of functions.
+//! Commands that change cluster-wide state: users and function libraries.
 //!
-//! Such a command is worked out at the node that was asked, against what it knows, to a [`Plan`]: what entries are to be, not how they
-//! are changed, so that it has the same outcome on every node. If they have changed meanwhile the plan is refused and made anew.
+//! The receiving node turns such a command into a [`Plan`], which holds the resulting entries, not edits, so
+//! it has the same outcome on every node. If they changed meanwhile, the plan is rejected and made again.
 
 use protocol::Reply;
 
@@ -14,17 +14,17 @@ pub enum Subject {
     Libraries,
 }
 
-/// Names with texts, or `None` for what is to go.
+/// Names with their new texts, or `None` to delete.
 pub type Entries = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// What entries are to become.
+/// The new state of some entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     /// Which entries.
     pub subject: Subject,
-    /// All entries but these are to go.
+    /// Delete every entry that is not in `entries`.
     pub replaces: bool,
-    /// These.
+    /// The entries to set or delete.
     pub entries: Entries,
 }
 
@@ -33,7 +33,7 @@ pub struct Change {
 pub enum Answer {
     /// `OK`.
     Ok,
-    /// How many entries it was about.
+    /// The number of entries affected.
     Count(i64),
     /// The name of the entry.
     Name(Vec<u8>),
@@ -49,7 +49,7 @@ pub struct Plan {
 }
 
 impl Change {
-    /// Whether nothing is to change.
+    /// Whether the change is empty.
     pub fn is_none(&self) -> bool {
         self.entries.is_empty() && !self.replaces
     }

@@ -1,4 +1,4 @@
-//! What commands that wait for data have in common: how long, on which keys, and what they answer in the end.
+//! Shared by the blocking commands: timeouts, keys, and the reply on timeout.
 
 use crate::args::Args;
 use crate::error::{CommandError, Outcome};
@@ -6,13 +6,13 @@ use crate::table::Wait;
 use protocol::Reply;
 use std::time::Duration;
 
-/// Redis adds the time of day to a timeout: with a greater one the sum would overflow.
+/// Redis adds the current time to a timeout, so a larger one would overflow.
 const MILLISECONDS_MAX: i64 = i64::MAX - (1 << 42);
 
-/// A timeout in milliseconds, as Redis's `getTimeoutFromObjectOrReply` reads it; 0 is for ever.
+/// A timeout in milliseconds, as Redis's `getTimeoutFromObjectOrReply` reads it; 0 is forever.
 ///
 /// # Errors
-/// When it is none, negative or too large.
+/// If it is not an integer, negative or too large.
 pub fn milliseconds(word: &[u8]) -> Outcome<u64> {
     match protocol::parse_i64(word) {
         None => Err(CommandError::Other("timeout is not an integer or out of range")),
@@ -22,9 +22,9 @@ pub fn milliseconds(word: &[u8]) -> Outcome<u64> {
     }
 }
 
-/// A timeout in seconds, as the same function reads it; 0 is for ever.
+/// A timeout in seconds, as `getTimeoutFromObjectOrReply` reads it; 0 is forever.
 pub(crate) fn timeout(word: &[u8]) -> Result<Wait, String> {
-    // Redis reads 80 bits: what is infinite in 64 is a number that is out of range.
+    // Redis parses an 80-bit float, so a number that overflows `f64` is merely out of range.
     let is_huge = word.iter().any(|byte| matches!(byte, b'e' | b'E'));
     let huge = || {
         std::str::from_utf8(word).ok()?.parse::<f64>().ok().filter(|seconds| is_huge && seconds.is_infinite())
@@ -41,7 +41,7 @@ pub(crate) fn timeout(word: &[u8]) -> Result<Wait, String> {
     Ok(wait(milliseconds as u64))
 }
 
-/// So many milliseconds; 0 is for ever.
+/// Converts a timeout in milliseconds; 0 is forever.
 pub(crate) fn wait(milliseconds: u64) -> Wait {
     match milliseconds {
         0 => Wait::Forever,
@@ -49,12 +49,12 @@ pub(crate) fn wait(milliseconds: u64) -> Wait {
     }
 }
 
-/// The timeout of a command whose last word it is.
+/// Parses a timeout that is the last argument.
 pub(crate) fn keys_then_timeout(args: Args<'_>) -> Result<Wait, String> {
     timeout(args.at(args.len() - 1))
 }
 
-/// What most of them answer when there was nothing.
+/// The reply of most blocking commands when there is no data.
 pub(crate) fn null_array(reply: &mut Reply<'_>, _has_waited: bool) {
     reply.null_array();
 }

@@ -1,6 +1,6 @@
-//! CLIENT: what a connection says and asks about itself, and what an operator does to connections of this node.
+//! CLIENT: commands that inspect or configure a connection, and that manage this node's other connections.
 //!
-//! LIST, INFO and KILL, which look at many connections, are in [`list`], client-side caching is in [`tracking`].
+//! LIST, INFO and KILL are in [`list`]; client-side caching is in [`tracking`].
 
 pub mod list;
 pub mod tracking;
@@ -256,7 +256,7 @@ const HELP: &[&str] = &[
     "    Will not touch LRU/LFU stats when this mode is on.",
 ];
 
-/// Whether a name can stand in `CLIENT LIST`, where blanks separate fields.
+/// Whether a name can appear in `CLIENT LIST`, where blanks separate fields.
 pub(crate) fn valid_name(name: &[u8]) -> bool {
     name.iter().all(|byte| (b'!'..=b'~').contains(byte))
 }
@@ -290,7 +290,7 @@ fn setinfo(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     reply.ok();
 }
 
-/// The value of an `ON|OFF` word.
+/// The value of an `ON|OFF` argument.
 fn on_off(args: Args<'_>, index: usize) -> Option<bool> {
     if args.is(index, "on") {
         Some(true)

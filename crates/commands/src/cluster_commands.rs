@@ -1,9 +1,9 @@
 //! CLUSTER: the cluster map in the forms that smart clients load.
 //!
-//! Any node serves any key, but a client that asks gets the owners and can go there at once; these commands therefore
-//! always answer, whatever INFO says of `cluster_enabled`. Redis knows nodes that are a master or a replica; here a
-//! node may be primary of some slots and replica of others. SLOTS and SHARDS say so range by range; NODES, whose
-//! format cannot, shows every node as a master with the slots it is primary of.
+//! Any node serves any key, but a client that loads the map can go straight to the owners. So these commands
+//! always answer, whatever INFO says in `cluster_enabled`. In Redis a node is a master or a replica; here it
+//! may be primary of some slots and replica of others. SLOTS and SHARDS show that range by range. The format
+//! of NODES cannot, so it shows every node as a master with the slots it is primary of.
 
 mod rows;
 
@@ -21,7 +21,7 @@ use stdx::crc16::SLOTS;
 /// Most keys that GETKEYSINSLOT returns in one call.
 pub const KEYS_IN_SLOT_MAX: usize = 1_000_000;
 
-/// Ranges with neighbours of equal owners merged; a range of an unknown node is left out, since nothing can be said.
+/// Merges adjacent ranges with the same owners, and omits ranges whose primary is unknown.
 fn merged(view: &ClusterView) -> Vec<SlotRange> {
     let mut merged: Vec<SlotRange> = Vec::new();
     for range in view.ranges.iter().filter(|range| range.primary < view.nodes.len()) {
@@ -187,7 +187,7 @@ fn member_line(view: &ClusterView, index: usize, node: &ClusterNode, master: Opt
     format!("{id} {host}:{port}@{bus_port}{hostname} {flags} {master} {ping} {pong} {epoch} {link}")
 }
 
-/// Index of the member with the id in the third word, or the error.
+/// Index of the member whose id is argument 2, or the error.
 fn member(view: &ClusterView, args: Args<'_>) -> Result<usize, String> {
     let id = args.at(2);
     view.nodes
@@ -196,7 +196,7 @@ fn member(view: &ClusterView, args: Args<'_>) -> Result<usize, String> {
         .ok_or_else(|| format!("ERR Unknown node {}", String::from_utf8_lossy(id)))
 }
 
-/// `CLUSTER REPLICAS id`: lines as of NODES of the members that have copies of slots which this one is primary of.
+/// `CLUSTER REPLICAS id`: NODES lines for the members that replicate slots of this primary.
 fn replicas(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let view = ctx.host.cluster_view();
     let primary = match member(&view, args) {
@@ -213,7 +213,7 @@ fn replicas(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     lines.iter().for_each(|line| reply.bulk(line.as_bytes()));
 }
 
-/// `CLUSTER COUNT-FAILURE-REPORTS id`: gossip tells whether a member is suspected, not how many suspect it.
+/// `CLUSTER COUNT-FAILURE-REPORTS id`: gossip only knows whether a member is suspected, not by how many.
 fn count_failure_reports(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let view = ctx.host.cluster_view();
     match member(&view, args) {
@@ -225,7 +225,7 @@ fn count_failure_reports(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut R
     }
 }
 
-/// The slots a node is primary of, merged whoever the replicas are.
+/// The slots a node is primary of, merged regardless of their replicas.
 fn primary_slots(view: &ClusterView, index: usize) -> Vec<(u16, u16)> {
     let mut slots: Vec<(u16, u16)> = Vec::new();
     for range in view.ranges.iter().filter(|range| range.primary == index) {

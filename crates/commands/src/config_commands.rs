@@ -1,7 +1,7 @@
 //! CONFIG: the directives of the running node.
 //!
-//! The host owns the table of directives, their types and what may change while running; matching of patterns and
-//! the shape of errors are here.
+//! The host owns the table of directives, their types and what may change while running; matching of patterns
+//! and the shape of errors are here.
 
 use crate::args::Args;
 use crate::glob;

@@ -1,8 +1,8 @@
-//! The connection family: HELLO, AUTH, PING, ECHO, SELECT, QUIT, RESET, and the cluster client's READONLY, READWRITE
-//! and ASKING. CLIENT has a file of its own.
+//! The connection family: HELLO, AUTH, PING, ECHO, SELECT, QUIT, RESET, and the cluster client's READONLY,
+//! READWRITE and ASKING. CLIENT has a file of its own.
 //!
-//! READONLY, READWRITE and ASKING are accepted whether or not redirects are on: a smart client sends them to any
-//! node that answers CLUSTER SLOTS.
+//! READONLY, READWRITE and ASKING are accepted whether or not redirects are on: a smart client sends them to
+//! any node that answers CLUSTER SLOTS.
 
 use crate::acl::{DEFAULT_USER, LogContext, Reason, Refused};
 use crate::args::Args;
@@ -118,8 +118,8 @@ pub const COMMANDS: &[Command] = &[
     },
 ];
 
-/// `HELLO [protover [AUTH username password] [SETNAME clientname]]`. Nothing changes unless everything is right,
-/// except that a good AUTH stays good when the version's reply is refused for another reason, as in Redis.
+/// `HELLO [protover [AUTH username password] [SETNAME clientname]]`. Nothing changes unless everything is
+/// valid, except that a successful AUTH holds even if the command fails for another reason, as in Redis.
 fn hello(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let mut version = None;
     if let Some(word) = args.get(1) {
@@ -244,8 +244,8 @@ fn quit(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     reply.ok();
 }
 
-/// `RESET`: as `clearClientConnectionState` of Redis 7.2. The library's name and version stay, since they still
-/// describe what is at the other end.
+/// `RESET`: as `clearClientConnectionState` of Redis 7.2. The library name and version stay, since they still
+/// describe the client.
 fn reset(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     unsubscribe_all(ctx);
     let session = &mut *ctx.session;
@@ -267,7 +267,7 @@ fn reset(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     reply.simple("RESET");
 }
 
-/// Ends every subscription of a session without telling the client: for RESET and for a connection that closes.
+/// Ends all subscriptions of a session without replies: for RESET and for a closing connection.
 pub fn unsubscribe_all(ctx: &mut SessionCtx<'_>) {
     let session = &mut *ctx.session;
     for kind in [ChannelKind::Channel, ChannelKind::Shard, ChannelKind::Pattern] {

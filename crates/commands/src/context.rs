@@ -1,10 +1,10 @@
 //! What a handler may touch: the partitions of its keys, to read or to write.
 //!
-//! A read context has no way to mutate. A write context has [`WriteCtx::emit`], which applies the effect to the store,
-//! encodes it into the partition's record and notes the key for WATCH in one step, so that no handler can forget one of
-//! them; and for filters [`WriteCtx::change_filter`], which makes the change first and then does the same with what came
-//! of it. Most commands touch one partition; then no slot is computed at all, because
-//! whoever routed the command here has done so already.
+//! A read context cannot mutate. A write context has [`WriteCtx::emit`], which applies the effect to the
+//! store, encodes it into the partition's record and notes the key for WATCH in one step, so that no handler
+//! can forget one of them. For filters, [`WriteCtx::change_filter`] makes the change first and then encodes
+//! and notes its result. Most commands touch one partition; then no slot is computed, because the router has
+//! already done so.
 
 use crate::error::{Outcome, copies};
 use crate::filter::FilterChange;
@@ -13,8 +13,8 @@ use stdx::{PartitionId, Random, Slot, Wall};
 use store::eviction::Policy;
 use store::{EntryRef, FilterMut, Locator, Partition, Use};
 
-/// In a list of touched keys: every key of the database. A key may hash to the same number; it is then noted as
-/// touched once too often, which WATCH allows.
+/// In a list of touched keys: every key of the database. A key may hash to the same number; it is then noted
+/// as touched once too often, which WATCH allows.
 pub const TOUCHED_ALL: u64 = u64::MAX;
 
 /// A key that has been changed.
@@ -22,14 +22,14 @@ pub const TOUCHED_ALL: u64 = u64::MAX;
 pub struct Touched {
     /// Its database, and its hash or [`TOUCHED_ALL`].
     pub place: (u8, u64),
-    /// Whether those who watch it see a change.
+    /// Whether the change invalidates a WATCH on the key.
     pub ends_watches: bool,
-    /// Whether those who wait for it have to look again.
+    /// Whether clients blocked on the key must check it again.
     pub wakes_clients: bool,
 }
 
 impl Touched {
-    /// The key of this hash by this effect.
+    /// The key with this hash, changed by this effect.
     #[inline(always)]
     pub fn by(effect: &Effect<'_>, hash: u64) -> Touched {
         Touched {
@@ -50,13 +50,13 @@ pub struct Access<'a> {
     pub record: &'a mut RecordBuilder,
     /// Every key that was changed.
     pub touched: &'a mut Vec<Touched>,
-    /// Whether effects are encoded at all; false if nobody replicates, persists or observes them.
+    /// Whether effects are encoded; false if nothing replicates, persists or observes them.
     pub log: bool,
 }
 
 impl Access<'_> {
-    /// Makes a change: applies it, encodes it and notes the key, which is at `at`, as touched; [`TOUCHED_ALL`] is
-    /// the hash of what has no key.
+    /// Applies an effect, encodes it and marks the key at `at` as touched. An effect without a key has the
+    /// hash [`TOUCHED_ALL`].
     #[inline(always)]
     pub(crate) fn emit(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) {
         self.store.apply(effect, at, now);
@@ -72,7 +72,7 @@ impl Access<'_> {
         self.touched.push(Touched::by(effect, at.hash()));
     }
 
-    /// The same for a value that was put there without an effect.
+    /// Like `note`, for a value that was stored without an effect.
     fn note_value(&mut self, db: u8, key: &[u8], at: Locator) {
         if self.log {
             self.store.with_key(db, key, at, &mut |effect| self.record.push(&effect));
@@ -81,14 +81,14 @@ impl Access<'_> {
     }
 }
 
-/// What whoever routed a command has found out about one of its keys.
+/// What the router already knows about one key of a command.
 #[derive(Clone, Copy, Debug)]
 pub struct Placed<'a> {
-    /// The key: the same bytes in memory as the command's word, not merely equal ones.
+    /// The key: the same bytes in memory as the command's argument, not merely equal ones.
     pub key: &'a [u8],
     /// Its hash, see [`Partition::hash`], and where it was seen.
     pub locator: Locator,
-    /// Which of the accesses is its partition's.
+    /// Index of the key's partition among the accesses.
     pub access: usize,
 }
 
@@ -100,8 +100,7 @@ pub struct ReadCtx<'a> {
     pub now: Wall,
     /// Whether looking at a key counts as an access; false for a client in NO-TOUCH mode.
     pub touch: bool,
-    /// The policy of eviction in force: it decides which accesses are tracked. None evicts unless whoever runs the command
-    /// says otherwise.
+    /// The eviction policy, which decides which accesses are tracked. No eviction unless the caller sets it.
     pub policy: Policy,
     set: AccessSet<'a>,
 }
@@ -122,14 +121,14 @@ struct AccessSet<'a> {
     accesses: &'a mut [Access<'a>],
     /// Keys in the order in which the command will most likely ask for them.
     placed: &'a [Placed<'a>],
-    /// The one it asked for last.
+    /// Index of the placed key that was requested last.
     at: usize,
     /// Look-ups that found their key, and those that did not: INFO's keyspace_hits and keyspace_misses.
     lookups: (u64, u64),
 }
 
 impl<'a> AccessSet<'a> {
-    /// Which access is a key's, where to look for the key there, and its place among those that were placed.
+    /// The index of a key's access, its locator, and its index among the placed keys.
     #[inline]
     fn find(&self, key: &[u8]) -> (usize, Locator, usize) {
         // Commands take their keys in order, and some look at one twice.
@@ -184,8 +183,8 @@ macro_rules! reads {
                 $context { db, now, touch: true, $($field: $value,)? set }
             }
 
-            /// Tells what is known of the keys, so that it need not be found out again. Any number of them, right or
-            /// none at all.
+            /// Supplies keys that are already located, to save look-ups. Any subset will do, but each must be
+            /// correct.
             #[inline]
             pub fn place(&mut self, placed: &'a [Placed<'a>]) {
                 self.set.placed = placed;
@@ -210,7 +209,7 @@ macro_rules! reads {
                 entry
             }
 
-            /// Random numbers for a command that takes something of `key` by chance.
+            /// A random generator for a command that samples `key`.
             pub(crate) fn random(&mut self, key: &[u8]) -> Random {
                 let (access, _) = self.set.of(key);
                 Random::seeded(access.store.draw())
@@ -284,8 +283,8 @@ impl WriteCtx<'_> {
         access.emit(&effect, at, now);
     }
 
-    /// Gives a large value another key, in place of what that had: the value is not copied, but for those who keep copies.
-    /// False, and nothing happens, if the value is not large.
+    /// Renames a large value, replacing the destination. The value is copied only if effects are logged.
+    /// Returns false and does nothing if the value is not large.
     pub(crate) fn move_large(&mut self, (db, key): (u8, &[u8]), (to_db, to): (u8, &[u8])) -> Outcome<bool> {
         let now = self.now;
         let (access, at) = self.set.of(key);
@@ -302,8 +301,8 @@ impl WriteCtx<'_> {
         Ok(true)
     }
 
-    /// Changes the filter of `key`, whose whereabouts the caller has looked up, and encodes what `change` says that it has
-    /// changed; `None` if the key holds no filter.
+    /// Changes the filter at `key`, which the caller has looked up, and encodes the change that `change`
+    /// reports; `None` if the key holds no filter.
     pub(crate) fn change_filter<'b, T>(
         &mut self,
         key: &[u8],
@@ -316,14 +315,14 @@ impl WriteCtx<'_> {
         Some(outcome)
     }
 
-    /// Sets how `key` is said to have been used. No effect carries that: access clocks are a node's own.
+    /// Sets the access time or frequency of `key`. No effect carries it: access clocks are local to a node.
     pub(crate) fn set_use(&mut self, key: &[u8], used: Use) {
         let (db, now) = (self.db, self.now);
         let (access, at) = self.set.of(key);
         access.store.set_use(db, key, at, used, now);
     }
 
-    /// What a command that only reads may use, of the same partitions.
+    /// Runs `body` with a read context over the same partitions.
     pub fn reading<T>(&mut self, policy: Policy, body: impl FnOnce(&mut ReadCtx<'_>) -> T) -> T {
         let nothing = AccessSet { partitions: 0, accesses: &mut [], placed: &[], at: 0, lookups: (0, 0) };
         let set = std::mem::replace(&mut self.set, nothing);
@@ -351,14 +350,14 @@ impl WriteCtx<'_> {
         }
     }
 
-    /// The key holds this string from now on.
+    /// Sets the key to this string.
     #[inline]
     pub fn set_string(&mut self, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
         self.emit(Effect::SetString { db: self.db, key, value, expire_at });
     }
 
-    /// The collection of `key` has these elements from now on. Unless the caller has seen that it `exists` it is made, and
-    /// what an expired one has left is buried first.
+    /// Puts these elements into the collection at `key`. Unless the caller has seen that it `exists`, it is
+    /// created, and an expired value is removed first.
     pub(crate) fn put_elements(&mut self, key: &[u8], (kind, exists): (Kind, bool), elements: &[&[u8]]) {
         if !exists {
             self.bury_expired(key);
@@ -383,7 +382,7 @@ impl WriteCtx<'_> {
         Ok(())
     }
 
-    /// The collection of `key` has these elements no longer, out of `len` that it has; without the last one the key is gone.
+    /// Removes these elements from the collection of length `len` at `key`; the last one takes the key too.
     pub(crate) fn drop_elements(&mut self, key: &[u8], kind: Kind, elements: &[&[u8]], len: usize) {
         if elements.len() >= len {
             return self.remove(key);
@@ -391,12 +390,12 @@ impl WriteCtx<'_> {
         self.emit(Effect::DropElements { db: self.db, key, kind, elements: Elements::words(elements) });
     }
 
-    /// These fields of the hash of `key` have this deadline from now on, or none.
+    /// Sets or clears the expiry time of these fields of the hash at `key`.
     pub(crate) fn expire_fields(&mut self, key: &[u8], fields: &[&[u8]], at: Option<Wall>) {
         self.emit(Effect::ExpireFields { db: self.db, key, at, fields: Elements::words(fields) });
     }
 
-    /// The key holds this collection from now on, without a deadline; nothing if the collection is empty.
+    /// Sets the key to this collection, without a TTL; an empty collection leaves no key.
     pub(crate) fn store_collection(&mut self, key: &[u8], kind: Kind, elements: Elements<'_>) -> Outcome<()> {
         copies(elements.encoded_bytes())?;
         if !elements.is_empty() {
@@ -415,8 +414,8 @@ impl WriteCtx<'_> {
         self.emit(Effect::Remove { db: self.db, key, cause: Cause::Deleted });
     }
 
-    /// Removes what is left of `key` if its deadline has passed: before an effect that builds on the stored value,
-    /// because a replica applies effects without looking at a clock.
+    /// Removes `key` if it has expired. Call this before an effect that builds on the stored value, because a
+    /// replica applies effects without looking at a clock.
     pub fn bury_expired(&mut self, key: &[u8]) {
         let db = self.db;
         let (access, at) = self.set.of(key);

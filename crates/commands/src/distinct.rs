@@ -1,12 +1,12 @@
-//! Words without those that were there before.
+//! Removes duplicate arguments.
 
 use smallvec::SmallVec;
 use stdx::hash::BytesSet;
 
-/// Up to so many words are compared with each other; more are looked up by their hash.
+/// Up to this many arguments are compared pairwise; more go through a hash set.
 const COMPARED_MAX: usize = 16;
 
-/// Each word once, where it came first.
+/// The first occurrence of each argument, in order.
 pub(crate) fn distinct<'a>(words: impl Iterator<Item = &'a [u8]>) -> SmallVec<[&'a [u8]; 4]> {
     let mut first: SmallVec<[&[u8]; 4]> = SmallVec::new();
     let mut seen: Option<BytesSet<&[u8]>> = None;

@@ -1,5 +1,5 @@
-//! The command reference as Markdown, derived from the table; `docs/commands.md` is kept equal to it by a test, which also writes
-//! it anew when `HYPERCACHE_UPDATE_DOCS` is set.
+//! The command reference as Markdown, derived from the table; `docs/commands.md` is kept equal to it by a
+//! test, which also writes it anew when `HYPERCACHE_UPDATE_DOCS` is set.
 
 use crate::syntax::syntax;
 use crate::table::{self, Command, Find, Group, Run};

@@ -1,4 +1,4 @@
-//! What a data command may answer instead of its result: Redis's errors, word for word.
+//! The error replies of data commands, with Redis's exact texts.
 //!
 //! Handlers decide everything that can go wrong before they write or emit anything, as functions that return
 //! `Result<_, CommandError>`; the row's function turns the outcome into a reply in one place.
@@ -18,7 +18,7 @@ pub enum CommandError {
     NotInteger,
     /// An argument or a value is no floating-point number.
     NotFloat,
-    /// A number of seconds or milliseconds that cannot be a deadline; holds the command's name.
+    /// A number of seconds or milliseconds that is not a valid expiry time; holds the command's name.
     InvalidExpire(&'static str),
     /// The wrong number of arguments, found out by the handler; holds the command's name.
     Arity(&'static str),
@@ -73,10 +73,10 @@ impl fmt::Display for CommandError {
 
 impl std::error::Error for CommandError {}
 
-/// What is answered where one step would change more than [`limits::COPIED_BYTES_MAX`].
+/// The reply when one step would change more than [`limits::COPIED_BYTES_MAX`].
 pub const TOO_MUCH: &str = "ERR one command, script or transaction cannot change more than 1 GB of values";
 
-/// Whether a command may copy, or take out, so many bytes of values.
+/// Checks that a command may copy or remove `bytes` bytes of values.
 pub(crate) fn copies(bytes: usize) -> Outcome<()> {
     if bytes > limits::COPIED_BYTES_MAX { Err(CommandError::TooMuch) } else { Ok(()) }
 }
@@ -101,7 +101,7 @@ pub(crate) fn answer_integer(reply: &mut Reply<'_>, outcome: Outcome<i64>) {
     }
 }
 
-/// The word as a 64-bit integer, written as Redis's `string2ll` wants it.
+/// Parses an argument as a 64-bit integer, by the rules of Redis's `string2ll`.
 #[inline]
 pub(crate) fn integer(word: &[u8]) -> Outcome<i64> {
     protocol::parse_i64(word).ok_or(CommandError::NotInteger)

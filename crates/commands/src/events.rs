@@ -1,8 +1,8 @@
 //! Keyspace events: what a command has done to a key, by the names that Redis has for it.
 //!
-//! An event follows from the command and from its effects; no handler knows of it. Each key that a command changes has the
-//! event of the command ([`name_of`]), `del` behind it if the key is gone with that, and the events that have names of
-//! their own whatever the command: deadlines, expiry, eviction, new keys.
+//! Events are derived from the command and its effects; handlers know nothing of them. Each changed key gets
+//! the command's event ([`name_of`]), then `del` if that removed the key. Some events have their own names
+//! whatever the command: setting a TTL, expiry, eviction, new keys.
 
 mod before;
 
@@ -94,17 +94,17 @@ impl Events {
             && self.0 & !(Events::KEYSPACE | Events::KEYEVENT) != 0
     }
 
-    /// Whether somebody wants to know of reads that find nothing.
+    /// Whether key-miss events are enabled.
     pub fn tells_misses(self) -> bool {
         self.0 & Events::KEY_MISS != 0
     }
 
-    /// Whether somebody wants to know what commands do, and not only of keys that expire or are evicted.
+    /// Whether any events besides expiry and eviction are published.
     pub fn tells_commands(self) -> bool {
         Events(self.0 & !(Events::EXPIRED | Events::EVICTED)).is_on()
     }
 
-    /// Whether somebody wants to know of keys that were not there before.
+    /// Whether new-key events are enabled.
     pub fn tells_new(self) -> bool {
         self.0 & Events::NEW != 0
     }
@@ -133,12 +133,12 @@ pub struct Event {
 }
 
 impl Event {
-    /// A key was removed at its deadline.
+    /// A key expired.
     pub fn expired(db: u8, key: &[u8]) -> Event {
         Event { db, key: key.to_vec(), name: "expired", class: Events::EXPIRED }
     }
 
-    /// Fields of a hash were removed at their deadlines, and the key with them if there are no others.
+    /// Fields of a hash expired; with `is_all`, none is left and the key is deleted too.
     pub fn fields_expired(db: u8, key: &[u8], is_all: bool, out: &mut Vec<Event>) {
         out.push(Event { db, key: key.to_vec(), name: "hexpired", class: Events::HASH });
         if is_all {
@@ -227,7 +227,7 @@ fn rotates(command: &Command, args: Args<'_>) -> bool {
     matches!(command.name, "lmove" | "blmove" | "rpoplpush" | "brpoplpush") && args.at(1) == args.at(2)
 }
 
-/// Whether SET or one of its kin has set a deadline, rather than kept one.
+/// Whether SET or a variant set a TTL, rather than kept one.
 fn sets_deadline(command: &Command, args: Args<'_>, effect: &Effect<'_>) -> bool {
     let kept = || args.tail(3).iter().any(|word| word.eq_ignore_ascii_case(b"keepttl"));
     matches!(command.name, "set" | "setex" | "psetex")
@@ -246,7 +246,7 @@ fn takes_away(command: &Command) -> bool {
     }
 }
 
-/// Whether it gives fields of a hash a deadline; one that has passed deletes them.
+/// Whether the command sets TTLs of hash fields; a time in the past deletes them.
 fn expires_fields(command: &Command) -> bool {
     matches!(command.name, "hexpire" | "hexpireat" | "hpexpire" | "hpexpireat")
 }
@@ -311,7 +311,7 @@ fn name_of(command: &Command, args: Args<'_>, effect: &Effect<'_>) -> Option<(&'
     Some((name, class_of(command)?))
 }
 
-/// The event of a command on lists whose ends are given by its words.
+/// The event of a command on lists whose ends are given by its arguments.
 fn name_by_end(command: &Command, args: Args<'_>, adds: bool) -> &'static str {
     let is_left = match command.name {
         "lmove" | "blmove" => args.is(if adds { 4 } else { 3 }, "LEFT"),
@@ -330,7 +330,7 @@ fn name_by_end(command: &Command, args: Args<'_>, adds: bool) -> &'static str {
     }
 }
 
-/// The event of a change of a stream. Whether a consumer is new the change does not tell: see [`Before`].
+/// The event for a stream change. The change does not show whether a consumer is new: see [`Before`].
 fn name_of_change(command: &Command, change: &StreamChange<'_>) -> Option<&'static str> {
     Some(match (change, command.name) {
         (StreamChange::Append { .. }, _) => "xadd",
@@ -375,7 +375,7 @@ mod tests {
         assert!(is_on("Ex") && is_on("KA") && !is_on("K") && !is_on("gx") && !is_on(""));
     }
 
-    /// As Redis has them (`notifyKeyspaceEvent` in t_stream.c): a trim by XADD is an event of its own, a delivery is none.
+    /// As in Redis's t_stream.c: a trim by XADD has its own event, and a delivery has none.
     #[test]
     fn changes_of_streams_have_their_events() {
         let check = |name: &str, changes: &[StreamChange<'_>], expected: &[&str]| {

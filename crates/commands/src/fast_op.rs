@@ -1,8 +1,8 @@
-//! GET, MGET, the plain SET and PING without a context.
+//! Specialised handlers for GET, MGET, plain SET and PING, which run without a context.
 //!
-//! They are nearly all that a cache is asked for. What other handlers find out through their context (which of several
-//! partitions, whether a key was placed, how a change is noted) is known here, so a pipeline of them pays for the store
-//! and the reply alone. They do exactly what the handlers of their rows do, with the same parts.
+//! These are nearly all of a cache's traffic. What other handlers find out through their context (the
+//! partition, the key's location, how to log a change) is known here, so a pipeline of them pays only for the
+//! store and the reply. They behave exactly like the ordinary handlers and share their parts.
 
 use crate::connection;
 use crate::context::Access;
@@ -16,13 +16,13 @@ use store::{Locator, Partition, Wanted};
 /// How a command may be run without a context.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FastOp {
-    /// Not at all.
+    /// It needs a context.
     No,
     /// By [`get`].
     Get,
     /// By [`set`].
     Set,
-    /// By [`get_many`]: its keys are all words but the first.
+    /// By [`get_many`]: every argument after the name is a key.
     GetMany,
     /// A PING that is answered with PONG, unless the session is a special one.
     Ping,
@@ -40,10 +40,10 @@ pub struct Client {
 }
 
 impl Command {
-    /// How a command of this row with so many words may be run.
+    /// The specialised handler for this command with this argument count.
     pub fn fast_op(&self, words: usize) -> FastOp {
         match self.run {
-            // Should an address not be recognised, the command runs through its context, and is merely slower.
+            // If the function address is not recognised, the command runs with a context, merely slower.
             Run::Read(run) if std::ptr::fn_addr_eq(run, string::get::get as ReadFn) && words == 2 => {
                 FastOp::Get
             }

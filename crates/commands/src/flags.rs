@@ -1,8 +1,8 @@
 //! The bit sets of a command row: flags, ACL categories and what a command does with its keys.
 //!
-//! Bit sets with named constants rather than slices of enums, so that a row is built in a `const` and a test of a
-//! flag on the hot path is one AND. The names are those that COMMAND INFO prints; the order of the constants is
-//! Redis 7.2's printing order.
+//! Bit sets with named constants rather than slices of enums, so that a row is built in a `const` and a test
+//! of a flag on the hot path is one AND. The names are those that COMMAND INFO prints; the order of the
+//! constants is Redis 7.2's printing order.
 
 macro_rules! bit_set {
     ($(#[$doc:meta])* $name:ident($inner:ty) { $($(#[$bit_doc:meta])* $bit:ident = $text:literal,)* }) => {
@@ -111,9 +111,9 @@ bit_set! {
     Categories(u32) {
         /// Works on keys whatever their type.
         KEYSPACE = "keyspace",
-        /// Writes (implied by the flag).
-        READ = "read",
         /// Reads (implied by the flag).
+        READ = "read",
+        /// Writes (implied by the flag).
         WRITE = "write",
         /// Sets.
         SET = "set",
@@ -169,7 +169,7 @@ bit_set! {
         OW = "OW",
         /// Removes the key.
         RM = "RM",
-        /// The reply tells something about the content.
+        /// The reply reveals something about the content.
         ACCESS = "access",
         /// Changes the content.
         UPDATE = "update",

@@ -1,7 +1,7 @@
-//! What a command over all partitions has gathered so far.
+//! The accumulator of a scatter-gather command, which runs over all partitions.
 //!
-//! One accumulator for all of them (DBSIZE adds, KEYS collects, RANDOMKEY chooses), so that the node's loop over
-//! partitions and its merge over nodes know two fields and a rule, not the commands.
+//! One accumulator for all of them (DBSIZE adds, KEYS collects, RANDOMKEY chooses), so that the node's loop
+//! over partitions and its merge over nodes know two fields and a rule, not the commands.
 
 use crate::table::Merge;
 use protocol::Reply;
@@ -16,7 +16,7 @@ pub struct Gather {
     pub items: Vec<Vec<u8>>,
     /// For commands that choose.
     pub random: Random,
-    /// The error that a part has ended in: the reply of the whole.
+    /// The error of any one part, which becomes the reply of the whole command.
     pub refusal: Option<&'static str>,
 }
 
@@ -41,8 +41,8 @@ impl Gather {
         }
     }
 
-    /// Whether an item that stands for so many keys is to take the place of the one chosen so far: a reservoir of one keeps every key equally
-    /// likely.
+    /// Whether an item that represents `keys` keys replaces the one chosen so far. This is reservoir
+    /// sampling, so every key is equally likely.
     pub fn chooses(&mut self, keys: i64) -> bool {
         self.sum = self.sum.saturating_add(keys);
         let (weight, total) = (u64::try_from(keys).unwrap_or(0), u64::try_from(self.sum).unwrap_or(0));

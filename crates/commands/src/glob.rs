@@ -1,9 +1,10 @@
-//! Glob patterns of KEYS, SCAN, PSUBSCRIBE and CONFIG GET: what Redis's `stringmatchlen` matches, in bounded time.
+//! Glob patterns of KEYS, SCAN, PSUBSCRIBE and CONFIG GET: Redis's `stringmatchlen`, in bounded time.
 //!
-//! Every element but `*` matches exactly one byte, so a mismatch never has to reconsider any star but the last:
-//! the match needs no recursion and at most |pattern| x |string| steps, where the plain recursive algorithm is
-//! exponential in the number of stars. Oddities kept: a class that is never closed ends with the pattern, a lone
-//! backslash at the end is itself, and nothing but the empty pattern matches the empty string.
+//! Every element but `*` matches exactly one byte, so a mismatch never has to reconsider any star but the
+//! last: the match needs no recursion and at most |pattern| x |string| steps, where the plain recursive
+//! algorithm is exponential in the number of stars. Oddities kept: a class that is never closed ends with the
+//! pattern, a lone backslash at the end is itself, and nothing but the empty pattern matches the empty
+//! string.
 
 /// Whether `pattern` matches the whole of `string`.
 pub fn matches(pattern: &[u8], string: &[u8]) -> bool {
@@ -44,7 +45,7 @@ fn match_with(pattern: &[u8], string: &[u8], ignore_case: bool) -> bool {
     }
 }
 
-/// Matches the first element of `pattern`, which is not a star, with one byte; the rest of the pattern if it does.
+/// Matches the pattern's first element, not a star, against one byte; returns the rest of the pattern.
 fn match_one(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<&[u8]> {
     let fold = |b: u8| if ignore_case { b.to_ascii_lowercase() } else { b };
     match pattern {

@@ -1,8 +1,8 @@
 //! What a command may ask of the node it runs on, and the plain data the answers are made of.
 //!
-//! One object-safe trait, so that handlers need no type parameter and tests can give a small honest double. It is
-//! kept narrow: a method returns facts, the handlers do all parsing, matching and rendering. Whatever spans nodes
-//! (`PUBLISH`, `PUBSUB CHANNELS`) is asked of each node by itself and merged by the dispatcher.
+//! One object-safe trait, so that handlers need no type parameter and tests can use a small double. It is
+//! kept narrow: methods return facts, and the handlers do all parsing, matching and rendering. For commands
+//! that span nodes (`PUBLISH`, `PUBSUB CHANNELS`) each node answers for itself and the dispatcher merges.
 
 use crate::acl::{AclLog, Refused, Users};
 use crate::info::{CommandStats, InfoData, ReplicationInfo};
@@ -16,7 +16,7 @@ use stdx::{Mono, Slot, Wall};
 pub trait Host {
     /// The wall clock.
     fn wall(&self) -> Wall;
-    /// The same in microseconds since the epoch. While a script runs, its time stands still.
+    /// The wall clock in microseconds since the epoch. It stands still while a script runs.
     fn wall_us(&self) -> u64;
     /// The monotonic clock.
     fn mono(&self) -> Mono;
@@ -27,13 +27,13 @@ pub trait Host {
     fn all_channels_by_default(&self) -> bool;
     /// The file of users (`aclfile`), if there is one.
     fn users_file(&self) -> Option<String>;
-    /// Reads that file; the error is the system's.
+    /// Reads the ACL file; the error is the operating system's.
     fn read_users(&self) -> Result<Vec<u8>, String>;
-    /// Replaces the content of that file, all of it or nothing; a failure is logged.
+    /// Replaces the content of the ACL file atomically; a failure is logged.
     fn save_users(&mut self, text: &[u8]) -> Result<(), String>;
     /// Notes a failed authentication: counted, and kept for `ACL LOG`.
     fn refused(&mut self, refused: Refused);
-    /// Lends the log of what was refused.
+    /// Calls `with` on the ACL log.
     fn acl_log(&mut self, with: &mut dyn FnMut(&mut AclLog));
 
     /// Every directive as (name, value), in the order of the directive table.
@@ -42,12 +42,12 @@ pub trait Host {
     fn config_set(&mut self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError>;
     /// Writes the live configuration back to the file it came from; the text of a failure follows `ERR `.
     fn config_rewrite(&mut self) -> Result<(), String>;
-    /// Sets the counters of `INFO` back to zero (`CONFIG RESETSTAT`).
+    /// Resets the counters of `INFO` (`CONFIG RESETSTAT`).
     fn reset_statistics(&mut self);
 
     /// The facts of `INFO`, except statistics by command.
     fn info(&self) -> InfoData;
-    /// The facts about replication among them.
+    /// The replication part of [`Host::info`].
     fn replication(&self) -> ReplicationInfo {
         self.info().replication
     }
@@ -56,47 +56,47 @@ pub trait Host {
     /// Number of error replies by prefix (`ERR`, `WRONGTYPE`), sorted by prefix.
     fn error_stats(&self) -> Vec<(String, u64)>;
 
-    /// The connections of this node. The caller's own may be missing or out of date: handlers put in its session.
+    /// This node's connections. The caller's own may be missing or stale: handlers use its session instead.
     fn clients(&self) -> Vec<ClientInfo>;
     /// Closes a connection other than the caller's; false if there is none of this id.
     fn kill_client(&mut self, id: u64) -> bool;
-    /// Holds commands of all clients until `until`, or until [`Host::unpause_clients`]. A pause in force is only
-    /// ever made longer and stricter.
+    /// Pauses all clients until `until` or [`Host::unpause_clients`]. An active pause can only become longer
+    /// and stricter.
     fn pause_clients(&mut self, until: Mono, what: Pause);
     /// Ends a pause.
     fn unpause_clients(&mut self);
     /// Ends a client's blocking command; false if the client is not there or not blocked.
     fn unblock_client(&mut self, id: u64, how: Unblock) -> bool;
 
-    /// Messages of this name now go to the session too.
+    /// Subscribes the session to this name.
     fn subscribe(&mut self, session: u64, kind: ChannelKind, name: &[u8]);
     /// Undoes [`Host::subscribe`].
     fn unsubscribe(&mut self, session: u64, kind: ChannelKind, name: &[u8]);
-    /// Delivers a message to the subscribers on this node (`Channel`: to channels and matching patterns; `Shard`: to
-    /// shard channels); how many received it.
+    /// Delivers a message to the subscribers on this node (`Channel`: to channels and matching patterns;
+    /// `Shard`: to shard channels); how many received it.
     fn publish(&mut self, kind: ChannelKind, channel: &[u8], message: &[u8]) -> u64;
     /// Names of this kind with at least one subscriber on this node.
     fn subscribed_names(&self, kind: ChannelKind) -> Vec<Vec<u8>>;
     /// Subscribers of one name on this node.
     fn subscriber_count(&self, kind: ChannelKind, name: &[u8]) -> u64;
 
-    /// Remembers a script; its digest, or the error reply if it does not compile.
+    /// Caches a script and returns its digest, or the error reply if it does not compile.
     fn script_load(&mut self, body: &[u8]) -> Result<String, String>;
-    /// Whether a script of this digest is remembered.
+    /// Whether a script with this digest is cached.
     fn script_exists(&self, digest: &[u8]) -> bool;
-    /// Forgets all scripts.
+    /// Empties the script cache.
     fn script_flush(&mut self);
-    /// Ends the script that runs, or the function; the error reply if there is none, or it cannot be ended.
+    /// Kills the running script or function; the error reply if there is none or it cannot be killed.
     fn script_kill(&mut self, is_function: bool) -> Result<(), String>;
     /// The script or function that has been running for a while.
     fn running_script(&self) -> Option<RunningScript>;
 
     /// The libraries of functions, by name.
     fn libraries(&self) -> Vec<LibraryInfo>;
-    /// Finds out what a library registers: its name, and the text on which the cluster is to agree. Nothing changes; the error
-    /// is the whole error reply.
+    /// Loads a library to get its name and the text that the cluster is to agree on. Changes nothing; the
+    /// error is the whole error reply.
     fn load_library(&self, code: &[u8], replaces: bool) -> Result<LibraryText, String>;
-    /// The same for several libraries at once.
+    /// Like [`Host::load_library`], for several libraries at once.
     fn restore_libraries(&self, codes: &[Vec<u8>], policy: Restore) -> Result<Vec<LibraryText>, String>;
 
     /// The newest `count` slow commands, newest first.
@@ -105,11 +105,11 @@ pub trait Host {
     fn slowlog_len(&self) -> usize;
     /// Empties the slow log.
     fn slowlog_reset(&mut self);
-    /// The keys that clients of this node ask for most, at most `count`, each with its requests per second.
+    /// The `count` keys that this node's clients request most, each with its requests per second.
     fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)>;
     /// The keys of this node that take most memory, at most `count`, each with its bytes.
     fn big_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)>;
-    /// The same of all keys of a prefix together: what stands up to the first colon.
+    /// Like [`Host::big_keys`], summed by prefix: the key up to its first colon.
     fn big_prefixes(&self, count: usize) -> Vec<(Vec<u8>, u64)>;
     /// Latency events by name with their samples, oldest first.
     fn latency_events(&self) -> Vec<LatencyEvent>;
@@ -125,18 +125,18 @@ pub trait Host {
     /// At most `count` of those keys.
     fn keys_in_slot(&self, slot: Slot, count: usize) -> Vec<Vec<u8>>;
 
-    /// Saves all that this node holds to disk: `SAVE` waits for it, `BGSAVE` and `BGREWRITEAOF` do not. The client may be
-    /// answered later by the host, and then not with what the command has written.
+    /// Saves this node's data to disk: `SAVE` waits for it, `BGSAVE` and `BGREWRITEAOF` do not. The host may
+    /// answer the client later, in which case the handler's own reply is discarded.
     fn save(&mut self, wait: bool) -> Result<(), SaveError>;
-    /// Begins to stop the process. The client is answered by the host, and only if that is taken back or fails.
+    /// Starts a shutdown. The host answers the client only if the shutdown is aborted or fails.
     fn shutdown(&mut self, mode: ShutdownMode);
-    /// Takes back a shutdown that has not happened yet; false if there is none.
+    /// Aborts a pending shutdown; false if there is none.
     fn abort_shutdown(&mut self) -> bool;
-    /// Gives memory that the allocator keeps back to the system (`MEMORY PURGE`).
+    /// Returns the allocator's unused memory to the system (`MEMORY PURGE`).
     fn purge_memory(&mut self);
-    /// What the allocator says of itself, if it says anything (`MEMORY MALLOC-STATS`).
+    /// The allocator's own report, if it has one (`MEMORY MALLOC-STATS`).
     fn memory_report(&self) -> Option<String>;
-    /// Keeps the thread that runs this command from everything else (`DEBUG SLEEP`).
+    /// Blocks the thread that runs this command (`DEBUG SLEEP`).
     fn stand_still(&mut self, time: Duration);
 }
 
@@ -159,20 +159,20 @@ pub struct LibraryInfo {
 pub struct FunctionInfo {
     /// Its name.
     pub name: Vec<u8>,
-    /// What its author says about it.
+    /// Its description.
     pub description: Option<Vec<u8>>,
     /// Names of the flags that it declares.
     pub flags: Vec<&'static str>,
 }
 
-/// What `FUNCTION RESTORE` does with the libraries that are there.
+/// What `FUNCTION RESTORE` does with existing libraries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Restore {
-    /// Adds to them; one that is there already is an error.
+    /// Adds to them; a name that already exists is an error.
     Append,
-    /// Takes the place of those of the same names.
+    /// Replaces those with the same names.
     Replace,
-    /// Takes the place of all.
+    /// Replaces all of them.
     Flush,
 }
 
@@ -199,7 +199,7 @@ pub enum ConfigError {
     Refused {
         /// The directive.
         name: String,
-        /// Why, as Redis words it (`can't set immutable config`, `argument must be between 1 and 16`).
+        /// The reason, in Redis's wording (`can't set immutable config`).
         reason: String,
     },
 }
@@ -225,7 +225,7 @@ pub enum Unblock {
 /// Why nothing was saved.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SaveError {
-    /// A save is under way already.
+    /// A save is already in progress.
     InProgress,
     /// It failed, or this node cannot save.
     Failed(String),
@@ -336,7 +336,7 @@ pub struct SlowlogEntry {
     pub at: Wall,
     /// How long, in microseconds.
     pub duration_us: u64,
-    /// Its arguments; long ones and many of them are cut by the node with Redis's remarks.
+    /// Its arguments. The node truncates long or numerous ones, with Redis's markers.
     pub arguments: Vec<Vec<u8>>,
     /// Address of the client.
     pub addr: String,
@@ -362,8 +362,8 @@ pub struct ClusterView {
     pub nodes: Vec<ClusterNode>,
     /// Index of this node in `nodes`.
     pub myself: usize,
-    /// Owners by slot range, ascending and without overlap; neighbours need not be merged. A slot in no range has no
-    /// primary now.
+    /// Owners by slot range, ascending and without overlap; neighbours need not be merged. A slot in no range
+    /// has no primary now.
     pub ranges: Vec<SlotRange>,
     /// Version of the map.
     pub epoch: u64,
@@ -390,13 +390,13 @@ pub struct ClusterNode {
     pub bus_port: u16,
     /// HTTP port.
     pub http_port: u16,
-    /// What gossip thinks of it.
+    /// Its health according to gossip.
     pub health: NodeHealth,
     /// Its incarnation or the highest epoch of a partition it owns: Redis's config epoch.
     pub epoch: u64,
     /// Records it has written or applied: the replication offset `CLUSTER SHARDS` prints.
     pub replication_offset: u64,
-    /// When a probe was last sent to it, 0 if none is under way.
+    /// When a probe was last sent to it, 0 if none is outstanding.
     pub ping_sent: Wall,
     /// When it last answered.
     pub pong_received: Wall,

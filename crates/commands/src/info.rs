@@ -1,7 +1,7 @@
-//! The facts of `INFO` as typed data, so that the command, the metrics endpoint and the dashboard read one source.
+//! The data of `INFO`, typed, so that the command, the metrics endpoint and the dashboard read one source.
 //!
-//! Only what differs from node to node or moment to moment is here. Fields that Redis prints and that have one value
-//! in a server without them (forks, Lua, AOF rewriting) are written by the renderer, see `server::info`.
+//! Only values that vary by node or over time are here. Redis's fields for mechanisms that do not exist here
+//! (forks, Lua, AOF rewriting) are constants in the renderer, `server::info`.
 
 use std::time::Duration;
 use stdx::Wall;
@@ -105,7 +105,7 @@ pub struct PersistenceInfo {
     pub keys_loaded: u64,
 }
 
-/// A load under way.
+/// A load in progress.
 #[derive(Clone, Debug, Default)]
 pub struct LoadingInfo {
     /// When it began.
@@ -125,14 +125,14 @@ pub struct LogInfo {
     pub base_bytes: u64,
     /// Bytes not yet given to the disk.
     pub buffered_bytes: u64,
-    /// Why it is of no use any more.
+    /// Why the log is no longer usable.
     pub failure: Option<String>,
 }
 
 /// Saves of all data.
 #[derive(Clone, Debug, Default)]
 pub struct SavingInfo {
-    /// How long the one under way has taken so far.
+    /// How long the save in progress has taken so far.
     pub since: Option<Duration>,
     /// Partitions that it saves.
     pub partitions: u64,
@@ -169,7 +169,7 @@ pub struct ClientsInfo {
     pub watched_keys: u64,
     /// Keys with a client blocked on them.
     pub blocking_keys: u64,
-    /// Those among them whose clients are told when the key is gone.
+    /// Those among them whose clients are unblocked when the key is deleted.
     pub blocking_keys_on_nokey: u64,
 }
 
@@ -200,7 +200,7 @@ pub struct MemoryInfo {
     pub maxmemory: u64,
     /// What happens at the limit.
     pub maxmemory_policy: String,
-    /// Whether keys are being moved together.
+    /// Whether defragmentation is running.
     pub is_defragmenting: bool,
     /// Values waiting to be freed in the background.
     pub lazyfree_pending: u64,
@@ -212,16 +212,16 @@ pub struct MemoryInfo {
     pub libraries: u64,
 }
 
-/// What is remembered of clients that keep copies of values.
+/// The state of client-side caching.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TrackingInfo {
     /// Clients with `CLIENT TRACKING ON`.
     pub clients: u64,
     /// Keys that they have read.
     pub keys: u64,
-    /// How many have read each, summed up.
+    /// Tracked pairs of key and client.
     pub items: u64,
-    /// Prefixes of which they want to know everything.
+    /// Prefixes tracked in broadcast mode.
     pub prefixes: u64,
 }
 
@@ -250,13 +250,13 @@ pub struct StatsInfo {
     pub output_bytes_per_sec: f64,
     /// Connections refused at `maxclients`.
     pub rejected_connections: u64,
-    /// Replicas that needed everything.
+    /// Full syncs of replicas.
     pub sync_full: u64,
-    /// Replicas that needed the tail only.
+    /// Partial syncs, served from the backlog.
     pub sync_partial_ok: u64,
-    /// Replicas that asked for a tail we no longer had.
+    /// Partial syncs refused because the backlog no longer had the records.
     pub sync_partial_err: u64,
-    /// Keys whose deadline passed.
+    /// Keys that expired.
     pub expired_keys: u64,
     /// Keys evicted.
     pub evicted_keys: u64,
@@ -292,8 +292,8 @@ pub struct StatsInfo {
     pub output_buffer_limit_disconnections: u64,
 }
 
-/// What Redis calls replication. Our nodes are primaries of some partitions and replicas of others; towards clients
-/// each is a `master`.
+/// What Redis calls replication. Our nodes are primaries of some partitions and replicas of others; towards
+/// clients each is a `master`.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicationInfo {
     /// Forty hex digits: the history this node continues.
@@ -304,7 +304,7 @@ pub struct ReplicationInfo {
     pub replicas: Vec<ReplicaInfo>,
     /// With `min-replicas-to-write`, the fewest good replicas that any partition has.
     pub good_replicas: Option<usize>,
-    /// How replicas that had fallen behind came to be up to date.
+    /// How lagging replicas caught up.
     pub syncs: SyncInfo,
 }
 
@@ -313,7 +313,7 @@ pub struct ReplicationInfo {
 pub struct SyncInfo {
     /// Those that needed only records of the backlog.
     pub by_backlog: u64,
-    /// Those for which copies were compared.
+    /// Those that compared digests and sent only the differences.
     pub by_difference: u64,
     /// Those for which the whole partition was sent.
     pub whole: u64,
@@ -354,7 +354,7 @@ pub struct KeyspaceInfo {
     pub db: u8,
     /// Keys.
     pub keys: u64,
-    /// Keys with a deadline.
+    /// Keys with a TTL.
     pub expires: u64,
     /// Mean time to live of those, in milliseconds; 0 if unknown.
     pub avg_ttl_ms: u64,
@@ -385,13 +385,13 @@ pub struct HyperCacheInfo {
     pub partitions_replica: u64,
     /// Partitions this node is catching up on.
     pub partitions_learner: u64,
-    /// Partitions whose last in-sync copy is lost, and that wait for an older one or for an operator.
+    /// Partitions that lost their last in-sync replica and wait for an older one or for an operator.
     pub partitions_lost: u64,
-    /// How often this node has seen a partition lose its last in-sync copy.
+    /// How often this node has seen a partition lose its last in-sync replica.
     pub last_copies_lost: u64,
-    /// Older copies that this node has discarded because their partitions began empty.
+    /// Stale replicas that this node has discarded because their partitions restarted empty.
     pub older_copies_discarded: u64,
-    /// Copies wanted of every partition.
+    /// Replicas wanted of every partition, the primary included.
     pub replication_factor: u64,
     /// `insync` or `primary`.
     pub acks: String,
@@ -401,13 +401,13 @@ pub struct HyperCacheInfo {
     pub lease_remaining_ms: u64,
     /// The quorum is lost, or out of this node's reach.
     pub quorum_lost: bool,
-    /// Reads answered from copies while that was so.
+    /// Stale reads served from local data while the quorum was lost.
     pub stale_reads: u64,
     /// Name of the Raft leader, empty if unknown.
     pub raft_leader: String,
     /// Raft term.
     pub raft_term: u64,
-    /// Commands sent on to another node.
+    /// Commands forwarded to another node.
     pub forwarded_commands: u64,
 }
 
@@ -426,7 +426,7 @@ pub struct CommandStats {
     pub failed_calls: u64,
     /// 50th, 99th and 99.9th percentile in microseconds.
     pub percentiles_us: [f64; 3],
-    /// (upper bound in microseconds, calls that took at most so long), bounds ascending by powers of two, only
-    /// bounds at which the count grows.
+    /// Cumulative (upper bound in microseconds, calls) pairs. Bounds ascend by powers of two; only those at
+    /// which the count grows are listed.
     pub histogram: Vec<(u64, u64)>,
 }

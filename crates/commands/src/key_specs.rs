@@ -1,12 +1,12 @@
-//! Where a command has its keys: what a row of the table says, and how they are found among the words.
+//! Key specifications: how a row of the table describes its keys, and how they are found in the arguments.
 
 use crate::flags::KeyFlags;
 
-/// One range of keys among the words of a command.
+/// One range of keys among the arguments of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeySpec {
-    /// Index of the first key, at least 1; of the number of keys if they are counted; of the first word that may be the keyword
-    /// if they stand behind one.
+    /// Index of the first key, at least 1. For counted keys, the index of the count; for keys after a
+    /// keyword, the first index at which the keyword may appear.
     pub first: u32,
     /// How the range is found from there.
     pub find: Find,
@@ -19,40 +19,40 @@ pub struct KeySpec {
 /// How a range of keys is found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Find {
-    /// From the first key to the last, whose index is given; negative: from the end, -1 being the last word.
+    /// From the first key to the last; a negative index counts from the end, -1 being the last argument.
     Range {
         /// Index of the last key.
         last: i32,
-        /// Words from one key to the next.
+        /// Arguments from one key to the next.
         step: u32,
     },
-    /// As many words as the word before them says (ZUNION).
+    /// As many keys as the preceding argument says (ZUNION).
     Counted,
-    /// The word behind a keyword.
+    /// The argument after a keyword.
     Keyword {
         /// The keyword, in upper case.
         word: &'static str,
     },
-    /// The first half of all words behind a keyword (STREAMS), which stands behind all options.
+    /// The first half of the arguments after a keyword (STREAMS), which follows all options.
     Halved {
         /// The keyword, in upper case.
         word: &'static str,
-        /// The options that have words of their own, and how many.
+        /// The options that take arguments, and how many.
         options: &'static [(&'static str, usize)],
     },
-    /// All words behind a keyword, which is looked for from the end, `first` words before it.
+    /// All arguments after a keyword, which is searched for backwards, starting `first` from the end.
     Closing {
         /// The keyword, in upper case.
         word: &'static str,
     },
-    /// Behind an option that may stand anywhere among others, the last of its kind; unknown to COMMAND INFO.
+    /// After the last occurrence of an option that may appear anywhere; unknown to COMMAND INFO.
     Option {
         /// The option, in upper case.
         word: &'static str,
-        /// The other options that have words of their own, and how many.
+        /// The other options that take arguments, and how many.
         others: &'static [(&'static str, usize)],
     },
-    /// Not among the words at all: they follow from the content of other keys; unknown to COMMAND INFO.
+    /// Not in the arguments: derived from the content of other keys; unknown to COMMAND INFO.
     Nowhere,
 }
 
@@ -62,27 +62,27 @@ impl KeySpec {
         KeySpec::range(index, index as i32, flags)
     }
 
-    /// Every word from `first` to `last`.
+    /// Every argument from `first` to `last`.
     pub const fn range(first: u32, last: i32, flags: KeyFlags) -> KeySpec {
         KeySpec { first, find: Find::Range { last, step: 1 }, flags, notes: "" }
     }
 
-    /// Every `step`-th word from `first` to the end.
+    /// Every `step`-th argument from `first` to the end.
     pub const fn from(first: u32, step: u32, flags: KeyFlags) -> KeySpec {
         KeySpec { first, find: Find::Range { last: -1, step }, flags, notes: "" }
     }
 
-    /// As many keys as the word at `count` says, behind it.
+    /// A key count at index `count`, followed by that many keys.
     pub const fn counted(count: u32, flags: KeyFlags) -> KeySpec {
         KeySpec { first: count, find: Find::Counted, flags, notes: "" }
     }
 
-    /// The key behind a keyword that stands at `from` or later.
+    /// The key after a keyword that is at `from` or later.
     pub const fn keyword(from: u32, word: &'static str, flags: KeyFlags) -> KeySpec {
         KeySpec { first: from, find: Find::Keyword { word }, flags, notes: "" }
     }
 
-    /// The first half of all words behind a keyword that stands at `from` or later, behind options with words of their own.
+    /// The first half of the arguments after a keyword that is at `from` or later and follows `options`.
     pub const fn halved(
         from: u32,
         word: &'static str,
@@ -92,12 +92,12 @@ impl KeySpec {
         KeySpec { first: from, find: Find::Halved { word, options }, flags, notes: "" }
     }
 
-    /// The same with a remark.
+    /// Adds a note for COMMAND INFO.
     pub const fn noted(self, notes: &'static str) -> KeySpec {
         KeySpec { notes, ..self }
     }
 
-    /// First key, end and step, given the number of words and each of them.
+    /// First key, end and step, given the argument count and a getter for the arguments.
     pub(crate) fn resolve<'w>(
         &self,
         words: usize,
@@ -110,17 +110,17 @@ impl KeySpec {
             Find::Range { last, step } => (first, range_end(last, words), step as usize),
             Find::Counted => {
                 let count = word(first).and_then(leading_number);
-                // Keys that are not all there are for the handler to refuse.
+                // If keys are missing, the handler reports the error.
                 let end = count.and_then(|count| count.checked_add(first + 1)).filter(|end| *end <= words);
                 (first + 1, end.unwrap_or(0), 1)
             }
-            // Of several keys that are one option's, the last counts.
+            // If the option is repeated, the last one counts.
             Find::Keyword { word: keyword } => match (first..words).rev().find(|at| is_word(*at, keyword)) {
                 None => (first, 0, 1),
                 Some(at) => (at + 1, (at + 2).min(words), 1),
             },
             Find::Halved { word: keyword, options } => {
-                // The words of an option may look like the keyword: a group may be called `streams`.
+                // An option's arguments may look like the keyword: a group may be called `streams`.
                 let mut at = 1;
                 while at < words && !is_word(at, keyword) {
                     let option = options.iter().find(|(name, _)| is_word(at, name));
@@ -171,7 +171,7 @@ impl Keys {
         self.0
     }
 
-    /// First key, last key and step in COMMAND INFO's old form, which knows only ranges; zeros if there are none.
+    /// First key, last key and step in COMMAND INFO's old form, which has only ranges; zeros if none.
     pub fn legacy(self) -> (i32, i32, i32) {
         let ranges = || {
             self.0.iter().filter_map(|spec| match spec.find {
@@ -186,7 +186,7 @@ impl Keys {
     }
 }
 
-/// The number of keys as Redis reads it when it only looks for keys: after blanks and a plus, up to what is no digit.
+/// Parses a key count as Redis's key lookup does: skips blanks and a plus, and stops at the first non-digit.
 fn leading_number(word: &[u8]) -> Option<usize> {
     let word = word.trim_ascii_start();
     let word = word.strip_prefix(b"+").unwrap_or(word);

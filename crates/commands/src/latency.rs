@@ -1,4 +1,4 @@
-//! LATENCY: distributions of every command's latency, and spikes of what `latency-monitor-threshold` watches.
+//! LATENCY: per-command latency histograms, and spikes above `latency-monitor-threshold`.
 
 mod graph;
 
@@ -108,7 +108,7 @@ fn event(ctx: &SessionCtx<'_>, name: &[u8]) -> Option<LatencyEvent> {
     ctx.host.latency_events().into_iter().find(|event| event.name.as_bytes() == name)
 }
 
-/// `LATENCY HISTOGRAM [command ...]`: commands that never ran are left out; a container stands for its subcommands.
+/// `LATENCY HISTOGRAM [command ...]`: omits commands that never ran; a container means its subcommands.
 fn histogram(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let all = ctx.host.command_stats();
     let ran = all.iter().filter(|stats| stats.calls > 0);
@@ -186,7 +186,7 @@ fn graph(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     }
 }
 
-/// `LATENCY DOCTOR`: the figures of Redis's report, without its guesses at causes.
+/// `LATENCY DOCTOR`: the statistics of Redis's report, without its guesses at causes.
 fn doctor(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     let mut events = ctx.host.latency_events();
     events.retain(|event| !event.samples.is_empty());

@@ -2,9 +2,9 @@
 //!
 //! One const table ([`table`]) of rows, each a description and a function; the families' files hold row and
 //! function side by side. A row's [`table::Run`] decides what its function may touch ([`context`]), so that a
-//! reading command cannot write, and a writing command cannot forget to log, replicate or announce what it did:
-//! all it can do is emit an effect. Adding a command is one row, one function and one golden script. Must not know
-//! connections or disk.
+//! reading command cannot write, and a writing command cannot forget to log, replicate or announce what it
+//! did: all it can do is emit an effect. Adding a command is one row, one function and one golden script.
+//! Must not know connections or disk.
 
 pub mod acl;
 pub mod across;

@@ -1,8 +1,8 @@
-//! The rows of all families joined, and the look-up that finds a row from a client's words.
+//! The rows of all families joined, and the look-up that finds a row from a client's arguments.
 //!
-//! Both the joined table and an open-addressing index over it are computed at compile time: no initialisation, no
-//! allocation, one hash and usually one comparison per command. Subcommands stand in the index under their full
-//! name (`client|kill`), so that one hash over the words finds either.
+//! Both the joined table and an open-addressing index over it are computed at compile time: no
+//! initialisation, no allocation, one hash and usually one comparison per command. Subcommands stand in the
+//! index under their full name (`client|kill`), so that one hash over the arguments finds either.
 
 use crate::args::Args;
 use crate::table::{Command, Run};
@@ -16,9 +16,9 @@ pub enum FindError {
     UnknownCommand(String),
     /// The container has no such subcommand.
     UnknownSubcommand(String),
-    /// Too few or too many words.
+    /// Too few or too many arguments.
     Arity(&'static str),
-    /// Enough words, but the last group of them is not complete: a MULTI queues such a command, which then fails.
+    /// Enough arguments, but the last group is incomplete: MULTI queues such a command, which then fails.
     Uneven(&'static str),
 }
 
@@ -38,7 +38,7 @@ impl fmt::Display for FindError {
 
 impl std::error::Error for FindError {}
 
-/// Finds the row for a client's words and checks their number.
+/// Finds the row for a client's arguments and checks their number.
 #[inline]
 pub fn find(args: Args<'_>) -> Result<&'static Command, FindError> {
     let Some(mut command) = lookup_word(args.name()) else { return Err(unknown_command(args)) };
@@ -50,7 +50,7 @@ pub fn find(args: Args<'_>) -> Result<&'static Command, FindError> {
 }
 
 impl Command {
-    /// Checks the number of words.
+    /// Checks the number of arguments.
     #[inline]
     pub fn check_words(&self, words: usize) -> Result<(), FindError> {
         match (is_complete(self, words), self.run) {
@@ -61,7 +61,7 @@ impl Command {
     }
 }
 
-/// The row of a command of `words` words, given its name and second word; `None` where [`find`] has an error.
+/// The row for a name, first argument and argument count; `None` where [`find`] returns an error.
 #[inline]
 pub fn find_row(name: &[u8], second: Option<&[u8]>, words: usize) -> Option<&'static Command> {
     let mut command = lookup_word(name)?;
@@ -73,7 +73,7 @@ pub fn find_row(name: &[u8], second: Option<&[u8]>, words: usize) -> Option<&'st
     is_complete(command, words).then_some(command)
 }
 
-/// DEBUG is no container to Redis's clients: its row looks at the words itself, but for those that name a key.
+/// To clients DEBUG is not a container: its row parses the subcommands itself, except those with a key.
 #[cold]
 fn itself(command: &'static Command) -> Option<&'static Command> {
     (command.name == "debug").then_some(command)
@@ -88,7 +88,7 @@ fn is_complete(command: &Command, words: usize) -> bool {
     command.accepts(words) && divides
 }
 
-/// Finds a command by the first word of a client, who has no names for subcommands.
+/// Finds a command by the name that a client sent; `container|subcommand` is not accepted.
 #[inline]
 fn lookup_word(name: &[u8]) -> Option<&'static Command> {
     lookup(name).filter(|command| !command.name.as_bytes().contains(&b'|'))
@@ -255,7 +255,7 @@ static SINGLE_KEY_FAST: [bool; ROWS_COUNT] = {
     is_single_key_fast
 };
 
-/// Whether the row at this place of the joined table is brief.
+/// Whether the row at this index of the joined table is a single-key O(1) command.
 #[inline]
 pub(crate) fn is_single_key_fast(index: usize) -> bool {
     SINGLE_KEY_FAST[index]
@@ -281,7 +281,7 @@ static INDEX: [u16; INDEX_SIZE] = {
 
 const HASH_START: u32 = 0x811c_9dc5;
 
-/// FNV-1a over the lower-cased bytes, in pieces: the hash of `a|b` is the hash of `b` started at that of `a|`.
+/// Incremental FNV-1a over the lower-cased bytes: the hash of `a|b` continues from that of `a|`.
 const fn hash_name(start: u32, name: &[u8]) -> u32 {
     let (mut hash, mut i) = (start, 0);
     while i < name.len() {
@@ -305,10 +305,10 @@ fn probe(hash: u32, is: impl Fn(&[u8]) -> bool) -> Option<&'static Command> {
     None
 }
 
-/// Most bytes of a client's words that an error repeats, as in Redis's `commandCheckExistence`.
+/// Most bytes of a client's arguments that an error repeats, as in Redis's `commandCheckExistence`.
 const ECHO_BYTES_MAX: usize = 128;
 
-/// What an error repeats of a word: as a C string, which ends at its first NUL.
+/// What an error repeats of an argument: as a C string, which ends at its first NUL.
 fn echoed(word: &[u8], bytes_max: usize) -> &[u8] {
     let text = word.split(|byte| *byte == 0).next().unwrap_or_default();
     &text[..text.len().min(bytes_max)]

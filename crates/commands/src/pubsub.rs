@@ -1,9 +1,9 @@
 //! The pub/sub family.
 //!
-//! Subscribing touches the session and its node; publishing runs on every node, each of which delivers to its own
-//! subscribers and answers how many received the message, and the sum is the reply. The questions of PUBSUB are
-//! asked of every node likewise, so that any node answers for the whole cluster. Confirmations and messages are
-//! pushes: in RESP2 the same words as an array.
+//! Subscribing touches the session and its node. Publishing runs on every node: each delivers to its own
+//! subscribers, and the reply is the sum of receivers. PUBSUB queries also go to every node, so any node
+//! answers for the whole cluster. Confirmations and messages are pushes; RESP2 gets the same items as an
+//! array.
 
 use crate::args::Args;
 use crate::glob;
@@ -230,7 +230,7 @@ pub fn smessage(reply: &mut Reply<'_>, channel: &[u8], payload: &[u8]) {
     reply.bulk(payload);
 }
 
-/// Confirms one subscription or its end; also what the node sends when a subscription is ended for the client.
+/// Confirms a subscribe or unsubscribe; also sent when the node ends a client's subscription.
 pub fn confirmation(reply: &mut Reply<'_>, word: &str, name: Option<&[u8]>, count: usize) {
     reply.push(3);
     reply.bulk(word.as_bytes());
@@ -260,8 +260,8 @@ fn subscribe(ctx: &mut SessionCtx<'_>, kind: ChannelKind, args: Args<'_>, reply:
     }
 }
 
-/// `(P|S)UNSUBSCRIBE [name ...]`: without names, from all; one confirmation per name, and one without a name if
-/// there was nothing to end.
+/// `(P|S)UNSUBSCRIBE [name ...]`: without names, from all; one confirmation per name, and one without a name
+/// if there was nothing to end.
 fn unsubscribe(ctx: &mut SessionCtx<'_>, kind: ChannelKind, args: Args<'_>, reply: &mut Reply<'_>) {
     let session = &mut *ctx.session;
     let word = match kind {

@@ -1,16 +1,16 @@
-//! Choosing some of many elements by chance: what HRANDFIELD, SRANDMEMBER, SPOP and ZRANDMEMBER have in common.
+//! Random sampling, shared by HRANDFIELD, SRANDMEMBER, SPOP and ZRANDMEMBER.
 
 use crate::error::{CommandError, Outcome, integer};
 use stdx::Random;
 
-/// Drawing one by one until all are different takes few attempts as long as fewer than this share are asked for, as in Redis
-/// (`SRANDMEMBER_SUB_STRATEGY_MUL`).
+/// Drawing one by one until all are different takes few attempts as long as fewer than this share are asked
+/// for, as in Redis (`SRANDMEMBER_SUB_STRATEGY_MUL`).
 const FEW_SHARE: usize = 3;
 
-/// Most elements that a negative count asks for. Redis knows no limit, and is busy for as long as its memory lasts.
+/// Most elements that a negative count may request. Redis has no limit and runs until memory is exhausted.
 const REPEATED_MAX: i64 = 1 << 24;
 
-/// The count in a word of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
+/// The count in an argument of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
 pub(crate) fn count_of(word: &[u8]) -> Outcome<i64> {
     match integer(word)? {
         i64::MIN => Err(CommandError::Other(
@@ -24,18 +24,18 @@ pub(crate) fn count_of(word: &[u8]) -> Outcome<i64> {
 /// How elements are best chosen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Sample {
-    /// So many, one at a time, each time from all.
+    /// This many, drawn with replacement.
     Repeated(u64),
     /// Every one.
     All,
-    /// So many different ones, few against all: drawn until they are different.
+    /// This many distinct ones, a small share of all: drawn until enough are distinct.
     Few(usize),
-    /// So many different ones: chosen while walking over all, by [`places`].
+    /// This many distinct ones, chosen in one pass over all by [`places`].
     Many(usize),
 }
 
 impl Sample {
-    /// For a count as commands have it, out of `len`: a negative one allows an element several times.
+    /// The strategy for a command's `count` out of `len` elements; a negative count allows repeats.
     pub(crate) fn of(count: i64, len: usize) -> Sample {
         match usize::try_from(count) {
             Err(_) if len == 0 => Sample::All,

@@ -1,5 +1,5 @@
-//! The server family: what an operator or a client library asks of a node. The rows are here; what needs more than a
-//! few lines has a file of its own below or beside this one (CONFIG, SLOWLOG, LATENCY).
+//! The server family: what an operator or a client library asks of a node. The rows are here; what needs more
+//! than a few lines has a file of its own below or beside this one (CONFIG, SLOWLOG, LATENCY).
 
 pub mod command;
 pub mod debug;
@@ -91,7 +91,7 @@ fn time(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     reply.bulk((now % 1_000_000).to_string().as_bytes());
 }
 
-/// `ROLE`: towards clients every node is a master; its replicas are the nodes that copy its partitions.
+/// `ROLE`: to clients every node is a master; its replicas are the nodes that replicate its partitions.
 fn role(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     let replication = ctx.host.replication();
     reply.array(3);
@@ -106,8 +106,8 @@ fn role(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     }
 }
 
-/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]` or `SHUTDOWN ABORT`. A shutdown that begins has no reply: the connection
-/// ends.
+/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]` or `SHUTDOWN ABORT`. A shutdown that begins has no reply: the
+/// connection ends.
 fn shutdown(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let (mut mode, mut abort) = (ShutdownMode::default(), false);
     let (mut save, mut nosave) = (false, false);

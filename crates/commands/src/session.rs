@@ -1,9 +1,9 @@
 //! What one client connection is to the commands: plain data, no I/O.
 //!
-//! The node owns a `Session` per connection and lends it to handlers through [`SessionCtx`]; everything that is not
-//! the session itself is asked of the [`Host`]. A transaction's queue and the watched keys live in the node: the
-//! session only says whether there is one, so that a handler (`RESET`) can end it by clearing the flag, and `CLIENT
-//! LIST` can print it. The node looks at the flags after every command.
+//! The node owns a `Session` per connection and lends it to handlers through [`SessionCtx`]; everything that
+//! is not the session itself is asked of the [`Host`]. A transaction's queue and the watched keys live in the
+//! node: the session only says whether there is one, so that a handler (`RESET`) can end it by clearing the
+//! flag, and `CLIENT LIST` can print it. The node looks at the flags after every command.
 
 use crate::acl::User;
 use crate::client::tracking::Tracking;
@@ -52,7 +52,7 @@ pub struct Session {
     pub no_touch: bool,
     /// `CLIENT REPLY`.
     pub reply_mode: ReplyMode,
-    /// `MONITOR`: it listens to the commands of the node. Cleared by `RESET`: the node then forgets it.
+    /// `MONITOR` is on. Cleared by `RESET`: the node then stops sending it commands.
     pub monitoring: bool,
     /// `READONLY`: the client accepts reads from a replica.
     pub readonly: bool,
@@ -68,7 +68,7 @@ pub struct Session {
     pub blocked: bool,
     /// What it is subscribed to.
     pub subscriptions: Subscriptions,
-    /// `CLIENT TRACKING ON`: it keeps copies of values. Changed by that command and `RESET`: the node then looks at it.
+    /// The options of `CLIENT TRACKING ON`. That command and `RESET` change it; the node then applies it.
     pub tracking: Option<Box<Tracking>>,
     /// The connection closes once the replies so far are written.
     pub close_after_reply: bool,
@@ -106,7 +106,7 @@ pub struct Subscriptions {
 pub struct Buffers {
     /// Unparsed request bytes.
     pub query: usize,
-    /// Room left in the request buffer.
+    /// Free bytes in the request buffer.
     pub query_free: usize,
     /// Capacity of the reply buffer.
     pub reply_capacity: usize,
@@ -163,17 +163,17 @@ impl Session {
         }
     }
 
-    /// Whether only the subscription commands may run now: subscribed, and the protocol cannot tell pushes apart.
+    /// Whether only subscription commands may run: the client is subscribed and speaks RESP2.
     pub fn restricted_by_subscription(&self) -> bool {
         self.version == Version::Resp2 && self.subscriptions.total() > 0
     }
 
-    /// `CLIENT GETREDIR`: the connection that is told of changes in place of this one; 0 if none is, -1 without tracking.
+    /// `CLIENT GETREDIR`: the connection that gets this one's invalidations; 0 if none, -1 without tracking.
     pub fn redirect(&self) -> i64 {
         self.tracking.as_ref().map_or(-1, |tracking| tracking.redirect.map_or(0, |id| id as i64))
     }
 
-    /// A command has ended: `CLIENT CACHING` held for it, or for the whole transaction.
+    /// Ends `CLIENT CACHING` after a command, unless a transaction is still open.
     pub fn end_caching(&mut self) {
         if let Some(tracking) = self.tracking.as_mut().filter(|_| !self.in_multi) {
             tracking.caching = false;
@@ -249,8 +249,8 @@ impl Subscriptions {
         }
     }
 
-    /// The number that a confirmation of this kind carries: channels and patterns count together, shard channels
-    /// apart.
+    /// The number that a confirmation of this kind carries: channels and patterns count together, shard
+    /// channels apart.
     pub fn confirmed_count(&self, kind: ChannelKind) -> usize {
         match kind {
             ChannelKind::Channel | ChannelKind::Pattern => self.channels.len() + self.patterns.len(),

@@ -1,8 +1,8 @@
 //! What arguments commands take, for COMMAND DOCS and the documentation.
 //!
-//! The lines of `syntax.txt` are written as people read them: `[ ]` may be left out, `< | >` is a choice, `...` repeats what
-//! is before it, a whole group in `{ }`, and words without small letters are sent as they are. What kind of thing an argument is follows from
-//! its name, unless it says so itself (`start:string`).
+//! The lines of `syntax.txt` use the usual notation: `[ ]` is optional, `< | >` is a choice, `...` repeats
+//! the item or `{ }` group before it, and upper-case words are literal tokens. An argument's type follows
+//! from its name, unless it is given explicitly (`start:string`).
 
 use crate::table::Command;
 use protocol::Reply;
@@ -36,13 +36,13 @@ pub struct Argument {
     pub name: String,
     /// Its type in COMMAND DOCS: `key`, `integer`, `pure-token`, `oneof`, `block` and so on.
     pub kind: &'static str,
-    /// The word before it, or all of it.
+    /// The token before it, or the whole of a pure token.
     pub token: Option<&'static str>,
     /// Whether it may be left out.
     pub is_optional: bool,
     /// Whether it may be repeated.
     pub is_multiple: bool,
-    /// Whether the word before it is repeated, too.
+    /// Whether its token is repeated too.
     pub repeats_token: bool,
     /// The choices of a `oneof`, or the members of a `block`.
     pub parts: Vec<Argument>,
@@ -63,7 +63,7 @@ pub(crate) fn write_arguments(command: &Command, reply: &mut Reply<'_>) {
     arguments.iter().for_each(|argument| write(argument, &mut keys, specs, reply));
 }
 
-/// Whether COMMAND DOCS has arguments to tell of.
+/// Whether COMMAND DOCS lists arguments for this command.
 pub(crate) fn has_arguments(command: &Command) -> bool {
     LINES.get(command.name).is_some_and(|line| !line.is_empty())
 }
@@ -150,7 +150,7 @@ fn single(words: &mut Words) -> Argument {
         "<" => choice(words),
         "{" => {
             let group = choice(words);
-            // A word with its argument, both repeated.
+            // A token with its argument, both repeated.
             Argument { repeats_token: group.token.is_some(), ..group }
         }
         word if is_token(word) => {
@@ -195,7 +195,7 @@ fn is_name(word: &str) -> bool {
     word != "..." && !is_token(word)
 }
 
-/// A name with its type behind a colon.
+/// A name with its type after a colon.
 fn typed(word: &str) -> Option<(&str, &'static str)> {
     let (name, kind) = word.split_once(':')?;
     let kinds = ["string"].into_iter().chain(TYPES.iter().map(|(kind, _)| *kind));
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
     use crate::table::all;
 
-    /// Fewest words, and whether there may be more.
+    /// Fewest arguments, and whether there may be more.
     fn words_of(arguments: &[Argument]) -> (usize, bool) {
         arguments.iter().map(words_of_one).fold((0, false), |sum, one| (sum.0 + one.0, sum.1 | one.1))
     }
@@ -231,7 +231,7 @@ mod tests {
     fn every_command_says_what_it_takes() {
         assert_eq!(LINES.len(), all().len());
         let mut wrong = Vec::new();
-        // These take words that nobody reads.
+        // These accept arguments that are ignored.
         let is_exact = |command: &&Command| !["quit", "psync", "replconf"].contains(&command.name);
         for command in all().iter().filter(|command| command.subcommands.is_empty()).filter(is_exact) {
             let (least, may_vary) = words_of(&arguments_of(command));

@@ -1,8 +1,8 @@
 //! The command table: what a row says about a command.
 //!
-//! Every family's file holds its rows next to their functions; [`crate::lookup`] joins them into one table. What
-//! other servers keep in several places (routing, ACL categories, COMMAND INFO and DOCS, the documentation) is
-//! derived from the row. Subcommands are rows of their container.
+//! Every family's file holds its rows next to their functions; [`crate::lookup`] joins them into one table.
+//! What other servers keep in several places (routing, ACL categories, COMMAND INFO and DOCS, the
+//! documentation) is derived from the row. Subcommands are rows of their container.
 
 use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
@@ -38,8 +38,8 @@ pub type ValidateFn = fn(Args<'_>) -> Result<(), String>;
 pub struct Command {
     /// Full name in lower case; a subcommand's is `container|subcommand`.
     pub name: &'static str,
-    /// Words of the command, its name included; negative: at least so many. Redis's convention: a subcommand
-    /// counts its container.
+    /// Number of arguments, the name included; negative: at least that many. As in Redis, a subcommand counts
+    /// its container.
     pub arity: i32,
     /// As COMMAND INFO prints them.
     pub flags: Flags,
@@ -70,21 +70,21 @@ pub enum Run {
     Read(ReadFn),
     /// Writes keys of one primary.
     Write(WriteFn),
-    /// Spans primaries: the node that was asked splits the arguments by primary, each primary runs `local` on its
+    /// Spans primaries: the receiving node splits the arguments by primary, each primary runs `local` on its
     /// share, and the replies are merged.
     Fanout {
         /// A `Read` or `Write` that is right on any subset of the keys.
         local: &'static Run,
-        /// Words per key: 1 (MGET, DEL) or 2 (MSET). [`find`] refuses a count of words that does not divide.
+        /// Arguments per key: 1 (MGET, DEL) or 2 (MSET). [`find`] refuses an incomplete group.
         group: u8,
         /// How the replies become one.
         merge: Merge,
     },
-    /// Waits for data where there is none: see [`Blocking`].
+    /// Blocks until there is data: see [`Blocking`].
     Blocking(&'static Blocking),
     /// Runs a script on keys of one primary; the node has the engine.
     Script(Scripted),
-    /// Runs once in each partition, one locked at a time; the gathered results are merged over partitions and nodes.
+    /// Runs in each partition, locking one at a time; results are merged over partitions and nodes.
     Partitions {
         /// One partition's part.
         local: PartitionFn,
@@ -93,7 +93,7 @@ pub enum Run {
         /// Refuses wrong arguments before anything runs.
         validate: ValidateFn,
     },
-    /// SCAN: the cursor names the partition. The node drives it with the functions of [`crate::generic::scan`].
+    /// SCAN: the cursor names the partition. The node drives it through [`crate::generic::scan`].
     Scan,
     /// Every node runs it; the replies are merged.
     Nodes {
@@ -102,7 +102,7 @@ pub enum Run {
         /// How the replies become one.
         merge: Merge,
     },
-    /// Changes the users or libraries of the cluster: the node that was asked plans, all of them follow.
+    /// Changes the cluster's users or libraries: the receiving node plans, and all nodes apply the plan.
     Agree(PlanFn),
     /// Touches only the session and, through the host, the node.
     Session(SessionFn),
@@ -142,42 +142,42 @@ pub enum Scripted {
     CallReadOnly,
 }
 
-/// A command that may wait for data.
+/// A blocking command.
 ///
-/// It is tried first. An attempt that finds nothing writes no reply and changes nothing; then, unless it may not wait (in a
-/// transaction, or because its arguments say so), the client is blocked until one of its keys is ready or its time is over.
+/// An attempt that finds nothing writes no reply and changes nothing. The client then blocks until a key is
+/// ready or the timeout passes, unless a transaction or the arguments forbid blocking.
 #[derive(Clone, Copy)]
 pub struct Blocking {
     /// One attempt, `Read` or `Write`, which writes no reply where there is nothing.
     pub attempt: Run,
     /// How long it may wait; the error is the whole error reply.
     pub wait: fn(Args<'_>) -> Result<Wait, String>,
-    /// Whether an attempt would find something, as far as can be told without one.
+    /// Whether an attempt would probably find something.
     pub ready: fn(&mut ReadCtx<'_>, Args<'_>) -> bool,
-    /// The reply where there is nothing, and whether it has waited for something or may not.
+    /// Writes the reply for no data; the flag says whether the client had blocked.
     pub nothing: fn(&mut Reply<'_>, bool),
-    /// The words of the same command on some of its keys, given by their positions; `None` if all keys must be at one
-    /// primary.
+    /// The arguments of the same command on some of its keys, given by their positions; `None` if all keys
+    /// must be at one primary.
     pub on_some: Option<OnSomeFn>,
-    /// What has to be found out about single keys before the first attempt.
+    /// A check of single keys that runs before the first attempt.
     pub beforehand: Option<Beforehand>,
     /// Whether an attempt takes what it finds, so that one element serves one client only.
     pub takes: bool,
     /// The name of the consumer group that it reads for: an entry serves one client of each group.
     pub group: Option<GroupFn>,
-    /// What it waits for: a key of another kind that appears meanwhile is none of its business. `None` if it has to know of that as well.
+    /// The type it waits for; a key of another type does not wake it. `None` if any type must.
     pub kind: Option<Kind>,
 }
 
-/// What is there when a command that waits begins, as XREAD has it.
+/// XREAD's id for "the last entry when the command started".
 pub const BY_NOW: &[u8] = b"$";
 
-/// What a command that waits finds out about a key, once, before its first attempt.
+/// A look-up that a blocking command does once for a key, before its first attempt.
 #[derive(Clone, Copy)]
 pub struct Beforehand {
-    /// Whether it has to, given the id that the command names for the key, and whether its keys have several primaries.
+    /// Whether it is needed, given the key's id argument and whether the keys have several primaries.
     pub is_needed: fn(&[u8], bool) -> bool,
-    /// Answers with the id that takes the place of that one, for a command on one key; an error ends the command.
+    /// Runs on a one-key form of the command and returns the id to use instead; an error ends the command.
     pub find: ReadFn,
 }
 
@@ -192,9 +192,9 @@ pub type GroupFn = fn(Args<'_>) -> &[u8];
 pub enum Wait {
     /// Not at all.
     No,
-    /// So long.
+    /// For this duration.
     For(Duration),
-    /// For ever.
+    /// Forever.
     Forever,
 }
 
@@ -209,13 +209,13 @@ pub enum Merge {
     PerKey,
     /// Arrays are joined.
     Concat,
-    /// Arrays are joined and doubles dropped.
+    /// Arrays are joined and duplicates dropped.
     Union,
     /// Arrays of name, number, name, number: numbers of equal names are added up.
     SumPairs,
-    /// The same of any names, the greatest numbers first, and so many pairs at most.
+    /// Like `SumPairs` for any names, sorted by descending number and cut to this many pairs.
     Greatest(usize),
-    /// One of the parts that are not null, by chance.
+    /// One of the parts that are not null, at random.
     AnyOne,
 }
 
@@ -308,8 +308,8 @@ impl Command {
         self.name.split_once('|').map_or(self.name, |(_, short)| short)
     }
 
-    /// Every ACL category: the row's own and those that its flags imply, by the rule of Redis's `setImplicitACLCategories`:
-    /// a script that only reads is no read.
+    /// Every ACL category: the row's own and those that its flags imply, by the rule of Redis's
+    /// `setImplicitACLCategories`: a script that only reads is no read.
     pub fn acl(&self) -> Categories {
         let is_script = self.categories.has(Categories::SCRIPTING);
         let flags = if is_script { self.flags.without(Flags::READONLY) } else { self.flags };
@@ -322,7 +322,7 @@ impl Command {
         self.key_positions_among(args.len(), |index| args.get(index))
     }
 
-    /// The indices of the keys among so many words, in order.
+    /// The indices of the keys among `words` arguments, in order.
     #[inline]
     pub fn key_positions_among<'w>(&self, words: usize, word: impl Fn(usize) -> Option<&'w [u8]>) -> KeyIter {
         let mut keys = KeyIter { ranges: [(0, 0, 1); SPECS_MAX], left: 0, at: 0 };
@@ -355,8 +355,8 @@ impl Command {
         self.keys.0.iter().any(|spec| spec.find == Find::Nowhere)
     }
 
-    /// The indices of the keys among `args` with the flags of the specification that names each; what is only routed like
-    /// a key is left out.
+    /// The indices of the keys among `args` with the flags of the specification that names each; what is only
+    /// routed like a key is left out.
     pub fn keys_with_flags<'w>(&self, args: Args<'w>) -> impl Iterator<Item = (usize, KeyFlags)> + use<'w> {
         let keys = self.keys.0.iter().filter(|spec| !spec.flags.has(KeyFlags::NOT_KEY));
         keys.flat_map(move |spec| {
@@ -365,13 +365,13 @@ impl Command {
         })
     }
 
-    /// The same with only those keys that it waits for, if it waits: BLMOVE not for its destination.
+    /// This row with only the keys that it blocks on: BLMOVE does not block on its destination.
     pub fn awaited(&self) -> Command {
         Command { keys: Keys(self.keys.0.get(..1).unwrap_or_default()), ..*self }
     }
 
-    /// Whether it reads or writes exactly one key, its second word, in about constant time: then it may share the cost of
-    /// locking, of the clock and of statistics with others like it.
+    /// Whether this is a single-key O(1) command, with its key in argument 1. Consecutive such commands can
+    /// share one lock, clock reading and statistics update.
     #[inline]
     pub fn is_single_key_fast(&self) -> bool {
         crate::lookup::is_single_key_fast(self.index())
@@ -384,8 +384,8 @@ impl Command {
             && (matches!(self.complexity.as_bytes(), b"O(1)") || self.is_quick())
     }
 
-    /// Whether a command on a collection takes about constant time with as few words as are usual: where it has many, it is merely
-    /// the last of those with which it shares a look at the clock.
+    /// Whether a collection command takes about constant time with the usual few arguments. With many, it
+    /// merely ends the batch that shares a clock reading.
     const fn is_quick(&self) -> bool {
         matches!(
             self.name.as_bytes(),
@@ -418,7 +418,7 @@ impl Command {
         )
     }
 
-    /// Whether the number of words is right.
+    /// Whether the number of arguments is right.
     #[inline]
     pub fn accepts(&self, words: usize) -> bool {
         let wanted = self.arity.unsigned_abs() as usize;

@@ -1,4 +1,4 @@
-//! HOTKEYS and BIGKEYS: which keys of the cluster are asked for most, and which take most memory. Commands of ours.
+//! HOTKEYS and BIGKEYS, which Redis lacks: the cluster's most requested keys, and its largest.
 
 use crate::args::Args;
 use crate::error::CommandError;

@@ -1,12 +1,12 @@
 //! The rows and texts of transactions, and of WAIT.
 //!
-//! The connection executes these: a queue of commands, the versions of watched keys and waiting for replicas are
-//! its business. The words a client reads are kept here, next to the rows.
+//! The connection executes these, since it owns the command queue, the versions of watched keys and the wait
+//! for replicas. The reply texts are kept here, next to the rows.
 
 use crate::server::rows::{EMPTY, SESSION};
 use crate::table::{Categories, Command, Flags, Group, KeyFlags, KeySpec, Keys, Run};
 
-/// Reply to a command that waits for EXEC.
+/// Reply to a command that is queued for EXEC.
 pub const QUEUED: &str = "QUEUED";
 /// MULTI inside MULTI; the transaction goes on.
 pub const MULTI_NESTED: &str = "ERR MULTI calls can not be nested";
@@ -18,14 +18,14 @@ pub const EXEC_WITHOUT_MULTI: &str = "ERR EXEC without MULTI";
 pub const DISCARD_WITHOUT_MULTI: &str = "ERR DISCARD without MULTI";
 /// EXEC after a command that could not be queued.
 pub const EXEC_ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
-/// Begins the reply to an EXEC that is refused for its words: it ends the transaction all the same.
+/// Prefix of the reply to an EXEC with invalid arguments, which still ends the transaction.
 pub const EXEC_REFUSED: &str = "EXECABORT Transaction discarded because of: ";
 /// A command with the flag NO_MULTI inside a transaction.
 pub const NOT_IN_TRANSACTION: &str = "ERR Command not allowed inside a transaction";
 
-/// What should be a number is none.
+/// An argument is not an integer.
 pub const NOT_AN_INTEGER: &str = crate::server::rows::NOT_AN_INTEGER;
-/// WAITAOF's first number, in Redis's words.
+/// Redis's error for WAITAOF's first number.
 pub const NOT_ZERO_OR_ONE: &str = "ERR value is out of range, value must between 0 and 1";
 /// WAITAOF's second number.
 pub const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";

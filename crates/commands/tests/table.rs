@@ -71,7 +71,7 @@ fn key_specifications_fit_the_arity() {
             let Find::Range { last, step } = spec.find else { continue };
             assert!(step >= 1, "{name}");
             let words = row.arity.unsigned_abs();
-            // A channel may be left out (SUNSUBSCRIBE), and sources after the destination (PFMERGE); the first key never is.
+            // A channel (SUNSUBSCRIBE) or the sources (PFMERGE) may be left out; the first key never is.
             let optional = spec.flags.has(KeyFlags::NOT_KEY) || (index > 0 && last < 0);
             let covered = optional || spec.first < words;
             assert!(covered, "{name}: the arity does not cover the first key");

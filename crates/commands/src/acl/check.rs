@@ -1,8 +1,8 @@
-//! Whether a user may run a command: the one place that decides it, for whoever runs commands for users.
+//! The ACL check: the one place that decides whether a user may run a command.
 //!
-//! What a command touches is taken from its row once, and each selector is asked for the whole command. If none allows
-//! it, the error is about what got furthest: a channel before a key before the command, as in Redis's
-//! `ACLCheckAllUserCommandPerm`.
+//! The keys and channels of a command are taken from its row once, then each selector checks the whole
+//! command. If none allows it, the error names the check that got furthest (channel, then key, then command),
+//! as in Redis's `ACLCheckAllUserCommandPerm`.
 
 use super::selector::{Access, ChannelUse, KeyUse, Reason, Selector};
 use super::user::User;
@@ -15,9 +15,9 @@ use smallvec::SmallVec;
 /// A command that is not allowed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Denial {
-    /// Why.
+    /// Which check failed.
     pub reason: Reason,
-    /// What it is about: the command's name, a key or a channel.
+    /// The denied command name, key or channel.
     pub object: Vec<u8>,
     /// The command's full name.
     command: &'static str,
@@ -25,7 +25,7 @@ pub struct Denial {
     text: Option<&'static str>,
 }
 
-/// Whether a user may run a command, whose words are complete.
+/// Whether a user may run a command. The caller has already checked its arity.
 #[inline]
 pub fn check_command(user: &User, command: &Command, args: Args<'_>) -> Result<(), Denial> {
     if user.is_unrestricted() { Ok(()) } else { check(user, command, args) }
@@ -48,7 +48,7 @@ fn check(user: &User, command: &Command, args: Args<'_>) -> Result<(), Denial> {
     Err(Denial { reason, object, command: command.name, text: None })
 }
 
-/// BY and GET of SORT read keys that nobody can tell from its words: only for those who may read every key.
+/// BY and GET of SORT read keys that the arguments do not name, so they need read access to all keys.
 fn check_patterns(user: &User, command: &Command, args: Args<'_>) -> Result<(), Denial> {
     let reads_all =
         |selector: &Selector| selector.reads_all_keys() && selector.check(command, args, &[], &[]).is_ok();
@@ -85,7 +85,7 @@ fn keys_of(command: &Command, args: Args<'_>) -> SmallVec<[KeyUse; 4]> {
     keys
 }
 
-/// What is done with a key; for some commands that depends on their words.
+/// The access that a key needs; for some commands it depends on the arguments.
 fn access_of(command: &Command, args: Args<'_>, flags: KeyFlags) -> Access {
     let mut access = Access::of(flags);
     if flags.has(KeyFlags::VARIABLE_FLAGS) {
@@ -112,7 +112,7 @@ fn only_reads(args: Args<'_>) -> bool {
     true
 }
 
-/// The channels that a command publishes on or subscribes to. To end a subscription nothing is needed.
+/// The channels that a command publishes or subscribes to. Unsubscribing needs no permission.
 fn channels_of(command: &Command, args: Args<'_>) -> Vec<ChannelUse> {
     match command.name {
         "publish" | "spublish" => vec![(1, false)],
@@ -122,7 +122,7 @@ fn channels_of(command: &Command, args: Args<'_>) -> Vec<ChannelUse> {
     }
 }
 
-/// Whether a connection must end because its user, now `user`, may no longer listen to what it has subscribed to.
+/// Whether a connection must be closed because `user` may no longer use one of its subscriptions.
 pub fn outlives_subscriptions(user: &User, subscriptions: &Subscriptions) -> bool {
     let allows = |name: &[u8], is_pattern| user.all_selectors().any(|it| it.allows_channel(name, is_pattern));
     [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard]
@@ -130,7 +130,7 @@ pub fn outlives_subscriptions(user: &User, subscriptions: &Subscriptions) -> boo
         .all(|kind| subscriptions.names(kind).iter().all(|name| allows(name, kind == ChannelKind::Pattern)))
 }
 
-/// Whether a word of a command is, or may be, a secret that must not be logged.
+/// Whether an argument of a command is, or may be, a secret that must not be logged.
 pub fn is_secret(command: &Command, args: Args<'_>, index: usize) -> bool {
     match command.name {
         "auth" => index >= 1,
@@ -169,7 +169,7 @@ impl Denial {
         }
     }
 
-    /// The error of a command that a script has called, which runs for this user.
+    /// The error for a command that was denied inside a script.
     pub fn error_in_script(&self, user: &User) -> String {
         let text = self.error(user);
         format!("ERR ACL failure in script: {}", text.strip_prefix("NOPERM ").unwrap_or(&text))

@@ -1,7 +1,7 @@
 //! The log of refused commands and failed authentications (`ACL LOG`), of one node.
 //!
-//! As in Redis, what is refused again within a minute for the same reason is counted in the entry that is there, which
-//! becomes the newest.
+//! As in Redis, a repeat of the same denial within a minute is counted in the existing entry, which becomes
+//! the newest.
 
 use super::check::Denial;
 use super::selector::Reason;
@@ -9,7 +9,7 @@ use protocol::Reply;
 use std::collections::VecDeque;
 use stdx::Wall;
 
-/// Entries are merged if they are at most so far apart.
+/// Longest gap between two denials that are merged into one entry.
 const MERGE_MS_MAX: u64 = 60_000;
 /// How many of the newest entries are looked at for one to merge with.
 const MERGE_LOOK: usize = 10;
@@ -35,12 +35,12 @@ impl LogContext {
     }
 }
 
-/// What is to be logged.
+/// A denial to log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refused {
-    /// Why.
+    /// Which check failed.
     pub reason: Reason,
-    /// The command's name, the key or the channel; for authentication, the name of the command that tried.
+    /// The denied command name, key or channel; for a failed login, the name of the command used.
     pub object: Vec<u8>,
     /// The user, or the name that was tried.
     pub user: Vec<u8>,
@@ -74,7 +74,7 @@ pub struct AclLog {
 }
 
 impl AclLog {
-    /// Adds an entry, or counts it in one that is there; at most `entries_max` are kept.
+    /// Adds an entry or merges it into a matching one; at most `entries_max` are kept.
     pub fn add(&mut self, refused: Refused, now: Wall, entries_max: usize) {
         let is_same = |entry: &Entry| {
             let old = &entry.refused;

@@ -8,12 +8,12 @@
 //!                             +--- channels: patterns          |
 //!                                                     allowed, or a denial: its error, an entry of the log
 //! ```
-//! All of this is plain data and pure functions. A node keeps the table of users, replaces it as a whole when something
-//! changes, and asks [`check_command`] before anything runs for somebody. A user that may do everything is recognised by one flag.
+//! All of this is plain data and pure functions. A node keeps the user table, replaces it whole on every
+//! change, and calls [`check_command`] before it runs a client's command. One flag marks unrestricted users.
 //!
 //! # Left out
-//! Argon2 and other slow digests: users come from Redis's files and go back into them, where a password is its SHA-256.
-//! Databases per user, which only Valkey knows.
+//! Argon2 and other slow digests: ACL files must stay compatible with Redis, which stores a password as its
+//! SHA-256. Per-user databases, which only Valkey has.
 
 mod check;
 mod commands;

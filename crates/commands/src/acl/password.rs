@@ -1,7 +1,7 @@
-//! Passwords of users: their SHA-256 digests, as Redis keeps them, so that a `#hash` rule means the same in both.
+//! Passwords, stored as SHA-256 digests as in Redis, so that a `#hash` rule means the same in both.
 //!
-//! A digest without salt is what the format of ACL files asks for. It protects passwords that nobody can guess, such as
-//! those of `ACL GENPASS`; a short password can be found from its digest.
+//! The ACL file format requires an unsalted digest. That protects unguessable passwords, such as those of
+//! `ACL GENPASS`; a short password can be recovered from its digest.
 
 use sha2::{Digest as _, Sha256};
 use std::fmt;
@@ -11,12 +11,12 @@ use std::fmt;
 pub struct Digest([u8; 32]);
 
 impl Digest {
-    /// Of a password.
+    /// Hashes a password.
     pub fn of(password: &[u8]) -> Digest {
         Digest(Sha256::digest(password).into())
     }
 
-    /// From 64 lowercase hexadecimal digits.
+    /// Parses 64 lowercase hexadecimal digits.
     pub fn parse(text: &[u8]) -> Option<Digest> {
         let mut bytes = [0; 32];
         if text.len() != bytes.len() * 2 {
@@ -29,7 +29,7 @@ impl Digest {
         Some(Digest(bytes))
     }
 
-    /// Whether both are the same, in a time that does not tell where they differ.
+    /// Compares two digests in constant time.
     pub fn matches(&self, other: &Digest) -> bool {
         self.0.iter().zip(other.0).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
     }

@@ -1,7 +1,6 @@
-//! Which commands a selector allows: a bit for each row of the table, and the words that set them.
+//! The commands that a selector allows: one bit per row of the table, and the rules that set them.
 //!
-//! As in Redis 7.2 the rules are kept in the order in which they were given, without those that a later one makes
-//! meaningless, and are what `ACL LIST` prints.
+//! As in Redis 7.2, `ACL LIST` prints the rules in their given order, minus those that a later one overrides.
 
 use super::rule::{RuleError, has_blanks};
 use crate::flags::Categories;
@@ -13,18 +12,18 @@ const WORDS: usize = crate::lookup::ROWS_COUNT.div_ceil(64);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Permitted {
     bits: [u64; WORDS],
-    /// Every command, with nothing taken away since: no bit has to be looked at.
+    /// All commands are allowed and none was removed since, so the bits need no check.
     all: bool,
     /// The rules start from all commands, not from none.
     starts_with_all: bool,
     /// Rules since then: `+get`, `-@admin`.
     rules: Vec<Vec<u8>>,
-    /// First arguments that are allowed of commands that are not.
+    /// Allowed first arguments of commands that are otherwise denied.
     first_arguments: Vec<(usize, Vec<u8>)>,
 }
 
 impl Permitted {
-    /// Nothing.
+    /// Allows no command.
     pub(super) fn none() -> Permitted {
         Permitted {
             bits: [0; WORDS],
@@ -35,17 +34,17 @@ impl Permitted {
         }
     }
 
-    /// Everything.
+    /// Allows all commands.
     pub(super) fn all() -> Permitted {
         Permitted { bits: [u64::MAX; WORDS], all: true, starts_with_all: true, ..Permitted::none() }
     }
 
-    /// Whether all commands are allowed, and the rules say so in one word.
+    /// Whether a single rule, such as `+@all`, allows all commands.
     pub(super) fn is_all(&self) -> bool {
         self.all
     }
 
-    /// Whether a command is allowed, whose word behind its name is `argument`.
+    /// Whether a command with the first argument `argument` is allowed.
     pub(super) fn allows(&self, command: &Command, argument: Option<&[u8]>) -> bool {
         let index = command.index();
         self.all
@@ -94,7 +93,7 @@ impl Permitted {
             return Err(RuleError::Syntax);
         }
         let row = table::lookup(name);
-        // Redis takes what follows DEBUG for an argument, whatever it is; here some of it has rows of its own.
+        // Redis treats whatever follows DEBUG as an argument; here some of those have their own rows.
         if command.subcommands.is_empty() || command.name == "debug" && row.is_none() {
             let entry = (command.index(), part.to_vec());
             let is_same =
@@ -113,7 +112,7 @@ impl Permitted {
     fn set(&mut self, command: &Command, allow: bool) {
         let index = command.index();
         self.first_arguments.retain(|(of, _)| *of != index);
-        // The subcommands of a container stand behind it.
+        // A container's subcommands follow it in the table.
         for index in index..=index + command.subcommands.len() {
             if let Some(word) = self.bits.get_mut(index / 64) {
                 let bit = 1 << (index % 64);

@@ -1,4 +1,4 @@
-//! Changes of users: rules become descriptions of whole users, on which the cluster then agrees (see [`crate::agree`]).
+//! User changes: rules become whole user descriptions, which the cluster agrees on (see [`crate::agree`]).
 
 use super::user::{DEFAULT_USER, User};
 use super::users::Users;
@@ -46,7 +46,7 @@ pub(super) fn load(host: &dyn Host, _: Args<'_>) -> Result<Plan, String> {
     Ok(plan(true, users.iter().map(described).collect(), Answer::Ok))
 }
 
-/// `ACL SAVE`: the users go into this node's file.
+/// `ACL SAVE`: writes the users to this node's ACL file.
 pub(super) fn save(host: &mut dyn Host) -> Result<(), String> {
     if host.users_file().is_none() {
         return Err(NO_FILE.to_owned());

@@ -1,4 +1,4 @@
-//! Why a rule of `ACL SETUSER` is refused, and how rules are split into words.
+//! Why a rule of `ACL SETUSER` is refused, and how arguments are grouped into rules.
 
 use std::fmt;
 
@@ -50,7 +50,7 @@ pub(super) fn has_blanks(text: &[u8]) -> bool {
     text.iter().any(|byte| matches!(byte, b' ' | b'\t'..=b'\r' | 0))
 }
 
-/// Joins a selector that stands in several words; the error is the word in which it begins and never ends.
+/// Joins selectors that span several arguments; the error is the argument that opens an unclosed one.
 pub(super) fn merge_selectors<'a>(words: &[&'a [u8]]) -> Result<Vec<std::borrow::Cow<'a, [u8]>>, &'a [u8]> {
     let mut rules = Vec::with_capacity(words.len());
     let mut open: Option<(&[u8], Vec<u8>)> = None;

@@ -1,4 +1,4 @@
-//! A selector: one set of permissions of a user. A command is allowed if any of its user's selectors allows it as a whole.
+//! A selector: one set of a user's permissions. A command runs if any one selector allows all of it.
 
 use super::permitted::Permitted;
 use super::rule::{RuleError, has_blanks};
@@ -17,8 +17,8 @@ pub(super) struct Access {
 impl Access {
     const BOTH: Access = Access { read: true, write: true };
 
-    /// What a command does with a key. Whoever neither learns nor changes anything of its content (`EXISTS` does learn
-    /// whether it is there, which Redis does not count) needs neither.
+    /// The access that these key flags require. A command that neither reads nor changes the content needs
+    /// none (Redis does not count `EXISTS` as a read).
     pub(super) fn of(flags: KeyFlags) -> Access {
         const WRITES: KeyFlags = KeyFlags::INSERT.with(KeyFlags::DELETE).with(KeyFlags::UPDATE);
         Access { read: flags.has(KeyFlags::ACCESS), write: flags.has_any(WRITES) }
@@ -33,7 +33,7 @@ impl Access {
     }
 }
 
-/// A key that a command names, by its index among the words, and what it does with it.
+/// The argument index of a key, and the access that the command needs to it.
 pub(super) type KeyUse = (usize, Access);
 /// A channel that a command names, by its index, and whether it is a pattern.
 pub(super) type ChannelUse = (usize, bool);
@@ -41,13 +41,13 @@ pub(super) type ChannelUse = (usize, bool);
 /// What a description is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Form {
-    /// To be shown, as Redis does.
+    /// For display, as in Redis.
     Shown,
-    /// To be read again. Redis shows `%RW~*` as `~*`, behind which it reads no other pattern.
+    /// For parsing again. Redis shows `%RW~*` as `~*`, after which it accepts no other pattern.
     Stored,
 }
 
-/// Why a selector does not allow a command. The order is that in which Redis prefers them in its error.
+/// Why a selector denies a command, in Redis's order of precedence for the error.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reason {
     /// The command itself.
@@ -89,7 +89,7 @@ pub(super) struct Selector {
 }
 
 impl Selector {
-    /// Nothing, but perhaps all channels (`acl-pubsub-default`).
+    /// Allows nothing, except all channels if `acl-pubsub-default` says so.
     pub(super) fn none(all_channels: bool) -> Selector {
         Selector {
             commands: Permitted::none(),
@@ -98,7 +98,7 @@ impl Selector {
         }
     }
 
-    /// Everything.
+    /// Allows everything.
     pub(super) fn all() -> Selector {
         Selector { commands: Permitted::all(), keys: None, channels: None }
     }
@@ -154,13 +154,13 @@ impl Selector {
         Ok(())
     }
 
-    /// Whether it allows to read every key.
+    /// Whether the selector may read every key.
     pub(super) fn reads_all_keys(&self) -> bool {
         let reads = |(access, pattern): &(Access, Vec<u8>)| access.read && pattern == b"*";
         self.keys.as_ref().is_none_or(|keys| keys.iter().any(reads))
     }
 
-    /// Whether a command may run; if not, why, and the index of the word that it is about.
+    /// Whether a command may run; the error is the reason and the index of the denied argument.
     pub(super) fn check(
         &self,
         command: &Command,
@@ -187,7 +187,7 @@ impl Selector {
         patterns.iter().any(|(access, pattern)| access.covers(wanted) && glob::matches(pattern, key))
     }
 
-    /// A pattern of PSUBSCRIBE is allowed only if it stands among the patterns to the letter.
+    /// A PSUBSCRIBE pattern is allowed only if it literally equals one of the selector's patterns.
     pub(super) fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         let Some(patterns) = &self.channels else { return true };
         patterns.iter().any(
@@ -218,7 +218,7 @@ impl Selector {
         patterns.iter().map(|pattern| [b"&", &pattern[..]].concat()).collect::<Vec<_>>().join(&b' ')
     }
 
-    /// The whole, as `ACL LIST` prints it.
+    /// The whole selector, as `ACL LIST` prints it.
     pub(super) fn describe(&self, form: Form) -> Vec<u8> {
         let mut text = self.describe_keys(form);
         if !text.is_empty() {

@@ -1,4 +1,4 @@
-//! The commands of ACL that only look: who is there, what they may do, what was refused; and passwords to use.
+//! ACL commands that inspect users, permissions and the denial log, and `ACL GENPASS`.
 
 use super::check::check_command;
 use super::selector::{Form, Selector};
@@ -10,7 +10,7 @@ use crate::session::SessionCtx;
 use crate::table::{self, FindError};
 use protocol::Reply;
 
-/// Bits of a password when none are asked for.
+/// Default password length in bits.
 const PASSWORD_BITS: i64 = 256;
 /// Most bits of a password, as in Redis.
 const PASSWORD_BITS_MAX: i64 = 4_096;

@@ -7,7 +7,7 @@ use super::selector::{Form, Selector};
 /// Name of the user every connection is until it authenticates as another.
 pub const DEFAULT_USER: &[u8] = b"default";
 
-/// What `ACL SETUSER` makes and connections are checked against. Never changed in place: a change makes a new one.
+/// An ACL user. Never changed in place: `ACL SETUSER` makes a new one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct User {
     name: Vec<u8>,
@@ -22,8 +22,7 @@ pub struct User {
 }
 
 impl User {
-    /// A user as it is when its name is first seen: off, without a password and without permissions, but perhaps for all
-    /// channels (`acl-pubsub-default`).
+    /// A new user: off, no password, no permissions except all channels if `acl-pubsub-default` says so.
     pub fn new(name: &[u8], all_channels: bool) -> User {
         User {
             name: name.to_vec(),
@@ -37,7 +36,7 @@ impl User {
         }
     }
 
-    /// The default user of a server whose configuration says nothing: on, without a password, and free to do everything.
+    /// The default user when none is configured: on, without a password, and unrestricted.
     pub fn unrestricted() -> User {
         User {
             enabled: true,
@@ -59,7 +58,7 @@ impl User {
         self.unrestricted
     }
 
-    /// Whether one may authenticate as this user.
+    /// Whether a client may authenticate as this user.
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
@@ -69,12 +68,12 @@ impl User {
         self.no_password
     }
 
-    /// Whether a connection is this user without authenticating, if it is the default one.
+    /// Whether, as the default user, it lets clients in without authentication.
     pub fn is_open(&self) -> bool {
         self.enabled && self.no_password
     }
 
-    /// Whether this is its password, and it is not disabled. Every digest is looked at.
+    /// Whether the user is enabled and has this password. Always compares every digest.
     pub fn admits(&self, password: &[u8]) -> bool {
         let given = Digest::of(password);
         let known = self.passwords.iter().fold(false, |known, digest| known | digest.matches(&given));
@@ -111,7 +110,7 @@ impl User {
                     let mut selector = Selector::none(all_channels);
                     for rule in rules.split(|byte| byte.is_ascii_whitespace()).filter(|rule| !rule.is_empty())
                     {
-                        // Where the user is written down, the selector would end here.
+                        // In the serialised user, this parenthesis would end the selector.
                         if rule.ends_with(b")") {
                             return Err(RuleError::Syntax);
                         }
@@ -158,7 +157,7 @@ impl User {
         &self.root
     }
 
-    /// Those besides the root.
+    /// The selectors other than the root selector.
     pub(super) fn selectors(&self) -> &[Selector] {
         &self.selectors
     }
@@ -167,12 +166,12 @@ impl User {
         std::iter::once(&self.root).chain(&self.selectors)
     }
 
-    /// The rules that make this user of a new one, as `ACL LIST` shows them.
+    /// The rules that recreate this user, as `ACL LIST` shows them.
     pub fn describe(&self) -> Vec<u8> {
         self.describe_as(Form::Shown)
     }
 
-    /// The rules that make this user of a new one, as files and other nodes get them.
+    /// The rules that recreate this user, as written to files and sent to other nodes.
     pub fn rules(&self) -> Vec<u8> {
         self.describe_as(Form::Stored)
     }

@@ -1,4 +1,4 @@
-//! The users of a node: a table that is never changed in place, so that a reader keeps what it has.
+//! A node's user table. It is never changed in place, so a reader keeps a consistent snapshot.
 
 use super::rule::{has_blanks, merge_selectors};
 use super::user::{DEFAULT_USER, User};
@@ -93,7 +93,7 @@ impl Users {
         text
     }
 
-    /// Reads an ACL file, called `path` in errors. All mistakes are told together, in Redis's words.
+    /// Parses an ACL file, called `path` in errors. All errors are reported together, in Redis's wording.
     pub fn from_file(path: &str, text: &[u8], all_channels: bool) -> Result<Users, String> {
         let (mut users, mut errors) = (Users::default(), String::new());
         let mut seen = std::collections::BTreeSet::new();

@@ -40,7 +40,7 @@ fn setbit(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer_integer(reply, set_bit(ctx, args).map(i64::from));
 }
 
-/// Sets a bit and gives back what it was.
+/// Sets a bit and returns its old value.
 fn set_bit(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let (db, key) = (ctx.db, args.at(1));
     let offset = bit_offset(args.at(2))?;
@@ -67,7 +67,7 @@ fn set_bit(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     Ok(was)
 }
 
-/// The byte in which a bit stands, and the bit there.
+/// The index of the byte that holds a bit, and the bit's mask.
 fn place(offset: u64) -> (usize, u8) {
     ((offset / 8) as usize, 128 >> (offset % 8))
 }

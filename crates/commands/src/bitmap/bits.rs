@@ -32,13 +32,13 @@ pub(super) fn find(bytes: &[u8], bit: bool, range: Range<u64>) -> Option<u64> {
     (last != 0).then(|| start + pieces.middle.len() as u64 * BYTE_BITS + leading(last))
 }
 
-/// A range of bits as whole bytes between two of which only some bits count.
+/// A bit range as whole bytes between two partial ones.
 struct Pieces<'a> {
     first: u8,
     first_mask: u8,
     middle: &'a [u8],
     last: u8,
-    /// Nothing if the range ends in its first byte.
+    /// Zero if the range ends in its first byte.
     last_mask: u8,
 }
 
@@ -62,7 +62,7 @@ impl<'a> Pieces<'a> {
     }
 }
 
-/// Ones among all bits. A plain sum over words: compilers turn it into vector code that keeps up with memory.
+/// Counts the set bits. Compilers vectorise this plain sum over words, so it runs at memory speed.
 fn count_all(bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<WORD_BYTES>();
     let words: u64 = words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum();
@@ -70,7 +70,7 @@ fn count_all(bytes: &[u8]) -> u64 {
     words + rest
 }
 
-/// The first byte that is not `fill`, and where it stands.
+/// The index and value of the first byte that is not `fill`.
 fn find_byte(bytes: &[u8], fill: u8) -> Option<(usize, u8)> {
     let (words, _) = bytes.as_chunks::<WORD_BYTES>();
     let skipped = words.iter().position(|word| *word != [fill; WORD_BYTES]).unwrap_or(words.len());

@@ -45,7 +45,7 @@ impl Operation {
         found.map(|(_, operation)| *operation).ok_or(CommandError::Syntax)
     }
 
-    /// Combines what has come out so far with the next string. The shorter one goes on with zeros.
+    /// Combines the result so far with the next string. The shorter one is padded with zeros.
     fn combine(self, result: &mut Vec<u8>, next: &[u8]) {
         if next.len() > result.len() {
             result.resize(next.len(), 0);

@@ -1,4 +1,4 @@
-//! BITCOUNT and BITPOS: what a part of a string holds.
+//! BITCOUNT and BITPOS: counting and finding bits in a range of a string.
 
 use super::{READS, ROW, bits};
 use crate::args::Args;
@@ -36,7 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 const BAD_BIT: CommandError = CommandError::Other("The bit argument must be 1 or 0.");
 
-/// What the ends of a range count.
+/// The unit of a range's start and end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Unit {
     Byte,
@@ -53,8 +53,8 @@ impl Unit {
         }
     }
 
-    /// The bits from `start` to `end`, both included and negative ones counted from the end of a string of so many bytes;
-    /// `None` if there are none.
+    /// The bits from `start` to `end` inclusive, in a string of length `bytes`; `None` if the range is empty.
+    /// Negative indexes count from the end.
     fn resolve(self, start: i64, end: i64, bytes: usize) -> Option<Range<u64>> {
         let (total, bits) = match self {
             Unit::Byte => (bytes as i64, 8),
@@ -93,7 +93,7 @@ fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         2 => Part::ALL,
         4 | 5 => {
             let (start, end) = (integer(args.at(2))?, integer(args.at(3))?);
-            // Ends before the beginning would both become the first place.
+            // Otherwise both indexes could be clamped to position 0.
             if start < 0 && end < 0 && start > end {
                 return Ok(0);
             }
@@ -131,7 +131,7 @@ fn position(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     })
 }
 
-/// The words after the bit, read in the order in which Redis does: start, unit, end.
+/// The arguments after the bit, read in the order in which Redis does: start, unit, end.
 fn parse_part(args: Args<'_>) -> Outcome<Part> {
     if args.len() == 3 {
         return Ok(Part::ALL);

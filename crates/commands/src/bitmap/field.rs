@@ -1,7 +1,7 @@
 //! BITFIELD and BITFIELD_RO: integers of any width at any bit of a string.
 //!
-//! All subcommands are read first. A writing one makes the string as long as its field needs, even if OVERFLOW FAIL
-//! leaves the field alone, as in Redis. Then each runs on what those before it have left.
+//! All subcommands are read first. A writing one makes the string as long as its field needs, even if
+//! OVERFLOW FAIL leaves the field alone, as in Redis. Then each runs on what those before it have left.
 
 use super::integer::{IntegerType, Overflow, Window};
 use super::{READS, ROW, bit_offset, scaled_offset};
@@ -185,7 +185,7 @@ fn run_all(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Out
     };
     let writes = operations.iter().filter(|operation| operation.writes());
     let needed = writes.map(|operation| operation.end()).max().unwrap_or(0);
-    // Redis checks where a field begins, and lets its end stand out of the longest string.
+    // Redis checks only where a field begins, so its end may exceed the maximum string length.
     check_length(needed, 0)?;
     if !exists && needed > 0 {
         ctx.bury_expired(key);
@@ -203,7 +203,7 @@ fn run_all(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Out
     Ok(())
 }
 
-/// Runs a subcommand, to which the string goes on with zeros; its answer.
+/// Runs a subcommand and returns its result. The string reads as zeros past its end.
 fn run_one(ctx: &mut WriteCtx<'_>, key: &[u8], operation: Operation) -> Option<i64> {
     let window = window_of(ctx, key, operation.at());
     let former = operation.read(window);
@@ -213,7 +213,7 @@ fn run_one(ctx: &mut WriteCtx<'_>, key: &[u8], operation: Operation) -> Option<i
         let bytes = &bytes[..operation.kind.span_bytes(operation.shift())];
         ctx.emit(Effect::Splice { db: ctx.db, key, offset: operation.at() as u64, bytes });
     }
-    // SET answers with what was there before.
+    // SET returns the old value.
     Some(if matches!(operation.action, Action::Set(_)) { former } else { result })
 }
 

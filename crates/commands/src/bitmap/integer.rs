@@ -1,4 +1,4 @@
-//! The integers of BITFIELD: how wide they are, what happens when they leave their range, where their bits stand.
+//! BITFIELD's integers: width, overflow handling and bit position.
 
 use crate::error::{CommandError, Outcome};
 
@@ -60,8 +60,8 @@ impl IntegerType {
 
     /// What a field that holds `value` holds after it is raised by `increment`; `None`: the same as before.
     ///
-    /// The order of the comparisons, and that differences wrap, is that of Redis's `checkSignedBitfieldOverflow`: a
-    /// value that is set far below the range saturates at the upper end.
+    /// The order of the comparisons, and that differences wrap, is that of Redis's
+    /// `checkSignedBitfieldOverflow`: a value that is set far below the range saturates at the upper end.
     pub(super) fn add(self, value: i64, increment: i64, overflow: Overflow) -> Option<i64> {
         let (above, below) = if self.signed {
             self.leaves_signed(value, increment)
@@ -114,7 +114,7 @@ impl IntegerType {
         Window((window.0 & !mask) | bits)
     }
 
-    /// Bytes of which a field that begins `shift` bits into the first has some.
+    /// Number of bytes spanned by a field that begins `shift` bits into the first.
     pub(super) fn span_bytes(self, shift: u32) -> usize {
         (shift + self.bits).div_ceil(8) as usize
     }
@@ -125,7 +125,7 @@ impl IntegerType {
 pub(super) struct Window(u128);
 
 impl Window {
-    /// The bytes from `at` on; behind the end of the string there are zeros.
+    /// The bytes from `at` on, padded with zeros past the end of the string.
     pub(super) fn of(string: &[u8], at: usize) -> Window {
         let here = string.get(at..).unwrap_or_default();
         let here = &here[..here.len().min(FIELD_BYTES_MAX)];

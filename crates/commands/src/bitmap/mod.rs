@@ -1,8 +1,8 @@
 //! The bitmap family: strings as rows of bits, numbered from the highest bit of the first byte on.
 //!
-//! [`bits`] counts and searches in whole words, [`integer`] knows the integers of BITFIELD; the other files are the
-//! commands. What they write are splices of the few bytes that change, whatever the length of the string; only BITOP
-//! makes a new one.
+//! [`bits`] counts and searches in 64-bit words, [`integer`] has BITFIELD's integers; the other files are the
+//! commands. Their effects splice only the bytes that change, whatever the length of the string; only BITOP
+//! writes a whole new string.
 
 mod bits;
 mod integer;
@@ -16,7 +16,7 @@ use crate::error::{CommandError, Outcome};
 use crate::table::{Categories, Command, Group, KeyFlags, KeySpec, Keys};
 use stdx::limits;
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command =
     Command { categories: Categories::BITMAP, group: Group::Bitmap, ..Command::BLANK };
 /// Key of a command that only reads.
@@ -26,12 +26,12 @@ pub(crate) const READS: Keys = Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags:
 const BITS_MAX: u64 = limits::BULK_BYTES_MAX as u64 * 8;
 const BAD_OFFSET: CommandError = CommandError::Other("bit offset is not an integer or out of range");
 
-/// The number of a bit that the longest string has.
+/// Parses a bit offset, which must lie within the longest allowed string.
 fn bit_offset(word: &[u8]) -> Outcome<u64> {
     scaled_offset(word, 1)
 }
 
-/// The same, in units of `scale` bits.
+/// Parses an offset given in units of `scale` bits.
 fn scaled_offset(word: &[u8], scale: u32) -> Outcome<u64> {
     let offset = protocol::parse_i64(word).and_then(|units| u64::try_from(units).ok());
     let offset = offset.and_then(|units| units.checked_mul(u64::from(scale)));

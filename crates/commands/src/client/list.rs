@@ -1,7 +1,7 @@
 //! CLIENT LIST, INFO and KILL: one line per connection, and filters over connections.
 //!
-//! The host gives every connection of the node as data; choosing and printing happen here, on the same record, so
-//! that LIST and KILL cannot disagree about what a filter means.
+//! The host returns every connection of the node as data. Filtering and printing happen here, on the same
+//! record, so that LIST and KILL cannot disagree about what a filter means.
 
 use crate::args::Args;
 use crate::host::{ClientFlags, ClientInfo, ClientKind};
@@ -172,7 +172,7 @@ fn clients(ctx: &SessionCtx<'_>, args: Args<'_>) -> Vec<ClientInfo> {
     clients
 }
 
-/// What Redis keeps of replies in a client's own buffer (`PROTO_REPLY_CHUNK_BYTES`); what is beyond it are `oll` blocks with `omem` bytes.
+/// Redis's static reply buffer (`PROTO_REPLY_CHUNK_BYTES`); output beyond it is reported as `oll` and `omem`.
 const REPLY_CHUNK_BYTES: usize = 16 * 1024;
 
 /// One line of `CLIENT LIST`, its newline included; fields as Redis 7.2's `catClientInfoString`.

@@ -1,7 +1,7 @@
-//! Client-side caching: how a connection says that it keeps copies of values, and how it is told that they are out of date.
+//! Client-side caching: how a client enables tracking, and how it is sent invalidations.
 //!
-//! Here is what one connection has asked for, and what the messages look like. Who has read what, and how a change on any node
-//! finds its way, is the node's business.
+//! This file has one connection's options and the message formats. The `node` crate tracks which client read
+//! which key, and delivers invalidations across nodes.
 
 use crate::args::Args;
 use crate::client::on_off;
@@ -10,7 +10,7 @@ use crate::session::SessionCtx;
 use protocol::{Reply, Version};
 use std::collections::BTreeSet;
 
-/// Where RESP2 subscribers hear of it.
+/// The channel on which RESP2 subscribers receive invalidations.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
 
 const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
@@ -21,19 +21,19 @@ const MODE_IS_FIXED: &str =
 /// What a connection with `CLIENT TRACKING ON` has asked for.
 #[derive(Clone, Debug, Default)]
 pub struct Tracking {
-    /// The connection that is told in its place.
+    /// The connection that receives the invalidations instead.
     pub redirect: Option<u64>,
-    /// That one was gone when there was something to tell.
+    /// The redirect target was gone when an invalidation was due.
     pub is_redirect_broken: bool,
     /// Which keys are tracked.
     pub mode: Mode,
-    /// Nothing is said about changes that the connection itself makes.
+    /// The connection's own writes send it no invalidations.
     pub no_loop: bool,
     /// `CLIENT CACHING` was called: the next command, or transaction, is the exception.
     pub caching: bool,
 }
 
-/// Which keys a connection is told of.
+/// Which keys a connection receives invalidations for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Mode {
     /// Those that it has read.
@@ -66,7 +66,7 @@ impl Tracking {
         }
     }
 
-    /// Its words in `CLIENT TRACKINGINFO`.
+    /// The flags that `CLIENT TRACKINGINFO` shows.
     fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec!["on"];
         match self.mode {
@@ -87,7 +87,7 @@ impl Tracking {
     }
 }
 
-/// The options of `CLIENT TRACKING`, before it is known whether they go together.
+/// The options of `CLIENT TRACKING`, not yet checked for conflicts.
 #[derive(Default)]
 struct Options<'a> {
     redirect: Option<u64>,
@@ -253,8 +253,8 @@ pub(super) fn trackinginfo(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Re
     prefixes.into_iter().flatten().for_each(|prefix| reply.bulk(prefix));
 }
 
-/// Tells a connection that it must not use its copies of these keys any longer; without keys, of any. In RESP2 only a
-/// subscriber can be told, as by a message of its own channel: false if there is no way.
+/// Writes an invalidation for these keys, or for all keys if `None`. In RESP2 only a subscriber can receive
+/// one, as a message on the invalidation channel; returns false if it cannot be sent.
 pub fn invalidation(reply: &mut Reply<'_>, keys: Option<&[Vec<u8>]>, is_subscriber: bool) -> bool {
     match reply.version() {
         Version::Resp3 => {
@@ -278,7 +278,7 @@ pub fn invalidation(reply: &mut Reply<'_>, keys: Option<&[Vec<u8>]>, is_subscrib
     true
 }
 
-/// Tells a connection that the one which is told in its place, `id`, is gone.
+/// Notifies a client that its redirect target, `id`, is gone.
 pub fn redirect_broken(reply: &mut Reply<'_>, id: u64) {
     reply.push(2);
     reply.bulk(b"tracking-redir-broken");

@@ -1,4 +1,4 @@
-//! The rows of CLUSTER. What changes a map by hand in Redis is refused, with what changes it here: members do.
+//! The rows of CLUSTER. Redis's manual map edits are refused: here membership changes drive the map.
 
 use crate::server::rows::{EMPTY, HELP_SUMMARY, LOADING_STALE, NONDETERMINISTIC, reply_help};
 use crate::table::{Command, Flags, Group, Run};
@@ -230,7 +230,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: 2,
         flags: CHANGES,
         summary: "Forces a node to save the cluster configuration to disk.",
-        // What the cluster agrees on is on disk already.
+        // The cluster map is already on disk.
         run: Run::Session(|_, _, reply| reply.ok()),
         ..BASE
     },

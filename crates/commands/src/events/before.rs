@@ -1,5 +1,5 @@
-//! Events that no effect tells of, because effects say what is and not what was: new keys, new consumers of streams, and an
-//! LTRIM that removes nothing.
+//! Events that cannot be derived from effects, which record only the new state: new keys, new stream
+//! consumers, and an LTRIM that removes nothing.
 
 use super::{Event, Events};
 use crate::args::Args;
@@ -9,10 +9,10 @@ use smallvec::SmallVec;
 use std::collections::HashSet;
 use store::ValueRef;
 
-/// What was there before a command.
+/// The state of a command's keys before it runs.
 #[derive(Debug, Default)]
 pub struct Before<'a> {
-    /// Its keys that were there, in order; `None` if nobody wants to know of new ones.
+    /// The keys that existed, sorted; `None` if new-key events are off.
     present: Option<SmallVec<[&'a [u8]; 2]>>,
     /// Its streams, with the number of their consumers, if it may add one.
     consumers: SmallVec<[(&'a [u8], usize); 1]>,
@@ -38,9 +38,9 @@ impl<'a> Before<'a> {
         before
     }
 
-    /// The command has succeeded: adds these events to those of its effects, and puts them in the order that Redis has.
+    /// After the command succeeds, adds these events to those of its effects, in Redis's order.
     pub fn complete(self, ctx: &WriteCtx<'_>, events: &mut Vec<Event>) {
-        // Effects come partition by partition, and a value is there under its new name before the old one goes.
+        // Effects come partition by partition, and a rename sets the new key before it removes the old one.
         events.sort_by_key(|event| {
             !matches!(event.name, "expired" | "rename_from" | "move_from" | "srem" | "lpush" | "rpush")
         });
@@ -58,7 +58,7 @@ impl<'a> Before<'a> {
         let Some(present) = self.present else { return };
         let mut made = HashSet::new();
         for event in std::mem::take(events) {
-            // These take away what was there before they put a key in its place.
+            // These remove the existing value before they set the key.
             let replaces = matches!(event.name, "rename_to" | "copy_to" | "restore");
             let was_there = event.db == ctx.db && present.binary_search(&&event.key[..]).is_ok();
             let is_new = !matches!(event.name, "expired" | "del") && (replaces || !was_there);

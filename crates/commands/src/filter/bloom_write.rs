@@ -52,7 +52,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-/// Words of BF.RESERVE at most.
+/// Most arguments of BF.RESERVE.
 const RESERVE_WORDS_MAX: usize = 7;
 const NO_FILTER: CommandError = CommandError::Other("could not create filter");
 const BAD_ARGUMENT: CommandError = CommandError::Bare("Bad argument received");
@@ -102,7 +102,7 @@ fn reserve_filter(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         return Err(CommandError::Other("(capacity should be larger than 0)"));
     }
     let mut making = Making { capacity, rate, ..Making::default() };
-    // Words that are no option are passed over, as RedisBloom does.
+    // Unknown options are ignored, as in RedisBloom.
     let find = |name: &str| (4..args.len()).find(|&index| args.is(index, name));
     making.is_fixed = find("NONSCALING").is_some();
     if let Some(index) = find("EXPANSION") {
@@ -149,7 +149,7 @@ fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer(reply, outcome);
 }
 
-/// The words of BF.INSERT.
+/// The arguments of BF.INSERT.
 struct Insert<'a> {
     making: Making,
     may_create: bool,
@@ -194,7 +194,7 @@ impl<'a> Insert<'a> {
     }
 }
 
-/// Adds items, up to the first for which there is no room, to a filter that is made if there is none and it may be made.
+/// Adds items until one does not fit. Creates the filter if it is missing and creation is allowed.
 fn add_items(
     ctx: &mut WriteCtx<'_>,
     key: &[u8],
@@ -208,7 +208,7 @@ fn add_items(
     Ok(add(ctx, key, items, Adding { kind: FilterKind::Bloom, only_absent: true, stop_when_full: true }))
 }
 
-/// One answer for each item; the last is an error if there was no room for it.
+/// One reply per item; the last is an error if the filter was full.
 fn reply_each(ctx: &WriteCtx<'_>, key: &[u8], added: &[Added], reply: &mut Reply<'_>) {
     reply.array(added.len());
     for added in added {
@@ -220,7 +220,7 @@ fn reply_each(ctx: &WriteCtx<'_>, key: &[u8], added: &[Added], reply: &mut Reply
     }
 }
 
-/// Why there is no room: the filter must not grow, or has reached a limit.
+/// Why the filter is full: it must not grow, or has reached a limit.
 fn full(ctx: &WriteCtx<'_>, key: &[u8]) -> CommandError {
     let entry = ctx.peek(key);
     match entry.and_then(|entry| filter_of(&entry, FilterKind::Bloom).ok()) {

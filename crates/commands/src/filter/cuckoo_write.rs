@@ -76,7 +76,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-/// What a filter is made for if nothing is said (RedisBloom's defaults).
+/// RedisBloom's defaults for a new filter.
 const CAPACITY_DEFAULT: i64 = 1_024;
 const BUCKET_SIZE_DEFAULT: i64 = 2;
 const EXPANSION_DEFAULT: i64 = 1;
@@ -101,7 +101,7 @@ fn reserve_filter(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         return Err(CommandError::Arity("cf.reserve"));
     }
     let capacity = protocol::parse_i64(args.at(2)).ok_or(BAD_CAPACITY)?;
-    // Of no effect here: a search for room is bounded otherwise.
+    // Has no effect here: the search for a free slot has its own bound.
     option(
         args,
         "MAXITERATIONS",
@@ -134,7 +134,7 @@ fn reserve_filter(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     Ok(())
 }
 
-/// The number after the option `name`, if it is there; other words are passed over, as RedisBloom does.
+/// The number after the option `name`, if present; other arguments are ignored, as in RedisBloom.
 fn option(
     args: Args<'_>,
     name: &str,
@@ -148,10 +148,10 @@ fn option(
     if range.contains(&value) { Ok(Some(value)) } else { Err(CommandError::Bare(out_of_range)) }
 }
 
-/// What an empty filter begins with; `None` if it would be larger than a value may be.
+/// The header of an empty filter; `None` if the filter would exceed the maximum value size.
 ///
-/// RedisBloom's fingerprints have eight bits, so that its rate of false positives grows with the size of its buckets: two in
-/// 255 for each place. Ours get the bits that this rate needs.
+/// RedisBloom's fingerprints have eight bits, so that its rate of false positives grows with the size of its
+/// buckets: two in 255 for each place. Ours get the bits that this rate needs.
 fn header(capacity: i64, bucket_size: i64, expansion: i64) -> Option<Vec<u8>> {
     let rate = (2.0 * bucket_size as f64 / 255.0).min(0.5);
     let config = CuckooConfig::new(u64::try_from(capacity).ok()?, rate).ok()?;
@@ -189,7 +189,7 @@ fn is_fully_grown(ctx: &WriteCtx<'_>, key: &[u8]) -> bool {
     matches!(filter, Some(Filter::Cuckoo(filter)) if filter.stats().sub_filters >= SUB_FILTERS_MAX)
 }
 
-/// Adds items to a filter that is made with `capacity` if there is none and it may be made.
+/// Adds items. Creates the filter with `capacity` if it is missing and creation is allowed.
 fn add_items(
     ctx: &mut WriteCtx<'_>,
     key: &[u8],

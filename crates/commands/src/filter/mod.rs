@@ -1,12 +1,12 @@
-//! The filter families, CF and BF: cuckoo and Bloom filters with the commands, replies and error texts of RedisBloom 2.6.
+//! Cuckoo and Bloom filters (CF and BF), with the commands, replies and error texts of RedisBloom 2.6.
 //!
-//! A filter is created by what its encoding begins with, and changed by hashes of items. What comes of a change (is the
-//! item new, is there room) depends on the changes before it, so it is found out by making it; the effect then has what
-//! was really changed. That happens in [`WriteCtx::change_filter`], the second and last way to change anything.
+//! A filter is created from its header and changed by item hashes. The outcome of a change (is the item new,
+//! does it fit) depends on earlier changes, so the change is made first and the effect records what really
+//! changed. That happens in [`WriteCtx::change_filter`], the only way to write besides `emit`.
 //!
-//! What differs from RedisBloom: buckets of a cuckoo filter have four places each, BUCKETSIZE only decides the rate of
-//! false positives, and MAXITERATIONS is checked and has no effect; the pieces of a dump are our own format and have to be
-//! loaded in their order.
+//! Differences from RedisBloom: cuckoo buckets always have four slots, BUCKETSIZE only sets the
+//! false-positive rate, and MAXITERATIONS is checked but has no effect. Dump chunks have our own format and
+//! must be loaded in order.
 
 pub mod bloom_read;
 pub mod bloom_write;
@@ -20,7 +20,7 @@ use crate::table::{Categories, Command, Flags, Group, KeyFlags, KeySpec, Keys};
 use effect::{Effect, Hashes};
 use store::{Added, EntryRef, Filter, FilterKind, ValueRef};
 
-/// What every row of the CF family has in common.
+/// Defaults for every row of the CF family.
 pub(crate) const CUCKOO_ROW: Command = Command {
     categories: Categories::CUCKOO,
     group: Group::Cuckoo,
@@ -28,7 +28,7 @@ pub(crate) const CUCKOO_ROW: Command = Command {
     keys: READS,
     ..Command::BLANK
 };
-/// What every row of the BF family has in common.
+/// Defaults for every row of the BF family.
 pub(crate) const BLOOM_ROW: Command =
     Command { categories: Categories::BLOOM, group: Group::Bloom, ..CUCKOO_ROW };
 /// Key and flags of a command that only reads.
@@ -40,11 +40,11 @@ pub(crate) const ADDING: Flags = Flags::WRITE.with(Flags::DENYOOM);
 /// Flags of a command that only reads.
 pub(crate) const READING: Flags = Flags::READONLY.with(Flags::FAST);
 
-/// Text of an error: there is no such filter.
+/// Error: there is no such filter.
 pub(crate) const NOT_FOUND: CommandError = CommandError::Other("not found");
-/// Text of an error: the name is taken by a filter.
+/// Error: the key already holds a filter.
 pub(crate) const ITEM_EXISTS: CommandError = CommandError::Other("item exists");
-/// Text of an error that only we have: RedisBloom answers from a filter of which pieces are missing.
+/// An error that RedisBloom lacks: it answers from a partly loaded filter.
 pub(crate) const LOADING: CommandError = CommandError::Other("filter is being loaded");
 
 /// The filter of this kind that an entry holds, whole or not, or WRONGTYPE.
@@ -64,8 +64,7 @@ pub(crate) fn existing<'c>(ctx: &'c mut ReadCtx<'_>, key: &[u8], kind: FilterKin
     }
 }
 
-/// The filter of this kind that `key` holds. Whatever else it holds is no filter and has no items, as in RedisBloom, whose
-/// look-ups know no error.
+/// The filter of this kind at `key`. Any other value counts as empty, as in RedisBloom's look-ups.
 pub(crate) fn any<'c>(ctx: &'c mut ReadCtx<'_>, key: &[u8], kind: FilterKind) -> Option<&'c Filter> {
     filter_of(&ctx.get(key)?, kind).ok()
 }
@@ -79,7 +78,7 @@ pub(crate) fn is_there(ctx: &mut WriteCtx<'_>, key: &[u8], kind: FilterKind) -> 
     }
 }
 
-/// Refuses to make a filter where there is something already.
+/// Refuses to create a filter at an existing key.
 pub(crate) fn check_free(ctx: &mut WriteCtx<'_>, key: &[u8], kind: FilterKind) -> Outcome<()> {
     match ctx.get(key) {
         None => Ok(()),
@@ -96,13 +95,13 @@ pub(crate) fn create(ctx: &mut WriteCtx<'_>, key: &[u8], header: &[u8]) {
 #[derive(Clone, Copy)]
 pub(crate) struct Adding {
     pub(crate) kind: FilterKind,
-    /// Not a second copy of an item.
+    /// Skip items that are already present.
     pub(crate) only_absent: bool,
-    /// Nothing more after an item for which there is no room.
+    /// Stop at the first item that does not fit.
     pub(crate) stop_when_full: bool,
 }
 
-/// Adds items to the filter at `key`, which is there; what came of each.
+/// Adds items to the existing filter at `key`; returns the outcome for each.
 pub(crate) fn add(ctx: &mut WriteCtx<'_>, key: &[u8], items: &[&[u8]], how: Adding) -> Vec<Added> {
     let outcomes = ctx.change_filter(key, |filter| {
         let mut outcomes = Vec::with_capacity(items.len());

@@ -1,7 +1,7 @@
 //! SCANDUMP and LOADCHUNK: a filter in pieces, as `docs/formats/cuckoo.md` has them.
 //!
-//! The pieces are of our own format, for RedisBloom's filters have another layout and another hash. They are loaded in the
-//! order in which they were dumped.
+//! The pieces are of our own format, for RedisBloom's filters have another layout and another hash. They are
+//! loaded in the order in which they were dumped.
 
 use super::{ADDING, ADDS, BLOOM_ROW, CUCKOO_ROW, FilterChange, ITEM_EXISTS, NOT_FOUND, READING};
 use super::{existing, filter_of};
@@ -169,14 +169,14 @@ struct Lens {
 }
 
 impl Lens {
-    /// Where the piece that ends at an iterator begins.
+    /// The offset of the piece that ends at iterator `position`.
     fn offset(&self, position: i64, bytes: &[u8]) -> Option<u64> {
         let end = u64::try_from(position - HEADER).ok()?;
         end.checked_sub(bytes.len() as u64)?.checked_add(self.header)
     }
 }
 
-/// `None` if `key` holds nothing; nothing inside if it holds a filter that is whole.
+/// `None` if `key` does not exist; `Some(None)` if it holds a fully loaded filter.
 fn loading(ctx: &mut WriteCtx<'_>, key: &[u8], kind: FilterKind) -> Outcome<Option<Option<Lens>>> {
     let Some(entry) = ctx.get(key) else { return Ok(None) };
     Ok(Some(match filter_of(&entry, kind)? {

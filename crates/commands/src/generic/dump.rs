@@ -1,4 +1,4 @@
-//! DUMP and RESTORE, in the format of Redis's RDB (see [`super::payload`]), so that keys travel between both.
+//! DUMP and RESTORE, in Redis's RDB format (see [`super::payload`]), so keys can move to and from Redis.
 
 use super::ROW;
 use super::payload::{self, PayloadError, Restored};
@@ -103,7 +103,7 @@ fn dump_value(ctx: &mut ReadCtx<'_>, key: &[u8], reply: &mut Reply<'_>) -> Outco
 /// The payload of a value.
 ///
 /// # Errors
-/// For a filter of which not all pieces are there.
+/// If the value is a partly loaded filter.
 pub(crate) fn dumped(value: ValueRef<'_>) -> Outcome<Vec<u8>> {
     Ok(match value {
         ValueRef::Filter(Filter::Loading(_)) => return Err(filter::LOADING),

@@ -1,5 +1,5 @@
-//! Commands that set or drop the deadline of a key. Whatever the unit of the command, the effect carries the
-//! absolute deadline; one that has passed already removes the key.
+//! Commands that set or remove the TTL of a key. Whatever the command's unit, the effect carries the absolute
+//! expiry time; a time in the past removes the key.
 
 use super::ROW;
 use crate::args::Args;
@@ -69,7 +69,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-/// When the deadline is changed at all, judged by the one that is there.
+/// NX, XX, GT and LT: conditions on the current expiry time.
 #[derive(Clone, Copy, Default)]
 struct Conditions {
     none_yet: bool,
@@ -105,7 +105,7 @@ impl Conditions {
         Ok(conditions)
     }
 
-    /// Whether `deadline` may replace `current`; no deadline counts as one infinitely late.
+    /// Whether `deadline` may replace `current`; no TTL counts as infinite.
     fn allow(self, current: Option<Wall>, deadline: i64) -> bool {
         let current = current.map(signed);
         let refused = (self.none_yet && current.is_some())
@@ -132,7 +132,7 @@ fn pexpireat(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer_integer(reply, set_deadline(ctx, args, Unit::UnixMilliseconds, "pexpireat"));
 }
 
-/// Unlike SET's, these deadlines may be negative: that is a way to remove a key.
+/// Unlike SET's, these expiry times may be negative: that is a way to remove a key.
 fn deadline_of(word: &[u8], unit: Unit, now: Wall, command: &'static str) -> Outcome<i64> {
     let amount = integer(word)?;
     let milliseconds = match unit {

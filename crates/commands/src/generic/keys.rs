@@ -1,4 +1,4 @@
-//! Commands that ask whether keys exist, or make them not to. All but TYPE span the cluster.
+//! Commands that check for keys or delete them. All but TYPE span the cluster.
 
 use super::ROW;
 use crate::args::Args;
@@ -85,7 +85,7 @@ fn del(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     reply.integer(removed);
 }
 
-/// The same as DEL: the store never frees a large value under the partition's lock, whoever removes it.
+/// Identical to DEL: the store never frees a large value under the partition's lock anyway.
 fn unlink(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     del(ctx, args, reply);
 }
@@ -95,7 +95,7 @@ fn exists(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn touch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    // TOUCH asks for it, whatever the connection's NO-TOUCH mode says.
+    // TOUCH counts as an access even in NO-TOUCH mode.
     ctx.touch = true;
     reply.integer(args.tail(1).iter().filter(|key| ctx.get(key).is_some()).count() as i64);
 }

@@ -98,8 +98,8 @@ fn accept_any(_args: Args<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// FLUSHDB and FLUSHALL take one word, SYNC or ASYNC; both run alike, since flushed tables are dropped outside the
-/// partition's lock.
+/// FLUSHDB and FLUSHALL take one argument, SYNC or ASYNC; both run alike, since flushed tables are dropped
+/// outside the partition's lock.
 fn flush_arguments(args: Args<'_>) -> Result<(), String> {
     let known = args.len() == 1 || (args.len() == 2 && (args.is(1, "sync") || args.is(1, "async")));
     if known { Ok(()) } else { Err(CommandError::Syntax.to_string()) }
@@ -166,9 +166,9 @@ fn swap_arguments(args: Args<'_>) -> Result<(), String> {
     swapped(args).map(|_| ())
 }
 
-/// Both databases are flushed, and then get each other's keys, one by one. An effect that swaps them would be short, but no
-/// copy of the partition that is under way meanwhile would come out right: it proceeds by databases and positions, and what
-/// went past it from one side to the other would be missing, or be there twice.
+/// Flushes both databases, then gives each the other's keys, one by one. A single swap effect would be
+/// shorter, but would corrupt any snapshot of the partition in progress: a snapshot walks databases and
+/// positions in order, so keys that crossed its cursor would be missing or duplicated.
 fn swapdb(ctx: &mut WriteCtx<'_>, args: Args<'_>, gather: &mut Gather) {
     let Ok((first, second)) = swapped(args) else { return };
     if first == second {

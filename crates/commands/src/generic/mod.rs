@@ -16,6 +16,6 @@ pub(crate) use object::MEMORY_USAGE;
 
 use crate::table::{Categories, Command, Group};
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command =
     Command { categories: Categories::KEYSPACE, group: Group::Generic, ..Command::BLANK };

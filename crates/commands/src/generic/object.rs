@@ -102,8 +102,8 @@ const SHARED_REFERENCES: i64 = i32::MAX as i64;
 /// Integers below this are shared in Redis.
 const SHARED_INTEGERS: i64 = 10_000;
 
-/// Replies of Redis 7.2 to OBJECT FREQ and OBJECT IDLETIME of a key that exists. The seconds of the last use are kept under LFU as well, but a
-/// client that looks for the policy in force by the error is to find it.
+/// Redis 7.2's errors for OBJECT FREQ and OBJECT IDLETIME on an existing key. The idle time is also kept
+/// under LFU, but clients use these errors to detect the eviction policy.
 const FREQUENCY_NOT_TRACKED: &str = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. \
      Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 const IDLE_TIME_NOT_TRACKED: &str = "ERR An LFU maxmemory policy is selected, idle time not tracked. \
@@ -180,7 +180,7 @@ fn usage(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer(reply, outcome);
 }
 
-/// SAMPLES says how many elements of a collection to look at; the size of an entry is known without looking.
+/// SAMPLES is only validated: the size of an entry is known without sampling.
 fn check_samples(args: Args<'_>) -> Outcome<()> {
     let mut words = args.tail(3).iter();
     while let Some(word) = words.next() {

@@ -1,5 +1,5 @@
-//! Commands that give a value another name or database. Both keys must be at one primary, except for MOVE, whose
-//! key stays in its partition. Effects are final, so the value travels with them under its new name.
+//! Commands that give a value another name or database. Both keys must be at one primary, except for MOVE,
+//! whose key stays in its partition. Effects are final, so the value travels with them under its new name.
 
 use super::ROW;
 use crate::args::Args;
@@ -96,7 +96,7 @@ impl Taken {
             }
             collection => {
                 let (kind, elements) = collection.elements().ok_or(CommandError::WrongType)?;
-                // All fields of this hash are over, and nobody has removed it yet.
+                // All fields of this hash have expired, but it has not been removed yet.
                 if kind == Kind::Hash && elements.elements().is_empty() {
                     return Ok(None);
                 }
@@ -151,7 +151,7 @@ fn copy(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer_integer(reply, copy_key(ctx, args).map(i64::from));
 }
 
-/// The database that COPY copies to, if its words say so.
+/// The database that COPY copies to, if its arguments say so.
 pub(crate) fn destination_of_copy(args: Args<'_>) -> Option<u8> {
     let at = args.tail(3).iter().position(|word| word.eq_ignore_ascii_case(b"db"))?;
     database(args.get(4 + at)?).ok()

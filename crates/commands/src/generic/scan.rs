@@ -1,12 +1,13 @@
-//! SCAN: one walk over all partitions of the cluster, whatever node is asked.
+//! SCAN: one iteration over all partitions of the cluster, whichever node receives it.
 //!
-//! The cursor that a client sees is a decimal number: the partition in the high bits, the partition's own cursor in the low
-//! 36. It is below 2^53, because clients in JavaScript read it as a double and send back what they have read. Zero starts and
-//! ends the walk; that is unambiguous, because the walk goes from partition 0 upwards and a partition's own cursor is 0 only at
-//! its start. The node that is asked splits the cursor and lets the primaries of that partition and the following ones run
-//! [`scan_partition`] until [`ScanRequest::count`] entries were looked at; [`reply_scan`] writes the answer.
+//! The client's cursor is a decimal number: the partition in the high bits, the partition's own cursor in the
+//! low 36. It is below 2^53, because JavaScript clients read it as a double. Zero starts and ends the
+//! iteration; that is unambiguous, because partitions are visited from 0 upwards and a partition's own cursor
+//! is 0 only at its start. The receiving node splits the cursor and has the primaries of that and the
+//! following partitions run [`scan_partition`] until [`ScanRequest::count`] entries were examined;
+//! [`reply_scan`] writes the reply.
 //!
-//! The guarantee is Redis's: a key that is there during the whole walk is reported at least once.
+//! The guarantee is Redis's: a key that exists during the whole iteration is returned at least once.
 
 use super::ROW;
 use crate::args::Args;
@@ -59,7 +60,7 @@ fn parse(args: Args<'_>) -> Outcome<ScanRequest> {
     parse_options(parse_cursor(args.at(1))?, args.tail(2), true)
 }
 
-/// Reads what follows the cursor; TYPE only where keys are walked over.
+/// Parses the options after the cursor; TYPE is allowed only when scanning keys.
 pub(crate) fn parse_options(cursor: u64, words: &[&[u8]], over_keys: bool) -> Outcome<ScanRequest> {
     let mut request = ScanRequest { cursor, pattern: None, count: COUNT_DEFAULT, type_name: None };
     let mut options = words.chunks_exact(2);
@@ -82,7 +83,7 @@ pub(crate) fn parse_options(cursor: u64, words: &[&[u8]], over_keys: bool) -> Ou
     if options.remainder().is_empty() { Ok(request) } else { Err(CommandError::Syntax) }
 }
 
-/// A cursor as clients send it. Redis reads it with strtoul(3): a sign is taken, a negative number wraps around, and nothing is 0.
+/// Parses a cursor like strtoul(3), as Redis does: a sign is allowed, negatives wrap, and empty is 0.
 pub(crate) fn parse_cursor(word: &[u8]) -> Outcome<u64> {
     let text = word.split(|byte| *byte == 0).next().unwrap_or_default();
     let (negative, digits) = match text {
@@ -97,15 +98,14 @@ pub(crate) fn parse_cursor(word: &[u8]) -> Outcome<u64> {
     Ok(if negative { number.wrapping_neg() } else { number })
 }
 
-/// The partition and the partition's own cursor in a client's cursor. The partition may not exist: then the walk is
-/// over.
+/// Splits a client's cursor into a partition and its own cursor. A nonexistent partition ends the scan.
 pub fn split_cursor(cursor: u64) -> (PartitionId, u64) {
     let partition = u16::try_from(cursor >> INNER_BITS).unwrap_or(u16::MAX);
     (PartitionId(partition), cursor & ((1 << INNER_BITS) - 1))
 }
 
-/// The client's cursor after `partition` was scanned up to its own cursor `next` in a cluster of `partitions`: the
-/// same partition, the start of the following one, or 0 after the last.
+/// The client's cursor after `partition` was scanned up to its own cursor `next` in a cluster of
+/// `partitions`: the same partition, the start of the following one, or 0 after the last.
 pub fn cursor_after(partition: PartitionId, next: u64, partitions: u16) -> u64 {
     debug_assert!(next < 1 << INNER_BITS);
     if next != 0 {
@@ -115,8 +115,8 @@ pub fn cursor_after(partition: PartitionId, next: u64, partitions: u16) -> u64 {
     if following < partitions { u64::from(following) << INNER_BITS } else { 0 }
 }
 
-/// Looks at about `count` entries of the context's only partition from its own `cursor` on and adds the keys that
-/// the request asks for; the partition's next cursor, 0 at its end. `looked_at` counts the entries, matching or not.
+/// Examines about `count` entries of the context's only partition from `cursor` on, and adds the matching
+/// keys. Returns the partition's next cursor, 0 at its end. `looked_at` counts all entries examined.
 pub fn scan_partition(
     ctx: &ReadCtx<'_>,
     request: &ScanRequest,

@@ -1,4 +1,4 @@
-//! Commands that tell the deadline of a key: relative or absolute, in seconds or milliseconds.
+//! Commands that read the expiry time of a key: relative or absolute, in seconds or milliseconds.
 
 use super::ROW;
 use crate::args::Args;
@@ -58,7 +58,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 /// Reply for a key that does not exist.
 const NO_KEY: i64 = -2;
-/// Reply for a key that has no deadline.
+/// Reply for a key that has no TTL.
 const NO_DEADLINE: i64 = -1;
 
 fn ttl(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -79,7 +79,7 @@ fn pexpiretime(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     reply.integer(deadline(ctx, args, |at| at));
 }
 
-/// Looking at a deadline is not an access.
+/// Looking at a TTL is not an access.
 fn deadline(ctx: &ReadCtx<'_>, args: Args<'_>, render: impl Fn(i64) -> i64) -> i64 {
     match ctx.peek(args.at(1)) {
         None => NO_KEY,

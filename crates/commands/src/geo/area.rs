@@ -1,6 +1,6 @@
 //! Circles and boxes on the Earth: what is inside, and which cells of the grid to look into.
 //!
-//! The Earth is a sphere of its quadratic mean radius, distances are those of great circles (the haversine formula).
+//! The Earth is a sphere of its quadratic mean radius; distances follow the haversine formula.
 
 use super::Position;
 use super::cell::{Cell, STEP_MAX};
@@ -13,7 +13,7 @@ const RADIANS_PER_DEGREE: f64 = std::f64::consts::PI / 180.0;
 /// Beyond these latitudes cells are so narrow that a search takes larger ones.
 const NARROW_LATITUDE: f64 = 66.0;
 const NARROWER_LATITUDE: f64 = 80.0;
-/// The cell of the centre and those around it, in the order in which they are looked into: columns east, rows north.
+/// The centre cell and its neighbours in search order, as (columns east, rows north).
 const CELLS: [(i32, i32); 9] = [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
 /// What is searched.
@@ -47,7 +47,7 @@ impl Area {
         }
     }
 
-    /// The cells in which everything inside is, each once as far as they are told apart by their order.
+    /// The cells that cover the area. Only consecutive duplicates are removed.
     pub(super) fn cells(&self) -> Vec<Cell> {
         let bounds = self.bounds();
         let mut step = self.estimated_step();
@@ -58,7 +58,7 @@ impl Area {
         }
         let area = center.area();
         let mut cells: Vec<Cell> = Vec::with_capacity(CELLS.len());
-        // Where the former one stood: at low steps the one to the east may be the one to the west as well.
+        // The previous cell: at low steps the eastern neighbour may also be the western one.
         let mut former: Option<Cell> = None;
         for (east, north) in CELLS {
             let is_outside = step >= 2
@@ -171,8 +171,8 @@ mod tests {
     use super::*;
     use stdx::Random;
 
-    /// Whatever is inside lies in one of the cells, also beyond the date line. Near the edges of the grid Redis does not find
-    /// everything either.
+    /// Whatever is inside lies in one of the cells, also beyond the date line. Near the edges of the grid
+    /// Redis does not find everything either.
     #[test]
     fn cells_cover_what_is_inside() {
         let mut random = Random::seeded(3);

@@ -1,7 +1,7 @@
-//! The grid: cells as numbers whose bits are those of longitude and latitude in turns (Morton order), and their neighbours.
+//! The grid: cell numbers that interleave longitude and latitude bits (Morton order), and their neighbours.
 //!
-//! A cell of `step` s is one of 2^s by 2^s. The latitudes that it covers are those of the Mercator projection of web maps
-//! (EPSG:900913), except in [`text_of`], whose letters are those of the geohash that other programs know.
+//! A cell of `step` s is one of 2^s by 2^s. Latitudes cover the range of web Mercator maps (EPSG:900913),
+//! except in [`text_of`], which writes standard geohashes.
 
 use super::Position;
 
@@ -11,7 +11,7 @@ pub(super) const STEP_MAX: u32 = 26;
 const LONGITUDES: Range = Range { min: -180.0, max: 180.0 };
 /// Degrees from south to north.
 const LATITUDES: Range = Range { min: -85.051_128_78, max: 85.051_128_78 };
-/// The same as the standard has them.
+/// The latitude range of the standard geohash.
 const STANDARD_LATITUDES: Range = Range { min: -90.0, max: 90.0 };
 /// Letters of a geohash, each for five bits.
 const LETTERS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
@@ -94,7 +94,7 @@ impl Cell {
         ((self.bits << shift) as f64, ((self.bits + 1) << shift) as f64)
     }
 
-    /// The cell so many columns to the east and rows to the north, 1, 0 or -1, around the edges of the grid.
+    /// The neighbour at column offset `east` and row offset `north` (1, 0 or -1), wrapping at the edges.
     pub(super) fn neighbour(self, east: i32, north: i32) -> Cell {
         let longitude = self.moved(LONGITUDE_BITS, east);
         let latitude = self.moved(LATITUDE_BITS, north);
@@ -103,7 +103,7 @@ impl Cell {
 
     /// The bits of one coordinate, counted up or down.
     ///
-    /// The very last degree, 180 to the east, is in a column of its own behind all others, which is left only by moving.
+    /// Longitude 180 exactly has its own column past all others, which only a move leaves.
     fn moved(self, coordinate: u64, by: i32) -> u64 {
         if by == 0 {
             return self.bits & coordinate;
@@ -130,7 +130,7 @@ pub(super) fn position_of_score(score: f64) -> Position {
     }
 }
 
-/// The score as an integer. Any sorted set may be asked for positions: scores that are none become what x86-64 makes of them.
+/// The score as an integer. Any sorted set may be queried: invalid scores convert as they do on x86-64.
 fn bits_of(score: f64) -> u64 {
     const HALF: f64 = (1u64 << 63) as f64;
     if score < HALF {

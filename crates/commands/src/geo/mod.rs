@@ -1,8 +1,8 @@
 //! The geo family: positions on the Earth as scores of a sorted set, found by distance.
 //!
-//! A position is rounded to a cell of a grid of 2^26 by 2^26 ([`cell`]), whose 52-bit number is the score, so that members which
-//! are near each other in one direction or the other are near each other in the set. Numbers are computed step by step as Redis
-//! does, because replies show all their digits.
+//! A position is rounded to a cell of a grid of 2^26 by 2^26 ([`cell`]), whose 52-bit number is the score, so
+//! that members which are near each other in one direction or the other are near each other in the set.
+//! Numbers are computed step by step as Redis does, because replies show all their digits.
 
 mod area;
 mod cell;
@@ -14,14 +14,14 @@ use crate::table::{Categories, Command, Group};
 use protocol::{Reply, Version, format_long_double_fixed};
 use store::SortedSetRef;
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command = Command { categories: Categories::GEO, group: Group::Geo, ..Command::BLANK };
 
 /// Decimals of a distance in a reply, and ten to that power.
 const DISTANCE_DECIMALS: usize = 4;
 const DISTANCE_UNIT: f64 = 10_000.0;
 
-/// Degrees.
+/// A position in degrees.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Position {
     pub(crate) longitude: f64,
@@ -29,7 +29,7 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// As two words write it.
+    /// Parses a longitude and a latitude.
     fn parse(longitude: &[u8], latitude: &[u8]) -> Outcome<Position> {
         let number = |word| protocol::parse_f64(word).ok_or(CommandError::NotFloat);
         let position = Position { longitude: number(longitude)?, latitude: number(latitude)? };
@@ -40,13 +40,13 @@ impl Position {
         Err(CommandError::Echo(format!("invalid longitude,latitude pair {longitude:.6},{latitude:.6}")))
     }
 
-    /// Of a member, if it is one.
+    /// The position of a member, if it is in the set.
     fn of_member(set: SortedSetRef<'_>, member: &[u8]) -> Option<Position> {
         set.score(member).map(cell::position_of_score)
     }
 }
 
-/// Metres of the unit that a word names.
+/// Metres of the unit that an argument names.
 fn unit(word: &[u8]) -> Outcome<f64> {
     let units = [("m", 1.0), ("km", 1_000.0), ("ft", 0.3048), ("mi", 1_609.34)];
     let unit = units.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));

@@ -1,6 +1,6 @@
-//! Deadlines of fields, as Redis has them since 7.4: HEXPIRE and its forms, and HPERSIST.
+//! Field TTLs, as in Redis 7.4 and later: HEXPIRE and its variants, and HPERSIST.
 //!
-//! The reply has a number for each field. A deadline that has passed already deletes the field at once.
+//! The reply has a number for each field. An expiry time in the past deletes the field at once.
 
 use super::ttl::fields_at;
 use super::{ROW, hash_of};
@@ -14,15 +14,15 @@ use protocol::Reply;
 use std::collections::HashSet;
 use stdx::Wall;
 
-/// What is said of a field that is not there.
+/// Reply for a field that does not exist.
 pub(super) const NO_FIELD: i64 = -2;
-/// What is said of one without a deadline.
+/// Reply for a field without a TTL.
 pub(super) const NO_DEADLINE: i64 = -1;
 const NOT_MET: i64 = 0;
 const SET: i64 = 1;
 const DELETED: i64 = 2;
 
-/// The last deadline that a field may have, in milliseconds since the Unix epoch (`EB_EXPIRE_TIME_MAX`).
+/// The latest expiry time of a field, in milliseconds since the Unix epoch (`EB_EXPIRE_TIME_MAX`).
 const DEADLINE_MAX: i64 = (1 << 46) - 1;
 
 const COST: &str = "O(N) where N is the number of specified fields";
@@ -70,10 +70,10 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-/// Milliseconds of a unit, and whether it counts from now on.
+/// Milliseconds per unit, and whether the time is relative to now.
 type Unit = (i64, bool);
 
-/// When a deadline is changed at all, judged by the one that is there.
+/// NX, XX, GT or LT: a condition on the current expiry time.
 #[derive(Clone, Copy)]
 enum Condition {
     Always,
@@ -94,7 +94,7 @@ impl Condition {
         })
     }
 
-    /// Whether `at` may replace `current`; no deadline counts as one infinitely late.
+    /// Whether `at` may replace `current`; no TTL counts as infinite.
     fn allows(self, current: Option<Wall>, at: Wall) -> bool {
         match self {
             Condition::Always => true,
@@ -142,7 +142,7 @@ fn set_deadlines(
     let is_past = at <= now;
     let (mut changed, mut outcomes) = (HashSet::new(), Vec::with_capacity(fields.len()));
     for field in fields {
-        // A field that is named twice is what its first mention has made of it.
+        // A field that is named twice sees the result of its first mention.
         let is_changed = changed.contains(field);
         let found = hash.filter(|hash| hash.get(field).is_some() && !(is_past && is_changed));
         outcomes.push(match found {

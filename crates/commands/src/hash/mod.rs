@@ -1,4 +1,4 @@
-//! The hash family: writing, counting, reading, deadlines of fields, and what its files share.
+//! The hash family: writing, counting, reading, expiry times of fields, and what its files share.
 
 pub mod expire;
 pub mod number;
@@ -11,7 +11,7 @@ use crate::error::{CommandError, Outcome};
 use crate::table::{Categories, Command, Group};
 use store::{EntryRef, HashRef, ValueRef};
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command =
     Command { categories: Categories::HASH, group: Group::Hash, ..Command::BLANK };
 

@@ -54,7 +54,7 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     Ok(sum)
 }
 
-/// Sets a field, which keeps its deadline, of a hash that `exists` or does not.
+/// Sets a field and keeps its TTL; `exists` says whether the hash exists.
 fn change(
     ctx: &mut WriteCtx<'_>,
     (key, exists): (&[u8], bool),

@@ -66,7 +66,7 @@ fn several(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
     Ok(())
 }
 
-/// So many fields with their values by chance; a negative count may have one of them several times.
+/// `count` random fields with their values; a negative count allows repeats.
 fn sampled<'h>(hash: HashRef<'h>, count: i64, random: &mut Random) -> Vec<(&'h [u8], &'h [u8])> {
     let sample = Sample::of(count, hash.len());
     if hash.has_many_due() {
@@ -90,7 +90,7 @@ fn sampled<'h>(hash: HashRef<'h>, count: i64, random: &mut Random) -> Vec<(&'h [
     }
 }
 
-/// The same of fields that have been looked for.
+/// Like `sampled`, from fields that are already collected.
 fn sampled_of<'h>(
     fields: &[(&'h [u8], &'h [u8])],
     sample: Sample,

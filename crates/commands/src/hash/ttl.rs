@@ -1,4 +1,4 @@
-//! Commands that read the deadlines of fields.
+//! Commands that read the expiry times of fields.
 
 use super::expire::{NO_DEADLINE, NO_FIELD, reply_numbers};
 use super::{ROW, hash_of};
@@ -62,7 +62,7 @@ pub(super) fn fields_at<'a>(
     Ok(fields)
 }
 
-/// `HTTL key FIELDS count field ...` and its forms, in units of so many milliseconds, rounded up, from now on or from the epoch.
+/// `HTTL key FIELDS count field ...` and its variants, rounded up to `unit` milliseconds.
 fn ttl(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>, (unit, is_relative): (u64, bool)) {
     let outcome = times(ctx, args, unit, is_relative).map(|times| reply_numbers(reply, &times));
     answer(reply, outcome);

@@ -36,7 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 const NO_SUCH_KEY: CommandError = CommandError::Other("The specified key does not exist");
 const NOT_SPARSE: CommandError = CommandError::Other("HLL encoding is not sparse");
-/// Any; always the same, so that a failure can be seen again.
+/// Arbitrary but fixed, so that a failure can be reproduced.
 const SELFTEST_SEED: u64 = 1;
 
 fn pfdebug(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -76,7 +76,7 @@ fn debug(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outco
     Ok(())
 }
 
-/// The sketch in the dense encoding, which the key has from now on.
+/// Converts the key to the dense encoding and returns the sketch.
 fn make_dense(ctx: &mut WriteCtx<'_>, key: &[u8], former: &Former) -> Outcome<Sketch> {
     let mut sketch = former.sketch.clone();
     if !sketch.is_dense() {
@@ -86,7 +86,7 @@ fn make_dense(ctx: &mut WriteCtx<'_>, key: &[u8], former: &Former) -> Outcome<Sk
     Ok(sketch)
 }
 
-/// The runs as text: `z` and `Z` for zeros in one byte and in two, `v` for a value; then how many registers.
+/// The runs as text, each with its length: `z` and `Z` for one- and two-byte zero runs, `v` for a value.
 fn decode(runs: &[u8]) -> Outcome<String> {
     let mut words = Vec::new();
     for run in Runs::of(runs) {

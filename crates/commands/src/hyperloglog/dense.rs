@@ -63,8 +63,8 @@ pub(super) fn for_each(registers: &[u8], mut each: impl FnMut(u8)) {
     }
 }
 
-/// How many registers have each value. Two are counted as one at first: many have the same value, and each count would wait for the
-/// one before it.
+/// How many registers have each value. Pairs are counted first: many registers are equal, and successive
+/// increments of one counter would stall the CPU.
 pub(super) fn histogram(registers: &[u8]) -> Histogram {
     const PAIR_BITS: usize = 2 * REGISTER_BITS;
     let mut pairs = [0u16; 1 << PAIR_BITS];

@@ -1,6 +1,6 @@
-//! The number of elements that registers stand for: the improved estimator of Otmar Ertl, "New cardinality estimation
-//! algorithms for HyperLogLog sketches" (arXiv:1702.01284), algorithm 6, as Redis computes it, step by step, so that
-//! both round alike.
+//! The number of elements that registers stand for: the improved estimator of Otmar Ertl, "New cardinality
+//! estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284), algorithm 6, as Redis computes it,
+//! step by step, so that both round alike.
 
 use super::{REGISTERS, RUN_BITS};
 
@@ -14,12 +14,12 @@ const VALUES: usize = 64;
 pub(super) struct Histogram([u32; VALUES]);
 
 impl Histogram {
-    /// Of no registers.
+    /// An empty histogram.
     pub(super) fn new() -> Histogram {
         Histogram([0; VALUES])
     }
 
-    /// Of these registers. Many have the same value, and each count would wait for the one before it: four are counted side by side.
+    /// Counts these registers in four histograms at once: repeated increments of one counter stall the CPU.
     pub(super) fn of(registers: &[u8]) -> Histogram {
         let mut sides = [[0u32; VALUES]; 4];
         let [first, second, third, fourth] = &mut sides;

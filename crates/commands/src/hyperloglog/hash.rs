@@ -1,5 +1,5 @@
-//! Elements as registers: MurmurHash64A under Redis's seed, of which the lowest bits choose a register and the others
-//! its value.
+//! Elements as registers: MurmurHash64A under Redis's seed, of which the lowest bits choose a register and
+//! the others its value.
 
 use super::{INDEX_BITS, REGISTERS, RUN_BITS};
 
@@ -8,11 +8,11 @@ const SEED: u64 = 0xadc8_3b19;
 const MULTIPLIER: u64 = 0xc6a4_a793_5bd1_e995;
 const SHIFT: u32 = 47;
 
-/// The register that an element belongs to, and the least value that it holds when it has seen the element.
+/// The register that an element maps to, and the value that the element raises it to.
 pub(super) fn register_of(element: &[u8]) -> (usize, u8) {
     let hash = murmur64a(element);
     let index = hash as usize & (REGISTERS - 1);
-    // The bit behind the last ends the longest run.
+    // A sentinel bit ends the longest possible run.
     let run = (hash >> INDEX_BITS) | 1 << RUN_BITS;
     (index, run.trailing_zeros() as u8 + 1)
 }

@@ -1,17 +1,17 @@
 //! The HyperLogLog family: how many different elements were seen, within one per cent, in at most 12 KiB.
 //!
-//! A sketch is a string in Redis's own format, byte for byte, so that GET, SET and DUMP carry it from one server to the
-//! other. What a client may have put there is therefore checked wherever it is read. The files from the bottom up:
-//! [`hash`] turns an element into a register and its value, [`dense`] and [`sparse`] are the two encodings, [`estimate`] the
-//! number that the registers stand for, [`sketch`] all of it together; the others are the commands.
+//! A sketch is a string in Redis's own format, byte for byte, so GET, SET and DUMP can move it between
+//! servers. A client may have stored anything there, so every read validates it. From the bottom up: [`hash`]
+//! maps an element to a register and value, [`dense`] and [`sparse`] are the encodings, [`estimate`] computes
+//! the cardinality, and [`sketch`] joins them. The other files are the commands.
 //!
-//! A sketch has 16,384 registers, each of which holds the longest run of zeros that a hash of its elements ended in, plus
-//! one. Its bytes are a header and the registers:
+//! A sketch has 16,384 registers, each of which holds the longest run of zeros that a hash of its elements
+//! ended in, plus one. Its bytes are a header and the registers:
 //! ```text
 //! "HYLL" | encoding: 0 dense, 1 sparse | 3 bytes of zeros | cached count: 8 bytes, lowest first
 //! ```
-//! The highest bit of the cached count says that it is out of date. What is left out: PFCOUNT does not cache the count,
-//! because it is a read; a count that came with a sketch from a Redis server is used while it holds.
+//! The highest bit of the cached count marks it stale. PFCOUNT is a read here, so it does not cache the
+//! count; a count that came with a sketch from Redis is used while it is valid.
 
 mod dense;
 mod estimate;
@@ -29,7 +29,7 @@ use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
 use crate::table::{Categories, Command, Group};
 use store::EntryRef;
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command = Command {
     categories: Categories::HYPERLOGLOG,
     group: Group::HyperLogLog,
@@ -44,12 +44,12 @@ const REGISTERS: usize = 1 << INDEX_BITS;
 /// Bits of a hash that are searched for its run of zeros.
 const RUN_BITS: u32 = u64::BITS - INDEX_BITS;
 
-/// The bytes are no sketch.
+/// The value is not a sketch.
 const NO_SKETCH: CommandError = CommandError::Bare("WRONGTYPE Key is not a valid HyperLogLog string value.");
-/// They look like one, and are none.
+/// The header is valid, but the registers are corrupt.
 const CORRUPT: CommandError = CommandError::Bare("INVALIDOBJ Corrupted HLL object detected");
 
-/// The sketch that an entry holds, as far as its header tells; `scratch` is for strings that turn out to be numbers.
+/// The sketch in an entry, with only its header checked. `scratch` is for integer-encoded strings.
 fn sketch_of<'e>(
     entry: &'e EntryRef<'_>,
     scratch: &'e mut [u8; INTEGER_TEXT_BYTES_MAX],

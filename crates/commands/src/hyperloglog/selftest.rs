@@ -1,5 +1,5 @@
-//! PFSELFTEST: whether registers keep their values, the encodings agree and estimates are as good as they should be.
-//! Smaller than Redis's, which takes a server some tenths of a second.
+//! PFSELFTEST: whether registers keep their values, the encodings agree and estimates are as good as they
+//! should be. Smaller than Redis's, which takes a server some tenths of a second.
 
 use super::sketch::{Sketch, count_registers};
 use super::{REGISTERS, dense};
@@ -60,8 +60,8 @@ fn estimates_are_close(seed: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// The standard error is 1.04 by the root of the number of registers. Among ten elements one collision is rare, and more
-/// than what the rule allows.
+/// The standard error is 1.04 / sqrt(registers). Rounded up, because among ten elements a single collision,
+/// though rare, would exceed the bound.
 fn error_max(elements: u64) -> f64 {
     (1.04 / (REGISTERS as f64).sqrt() * ERRORS_MAX * elements as f64).ceil().max(1.0)
 }

@@ -1,4 +1,4 @@
-//! A sketch as a whole: the header, and the two encodings behind it.
+//! A whole sketch: the header, followed by either encoding.
 
 use super::estimate::Histogram;
 use super::hash::register_of;
@@ -7,7 +7,7 @@ use super::{NO_SKETCH, REGISTERS, dense};
 use crate::error::Outcome;
 
 const MAGIC: &[u8; 4] = b"HYLL";
-/// Where the header tells the encoding.
+/// Offset of the encoding byte.
 const ENCODING_AT: usize = 4;
 /// Where the cached count begins.
 const COUNT_AT: usize = 8;
@@ -50,7 +50,7 @@ pub(super) fn count(bytes: &[u8]) -> Outcome<u64> {
     }
 }
 
-/// The same, without the count that may be cached.
+/// Like [`count`], but ignores the cached count.
 pub(super) fn count_registers(bytes: &[u8]) -> Outcome<u64> {
     let histogram = match encoding_of(bytes)? {
         Encoding::Dense => dense::histogram(body(bytes)),
@@ -76,7 +76,7 @@ pub(super) fn would_change(bytes: &[u8], elements: &[&[u8]]) -> bool {
 pub(super) struct Union(Box<[u8; REGISTERS]>);
 
 impl Union {
-    /// Of no sketches.
+    /// An empty union.
     pub(super) fn new() -> Union {
         Union(Box::new([0; REGISTERS]))
     }
@@ -109,7 +109,7 @@ impl Union {
         Histogram::of(&self.0[..]).estimate()
     }
 
-    /// The registers that have seen something, in their order.
+    /// The nonzero registers, in order.
     fn registers(&self) -> impl Iterator<Item = (usize, u8)> {
         self.0.iter().copied().enumerate().filter(|(_, value)| *value > 0)
     }
@@ -122,7 +122,7 @@ pub(super) struct Sketch {
 }
 
 impl Sketch {
-    /// One that has seen nothing: sparse.
+    /// An empty sparse sketch.
     pub(super) fn new() -> Sketch {
         let mut bytes = MAGIC.to_vec();
         bytes.resize(HEADER_BYTES, 0);
@@ -188,7 +188,7 @@ impl Sketch {
         Ok(())
     }
 
-    /// The cached count is out of date.
+    /// Marks the cached count as stale.
     pub(super) fn forget_count(&mut self) {
         self.bytes[COUNT_STALE_AT] |= COUNT_STALE;
     }

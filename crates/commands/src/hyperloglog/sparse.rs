@@ -5,8 +5,8 @@
 //! 01llllll llllllll   l + 1 registers are zero              (XZERO)
 //! 1vvvvvll            l + 1 registers are v + 1             (VAL)
 //! ```
-//! The same registers can be written in many ways. Which one comes out of a change is Redis's: the run that holds the
-//! register is split, and equal neighbours near it are joined.
+//! The same registers can be written in many ways. Which one comes out of a change is Redis's: the run that
+//! holds the register is split, and equal neighbours near it are joined.
 
 use super::{CORRUPT, REGISTERS, dense};
 use crate::error::Outcome;
@@ -37,7 +37,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// The run that the bytes begin with; `None` if they are none or only half of one.
+    /// The run that the bytes begin with; `None` if they are empty or truncated.
     fn first_of(bytes: &[u8]) -> Option<Run> {
         match *bytes {
             [byte, ..] if byte & VALUE != 0 => {
@@ -75,7 +75,7 @@ impl Iterator for Runs<'_> {
     }
 }
 
-/// Calls `each` with the place of the first register of every run and the run, all of which together are the registers.
+/// Calls `each` with every run and the index of its first register. The runs must cover all registers.
 pub(super) fn for_each(bytes: &[u8], mut each: impl FnMut(usize, Run)) -> Outcome<()> {
     let mut first = 0;
     for run in Runs::of(bytes) {
@@ -123,8 +123,8 @@ pub(super) fn raise(sketch: &mut Vec<u8>, start: usize, index: usize, value: u8)
     raise_from(sketch, start, &mut Place { at: start, first: 0 }, index, value)
 }
 
-/// The same for registers that are raised in their order: `place` is where the search for the last one has ended. Many are raised in one
-/// pass so, instead of in one for each.
+/// Like [`raise`], for ascending indexes: `place` is where the previous search ended, so many registers are
+/// raised in one pass.
 pub(super) fn raise_from(
     sketch: &mut Vec<u8>,
     start: usize,
@@ -204,7 +204,7 @@ fn value_byte(value: u8, len: usize) -> u8 {
     VALUE | (value - 1) << 2 | (len - 1) as u8
 }
 
-/// XZERO of so many registers.
+/// An XZERO run of `len` registers.
 pub(super) fn zeros(len: usize) -> [u8; 2] {
     debug_assert!((1..=XZERO_LEN_MAX).contains(&len));
     let [high, low] = ((len - 1) as u16).to_be_bytes();
@@ -276,7 +276,7 @@ mod tests {
         }
         assert_eq!(raise(&mut b"\x00".to_vec(), 0, 1, 1), Err(CORRUPT));
         assert_eq!(raise(&mut b"\x00\x7f".to_vec(), 0, 1, 1), Err(CORRUPT));
-        // Runs that claim too much: whatever comes of it, it is no panic.
+        // Runs that claim too many registers must not cause a panic.
         let mut random = Random::seeded(7);
         for _ in 0..20_000 {
             let mut bytes = vec![0; random.below(12) as usize];

@@ -1,4 +1,4 @@
-//! PFADD and PFMERGE, and how a changed sketch is stored: as splices of what is different, so that the deadline stays
+//! PFADD and PFMERGE. A changed sketch is stored as splices of the bytes that differ, so that the TTL stays
 //! and the log does not get 12 KiB for one register.
 
 use super::sketch::{COUNT_STALE_AT, Encoding, Sketch, Union, encoding_of, would_change};
@@ -53,7 +53,7 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
         Some(entry) => {
             let mut scratch = [0; INTEGER_TEXT_BYTES_MAX];
             let bytes = sketch_of(&entry, &mut scratch)?;
-            // Most elements of a sketch that has seen many change nothing: they cost no copy.
+            // In a well-filled sketch most elements change nothing, so check before copying.
             if encoding_of(bytes)? == Encoding::Dense && !would_change(bytes, elements) {
                 return Ok(false);
             }
@@ -105,12 +105,12 @@ pub(super) struct Former {
     pub(super) expire_at: Option<Wall>,
 }
 
-/// Makes `key` hold `sketch`, until the same deadline as before. Always a write, even if nothing is different.
+/// Stores `sketch` at `key` and keeps the TTL. Always a write, even if nothing differs.
 pub(super) fn store(ctx: &mut WriteCtx<'_>, key: &[u8], former: Option<&Former>, sketch: &Sketch) {
     let (db, new) = (ctx.db, sketch.as_bytes());
     let Some(former) = former else {
         ctx.bury_expired(key);
-        // Not as a string that is set: OBJECT ENCODING says `raw` of a sketch, however short.
+        // A splice rather than a set, so that OBJECT ENCODING says `raw` however short the sketch is.
         return ctx.emit(Effect::Splice { db, key, offset: 0, bytes: new });
     };
     let old = former.sketch.as_bytes();

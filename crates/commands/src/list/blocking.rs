@@ -1,4 +1,4 @@
-//! The forms that wait for an element: BLPOP, BRPOP, BLMPOP, BLMOVE, BRPOPLPUSH.
+//! The blocking list commands: BLPOP, BRPOP, BLMPOP, BLMOVE, BRPOPLPUSH.
 
 use super::ends::{PopFirst, pop_first, reply_popped};
 use super::transfer::move_element;
@@ -115,7 +115,7 @@ fn brpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer(reply, outcome);
 }
 
-/// Pops one element of the first list that there is.
+/// Pops one element from the first list that exists.
 fn pop_one(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, reply: &mut Reply<'_>) -> Outcome<()> {
     for key in args.iter().take(args.len() - 1).skip(1) {
         let Some(list) = list_of(ctx.get(key))? else { continue };
@@ -145,7 +145,7 @@ fn brpoplpush(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer(reply, outcome.map(|_| ()));
 }
 
-/// The timeout is looked at last.
+/// The timeout is validated last.
 fn wait_of_blmpop(args: Args<'_>) -> Result<Wait, String> {
     PopFirst::parse(args.tail(2)).map_err(|error| error.to_string())?;
     timeout(args.at(1))
@@ -158,7 +158,7 @@ fn wait_of_blmove(args: Args<'_>) -> Result<Wait, String> {
     timeout(args.at(5))
 }
 
-/// A null outside, and what every command that has waited in vain answers.
+/// A null array after a timeout; a null if the command was not allowed to block.
 fn null_or_null_array(reply: &mut Reply<'_>, has_waited: bool) {
     if has_waited { reply.null_array() } else { reply.null() }
 }
@@ -168,7 +168,7 @@ fn any_key_ready(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> bool {
 }
 
 fn any_counted_key_ready(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> bool {
-    // Other words than keys must not be looked for: their partitions are not locked.
+    // Look up only the keys: the partitions of other arguments are not locked.
     PopFirst::parse(args.tail(2)).is_ok_and(|pop| pop.keys.iter().any(|key| is_list(ctx, key)))
 }
 

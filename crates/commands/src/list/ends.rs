@@ -164,7 +164,7 @@ fn count_of(word: &[u8]) -> Outcome<usize> {
     count.ok_or(CommandError::Other("value is out of range, must be positive"))
 }
 
-/// Writes so many elements of an end, the outermost first.
+/// Writes `count` elements from one end, the outermost first.
 pub(super) fn reply_popped(list: &ListRef<'_>, end: End, count: usize, reply: &mut Reply<'_>) {
     match end {
         End::Left if count == 1 => list.first().into_iter().for_each(|element| reply.bulk(element)),
@@ -183,8 +183,8 @@ fn lmpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer(reply, outcome);
 }
 
-/// Pops from the first list that there is, by the words `numkeys key ... LEFT|RIGHT [COUNT count]`; false if there is none, and
-/// nothing is written.
+/// Pops from the first existing list, given `numkeys key ... LEFT|RIGHT [COUNT count]`. Returns false and
+/// writes nothing if none exists.
 pub(super) fn pop_first(ctx: &mut WriteCtx<'_>, words: &[&[u8]], reply: &mut Reply<'_>) -> Outcome<bool> {
     let PopFirst { keys, end, count } = PopFirst::parse(words)?;
     for key in keys {
@@ -208,7 +208,7 @@ pub(super) struct PopFirst<'a> {
 }
 
 impl<'a> PopFirst<'a> {
-    /// Reads the words behind the name, or behind the timeout.
+    /// Parses the arguments after the name, or after the timeout.
     pub(super) fn parse(words: &'a [&'a [u8]]) -> Outcome<PopFirst<'a>> {
         let positive = |word: &[u8], error| {
             integer(word)

@@ -102,15 +102,15 @@ fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         ctx.remove(key);
         return Ok(removed as i64);
     }
-    // The last first: what stands before them keeps its index.
+    // Last run first, so that earlier runs keep their indexes.
     for run in runs {
         found.splice(ctx, key, run, &[]);
     }
     Ok(removed as i64)
 }
 
-/// Where elements that are equal to `element` stand next to each other, and how many: the last run first. As many elements
-/// as `count` says, from the right end if it is negative, all if it is zero.
+/// Start and length of each run of elements equal to `element`, the last run first. Covers up to `count`
+/// elements: from the right if it is negative, all if it is zero.
 fn runs_of(list: &ListRef<'_>, count: i64, element: &[u8]) -> Vec<(usize, usize)> {
     let wanted = if count == 0 { usize::MAX } else { count.unsigned_abs() as usize };
     let len = list.len();

@@ -1,7 +1,7 @@
-//! The list family, one file per concern, and what its files share: the type check, the ends, and how a list is changed.
+//! The list family, one file per concern, and their shared parts: type check, ends, and list changes.
 //!
-//! Every change is a splice: elements at an index in place of others. A handler finds the list out first ([`Found`]) and
-//! then emits splices that follow one another in its revisions.
+//! Every change is a splice: elements at an index replace others. A handler first reads the list's state
+//! ([`Found`]) and then emits splices with consecutive revisions.
 
 pub mod blocking;
 pub mod ends;
@@ -15,7 +15,7 @@ use crate::table::{Categories, Command, Group};
 use effect::{Effect, Elements};
 use store::{EntryRef, ListRef, ValueRef};
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command =
     Command { categories: Categories::LIST, group: Group::List, ..Command::BLANK };
 
@@ -36,7 +36,7 @@ enum End {
 }
 
 impl End {
-    /// The end that the word names, as Redis's `getListPositionFromObjectOrReply` wants it.
+    /// The end that the argument names, as Redis's `getListPositionFromObjectOrReply` wants it.
     fn parse(word: &[u8]) -> Outcome<End> {
         match word {
             word if word.eq_ignore_ascii_case(b"left") => Ok(End::Left),
@@ -79,7 +79,7 @@ impl Found {
         Found { len: list.len(), revision: list.revision() }
     }
 
-    /// Puts these elements in the place of `removed` others from `index` on; without any left the key is gone.
+    /// Replaces `removed` elements from `index` on with these; an emptied list deletes the key.
     fn splice(
         &mut self,
         ctx: &mut WriteCtx<'_>,
@@ -111,7 +111,7 @@ impl Found {
         }
     }
 
-    /// Removes so many elements at an end.
+    /// Removes `count` elements at one end.
     fn pop(&mut self, ctx: &mut WriteCtx<'_>, key: &[u8], end: End, count: usize) {
         self.splice(ctx, key, (end.start(count, self.len), count), &[]);
     }

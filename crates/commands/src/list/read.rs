@@ -1,5 +1,5 @@
-//! Commands that only read a list: LLEN, LRANGE, LINDEX and LPOS. A walk goes from element to element in either direction,
-//! whatever the list's length.
+//! Commands that only read a list: LLEN, LRANGE, LINDEX and LPOS. A walk goes from element to element in
+//! either direction, whatever the list's length.
 
 use super::{ROW, list_of, range};
 use crate::args::Args;

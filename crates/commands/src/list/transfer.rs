@@ -83,7 +83,7 @@ pub(super) fn move_element(
     Ok(true)
 }
 
-/// Within one list. That of a single element is written as it is, so that whoever watches it learns of a change, as in Redis.
+/// Moves within one list. A single-element list is still rewritten, so that WATCH sees a change, as in Redis.
 fn rotate(ctx: &mut WriteCtx<'_>, key: &[u8], mut found: Found, (from, to): (End, End), element: &[u8]) {
     if found.len == 1 || from == to {
         let index = from.start(1, found.len);

@@ -1,4 +1,4 @@
-//! SCRIPT: the scripts that a node remembers by their digests.
+//! SCRIPT: a node's script cache, keyed by digest.
 
 use super::ROW;
 use crate::args::Args;

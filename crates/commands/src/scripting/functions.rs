@@ -1,7 +1,7 @@
 //! FUNCTION: libraries of functions, on which the whole cluster agrees.
 //!
-//! The node has the engine: it loads a library to see what it registers, and makes the text that other nodes read. Here is what
-//! the commands take and answer.
+//! The node has the engine: it loads a library to see what it registers, and makes the text that other nodes
+//! read. Here is what the commands take and answer.
 
 use super::ROW;
 use crate::agree::{Answer, Change, Entries, Plan, Subject};
@@ -121,7 +121,7 @@ fn plan(replaces: bool, entries: Entries, answer: Answer) -> Plan {
     Plan { change: Change { subject: Subject::Libraries, replaces, entries }, answer }
 }
 
-/// A word at the end of an error, which has no line ends there.
+/// An argument for the end of an error text, without trailing line ends.
 fn shown(word: &[u8]) -> String {
     String::from_utf8_lossy(word).trim_end_matches(['\r', '\n']).to_owned()
 }
@@ -155,7 +155,7 @@ fn flush(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
         [_] => return Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".to_owned()),
         _ => return Err(subcommand_syntax_error("FUNCTION", args.at(1))),
     }
-    // Where there is nothing, nobody has to agree.
+    // With no libraries, there is no change for the cluster to agree on.
     Ok(plan(!host.libraries().is_empty(), Vec::new(), Answer::Ok))
 }
 

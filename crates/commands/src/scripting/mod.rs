@@ -1,8 +1,9 @@
 //! Scripts and functions: EVAL, FCALL and their forms, SCRIPT and FUNCTION.
 //!
-//! A script runs at the primary of its keys, on the node's engine ([`Run::Script`]), as one atomic step whose effects are one
-//! record. EVALSHA is known by the node that is asked, which sends the script itself to the primary; SCRIPT LOAD and SCRIPT FLUSH run on every
-//! node. Libraries of functions are known to every node, so FCALL goes as it is.
+//! A script runs at the primary of its keys, on the node's engine ([`Run::Script`]), as one atomic step whose
+//! effects are one record. The receiving node resolves EVALSHA and sends the script itself to the primary;
+//! SCRIPT LOAD and SCRIPT FLUSH run on every node. Every node has the function libraries, so FCALL is
+//! forwarded unchanged.
 
 pub mod cache;
 pub mod functions;
@@ -11,7 +12,7 @@ use crate::args::Args;
 use crate::error::{CommandError, Outcome};
 use crate::table::{Categories, Command, Flags, Group, KeyFlags, KeySpec, Keys, Run, Scripted};
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command =
     Command { categories: Categories::SCRIPTING, group: Group::Scripting, ..Command::BLANK };
 
@@ -116,7 +117,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 impl Scripted {
-    /// Whether the script is named by its digest instead of being there.
+    /// Whether the script is given by its digest rather than its body.
     pub fn is_by_digest(self) -> bool {
         matches!(self, Scripted::EvalSha | Scripted::EvalShaReadOnly)
     }
@@ -132,13 +133,13 @@ impl Scripted {
     }
 }
 
-/// Several words of a command.
+/// Several arguments of a command.
 type Words<'a> = &'a [&'a [u8]];
 
 /// The keys and the other arguments (`evalGenericCommand` and `fcallCommandGeneric` of Redis).
 ///
 /// # Errors
-/// When the number of keys is none, or there are not so many.
+/// If the number of keys is invalid, or exceeds the arguments.
 pub fn keys_and_arguments<'a>(scripted: Scripted, args: Args<'a>) -> Outcome<(Words<'a>, Words<'a>)> {
     let count = match protocol::parse_i64(args.at(2)) {
         None if scripted.is_function() => return Err(CommandError::Other("Bad number of keys provided")),

@@ -1,7 +1,7 @@
 //! COMMAND: the table about itself, in the forms that client libraries load at start-up.
 //!
-//! Everything is derived from the rows. Subcommands are nested in their container here, as Redis prints them, though
-//! the table joins them flat. Descriptions of arguments (`arguments` of COMMAND DOCS) are not kept.
+//! Everything is derived from the rows. Subcommands are nested in their container here, as Redis prints them,
+//! though the table joins them flat. Descriptions of arguments (`arguments` of COMMAND DOCS) are not kept.
 
 use super::rows::{
     EMPTY, HELP_SUMMARY, LOADING_STALE, NONDETERMINISTIC_ORDER, SYNTAX_ERROR, reply_help,
@@ -123,7 +123,7 @@ fn every_info(reply: &mut Reply<'_>) {
     }
 }
 
-/// `COMMAND INFO [name ...]`: null for a name that is none.
+/// `COMMAND INFO [name ...]`: null for an unknown name.
 fn info(_: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     if args.len() == 2 {
         return every_info(reply);
@@ -221,7 +221,7 @@ fn write_key_spec(reply: &mut Reply<'_>, spec: &KeySpec) {
     }
 }
 
-/// Up to the specification of one step in finding keys.
+/// Writes one step of a key specification, up to its `spec` field.
 fn write_step(reply: &mut Reply<'_>, step: &str, how: &str) {
     reply.bulk(step.as_bytes());
     reply.map(2);
@@ -230,7 +230,7 @@ fn write_step(reply: &mut Reply<'_>, step: &str, how: &str) {
     }
 }
 
-/// `COMMAND DOCS [name ...]`: names that are none are left out.
+/// `COMMAND DOCS [name ...]`: unknown names are left out.
 fn docs(_: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let commands: Vec<&Command> = match args.len() {
         2 => table::table().collect(),
@@ -268,7 +268,7 @@ fn write_docs(reply: &mut Reply<'_>, command: &Command) {
     }
 }
 
-/// `COMMAND LIST [FILTERBY MODULE name|ACLCAT category|PATTERN pattern]`; with a filter, subcommands are listed too.
+/// `COMMAND LIST [FILTERBY MODULE name|ACLCAT category|PATTERN pattern]`; subcommands are listed too.
 fn list(_: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let names: Vec<&str> = if args.len() == 2 {
         table::all().iter().map(|command| command.name).collect()
@@ -319,14 +319,14 @@ fn keys(args: Args<'_>, with_flags: bool, reply: &mut Reply<'_>) {
             only.key_positions(words).map(move |at| (at, spec)).collect::<Vec<_>>()
         })
         .collect();
-    // MIGRATE names one key, or the empty one and others behind KEYS.
+    // MIGRATE names one key, or an empty key and a list after KEYS.
     if command.name == "migrate" && found.len() > 1 {
         let is_listed = words.at(3).is_empty();
         found = found.split_off(usize::from(is_listed));
         found.truncate(if is_listed { usize::MAX } else { 1 });
     }
     let is_complete = |spec: &KeySpec| found.iter().any(|(_, other)| std::ptr::eq(*other, spec));
-    // A number of keys that is none, or more than there are words.
+    // Checks for a key count that is invalid or exceeds the arguments.
     let counted = command.keys.specs().iter().filter(|spec| matches!(spec.find, Find::Counted));
     if found.is_empty() && command.flags.has(Flags::NO_MANDATORY_KEYS) {
         return reply.array(0);
@@ -372,7 +372,7 @@ fn only_gets(mut words: &[&[u8]]) -> bool {
     true
 }
 
-/// The row for the words of a command, whatever their number.
+/// The row for the arguments of a command, whatever their number.
 fn find_leaf(words: Args<'_>) -> Option<&'static Command> {
     let command = lookup(words.name())?;
     match words.get(1) {

@@ -1,7 +1,7 @@
-//! DEBUG: the few of Redis's subcommands that tests of clients and tools use. The node asks `enable-debug-command` first.
+//! DEBUG: the few subcommands that client and tool tests use. The node checks `enable-debug-command` first.
 //!
-//! COMMAND shows Redis's DEBUG as one command without subcommands. Only the one that names a key has a row of its own here,
-//! because keys decide where a command runs.
+//! COMMAND shows Redis's DEBUG as one command without subcommands. Only the one that names a key has a row of
+//! its own here, because keys decide where a command runs.
 
 use super::rows::{ADMIN, EMPTY, HELP_SUMMARY, reply_help, subcommand_syntax_error};
 use crate::args::Args;
@@ -13,20 +13,20 @@ use protocol::Reply;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The error for everybody else.
+/// The error for a client that may not use DEBUG.
 pub const NOT_ALLOWED: &str = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you \
     can run it from a local connection, otherwise you need to set this option in the configuration file, and then \
     restart the server.";
 
-/// Who may send DEBUG (`enable-debug-command`).
+/// Which clients may send DEBUG (`enable-debug-command`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DebugAccess {
-    /// Nobody.
+    /// No client.
     #[default]
     Nobody,
     /// Clients on the same machine.
     Local,
-    /// Everybody.
+    /// Every client.
     Everybody,
 }
 
@@ -38,9 +38,9 @@ pub fn is_allowed(command: &Command, access: DebugAccess, session: &Session) -> 
         || access == DebugAccess::Local && is_local()
 }
 
-/// Bytes of a payload of DUMP that are not the value's: its type before, version and checksum behind.
+/// Overhead of a DUMP payload in bytes: type, version and checksum.
 const FRAME_BYTES: usize = 1 + 2 + 8;
-/// Redis's clock of last uses has so many bits, and counts seconds.
+/// Width of Redis's LRU clock, which counts seconds.
 const CLOCK_BITS: u32 = 24;
 
 /// The row.
@@ -86,7 +86,7 @@ const HELP: &[&str] = &[
 
 fn debug(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     if args.is(1, "sleep") && args.len() == 3 {
-        // As Redis does it, what is no number is 0.
+        // As in Redis, an invalid number is 0.
         let seconds = std::str::from_utf8(args.at(2)).ok().and_then(|text| text.parse().ok()).unwrap_or(0.0);
         ctx.host.stand_still(Duration::try_from_secs_f64(seconds).unwrap_or_default());
         reply.ok();
@@ -95,7 +95,7 @@ fn debug(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     }
 }
 
-/// `DEBUG OBJECT key`: one line of Redis's fields. The address, which tells nobody anything, is always 0.
+/// `DEBUG OBJECT key`: one line of Redis's fields. The address is of no use to clients and is always 0.
 fn object(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let now = ctx.now;
     let Some(entry) = ctx.peek(args.at(2)) else { return reply.error("ERR no such key") };

@@ -1,7 +1,7 @@
 //! INFO: the facts of a node as the text that clients, exporters and dashboards parse.
 //!
-//! The order of sections and the names of fields are Redis 7.2's. Fields of mechanisms that do not exist here (forks,
-//! Lua memory) are printed with the value Redis has when they are idle, because readers such as
+//! The order of sections and the names of fields are Redis 7.2's. Fields of mechanisms that do not exist here
+//! (forks, Lua memory) are printed with the value Redis has when they are idle, because readers such as
 //! redis_exporter take their absence for an error. What only HyperCache has stands in a section of its own.
 
 use crate::args::Args;
@@ -51,7 +51,7 @@ const SECTIONS: &[(Section, &str, &str, bool)] = &[
     (Section::Transactions, "transactions", "Transactions", true),
 ];
 
-/// What the default sections take, and some more.
+/// Initial buffer size: a little more than the default sections take.
 const TEXT_BYTES: usize = 8 * 1024;
 
 /// `INFO [section [section ...]]`.
@@ -207,12 +207,12 @@ fn clients(out: &mut Text, data: &InfoData) {
     out.field("total_blocking_keys_on_nokey", clients.blocking_keys_on_nokey);
 }
 
-/// `part` of `whole` in percent, 0 of nothing.
+/// `part` of `whole` in percent; 0 if `whole` is 0.
 fn percent(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 * 100.0 / whole as f64 }
 }
 
-/// `part / whole`, 0 of nothing.
+/// `part / whole`; 0 if `whole` is 0.
 pub(super) fn ratio(part: u64, whole: u64) -> f64 {
     percent(part, whole) / 100.0
 }

@@ -130,8 +130,8 @@ fn purge(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     reply.ok();
 }
 
-/// `MEMORY STATS`: integers, and ratios as doubles, in Redis's order. Redis's map per database and the ratios between
-/// its allocator's layers are left out: there is nothing here that they could measure.
+/// `MEMORY STATS`: integers, and ratios as doubles, in Redis's order. Redis's map per database and the ratios
+/// between its allocator's layers are left out: there is nothing here that they could measure.
 fn stats(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     let data = ctx.host.info();
     let memory = &data.memory;

@@ -1,4 +1,4 @@
-//! MONITOR: what is written to whoever listens to the commands of a node. Who listens is the node's business.
+//! MONITOR: the lines sent to monitoring clients. The `node` crate keeps track of those clients.
 
 use super::rows::{ADMIN, EMPTY};
 use crate::args::Args;
@@ -6,15 +6,15 @@ use crate::table::{Command, Flags, Run};
 use std::io::Write;
 use stdx::Wall;
 
-/// MONITOR where nothing may wait: in a transaction.
+/// The error for MONITOR inside a transaction.
 pub const DENIED: &str = "ERR MONITOR isn't allowed for DENY BLOCKING client";
-/// A command on keys from a client that listens, worded as for a replica, which Redis takes it for.
+/// The error for a key command from a monitoring client, which Redis treats as a replica.
 pub const NO_KEYS: &str = "ERR Replica can't interact with the keyspace";
 
-/// Whose the commands are that scripts call.
+/// The source shown for commands that scripts call.
 pub const SCRIPT: &str = "lua";
 
-/// What stands for a word that is a secret.
+/// Shown in place of a secret argument.
 const REDACTED: &[u8] = b"(redacted)";
 
 /// The row.
@@ -32,12 +32,12 @@ pub fn shows(command: &Command) -> bool {
     !command.flags.has_any(Flags::ADMIN.with(Flags::SKIP_MONITOR))
 }
 
-/// Whether a client that listens may run it.
+/// Whether a monitoring client may run this command.
 pub fn allows(command: &Command) -> bool {
     !command.flags.has_any(Flags::WRITE.with(Flags::READONLY).with(Flags::MAY_REPLICATE))
 }
 
-/// The line about a command: when, from whom, and its words, secrets left out.
+/// The line for a command: time, client and arguments, with secrets redacted.
 pub fn line(now: Wall, db: u8, addr: &str, args: Args<'_>) -> Vec<u8> {
     let (seconds, micros) = (now.0 / 1_000, now.0 % 1_000 * 1_000);
     let mut line = format!("+{seconds}.{micros:06} [{db} {addr}]").into_bytes();

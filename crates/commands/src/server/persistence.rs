@@ -1,7 +1,7 @@
-//! Saving: SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, and what INFO tells of it.
+//! Saving: SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, and their section of INFO.
 //!
-//! A snapshot and a rewritten append-only file are the same thing here: all data as it is, after which older files are not
-//! needed. So BGSAVE and BGREWRITEAOF do the same, and each says so in its own words.
+//! A snapshot and a rewritten append-only file are the same thing here: all current data, after which older
+//! files are not needed. So BGSAVE and BGREWRITEAOF differ only in their reply texts.
 
 use super::info::Text;
 use super::rows::{EMPTY, LOADING_STALE_FAST, NONDETERMINISTIC, SYNTAX_ERROR};
@@ -73,7 +73,7 @@ fn bgrewriteaof(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     }
 }
 
-/// `BGSAVE [SCHEDULE]`: with SCHEDULE, a save under way will do.
+/// `BGSAVE [SCHEDULE]`: with SCHEDULE, a save already in progress is not an error.
 fn bgsave(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let schedule = args.len() == 2 && args.is(1, "schedule");
     if args.len() > 1 && !schedule {
@@ -86,7 +86,7 @@ fn bgsave(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     }
 }
 
-/// `SAVE`: the client waits, and nobody else.
+/// `SAVE`: blocks only the calling client.
 fn save(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     match ctx.host.save(true) {
         Ok(()) => reply.ok(),
@@ -94,7 +94,7 @@ fn save(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     }
 }
 
-/// `LASTSAVE`: before the first save, the start, as in Redis.
+/// `LASTSAVE`: the start time until the first save, as in Redis.
 fn lastsave(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     reply.integer(last_save_unix_seconds(&ctx.host.info()) as i64);
 }

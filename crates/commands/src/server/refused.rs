@@ -1,7 +1,7 @@
-//! Commands of Redis whose work is done in another way here: they are known, and their error says what to do instead.
+//! Redis commands whose job is done differently here. Their errors say what to do instead.
 //!
-//! A client or an operator that sends one learns more from that than from an unknown command. Owners and copies follow from the
-//! members of the cluster, so nothing that names a master or a replica has a meaning.
+//! That helps a client or operator more than "unknown command". Primaries and replicas follow from the
+//! cluster's membership, so commands that name a master or a replica have no meaning.
 
 use super::rows::{ADMIN, EMPTY, HELP_SUMMARY, LOADING_STALE, reply_help};
 use crate::table::{Command, Flags, Run};

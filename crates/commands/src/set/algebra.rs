@@ -104,7 +104,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-/// What comes of several sets.
+/// A set operation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
     Intersection,
@@ -201,15 +201,15 @@ fn count_intersection(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     Ok(count as i64)
 }
 
-/// Of a difference: whether it takes less to look for all members of the others in the first set than for each of its
-/// members in all others. Given their lengths.
+/// For a difference, given the sets' lengths: whether looking up the other sets' members in the first is
+/// cheaper than looking up its members in all the others.
 pub(crate) fn is_less_by_theirs(first: usize, others: impl ExactSizeIterator<Item = usize>) -> bool {
     let one_by_one = first.saturating_mul(others.len());
     first + others.sum::<usize>() < one_by_one
 }
 
-/// Visits what comes of the sets of these keys, each member once, until `visit` says that it has enough. The caller has seen that
-/// none of the keys holds something else.
+/// Visits each member of the result once, until `visit` stops it. The caller has checked the types of the
+/// keys.
 fn combine<'c>(
     keys: &[&[u8]],
     look: impl Fn(&[u8]) -> Option<EntryRef<'c>>,

@@ -1,4 +1,4 @@
-//! The set family: members, chance, algebra, and what its files share.
+//! The set family: members, random sampling, algebra, and what its files share.
 
 pub mod algebra;
 pub mod random;
@@ -9,7 +9,7 @@ use crate::error::{CommandError, Outcome};
 use crate::table::{Categories, Command, Group};
 use store::{EntryRef, SetRef, ValueRef};
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command = Command { categories: Categories::SET, group: Group::Set, ..Command::BLANK };
 
 /// The set that an entry holds, or WRONGTYPE; `None` for no entry.

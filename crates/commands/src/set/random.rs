@@ -1,4 +1,4 @@
-//! Members by chance: SRANDMEMBER and SPOP.
+//! Random members: SRANDMEMBER and SPOP.
 
 use super::{ROW, set_of};
 use crate::args::Args;
@@ -104,7 +104,7 @@ fn take_several(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -
     Ok(())
 }
 
-/// So many members by chance; a negative count may have one of them several times.
+/// `count` random members; a negative count allows repeats.
 fn sampled(set: SetRef<'_>, count: i64, random: &mut Random) -> Vec<Vec<u8>> {
     let mut members = Vec::new();
     match Sample::of(count, set.len()) {

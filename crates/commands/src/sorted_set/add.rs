@@ -1,6 +1,6 @@
 //! ZADD and ZINCRBY; and how members get their scores, for GEOADD as well.
 //!
-//! The effect has the scores that came of it: only of members that are new or whose score has changed.
+//! The effect holds the resulting scores, and only of members that are new or whose score changed.
 
 use super::{ROW, Scored, put_scored, sorted_set_of};
 use crate::args::Args;
@@ -40,13 +40,13 @@ pub(crate) const COMMANDS: &[Command] = &[
 /// When a score is set at all.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Conditions {
-    /// NX: of new members only.
+    /// NX: only add new members.
     pub(crate) only_new: bool,
-    /// XX: of members that are there only.
+    /// XX: only update existing members.
     pub(crate) only_existing: bool,
-    /// GT: of a member that is there, only to a greater one.
+    /// GT: update an existing member only to a greater score.
     pub(crate) only_greater: bool,
-    /// LT: of a member that is there, only to a lesser one.
+    /// LT: update an existing member only to a lesser score.
     pub(crate) only_less: bool,
 }
 
@@ -64,7 +64,7 @@ impl Conditions {
     }
 }
 
-/// What came of scores that were to be set.
+/// The outcome of setting scores.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Added {
     new: i64,
@@ -78,7 +78,7 @@ impl Added {
     }
 }
 
-/// The words of ZADD and ZINCRBY.
+/// The arguments of ZADD and ZINCRBY.
 struct Request<'a> {
     conditions: Conditions,
     with_changed: bool,
@@ -121,7 +121,7 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    /// False if the word is none: scores begin there.
+    /// False if the argument is not an option: the scores begin there.
     fn take_option(&mut self, word: &[u8]) -> bool {
         let options = [
             ("nx", &mut self.conditions.only_new),
@@ -161,7 +161,7 @@ fn run(ctx: &mut WriteCtx<'_>, args: Args<'_>, increments: bool, reply: &mut Rep
     Ok(())
 }
 
-/// Adds to the score of one member, 0 if it is new; the score that comes of it, or `None` if the conditions forbid it.
+/// Increments a member's score (0 if new); returns the new score, or `None` if the conditions forbid it.
 fn increment(
     ctx: &mut WriteCtx<'_>,
     key: &[u8],
@@ -186,7 +186,7 @@ fn increment(
     Ok(Some(score))
 }
 
-/// Sets the scores of members, one after the other: a member that comes twice has the first score when the second is set.
+/// Sets the scores in order: a member's second occurrence sees the score of its first.
 pub(crate) fn add(
     ctx: &mut WriteCtx<'_>,
     key: &[u8],

@@ -1,4 +1,4 @@
-//! The forms that wait for a member: BZPOPMIN, BZPOPMAX, BZMPOP.
+//! The blocking sorted set commands: BZPOPMIN, BZPOPMAX, BZMPOP.
 
 use super::remove::{End, PopFirst, pop_from_first, popped, show, take};
 use super::{ROW, sorted_set_of};
@@ -50,7 +50,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 const BZPOPMIN: Blocking = Blocking {
     attempt: Run::Write(bzpopmin),
     wait: keys_then_timeout,
-    // The last word is the timeout. Other words than keys must not be looked for: their partitions are not locked.
+    // Look up only the keys: the last argument is the timeout, whose partition is not locked.
     ready: |ctx, args| any_ready(ctx, &args.tail(1)[..args.len() - 2]),
     nothing: null_array,
     on_some: Some(on_some_keys),
@@ -78,7 +78,7 @@ fn bzpopmax(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer(reply, outcome);
 }
 
-/// Pops one member of the first sorted set that there is.
+/// Pops one member from the first sorted set that exists.
 fn pop_one(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, reply: &mut Reply<'_>) -> Outcome<()> {
     for key in args.iter().take(args.len() - 1).skip(1) {
         let Some(set) = sorted_set_of(ctx.get(key))? else { continue };
@@ -92,7 +92,7 @@ fn pop_one(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, reply: &mut Reply<'
     Ok(())
 }
 
-/// The timeout is looked at last.
+/// The timeout is validated last.
 fn wait_of_bzmpop(args: Args<'_>) -> Result<Wait, String> {
     PopFirst::parse(args.tail(2)).map_err(|error| error.to_string())?;
     timeout(args.at(1))

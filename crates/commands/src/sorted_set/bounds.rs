@@ -1,4 +1,4 @@
-//! What a range of a sorted set is asked for by: ranks, scores or members; and which ranks that comes to.
+//! Sorted set ranges by rank, score or member, and how they resolve to ranks.
 
 use crate::error::{CommandError, Outcome, integer};
 use std::ops::{Bound, Range};
@@ -27,26 +27,26 @@ pub(crate) struct ScoreBound {
 pub(crate) enum MemberBound<'a> {
     /// `-`: before all members.
     Least,
-    /// `+`: behind all members.
+    /// `+`: after all members.
     Greatest,
     Included(&'a [u8]),
     Excluded(&'a [u8]),
 }
 
 impl<'a> Selection<'a> {
-    /// Ranks as the words write them.
+    /// Parses a range of ranks.
     pub(crate) fn ranks(first: &[u8], last: &[u8]) -> Outcome<Selection<'a>> {
         Ok(Selection::Ranks(integer(first)?, integer(last)?))
     }
 
-    /// Scores as the words write them.
+    /// Parses a range of scores.
     pub(crate) fn scores(min: &[u8], max: &[u8]) -> Outcome<Selection<'a>> {
         let bounds = ScoreBound::parse(min).zip(ScoreBound::parse(max));
         let (min, max) = bounds.ok_or(CommandError::Other("min or max is not a float"))?;
         Ok(Selection::Scores(min, max))
     }
 
-    /// Members as the words write them.
+    /// Parses a lexicographical range.
     pub(crate) fn members(min: &'a [u8], max: &'a [u8]) -> Outcome<Selection<'a>> {
         let bounds = MemberBound::parse(min).zip(MemberBound::parse(max));
         let (min, max) = bounds.ok_or(CommandError::Other("min or max not valid string range item"))?;
@@ -94,8 +94,8 @@ impl<'a> Selection<'a> {
 }
 
 impl ScoreBound {
-    /// As `zslParseRange` reads it. That is `strtod`: blanks before the number and no number at all are let through,
-    /// what is too large is infinite, and what stands behind a NUL is not there.
+    /// Parses like `zslParseRange`, that is, `strtod`: leading blanks and an empty number are accepted,
+    /// overflow is infinite, and anything after a NUL is ignored.
     fn parse(word: &[u8]) -> Option<ScoreBound> {
         let (is_excluded, text) = match word {
             [b'(', text @ ..] => (true, text),
@@ -140,8 +140,8 @@ fn window(first: i64, last: i64, len: usize) -> Range<usize> {
     place(first)..place(last) + 1
 }
 
-/// LIMIT: what is left of the ranks from `offset` on, at most `count` if that is not negative. `reverse`: counted from the
-/// end. An offset beyond all of the set selects nothing.
+/// LIMIT: what is left of the ranks from `offset` on, at most `count` if that is not negative. `reverse`:
+/// counted from the end. An offset beyond all of the set selects nothing.
 pub(crate) fn limited(
     ranks: Range<usize>,
     (offset, count): (i64, i64),

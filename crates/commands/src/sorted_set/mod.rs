@@ -1,4 +1,4 @@
-//! The sorted set family: scores, ranks and ranges, removal, chance, algebra, and what its files share.
+//! The sorted set family: scores, ranks, ranges, removal, sampling, algebra, and what its files share.
 
 pub mod add;
 pub mod algebra;
@@ -16,7 +16,7 @@ use effect::Kind;
 use protocol::{Reply, Version};
 use store::{EntryRef, SortedSetRef, ValueRef};
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command =
     Command { categories: Categories::SORTED_SET, group: Group::SortedSet, ..Command::BLANK };
 

@@ -56,7 +56,7 @@ fn several(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
     Ok(())
 }
 
-/// So many elements by chance; a negative count may have one of them several times.
+/// `count` random elements; a negative count allows repeats.
 fn sampled<'s>(set: SortedSetRef<'s>, count: i64, random: &mut Random) -> Vec<Scored<'s>> {
     match Sample::of(count, set.len()) {
         Sample::Repeated(count) => (0..count).filter_map(|_| set.random(random)).collect(),

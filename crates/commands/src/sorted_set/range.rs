@@ -1,4 +1,4 @@
-//! ZRANGE with all its forms, those of their own name included, and ZRANGESTORE.
+//! ZRANGE, its older variants such as ZRANGEBYSCORE, and ZRANGESTORE.
 
 use super::bounds::{Selection, limited};
 use super::{ROW, reply_scored, sorted_set_of};
@@ -88,7 +88,7 @@ enum By {
     Lex,
 }
 
-/// What the name of a command says already; its options cannot say it again.
+/// The options that a command's name implies; they cannot be given again.
 #[derive(Clone, Copy, Default)]
 struct Fixed {
     by: Option<By>,
@@ -106,7 +106,7 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Reads the words behind the key: both ends, then options (Redis's `zrangeGenericCommand`).
+    /// Parses the arguments after the key: both ends, then options (Redis's `zrangeGenericCommand`).
     fn parse(words: &'a [&'a [u8]], fixed: Fixed) -> Outcome<Request<'a>> {
         let [first, last, options @ ..] = words else { return Err(CommandError::Syntax) };
         let Fixed { mut by, mut reverse, store } = fixed;

@@ -102,7 +102,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-/// One key, of which the reply tells.
+/// One key whose content the reply reveals.
 const READ_KEY: Keys = Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]);
 
 fn zcard(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {

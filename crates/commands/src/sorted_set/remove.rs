@@ -138,7 +138,7 @@ pub(super) enum End {
 }
 
 impl End {
-    /// The ranks of so many elements at this end.
+    /// The ranks of `count` elements at this end.
     fn ranks(self, set: SortedSetRef<'_>, count: usize) -> Range<usize> {
         let len = set.len();
         let count = count.min(len);
@@ -209,8 +209,8 @@ fn zmpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer(reply, outcome);
 }
 
-/// Pops from the first sorted set that there is, by the words `numkeys key ... MIN|MAX [COUNT count]`; false if there is
-/// none, and nothing is written.
+/// Pops from the first existing sorted set, given `numkeys key ... MIN|MAX [COUNT count]`. Returns false and
+/// writes nothing if none exists.
 pub(super) fn pop_from_first(
     ctx: &mut WriteCtx<'_>,
     words: &[&[u8]],
@@ -238,7 +238,7 @@ pub(super) struct PopFirst<'a> {
 }
 
 impl<'a> PopFirst<'a> {
-    /// Reads the words behind the name, or behind the timeout.
+    /// Parses the arguments after the name, or after the timeout.
     pub(super) fn parse(words: &'a [&'a [u8]]) -> Outcome<PopFirst<'a>> {
         let (keys_count, words) = words.split_first().ok_or(CommandError::Syntax)?;
         let keys_count = at_least(1, keys_count, "numkeys should be greater than 0")?;
@@ -263,7 +263,7 @@ impl<'a> PopFirst<'a> {
     }
 }
 
-/// A number that is not below `least`; otherwise this error, whatever the word is.
+/// Parses a number of at least `least`; any failure gives `error`.
 fn at_least(least: usize, word: &[u8], error: &'static str) -> Outcome<usize> {
     let number = protocol::parse_i64(word).and_then(|number| usize::try_from(number).ok());
     number.filter(|number| *number >= least).ok_or(CommandError::Other(error))

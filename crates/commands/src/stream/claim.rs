@@ -45,7 +45,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 const COUNT_DEFAULT: i64 = 100;
 /// Pending entries that XAUTOCLAIM looks at for each that it may claim.
 const ATTEMPTS_FACTOR: u64 = 10;
-/// Greatest COUNT of XAUTOCLAIM: Redis has an array of so many ids.
+/// Greatest COUNT of XAUTOCLAIM: Redis allocates an array of that many ids.
 const COUNT_MAX: i64 = i64::MAX / 16;
 
 /// Entries that are claimed, and those that no longer exist.
@@ -56,7 +56,7 @@ struct Claim {
 }
 
 impl Claim {
-    /// Makes it so: the consumer has seen the group, and what it claimed is pending for it.
+    /// Emits the claim: the consumer is marked as seen, and the claimed entries become pending for it.
     fn apply(
         &self,
         ctx: &mut WriteCtx<'_>,
@@ -120,7 +120,7 @@ impl Options {
                 return Err(unrecognized(word));
             }
         }
-        // What cannot be, a client's clock may have computed: then it is now.
+        // An impossible time may come from a skewed client clock: use the current time.
         let at = at.and_then(|at| u64::try_from(at).ok()).filter(|at| *at <= now.0).map_or(now, Wall);
         Ok(Options { ids, idle_min, at, count, forces, only_ids, last })
     }
@@ -154,10 +154,10 @@ fn claim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outco
     Ok(())
 }
 
-/// What comes of claiming each of the ids, which is written as well.
+/// Works out the claim for each id, and writes the reply.
 fn claim_each(stream: &Stream, group: &Group, options: &Options, now: Wall, reply: &mut Reply<'_>) -> Claim {
     let mut claim = Claim::default();
-    // Where each id stands that was claimed, and those that are gone: there may be very many.
+    // Claimed ids with their positions, and deleted ids; trees, as there may be very many.
     let (mut places, mut gone) = (BTreeMap::<StreamId, usize>::new(), BTreeSet::new());
     let (begin, mut len) = (reply.array_begin(), 0);
     for id in &options.ids {
@@ -243,7 +243,7 @@ fn claim_next(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
     Ok(())
 }
 
-/// Claims pending entries from an id on, as many as are wanted and have been idle for long enough; also where to go on.
+/// Claims sufficiently idle pending entries from `start` on, up to the count; also returns the next cursor.
 fn claim_some(
     stream: &Stream,
     group: &Group,

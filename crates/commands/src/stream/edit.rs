@@ -1,4 +1,4 @@
-//! XDEL and XSETID: entries that go from the middle, and the last id.
+//! XDEL and XSETID: deleting entries by id, and setting the last id.
 
 use super::{ROW, change, ids, stream_of};
 use crate::args::Args;

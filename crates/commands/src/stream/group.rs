@@ -127,7 +127,7 @@ const MISSING: CommandError = CommandError::Other(
     option to create an empty stream automatically.",
 );
 
-/// The group that the words name, which has to be there.
+/// The group that the arguments name, which has to be there.
 fn group_of<'s>(stream: Option<&'s Stream>, args: Args<'_>) -> Outcome<&'s Group> {
     stream.ok_or(MISSING)?.group(args.at(3)).ok_or_else(|| no_such_group(args.at(2), args.at(3)))
 }

@@ -4,7 +4,7 @@ use crate::error::{CommandError, Outcome};
 use effect::StreamId;
 
 const INVALID: CommandError = CommandError::Other("Invalid stream ID specified as stream command argument");
-/// Longest word that may be an id.
+/// Longest argument that may be an id.
 const ID_CHARS_MAX: usize = 127;
 
 /// An id for a new entry.
@@ -44,7 +44,7 @@ pub(super) fn bound(word: &[u8], missing_seq: u64) -> Outcome<StreamId> {
     }
 }
 
-/// The first id of an interval: a bound, or the one behind the id after `(`.
+/// The first id of an interval: a bound, or the successor of the id after `(`.
 pub(super) fn interval_start(word: &[u8]) -> Outcome<StreamId> {
     match word.strip_prefix(b"(") {
         Some(id) if !id.is_empty() => {
@@ -80,8 +80,8 @@ fn from_parts((ms, seq): (&[u8], Option<&[u8]>), missing_seq: u64) -> Outcome<St
     Ok(StreamId { ms: number(ms)?, seq: seq.map_or(Ok(missing_seq), number)? })
 }
 
-/// A number as `string2ull` reads it: what is no 64-bit integer in its shortest form is left to C's `strtoull`, with
-/// blanks, signs and zeros.
+/// Parses a number as `string2ull` does: anything but a canonical 64-bit integer falls back to C's
+/// `strtoull`, which accepts blanks, signs and leading zeros.
 fn number(text: &[u8]) -> Outcome<u64> {
     if let Some(number) = protocol::parse_i64(text) {
         return u64::try_from(number).map_err(|_| INVALID);

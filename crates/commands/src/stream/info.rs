@@ -1,4 +1,4 @@
-//! XINFO: what streams, groups and consumers are.
+//! XINFO: the state of streams, groups and consumers.
 
 use super::group::no_such_group;
 use super::{ROW, lag, reply_entries, reply_entry, reply_id, stream_of, subcommand_syntax};
@@ -120,7 +120,7 @@ fn groups(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer(reply, outcome);
 }
 
-/// Writes how far a group is.
+/// Writes a group's progress.
 fn reply_progress(reply: &mut Reply<'_>, stream: &Stream, group: &Group) {
     reply.bulk(b"last-delivered-id");
     reply_id(reply, group.last_id());
@@ -167,7 +167,7 @@ fn field(reply: &mut Reply<'_>, name: &str, number: u64) {
     reply.integer(number.cast_signed());
 }
 
-/// Writes what both forms begin with. The numbers of a radix tree are those that one of blocks would have.
+/// Writes the fields that both forms start with. The radix tree numbers are derived from the block count.
 fn reply_head(reply: &mut Reply<'_>, stream: &Stream) {
     let blocks = stream.blocks_len() as u64;
     for (name, number) in

@@ -1,12 +1,12 @@
-//! How far a group is: how many entries it has read, and how many it has still to read, as far as that can be told.
+//! A consumer group's progress: entries read, and its lag, where they can be determined.
 //!
-//! Deleted entries between the group and the end of its stream make it unknown, as in Redis since 7.2.6 (redis/redis#13338, #13473
-//! and #13958; before them trimmed entries counted as unread ones).
+//! Deleted entries between the group and the end of its stream make it unknown, as in Redis since 7.2.6
+//! (redis/redis#13338, #13473 and #13958; before them trimmed entries counted as unread ones).
 
 use effect::StreamId;
 use store::{Group, Stream};
 
-/// What a group has read after the entry `id` was delivered to it; so far it has read `read`, up to `last`.
+/// A group's entries-read count after `id` is delivered, given its count `read` up to `last`.
 pub(super) fn read_through(stream: &Stream, read: Option<u64>, last: StreamId, id: StreamId) -> Option<u64> {
     match read {
         Some(read) if is_whole_from(stream, last) => Some(read + 1),
@@ -29,12 +29,12 @@ pub(super) fn lag(stream: &Stream, group: &Group) -> Option<i64> {
     read.map(|read| stream.entries_added().wrapping_sub(read).cast_signed())
 }
 
-/// Whether no entry is missing that was added behind this id.
+/// Whether every entry added after this id is still there.
 fn is_whole_from(stream: &Stream, id: StreamId) -> bool {
     stream.oldest_id().is_some_and(|first| first <= id && stream.max_deleted_id() < id)
 }
 
-/// How many entries were ever added up to this id, if that can be told.
+/// How many entries were ever added up to this id, if that can be determined.
 pub(crate) fn place_of(stream: &Stream, id: StreamId) -> Option<u64> {
     let (added, len, last) = (stream.entries_added(), stream.len(), stream.last_id());
     if added == 0 {

@@ -1,5 +1,5 @@
-//! The stream family, one file per concern, and what its files share: the type check, groups that have to be there, entries
-//! in replies, and how a stream is changed.
+//! The stream family, one file per concern, and what its files share: the type check, groups that have to be
+//! there, entries in replies, and how a stream is changed.
 
 pub mod claim;
 pub mod edit;
@@ -19,7 +19,7 @@ use effect::{Effect, StreamChange, StreamId};
 use protocol::Reply;
 use store::{EntryRef, Group, Stream, StreamEntry, ValueRef};
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command =
     Command { categories: Categories::STREAM, group: Family::Stream, ..Command::BLANK };
 
@@ -65,7 +65,7 @@ fn reply_entry(reply: &mut Reply<'_>, entry: &StreamEntry<'_>) {
     }
 }
 
-/// Writes an array of so many of these entries; how many there were.
+/// Writes an array of up to `count` of these entries, and returns how many.
 fn reply_entries<'s>(
     reply: &mut Reply<'_>,
     entries: impl Iterator<Item = StreamEntry<'s>>,
@@ -80,7 +80,7 @@ fn reply_entries<'s>(
     len
 }
 
-/// The error of a container whose subcommand got words that it does not know.
+/// The error of a container whose subcommand got arguments that it does not know.
 fn subcommand_syntax(container: &str, subcommand: &[u8]) -> CommandError {
     let subcommand = String::from_utf8_lossy(&subcommand[..subcommand.len().min(128)]);
     CommandError::Echo(format!(

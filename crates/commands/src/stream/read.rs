@@ -11,7 +11,7 @@ use protocol::{Reply, Version};
 use stdx::Wall;
 use store::{Consumer, EntryRef, Group, Stream};
 
-/// The options that have words of their own, and how many.
+/// The options that take arguments, and how many.
 const OPTIONS: &[(&str, usize)] = &[("BLOCK", 1), ("COUNT", 1), ("GROUP", 2)];
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -58,7 +58,7 @@ const XREAD: Blocking = Blocking {
     kind: Some(Kind::Stream),
 };
 
-/// Whoever waits is also woken when its group is gone, be it with the key.
+/// A blocked client is also woken when its group or the key is deleted.
 const XREADGROUP: Blocking = Blocking {
     attempt: Run::Write(xreadgroup),
     wait: |args| wait_of(args, true),
@@ -70,10 +70,10 @@ const XREADGROUP: Blocking = Blocking {
     ..XREAD
 };
 
-/// The words of both.
+/// The arguments of XREAD and XREADGROUP.
 struct Request<'a> {
     count: usize,
-    /// Milliseconds, if it may wait.
+    /// The BLOCK timeout in milliseconds, if given.
     block: Option<u64>,
     no_ack: bool,
     group: &'a [u8],
@@ -143,7 +143,7 @@ fn only_of_group(option: &str, of_group: bool) -> Outcome<()> {
 
 fn wait_of(args: Args<'_>, of_group: bool) -> Result<Wait, String> {
     let request = Request::parse(args, of_group).map_err(|error| error.to_string())?;
-    // All ids at once: who waits reads the streams one after the other.
+    // Validate all ids now: a blocked client reads the streams one at a time.
     if !of_group && request.block.is_some() {
         request
             .ids
@@ -154,7 +154,7 @@ fn wait_of(args: Args<'_>, of_group: bool) -> Result<Wait, String> {
     Ok(request.block.map_or(Wait::No, wait))
 }
 
-/// The same on some of the streams.
+/// The same command, restricted to the streams at `positions`.
 fn on_some_streams(args: Args<'_>, positions: &[usize]) -> Vec<Vec<u8>> {
     let is_of_group = args.at(0).eq_ignore_ascii_case(b"xreadgroup");
     let Ok(request) = Request::parse(args, is_of_group) else { return Vec::new() };
@@ -164,7 +164,7 @@ fn on_some_streams(args: Args<'_>, positions: &[usize]) -> Vec<Vec<u8>> {
     args.iter().take(args.len() - 2 * half).chain(keys).chain(ids).map(<[u8]>::to_vec).collect()
 }
 
-/// Streams with their entries as they are written: what has none is left out, and without any there is no reply.
+/// Builds the reply: streams without entries are left out, and if all are, nothing is written.
 struct Streams {
     before: usize,
     begin: protocol::Mark,
@@ -243,7 +243,7 @@ fn newest(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 fn xread_ready(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> bool {
     let Ok(request) = Request::parse(args, false) else { return true };
     request.streams().any(|(key, id)| {
-        // A key of another kind has come since the client began to wait: none of its business.
+        // The key changed type while the client was blocked: it stays blocked.
         let Ok(stream) = stream_of(ctx.peek(key)) else { return false };
         let newest = stream.and_then(Stream::newest_id);
         start_of(stream, id).map_or(true, |after| newest.is_some_and(|newest| newest > after))
@@ -284,7 +284,7 @@ impl From {
     }
 }
 
-/// The id of the only stream, if there is the group and the id is one.
+/// The id for the only stream, if the group exists and the id is valid.
 fn checked(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let id = Request::parse(args, true).and_then(|request| {
         let (key, id) = request.streams().next().unwrap_or_default();
@@ -324,7 +324,7 @@ fn read_group(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
         let (is_known, active) = (consumer.is_some(), consumer.and_then(Consumer::active));
         match read {
             Some(read) => read.apply(ctx, key, &request, active),
-            // Whoever waits looks again and again: what changes nothing must not wake others who wait.
+            // A blocked client retries repeatedly: an attempt that finds nothing must not wake others.
             None if is_known && request.block.is_some() => {}
             None => Read::default().apply(ctx, key, &request, active),
         }
@@ -380,7 +380,7 @@ fn deliver(
     delivered
 }
 
-/// Writes entries that are pending for the consumer, each delivered once more; of those that were deleted the ids.
+/// Redelivers the consumer's pending entries; for deleted ones only the ids are written.
 fn redeliver(
     (stream, group): (&Stream, &Group),
     request: &Request<'_>,

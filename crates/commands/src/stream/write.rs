@@ -57,7 +57,7 @@ struct Options {
 }
 
 impl Options {
-    /// Reads the words after the key, up to the id if there has to be one (t_stream.c:
+    /// Reads the arguments after the key, up to the id if there has to be one (t_stream.c:
     /// `streamParseAddOrTrimArgsOrReply`).
     fn parse(args: Args<'_>, adds: bool) -> Outcome<Options> {
         let mut options = Options::default();
@@ -127,7 +127,7 @@ impl Options {
             ));
         }
         if self.is_approximate {
-            // A limit of zero is none.
+            // A limit of zero means no limit.
             self.limit = Some(self.limit.unwrap_or(APPROXIMATE_LIMIT)).filter(|limit| *limit > 0);
         }
         Ok(self)
@@ -199,7 +199,7 @@ fn next_id(id: NewId, stream: Option<&Stream>, now: u64) -> Outcome<StreamId> {
 
 fn xtrim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Options::parse(args, false).and_then(|options| {
-        // A use, as of every command that looks at its key.
+        // Counts as an access, as for every command that reads its key.
         stream_of(ctx.get(args.at(1)))?;
         options.trim(ctx, args.at(1))
     });

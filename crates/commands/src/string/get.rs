@@ -1,4 +1,4 @@
-//! GET and the commands that read a string and then change the key's life.
+//! GET, and the commands that read a string and then delete the key or change its TTL.
 
 use super::{ROW, Unit, holds, reply_string};
 use crate::args::Args;
@@ -91,7 +91,7 @@ fn delete_if_equal(ctx: &mut WriteCtx<'_>, key: &[u8], expected: &[u8]) -> Outco
     Ok(equal)
 }
 
-/// What GETEX does to the deadline.
+/// What GETEX does to the TTL.
 #[derive(Clone, Copy)]
 enum Change<'a> {
     Keep,

@@ -1,5 +1,5 @@
-//! LCS: the longest common subsequence of two strings, by the table that Redis builds, so that of several equally
-//! long answers the same one is given.
+//! LCS: the longest common subsequence of two strings, by the table that Redis builds, so that of several
+//! equally long answers the same one is given.
 
 use super::{INTEGER_TEXT_BYTES_MAX, ROW, string_of};
 use crate::args::Args;

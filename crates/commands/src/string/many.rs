@@ -1,5 +1,5 @@
-//! Commands over many strings at once. MGET and MSET span the cluster; MSETNX needs all its keys at one primary,
-//! because it writes all of them or none.
+//! Commands over many strings at once. MGET and MSET span the cluster; MSETNX needs all its keys at one
+//! primary, because it writes all of them or none.
 
 use super::{ROW, reply_string};
 use crate::args::Args;

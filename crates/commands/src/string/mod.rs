@@ -1,4 +1,4 @@
-//! The string family, one file per concern, and what its files share: the type check and the deadline options.
+//! The string family, one file per concern, and what its files share: the type check and the TTL options.
 
 pub mod get;
 pub mod lcs;
@@ -13,10 +13,10 @@ use protocol::Reply;
 use stdx::{Wall, limits};
 use store::{EntryRef, StringRef, ValueRef};
 
-/// Room for an integer-encoded string as text: a sign and 19 digits.
+/// Buffer size for an integer-encoded string as text: a sign and 19 digits.
 pub(crate) const INTEGER_TEXT_BYTES_MAX: usize = 20;
 
-/// What every row of the family has in common.
+/// Defaults for every row of the family.
 pub(crate) const ROW: Command =
     Command { categories: Categories::STRING, group: Group::String, ..Command::BLANK };
 
@@ -53,7 +53,7 @@ pub(crate) fn check_length(length: u64, more: usize) -> Outcome<()> {
     if fits { Ok(()) } else { Err(CommandError::TooLong) }
 }
 
-/// How an option gives a deadline.
+/// The unit of an expiry option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unit {
     /// Seconds from now (EX).
@@ -78,8 +78,8 @@ impl Unit {
         }
     }
 
-    /// The deadline that `word` gives in this unit: positive and within 64 bits, as Redis's
-    /// `getExpireMillisecondsOrReply` wants it.
+    /// The expiry time that `word` gives in this unit: positive and within 64 bits, as Redis's
+    /// `getExpireMillisecondsOrReply` requires.
     pub(crate) fn deadline(self, word: &[u8], now: Wall, command: &'static str) -> Outcome<Wall> {
         let amount = integer(word)?;
         let milliseconds = match self {

@@ -90,7 +90,7 @@ fn decrby(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer_integer(reply, outcome);
 }
 
-/// Adds `by` to the integer at `key` (0 if missing); the deadline stays.
+/// Adds `by` to the integer at `key` (0 if missing); the TTL stays.
 fn add(ctx: &mut WriteCtx<'_>, key: &[u8], by: i64) -> Outcome<i64> {
     let (value, expire_at) = match ctx.get(key) {
         None => (0, None),

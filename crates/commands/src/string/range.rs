@@ -86,7 +86,7 @@ fn append_bytes(ctx: &mut WriteCtx<'_>, key: &[u8], bytes: &[u8]) -> Outcome<i64
         return Ok(bytes.len() as i64);
     };
     check_length(length, bytes.len())?;
-    // Of nothing as well: to Redis the key has changed, for those who watch it too.
+    // Even an empty append counts as a change in Redis, also for WATCH.
     ctx.emit(Effect::Splice { db, key, offset: length, bytes });
     Ok((length + bytes.len() as u64) as i64)
 }
@@ -145,8 +145,8 @@ fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
     Ok(())
 }
 
-/// The bytes from `start` to `end`, both included and negative ones counted from the end, as a range of a string
-/// of `length` bytes.
+/// The bytes from `start` to `end`, both included and negative ones counted from the end, as a range of a
+/// string of `length` bytes.
 fn resolve(start: i64, end: i64, length: usize) -> std::ops::Range<usize> {
     if start < 0 && end < 0 && start > end {
         return 0..0;

@@ -73,17 +73,17 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-/// What a SET with options makes sure of before it writes.
+/// The condition that SET checks before it writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Condition<'a> {
-    /// Nothing.
+    /// No condition.
     #[default]
     None,
-    /// That there is no such key (NX).
+    /// The key must not exist (NX).
     Absent,
-    /// That there is (XX).
+    /// The key must exist (XX).
     Present,
-    /// That the key holds this string (IFEQ, of Valkey 8.1).
+    /// The key must hold this string (IFEQ, of Valkey 8.1).
     Equal(&'a [u8]),
 }
 
@@ -109,8 +109,8 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    /// Reads the words after the value. An option may be repeated, the last counts; one that contradicts an
-    /// earlier one is a syntax error (Redis's `parseExtendedStringArgumentsOrReply`).
+    /// Reads the arguments after the value. An option may be repeated, the last counts; one that contradicts
+    /// an earlier one is a syntax error (Redis's `parseExtendedStringArgumentsOrReply`).
     fn parse(args: Args<'a>) -> Outcome<Options<'a>> {
         let mut options = Options::default();
         let mut words = args.tail(3).iter();

@@ -13,8 +13,8 @@
 //! @resp 3                    switches the protocol
 //! @policy allkeys-lfu        the policy of eviction in force
 //! ```
-//! Every script runs on one partition and on 256; both must answer alike. Then its effects are replayed into empty
-//! partitions, which must hold the same afterwards. `UPDATE_GOLDEN=1` rewrites the scripts with what happens now.
+//! Every script runs on one partition and on 256; both must answer alike. Its effects are then replayed into
+//! empty partitions, which must end up equal. `UPDATE_GOLDEN=1` rewrites the scripts with the current output.
 
 use crate::harness::{Cluster, data_commands, render};
 use protocol::{Value, Version};
@@ -106,7 +106,7 @@ fn run_script(text: &str, partitions: u16) -> (String, Cluster) {
     (out, cluster)
 }
 
-/// The text with the effects of each command in alphabetical order: partitions have no order among each other.
+/// The text with each command's effects sorted: partitions have no order among each other.
 fn replies(text: &str) -> Vec<Vec<&str>> {
     let mut blocks: Vec<Vec<&str>> = Vec::new();
     for line in text.lines() {
@@ -164,7 +164,7 @@ fn walk(cluster: &mut Cluster, options: &[Vec<u8>]) -> Value {
     }
 }
 
-/// Words parted by blanks; double quotes with escapes as in the rendering.
+/// Splits arguments at blanks; double quotes allow the escapes that the rendering uses.
 fn split(line: &str) -> Vec<Vec<u8>> {
     let (mut words, mut bytes) = (Vec::new(), line.bytes().peekable());
     loop {

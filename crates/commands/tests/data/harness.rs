@@ -1,7 +1,7 @@
 //! A cluster of partitions in one place, without a node: runs commands the way a node dispatches them.
 //!
-//! With 256 partitions it plays three primaries, splits what spans them and merges the replies, so that every script
-//! also proves that its commands are right on any subset of their keys.
+//! With 256 partitions it plays three primaries, splits what spans them and merges the replies, so that every
+//! script also proves that its commands are right on any subset of their keys.
 
 use commands::context::Touched;
 use commands::generic::scan;
@@ -16,7 +16,7 @@ use stdx::{PartitionId, Random, Wall};
 use store::eviction::Policy;
 use store::{Partition, Undo};
 
-/// When every script starts: late enough that absolute deadlines are in the future of any real server, too.
+/// When every script starts: late enough that absolute expiry times are in a real server's future too.
 pub(crate) const START: Wall = Wall(4_000_000_000_000);
 const PRIMARIES: u16 = 3;
 
@@ -265,8 +265,8 @@ impl Cluster {
         digest(&self.stores)
     }
 
-    /// What partitions hold that begin as these are in the end, and then see the last part of their effects once more: as at a
-    /// start from a snapshot that was taken while its log went on.
+    /// What partitions hold that begin as these are in the end, and then see the last part of their effects
+    /// once more: as at a start from a snapshot that was taken while its log went on.
     pub(crate) fn overlapped_digest(&self, random: &mut Random) -> Vec<String> {
         let mut stores = Vec::new();
         for (id, (store, log)) in self.stores.iter().zip(&self.log).enumerate() {
@@ -352,7 +352,7 @@ fn name_of(kind: Kind) -> &'static str {
     }
 }
 
-/// Elements in order; those of hashes and sets sorted, because their order is the layout's. A score is shown as a number.
+/// Elements in order; hashes and sets are sorted, as their order depends on layout. Scores are numbers.
 fn list(kind: Kind, elements: Elements<'_>) -> String {
     let mut shown: Vec<String> = match kind {
         Kind::Hash => {

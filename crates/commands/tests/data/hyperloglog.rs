@@ -1,4 +1,4 @@
-//! Sketches, byte for byte those of Redis: the expectations come from redis-server 7.0 with the same commands.
+//! Sketches match Redis's byte for byte: the expectations come from the same commands on redis-server 7.0.
 
 use crate::harness::Cluster;
 use protocol::Value;

@@ -1,4 +1,4 @@
-//! Filters in pieces: what SCANDUMP gives, LOADCHUNK makes the same filter of; what anything else gives, it refuses.
+//! Filters in pieces: LOADCHUNK rebuilds the same filter from SCANDUMP's output, and refuses anything else.
 
 use crate::harness::{Cluster, render};
 use protocol::Value;
@@ -81,7 +81,7 @@ fn large_filters_take_several_pieces() {
     assert_eq!(check(&mut cluster, "BF"), 3);
 }
 
-/// Damaged headers and pieces, at any iterator: no panic, no memory beyond what was sent, and every effect replays.
+/// Damaged headers and pieces cause no panic and no allocation beyond their size, and every effect replays.
 #[test]
 fn damaged_pieces_are_refused_or_make_another_filter() {
     let mut random = Random::seeded(5);

@@ -1,7 +1,7 @@
 //! Random programs: one partition and 256 answer alike, and replayed effects give the same content.
 //!
-//! The golden scripts say what is right; this says that nothing depends on how keys are spread, in corners that
-//! nobody wrote a script for.
+//! The golden scripts say what is right; this checks that nothing depends on how keys are spread, in cases
+//! that no script covers.
 
 use crate::harness::{Cluster, render};
 use stdx::Random;
@@ -11,8 +11,7 @@ const COMMANDS: u64 = 300;
 /// Shapes that a program prefers.
 const NEIGHBOURS: usize = 25;
 
-/// Each blank-parted word starting with a sign is replaced: `%k` by a key, `%v` by a value, `%n` by a number, `%o`
-/// by an option.
+/// Placeholders are replaced: `%k` by a key, `%v` by a value, `%n` by a number, `%o` by an option.
 const SHAPES: &[&str] = &[
     "SET %k %v",
     "SET %k %v %o",
@@ -208,7 +207,7 @@ fn spread_does_not_matter() {
     for seed in 0..PROGRAMS {
         let mut random = Random::seeded(seed);
         let (mut whole, mut many) = (Cluster::new(1), Cluster::new(256));
-        // Most programs prefer neighbours, which are about the same type: else few commands would meet theirs.
+        // Most programs prefer neighbours, which use the same type; else few commands would meet their type.
         let preferred = random.below((SHAPES.len() - NEIGHBOURS) as u64);
         let preference = if seed % 4 == 0 { 0.0 } else { 0.8 };
         for _ in 0..COMMANDS {

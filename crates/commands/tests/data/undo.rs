@@ -1,12 +1,13 @@
-//! Every command can be rolled back: the harness runs it on a second set of partitions too, recorded, and undoes it there.
+//! Every command can be rolled back: the harness also runs it on a second set of partitions and undoes it.
 
 use effect::RecordBuilder;
 use stdx::Wall;
 use stdx::hash::hash64;
 use store::{Partition, Undo};
 
-/// Rolls back what `trial` has recorded, and then applies the effects that the command had on `real`, which never undoes anything.
-/// Both times `trial` has to hold what `real` held then; `before` is that of the first time, and becomes that of the second.
+/// Rolls back what `trial` has recorded, and then applies the effects that the command had on `real`, which
+/// never undoes anything. Both times `trial` has to hold what `real` held then; `before` is that of the first
+/// time, and becomes that of the second.
 pub(crate) fn check(
     trial: &mut Partition,
     real: &Partition,
@@ -32,7 +33,7 @@ pub(crate) fn check(
     *before = state(trial);
 }
 
-/// Each key with its encoding, its content, and the order of that unless it is a table's. Expired keys are there too.
+/// Each key, expired or not, with its encoding and content, in order unless it is a hash table.
 fn state(store: &Partition) -> Vec<String> {
     let mut lines = Vec::new();
     for (db, ..) in store.lens() {

@@ -1,11 +1,11 @@
-//! RDB files that Redis and Valkey have written: every type in every encoding, deadlines, two databases, functions.
+//! RDB files written by Redis and Valkey: every type in every encoding, TTLs, two databases, functions.
 
 use commands::generic::payload::{RdbError, RdbReader, Record, Restored, payload_of, rdb_value, restore};
 use effect::Kind;
 use std::collections::BTreeMap;
 use stdx::Random;
 
-/// Files of elder versions have ziplists, those of the newest deadlines of fields.
+/// Files of older versions have ziplists; those of the newest have field TTLs.
 const FILES: [(&str, &[u8]); 6] = [
     ("redis-6.2", include_bytes!("redis-6.2.rdb")),
     ("redis-7.0", include_bytes!("redis-7.0.rdb")),
@@ -16,7 +16,7 @@ const FILES: [(&str, &[u8]); 6] = [
 ];
 const DEADLINE: u64 = 10_000_000_000_000;
 
-/// Keys by database and name, with their deadlines and values as text; and libraries.
+/// Keys by database and name, with their expiry times and values as text; and libraries.
 #[derive(Default)]
 struct Contents {
     keys: BTreeMap<(usize, String), (Option<u64>, String)>,
@@ -82,7 +82,7 @@ fn all_versions_are_read() {
         assert_eq!(contents.libraries.len(), usize::from(name != "redis-6.2"), "{name}");
         for (key, value) in &first.keys {
             let other = &contents.keys[key];
-            // Streams tell when their consumers were seen.
+            // Streams record when their consumers were last seen.
             let is_same =
                 if key.1.starts_with("stream") { other.1.starts_with("Stream") } else { other == value };
             assert!(is_same, "{name}, {key:?}: {other:?} instead of {value:?}");

@@ -1,7 +1,7 @@
 //! ACL: what real servers answer to random rules, and the commands that show and change users.
 //!
-//! `acl_vectors.txt` holds sequences of rules (`>`, words apart by tabs) for a new user `u` with what a real server makes of
-//! them: its error (`!`), or the line of `ACL LIST` (`=`) in Redis 7.2's form, and answers of `ACL DRYRUN` (`?`).
+//! `acl_vectors.txt` holds tab-separated rules (`>`) for a new user `u`, each with a real server's result:
+//! its error (`!`), or the `ACL LIST` line (`=`) in Redis 7.2's form, and replies of `ACL DRYRUN` (`?`).
 
 use crate::double::Client;
 use commands::session::Session;

@@ -1,7 +1,7 @@
 //! A node for tests: an honest, single-threaded, in-memory implementation of `Host`, and a client of it.
 //!
-//! It keeps what it is told (subscriptions, configuration, pauses) and answers from it, so that a test observes a
-//! command's effect through another command or through a field, never through a canned reply.
+//! It keeps what it is told (subscriptions, configuration, pauses) and answers from it, so that a test
+//! observes a command's effect through another command or through a field, never through a canned reply.
 
 use commands::acl::{AclLog, Refused, User, Users};
 use commands::agree::{Change, Subject};
@@ -78,8 +78,8 @@ impl Client {
         client
     }
 
-    /// Runs a line of words separated by blanks (`""` is an empty word); the bytes of the reply, which are known to
-    /// be whole frames: every aggregate has as many elements as it says.
+    /// Runs a line of arguments separated by blanks (`""` is an empty argument); the bytes of the reply,
+    /// which are known to be whole frames: every aggregate has as many elements as it says.
     pub(crate) fn send(&mut self, line: &str) -> String {
         let words: Vec<&[u8]> =
             line.split(' ').map(|word| if word == "\"\"" { "" } else { word }.as_bytes()).collect();

@@ -1,4 +1,4 @@
-//! Subscribing, publishing and the questions of PUBSUB.
+//! Subscribing, publishing and the queries of PUBSUB.
 
 use crate::double::Client;
 use commands::pubsub::{message, pmessage, smessage};

@@ -1,13 +1,13 @@
-//! Collections in payloads: written in the plain forms, which every version of Redis reads; read in all that Redis 7.2 reads.
+//! Collections in payloads: written in the plain forms that any Redis reads; read in every form of Redis 7.2.
 //!
 //! ```text
 //! list (1), set (2):  count | string ...                  hash (4): count | string string ...
 //! zset (5):           count | string, f64 ...             zset (3): count | string, length u8, text ...
-//! set (11) intset, (20) listpack;  hash (13) ziplist, (16) listpack;  zset (12) ziplist, (17) listpack: a string
-//! hash with deadlines (24): least deadline u64 LE | count | (deadline - least + 1, or 0 for none), string string ...
-//!                     (25): least deadline u64 LE | a string, a listpack of fields, values and deadlines
-//!            Valkey's (22): count | string string, deadline i64 LE, or -1 for none ...
-//! list (10): a string, a ziplist;  (14): count | ziplist ...;  (18): count | (1 plain or 2 packed), string ...
+//! in a string: set (11) intset, (20) listpack; hash (13) ziplist, (16) listpack; zset (12), (17) likewise
+//! hash with TTLs (24): least expiry u64 LE | count | (expiry - least + 1, or 0 for none), string string ...
+//!                (25): least expiry u64 LE | a string, a listpack of fields, values and expiry times
+//!       Valkey's (22): count | string string, expiry i64 LE, or -1 for none ...
+//! list (10): a string, a ziplist; (14): count | ziplist ...; (18): count | (1 plain or 2 packed), string ...
 //! ```
 
 use super::listpack::{intset, listpack, ziplist};
@@ -37,12 +37,12 @@ const HASH_EXPIRING_LISTPACK: u8 = 25;
 const NODE_PLAIN: usize = 1;
 const NODE_PACKED: usize = 2;
 
-/// Lengths of the text of a score that stand for what is no number.
+/// Special lengths of a score's text that stand for NaN and the infinities.
 const SCORE_NAN: u8 = 253;
 const SCORE_INFINITY: u8 = 254;
 const SCORE_MINUS_INFINITY: u8 = 255;
 
-/// The payload of a collection, as [`effect::Effect::SetCollection`] has it; `None` if it is none.
+/// The payload of a collection in the form of [`effect::Effect::SetCollection`]; `None` if it is not one.
 pub fn dump_collection(kind: Kind, elements: Elements<'_>) -> Option<Vec<u8>> {
     let (code, count) = match kind {
         Kind::List => (LIST, elements.len().saturating_sub(1)),
@@ -60,14 +60,14 @@ pub fn dump_collection(kind: Kind, elements: Elements<'_>) -> Option<Vec<u8>> {
             out.extend_from_slice(score);
         }
     } else {
-        // What is before the elements of a list is its revision.
+        // A list's elements are preceded by its revision.
         let strings = elements.iter().skip(usize::from(kind == Kind::List));
         strings.for_each(|element| string(element, &mut out));
     }
     Some(finish(out))
 }
 
-/// The payload of a hash with deadlines, which Redis reads from 7.4 on.
+/// The payload of a hash with field TTLs, which Redis reads from 7.4 on.
 fn dump_expiring(elements: Elements<'_>) -> Vec<u8> {
     let deadlines = elements.triples().map(|[deadline, ..]| deadline_of(deadline));
     let least = deadlines.filter(|at| *at > 0).min().unwrap_or_default();
@@ -87,7 +87,7 @@ fn deadline_of(bytes: &[u8]) -> u64 {
     bytes.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 
-/// Deadlines, fields and values behind one of the two type bytes of a hash with deadlines.
+/// Reads the expiry times, fields and values that follow either type byte of a hash with field TTLs.
 fn expiring(code: u8, reader: &mut Reader<'_>) -> Option<Vec<Vec<u8>>> {
     let least = u64::from_le_bytes(reader.array()?);
     let mut strings = Vec::new();
@@ -109,7 +109,7 @@ fn expiring(code: u8, reader: &mut Reader<'_>) -> Option<Vec<Vec<u8>>> {
     Some(strings)
 }
 
-/// The same as Valkey 9 has them.
+/// Reads a hash with field TTLs in Valkey 9's format.
 fn expiring_of_valkey(reader: &mut Reader<'_>) -> Option<Vec<Vec<u8>>> {
     let mut strings = Vec::new();
     for _ in 0..reader.length()? {
@@ -125,7 +125,7 @@ fn string(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// The collection behind a type byte; `None` if it is none, damaged or empty.
+/// The collection that follows a type byte; `None` if it is not a collection, damaged or empty.
 pub(super) fn restore(code: u8, reader: &mut Reader<'_>) -> Option<(Kind, ElementsBuilder)> {
     let (kind, strings) = match code {
         LIST => (Kind::List, strings(reader, 1)?),
@@ -167,7 +167,7 @@ fn differ<'a>(mut strings: impl Iterator<Item = &'a Vec<u8>>) -> bool {
 
 fn strings(reader: &mut Reader<'_>, per_element: usize) -> Option<Vec<Vec<u8>>> {
     let count = reader.length()?.checked_mul(per_element)?;
-    // The count is a stranger's claim: what arrives decides what is allocated.
+    // The count is untrusted: allocate only for what is actually read.
     let mut strings = Vec::new();
     for _ in 0..count {
         strings.push(reader.string()?);
@@ -245,7 +245,7 @@ mod tests {
     const PLAIN_ZSET_OF_REDIS: &[u8] = b"\x05\x02\x01b\x00\x00\x00\x00\x00\x00\xf0\x7f\x01a\x00\x00\x00\x00\x00\x00\xf8?\x0a\x00\x13C\xce\x1a\x14\xf0\x07\xa4";
     const LIST_OF_REDIS: &[u8] = b"\x12\x02\x02\x0a\x0a\x00\x00\x00\x01\x00\x81a\x02\xff\x02\x0a\x0a\x00\x00\x00\x01\x00\x81b\x02\xff\x0a\x00\xaaJ\xc1\x80^)=.";
 
-    /// Made by Redis 7.4: two fields with deadlines and one without, packed and not.
+    /// Made by Redis 7.4: two fields with expiry times and one without, packed and not.
     const EXPIRING_HASH_OF_REDIS: &[u8] = b"\x19\x00@\x94R\xa3\x03\x00\x00--\x00\x00\x00\t\x00\x81a\x02\x01\x01\xf4\x00@\x94R\xa3\x03\x00\x00\t\x82cc\x03\x03\x01\xf4,A\x94R\xa3\x03\x00\x00\t\x81d\x02\x04\x01\x00\x01\xff\x0c\x00\xe5;i\xdf\x02\x11\xe1Z";
     const LARGE_EXPIRING_HASH_OF_REDIS: &[u8] = b"\x18\x00@\x94R\xa3\x03\x00\x00\x03\x00\x01b\xc3\x09@F\x01xx\xe09\x00\x01xxA-\x02cc\xc0\x03\x01\x01a\xc0\x01\x0c\x00?5~\xe6T\xb3\x80O";
 
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn reads_what_older_versions_wrote() {
-        // A ziplist: "f", 12 at once, a number of one byte, of three, a string behind a long length.
+        // A ziplist: "f", 12 at once, a number of one byte, of three, a string after a long length.
         let entries = b"\x00\x01f\x03\xfd\x02\xfe\x85\x03\xf0\x00\x00\x80\xfe\x05\x00\x00\x00\x40\x01x\xff";
         let ziplist: Vec<u8> = [&[0; ZIPLIST_HEAD][..], entries].concat();
         let string = |bytes: &[u8]| [&[bytes.len() as u8][..], bytes].concat();
@@ -350,7 +350,7 @@ mod tests {
             let refused = super::super::restore(&with_footer(body));
             assert_eq!(refused.err(), Some(PayloadError::Format), "{body:?}");
         }
-        // Whatever is cut or damaged behind a right checksum ends without a panic.
+        // Truncated or damaged input with a valid checksum must not panic.
         for whole in [HASH_OF_REDIS, INTSET_OF_REDIS, ZSET_OF_REDIS, LIST_OF_REDIS] {
             let body = &whole[..whole.len() - 10];
             for at in 0..body.len() {

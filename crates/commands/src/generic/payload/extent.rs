@@ -1,11 +1,11 @@
-//! Where a value ends: passes over one of any type without building it.
+//! Finds the end of a value: skips one of any type without building it.
 
 use super::{Head, Reader, Source, TYPE_FILTER};
 
 /// Type byte of a value of a module.
 pub(super) const MODULE: u8 = 7;
 
-/// Lengths of the text of a score that stand for what is no number.
+/// Special lengths of a score's text that stand for NaN and the infinities.
 const SCORE_WITHOUT_TEXT: u8 = 253;
 
 /// What the elements of a collection consist of.
@@ -18,9 +18,9 @@ enum Piece {
     Score,
 }
 
-/// Bytes that are read or passed over.
+/// A source whose bytes can be skipped.
 pub(super) trait Passing: Source {
-    /// Passes over so many bytes, if they are there.
+    /// Skips `length` bytes, if they are there.
     fn pass(&mut self, length: usize) -> Option<()>;
 }
 
@@ -30,12 +30,12 @@ impl Passing for Reader<'_> {
     }
 }
 
-/// Whether this type byte is that of a value which can be passed over.
+/// Whether this type byte belongs to a value that can be skipped.
 pub(super) fn is_value(code: u8) -> bool {
     matches!(code, 0..=5 | MODULE | 9..=22 | 24..=27 | TYPE_FILTER)
 }
 
-/// Passes over what stands behind a type byte; `None` if it is cut short or damaged.
+/// Skips the value that follows a type byte; `None` if it is truncated or damaged.
 pub(super) fn pass_value(code: u8, source: &mut impl Passing) -> Option<()> {
     match code {
         0 | 9..=13 | 16 | 17 | 20 | TYPE_FILTER => pass_string(source),
@@ -77,7 +77,7 @@ pub(super) fn pass_string(source: &mut impl Passing) -> Option<()> {
     }
 }
 
-/// Passes over a count and so many elements of these pieces.
+/// Skips a count and that many elements, each made of `pieces`.
 fn pass_elements(pieces: &[Piece], source: &mut impl Passing) -> Option<()> {
     for _ in 0..source.length()? {
         for piece in pieces {
@@ -120,7 +120,7 @@ fn pass_stream(code: u8, source: &mut impl Passing) -> Option<()> {
     if code >= 26 { pass_producers(source) } else { Some(()) }
 }
 
-/// Passes over what a stream remembers of the messages of its producers, so that none is added twice.
+/// Skips a stream's deduplication state for its producers' messages.
 pub(super) fn pass_producers(source: &mut impl Passing) -> Option<()> {
     for _ in 0..2 {
         source.length()?;
@@ -135,7 +135,7 @@ pub(super) fn pass_producers(source: &mut impl Passing) -> Option<()> {
     Some(())
 }
 
-/// Passes over what a module has written: pieces behind their kinds, up to an end mark.
+/// Skips a module's data: tagged items up to an end mark.
 pub(super) fn pass_module_value(source: &mut impl Passing) -> Option<()> {
     loop {
         match source.length()? {

@@ -1,5 +1,5 @@
-//! The payload of FUNCTION DUMP and FUNCTION RESTORE: libraries one after another, each its code as a string behind the byte 245,
-//! then version and checksum as for a value.
+//! The payload of FUNCTION DUMP and FUNCTION RESTORE: libraries one after another, each its code as a string
+//! after the byte 245, then version and checksum as for a value.
 
 use super::{PayloadError, Reader, Source, encode_length, finish, open};
 

@@ -5,8 +5,8 @@
 //! ziplist:   bytes: u32 | last: u32 | count: u16 | (length of the entry before, encoding, data) ... | ff
 //! intset:    width: u32 | count: u32 | integers
 //! ```
-//! Little-endian, but for the lengths in ziplists. Sources: Redis's `listpack.c`, `ziplist.c`, `intset.c`. Counts and lengths of the
-//! whole are not needed and only have to be there: a run ends at its end mark.
+//! Little-endian, but for the lengths in ziplists. Sources: Redis's `listpack.c`, `ziplist.c`, `intset.c`.
+//! Counts and lengths of the whole are not needed and only have to be there: a run ends at its end mark.
 
 use super::{Reader, Source};
 
@@ -59,7 +59,7 @@ fn listpack_entry(first: u8, reader: &mut Reader<'_>) -> Option<Vec<u8>> {
     Some(number.to_string().into_bytes())
 }
 
-/// Bytes of the length of an entry that is written behind it.
+/// Size in bytes of the back-length that follows an entry.
 pub(super) fn backward_bytes(entry_bytes: usize) -> usize {
     match entry_bytes {
         0..=127 => 1,
@@ -110,7 +110,7 @@ fn ziplist_entry(first: u8, reader: &mut Reader<'_>) -> Option<Vec<u8>> {
 
 fn three_bytes(reader: &mut Reader<'_>) -> Option<i64> {
     let [low, middle, high] = reader.array()?;
-    // The sign goes on in the byte that is not there.
+    // Sign-extends 24 bits.
     Some(i64::from(i32::from_le_bytes([0, low, middle, high]) >> 8))
 }
 

@@ -1,12 +1,12 @@
-//! A listpack that is being written, as [`super::listpack`] reads it. Numbers are written as numbers, whoever brings them as text.
+//! Writes the listpacks that [`super::listpack`] reads. Integers get integer encodings even if given as text.
 
 use super::listpack::LISTPACK_HEAD_BYTES;
 
 const END: u8 = 0xff;
-/// What stands for more entries than two bytes count.
+/// The count that is written when the real one does not fit in two bytes.
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
-/// Entries so far, behind room for the head.
+/// The entries so far, after space reserved for the header.
 pub(super) struct Writer {
     bytes: Vec<u8>,
     count: usize,
@@ -64,7 +64,7 @@ impl Writer {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Writes the length of the entry behind it: seven bits a byte, the highest first, all but the first marked.
+    /// Writes the entry's back-length: seven bits a byte, the highest first, all but the first marked.
     fn end_entry(&mut self, start: usize) {
         let len = self.bytes.len() - start;
         let groups = super::listpack::backward_bytes(len);

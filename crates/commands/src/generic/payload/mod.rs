@@ -1,7 +1,7 @@
 //! The payload of DUMP and RESTORE: one value in Redis's RDB encoding, a version and a checksum.
 //!
 //! ```text
-//! | type: u8 (0 = string) | string, or as the type says | RDB version: u16 LE | CRC64 of all before: u64 LE |
+//! | type: u8 (0 = string) | value, as the type says | RDB version: u16 LE | CRC64 of all before: u64 LE |
 //!
 //! string:  00LLLLLL                      length 0-63, bytes
 //!          01LLLLLL LLLLLLLL             length 0-16383, bytes
@@ -10,8 +10,8 @@
 //!          11000000 i8 / 11000001 i16 LE / 11000010 i32 LE      an integer, as text
 //!          11000011 length length bytes  LZF: compressed length, length, compressed bytes
 //! ```
-//! Source: Redis's `rdb.c`, `crc64.c` and `lzf_d.c`. What we write is never compressed; what we read may be. A filter has a
-//! type of its own (224, which Redis has not) and its encoding as a string: RedisBloom's have another layout.
+//! Source: Redis's `rdb.c`, `crc64.c` and `lzf_d.c`. We read compressed strings but never write them. A
+//! filter has its own type (224, unknown to Redis) and is encoded as a string; RedisBloom's layout differs.
 
 mod collections;
 mod extent;
@@ -36,7 +36,7 @@ const VERSION: u16 = 11;
 const VERSION_READ_MAX: u16 = 14;
 /// Type byte of a string.
 const TYPE_STRING: u8 = 0;
-/// Type byte of a filter: above all types of Redis and below the codes that are none (`RDB_OPCODE_FUNCTION2`, 245).
+/// Type byte of a filter: above Redis's types and below its opcodes (`RDB_OPCODE_FUNCTION2`, 245).
 const TYPE_FILTER: u8 = 224;
 /// Bytes of version and checksum.
 const FOOTER_BYTES: usize = 10;
@@ -92,7 +92,7 @@ pub enum Restored {
     Collection(Kind, ElementsBuilder),
 }
 
-/// What stands before version and checksum, if they are right.
+/// The body of a payload, if its version and checksum are valid.
 fn open(payload: &[u8]) -> Result<&[u8], PayloadError> {
     let split = payload.len().checked_sub(8).ok_or(PayloadError::VersionOrChecksum)?;
     let (covered, crc) = payload.split_at(split);
@@ -124,7 +124,7 @@ fn is_whole(bytes: &[u8]) -> bool {
     matches!(Filter::decode(bytes), Ok(filter) if !matches!(filter, Filter::Loading(_)))
 }
 
-/// Writes a small integer as one; false if `value` is none.
+/// Writes `value` in an integer encoding; false if it is not a small integer.
 fn encode_integer(value: &[u8], out: &mut Vec<u8>) -> bool {
     let number = if value.len() <= INTEGER_TEXT_BYTES_MAX { protocol::parse_i64(value) } else { None };
     let Some(number) = number.and_then(|number| i32::try_from(number).ok()) else { return false };
@@ -163,9 +163,9 @@ enum Head {
     Encoded(u8),
 }
 
-/// Where encoded bytes come from: a payload that is there, or an RDB file that goes by.
+/// A source of encoded bytes: a payload in memory, or a streamed RDB file.
 trait Source {
-    /// The next bytes, if there are so many.
+    /// The next `N` bytes, if there are enough.
     fn array<const N: usize>(&mut self) -> Option<[u8; N]>;
 
     fn byte(&mut self) -> Option<u8> {
@@ -235,7 +235,7 @@ fn decompress(compressed: &[u8], length: usize) -> Option<Vec<u8>> {
         return None;
     }
     let mut reader = Reader(compressed);
-    // The announced length is a stranger's claim: what arrives decides what is allocated.
+    // The declared length is untrusted: allocate only for what is actually read.
     let mut out = Vec::with_capacity(length.min(compressed.len().saturating_mul(4)));
     while let Some(control) = reader.byte() {
         let control = usize::from(control);
@@ -268,7 +268,7 @@ fn crc64(bytes: &[u8]) -> u64 {
     crc64_on(0, bytes)
 }
 
-/// The same for bytes that follow others, whose checksum is `before`.
+/// Continues the checksum `before` over more bytes.
 fn crc64_on(before: u64, bytes: &[u8]) -> u64 {
     let (steps, rest) = bytes.as_chunks::<8>();
     let crc = steps.iter().fold(before, |crc, step| {
@@ -279,7 +279,7 @@ fn crc64_on(before: u64, bytes: &[u8]) -> u64 {
     rest.iter().fold(crc, |crc, &byte| CRC64_TABLES[0][usize::from(crc as u8 ^ byte)] ^ (crc >> 8))
 }
 
-/// What a byte comes to with so many zero bytes behind it.
+/// Table `n` holds the CRC of each byte followed by `n` zero bytes.
 static CRC64_TABLES: [[u64; 256]; 8] = {
     let mut tables = [crc64_table(); 8];
     let mut zeros = 1;
@@ -423,7 +423,7 @@ mod tests {
             }
             let longer = [encoded.as_slice(), &[0]].concat();
             assert_eq!(restore(&payload_of_filter(&longer)), Err(PayloadError::Format));
-            // Whatever is damaged and has a right checksum is refused, or is a filter of the same length.
+            // Damaged input with a valid checksum is refused, or is a filter of the same length.
             let mut random = Random::seeded(3);
             for _ in 0..5_000 {
                 let mut damaged = encoded.clone();

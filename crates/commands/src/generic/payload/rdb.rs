@@ -1,23 +1,24 @@
-//! Reads RDB files, and what a primary sends to a new replica: key by key, each value in the form that a payload has it in.
+//! Reads RDB files and full-sync streams key by key, giving each value in the form that a DUMP payload has.
 //!
 //! ```text
-//! | REDIS: 5 bytes, version: 4 digits, or VALKEY: 6 bytes, version: 3 digits | record ... | 255 | CRC64 of all before: u64 LE |
+//! | "REDIS" + 4 version digits, or "VALKEY" + 3 | record ... | 255 | CRC64 of all before: u64 LE |
 //!
 //! record:  254 database                          the keys that follow belong to it
-//!          251 keys, deadlines                   sizes of its tables
-//!          253 i32 LE / 252 i64 LE               deadline of the next key, in seconds or milliseconds
+//!          251 keys, keys with TTLs              sizes of its tables
+//!          253 i32 LE / 252 i64 LE               expiry time of the next key, in seconds or milliseconds
 //!          248 idle time / 249 u8 frequency      of the next key
 //!          type: u8, key: string, value          a key; types and values as in payloads
 //!          250 string string                     a remark of the server
-//!          244 slot, keys, deadlines             sizes of a slot of a Redis cluster
+//!          244 slot, keys, keys with TTLs        sizes of a slot of a Redis cluster
 //!          245 string                            the code of a library of functions
 //!          247 module, kind, number, pieces      what a module has kept beside its keys
 //! ```
 //! Numbers without a size are lengths, as those of strings. Source: Redis's and Valkey's `rdb.h` and `rdb.c`.
 //!
-//! A value is not decoded but only measured and kept as it stands: put between its type byte and a checksum it is what
-//! RESTORE takes. So the memory needed is that of the largest value, whatever lengths the file claims: what arrives decides.
-//! Left out are values of module types as release candidates of Redis 4.0 wrote them, and types that came after Redis 7.4, but for streams.
+//! A value is not decoded, only measured and kept as it is: with its type byte and a checksum it is what
+//! RESTORE takes. So the memory needed is that of the largest value actually read, whatever lengths the file
+//! claims. Not supported: module values written by release candidates of Redis 4.0, and types newer than
+//! Redis 7.4, except streams.
 
 use super::extent::{self, Passing};
 use super::{FOOTER_BYTES, Reader, Source, TYPE_FILTER, VERSION, VERSION_READ_MAX, crc64_on};
@@ -43,7 +44,7 @@ const HEADER_BYTES: usize = 9;
 const VERSION_WITH_CHECKSUM: u32 = 5;
 /// Up to this size a record grows by doubling.
 const RECORD_BYTES_GROWING_MAX: usize = 16 * 1024 * 1024;
-/// Room that is kept for the next record.
+/// Buffer capacity that is kept for the next record.
 const RECORD_BYTES_KEPT_MAX: usize = 1024 * 1024;
 /// The characters of the name of a module, nine of six bits each.
 const MODULE_CHARACTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -61,7 +62,7 @@ pub enum Record<'a> {
         expire_at: Option<u64>,
         /// The type byte of its value.
         code: u8,
-        /// What stands behind that, for [`payload_of`].
+        /// The encoded value, for [`payload_of`].
         value: &'a [u8],
     },
     /// A key whose value no payload can carry.
@@ -70,19 +71,19 @@ pub enum Record<'a> {
         db: usize,
         /// Its name.
         key: &'a [u8],
-        /// What is the matter with it.
+        /// Why the value cannot be carried.
         why: String,
     },
     /// The code of a library of functions.
     Library(Vec<u8>),
-    /// Nothing follows, and the checksum is right.
+    /// The end of the file, with a valid checksum.
     End,
 }
 
 /// Why reading has ended.
 #[derive(Debug)]
 pub enum RdbError {
-    /// What stands before this offset is damaged, or of a version that is not known here.
+    /// The data before this offset is damaged, or of an unknown version.
     Damaged {
         /// In bytes from the start.
         offset: u64,
@@ -110,9 +111,9 @@ pub fn rdb_value(payload: &[u8]) -> Option<(u8, &[u8])> {
     Some((*code, rest.get(..rest.len().checked_sub(FOOTER_BYTES)?)?))
 }
 
-/// What stands before and behind an encoded value in its payload.
+/// The bytes that go before and after an encoded value in its payload.
 pub fn payload_of(code: u8, value: &[u8]) -> ([u8; 1], [u8; FOOTER_BYTES]) {
-    // The version in which the type came up: servers refuse payloads of versions above their own, whatever is in them.
+    // The version that introduced the type: servers refuse any payload of a version above their own.
     let version = match code {
         0..=15 => 9u16,
         16..=19 => 10,
@@ -149,7 +150,7 @@ impl<R: BufRead> RdbReader<R> {
         self.input.offset
     }
 
-    /// The next key or library; after the end nothing may be asked for.
+    /// The next key or library. Must not be called after the end.
     ///
     /// # Errors
     /// When the file is damaged or the source fails.
@@ -248,7 +249,7 @@ impl<R: BufRead> RdbReader<R> {
         if self.version.is_some_and(|version| version >= VERSION_WITH_CHECKSUM) {
             let crc = self.input.crc;
             let stored = self.input.array().map(u64::from_le_bytes).ok_or_else(|| self.damage(""))?;
-            // A server that is told to spare itself the checksum writes zero.
+            // A server with checksums turned off writes zero.
             if stored != 0 && stored != crc {
                 return Err(self.damage("the checksum is wrong: something before this was damaged"));
             }
@@ -256,7 +257,7 @@ impl<R: BufRead> RdbReader<R> {
         Ok(Record::End)
     }
 
-    /// The error that reading has come to; `what` if the bytes were there.
+    /// The error to report: the source's failure if there was one, otherwise `what`.
     fn damage(&mut self, what: &str) -> RdbError {
         let what = match self.input.failed.take() {
             Some(error) if error.kind() == ErrorKind::UnexpectedEof => "it is cut short",
@@ -305,8 +306,8 @@ fn keep(bytes: &[u8], record: &mut Vec<u8>, is_kept: &mut bool, crc: &mut u64) {
     }
     if *is_kept {
         if record.len() > RECORD_BYTES_GROWING_MAX {
-            // Room for the largest at once: what is not written takes no memory, and growing would copy it again and again.
-            // Without that room it grows all the same.
+            // Reserve the maximum at once: untouched pages take no memory, and growing would copy repeatedly.
+            // If the reservation fails, the buffer just grows.
             let _ = record.try_reserve_exact(BULK_BYTES_MAX - record.len());
         }
         record.extend_from_slice(bytes);

@@ -1,22 +1,22 @@
-//! Streams in payloads: written as Redis 7.2 does, read as it and its elder versions write them.
+//! Streams in payloads: written as Redis 7.2 does, read as it and older versions write them.
 //!
 //! ```text
 //! stream (15, 19, 21, 26, 27):  blocks | (id, listpack) ... | length | last id |
-//!                               from 19 on: first id | greatest deleted id | entries added |
-//!                               groups | group ... | from 26 on: seconds | messages | producers | producer ... | added | refused
-//! group:    name | last id | from 19 on: entries read | pending | (id, u64 ms, times) ... | consumers | consumer ... |
-//!           27: released | id ...
+//!           from 19 on: first id | greatest deleted id | entries added |
+//!           groups | group ... | from 26 on: seconds | messages | producers | producer ... | added | refused
+//! group:    name | last id | from 19 on: entries read | pending | (id, u64 ms, times) ... |
+//!           consumers | consumer ... | 27: released | id ...
 //! consumer: name | u64 ms seen | from 21 on: u64 ms active | pending | id ...
 //! producer: name | messages | (name, id) ...
 //!
 //! listpack: entries, deleted, fields, field ..., 0 | entry ...
-//! entry:    flags, milliseconds, sequence less those of the block, (fields, field, value ... | value ...), length
+//! entry:    flags, ms and sequence minus the block's, (fields, field, value ... | value ...), length
 //! ```
-//! An id before a listpack and of a pending entry is sixteen bytes, big-endian; elsewhere it is two lengths. Source: Redis's
-//! `rdb.c` and `t_stream.c`; 26 and 27, which Redis 8 writes, as its payloads show them.
+//! An id before a listpack and of a pending entry is sixteen bytes, big-endian; elsewhere it is two lengths.
+//! Source: Redis's `rdb.c` and `t_stream.c`; 26 and 27, which Redis 8 writes, as its payloads show them.
 //!
-//! Of these two something is lost. What producers have sent is not remembered, so a message that is sent again is added again. And entries
-//! that `XNACK` has released are pending for a consumer of that name, from whom others claim them as from any other.
+//! Types 26 and 27 lose some state. Producers' deduplication state is dropped, so a resent message is added
+//! again. Entries released by `XNACK` become pending, and claimable, under a consumer of that name.
 
 use super::extent::pass_producers;
 use super::listpack::listpack;
@@ -88,7 +88,7 @@ pub(super) fn dump_elements(elements: Elements<'_>) -> Option<Vec<u8>> {
     Scratch::of(elements).stream().map(dump_stream)
 }
 
-/// About what an entry takes in a listpack.
+/// Approximate size of an entry in a listpack.
 fn bytes_of(entry: &StreamEntry<'_>) -> usize {
     entry.fields().map(|(field, value)| field.len() + value.len() + 4).sum::<usize>() + 8
 }
@@ -158,7 +158,7 @@ fn raw(id: StreamId) -> [u8; 16] {
     (u128::from(id.ms) << 64 | u128::from(id.seq)).to_be_bytes()
 }
 
-/// The stream behind a type byte, as [`Effect::SetCollection`] has it; `None` if it is none or damaged.
+/// The stream after a type byte, in the form of [`Effect::SetCollection`]; `None` if invalid.
 pub(super) fn restore(code: u8, reader: &mut Reader<'_>) -> Option<ElementsBuilder> {
     let mut scratch = Scratch::new();
     let mut entries = 0;
@@ -224,7 +224,7 @@ fn read_block(first: StreamId, pieces: &[Vec<u8>], scratch: &mut Scratch) -> Opt
 fn read_group(code: u8, reader: &mut Reader<'_>, scratch: &mut Scratch) -> Option<()> {
     let (group, last) = (reader.string()?, read_id(reader)?);
     let read = match code {
-        // Before Redis 7.0 nobody counted.
+        // Redis before 7.0 did not store this count.
         STREAM => place_of(scratch.stream()?, last),
         _ => Some(reader.length()? as u64).filter(|read| *read != NONE),
     };
@@ -312,8 +312,8 @@ mod tests {
     use super::*;
     use stdx::Random;
 
-    /// Made by Redis 7.0 (DUMP): three entries, one of them of other fields, a fourth was deleted; two groups, of one of which two
-    /// entries are pending for the first of two consumers.
+    /// Made by Redis 7.0 (DUMP): three entries, one of them of other fields, a fourth was deleted; two
+    /// groups, of one of which two entries are pending for the first of two consumers.
     const STREAM_OF_REDIS: &[u8] = b"\x13\x01\x10\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x01\xc3@E@L\x07L\x00\x00\x00\x1d\x00\x03\x01@\x00\x07\x81a\x02\x00\x01\x02\x01\x00 \x01\x03\x01\x01\x04\x01@\x14\x08\xdf\xff\x02\x83xyz\x04\x04`\x13@\x1d\x0d\x81b\x02\x05\x01\x81c\x02\xf2\x90\xee\xfe\x04\x08 .\x00\x03@$ /\x01\x01\xff\x03\x04\x00\x01\x01\x02\x00\x04\x02\x01g\x02\x01\x81\xff\xff\xff\xff\xff\xff\xff\xff\x02\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x01\x9f\x8f\x0d\x1f\xa2\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x01\x9f\x8f\x0d\x1f\xa2\x01\x00\x00\x01\x02\x03one\x9f\x8f\x0d\x1f\xa2\x01\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x01\x03two\xb2\x8f\x0d\x1f\xa2\x01\x00\x00\x00\x01h\x04\x00\x03\x00\x00\x0a\x00\xfa\xdf\xfc\x15\x1c\x18^\xf6";
     /// One of a group alone.
     const EMPTY_STREAM_OF_REDIS: &[u8] = b"\x13\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x01g\x00\x00\x81\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x0a\x00\xa0\x1a\x95=\xfb\x9c\xdd\xde";
@@ -364,7 +364,7 @@ mod tests {
         assert_eq!(empty.stream().map(|stream| (stream.len(), stream.groups().len())), Some((0, 1)));
     }
 
-    /// Redis 5 and 6 do not say how many entries a group has read: it is told from where the group is.
+    /// Redis 5 and 6 do not store how many entries a group has read: it is derived from the group's last id.
     #[test]
     fn groups_of_old_streams_have_read_what_is_before_them() {
         let behind = b"\x03\x04\x00\x01\x01\x02\x00\x04";
@@ -372,7 +372,7 @@ mod tests {
             STREAM_OF_REDIS.windows(behind.len()).position(|bytes| bytes == behind).expect("the last id");
         let mut body = vec![STREAM];
         body.extend_from_slice(&STREAM_OF_REDIS[1..end]);
-        // Three entries, the last is 4-0. Groups behind 0-0, 1-1, 2-1 and 4-0, nothing pending and no consumers.
+        // Three entries, the last is 4-0. Groups at 0-0, 1-1, 2-1 and 4-0, nothing pending, no consumers.
         body.extend_from_slice(b"\x03\x04\x00\x04");
         for group in [b"\x01a\x00\x00", b"\x01b\x01\x01", b"\x01c\x02\x01", b"\x01d\x04\x00"] {
             body.extend_from_slice(group);

@@ -1,8 +1,8 @@
-//! SORT and SORT_RO: the elements of a list, a set or a sorted set in order, or what keys named after them hold.
+//! SORT and SORT_RO: sorts a list, set or sorted set, optionally by or into keys named after its elements.
 //!
-//! Which keys BY and GET name follows from the elements, so no row can declare them. Where the partitions of all of them are at
-//! hand (one partition in all, or a hash tag that leads there) they are simply looked up; otherwise whoever runs the command
-//! fetches them first ([`derived_keys`]), and where that cannot be, in a transaction, the answer is that of a Redis Cluster.
+//! The keys of BY and GET depend on the elements, so no row can declare them. If all their partitions are
+//! locked (there is only one, or a hash tag ensures it) they are simply looked up. Otherwise the caller
+//! fetches them first ([`derived_keys`]); where it cannot, in a transaction, the error is Redis Cluster's.
 
 mod pattern;
 mod request;
@@ -19,7 +19,7 @@ pub(crate) use rows::COMMANDS;
 use std::cmp::Ordering;
 use store::{EntryRef, ValueRef};
 
-/// Most bytes of a number that is a weight: no number of so many digits means more than its first ones.
+/// Longest weight in bytes; a longer text is not accepted as a number.
 const WEIGHT_BYTES_MAX: usize = 5_000;
 const NOT_NUMBERS: CommandError = CommandError::Other("One or more scores can't be converted into double");
 
@@ -72,11 +72,11 @@ fn store(ctx: &mut WriteCtx<'_>, key: &[u8], stored: &ElementsBuilder) -> Outcom
     Ok(count as i64)
 }
 
-/// Whether the words of SORT or SORT_RO ask for keys that nobody can tell from them, and not all in the slot of its own key.
+/// Whether BY or GET derives keys that may lie outside the slot of the sorted key.
 pub fn derives_keys(args: Args<'_>) -> bool {
     let own = args.get(1).map(stdx::crc16::slot_of);
     let elsewhere = |pattern: Pattern<'_>| pattern.makes_keys() && pattern.slot() != own;
-    // Words that are wrong are refused as such where nothing is missing.
+    // Invalid arguments get their error when the command runs with all keys available.
     Request::parse(args, true, &|_| true).map_or(true, |request| request.patterns().any(elsewhere))
 }
 
@@ -107,7 +107,7 @@ fn elements_of(entry: Option<EntryRef<'_>>, request: &mut Request<'_>) -> Outcom
         Some(ValueRef::SortedSet(set)) => elements.extend(set.iter().map(|(_, member)| member.to_vec())),
         Some(_) => return Err(CommandError::WrongType),
     }
-    // Sets have no order that could be turned round.
+    // Sets have no order to reverse.
     if request.keeps_order() && request.descending {
         elements.reverse();
     }
@@ -122,7 +122,7 @@ enum Weight {
     Text(Option<Vec<u8>>),
 }
 
-/// The elements in the order that is asked for, as many of them as are.
+/// The elements in the requested order, cut to LIMIT.
 fn sorted(mut elements: Vec<Vec<u8>>, request: &Request<'_>, look: Look<'_>) -> Outcome<Vec<Vec<u8>>> {
     let range = request.range(elements.len());
     if request.keeps_order() {
@@ -151,12 +151,12 @@ fn weigh(element: &[u8], request: &Request<'_>, look: Look<'_>) -> Outcome<Weigh
     if request.alpha {
         return Ok(Weight::Text(value));
     }
-    // What names nothing weighs nothing.
+    // A missing weight is zero.
     let Some(value) = value else { return Ok(Weight::Number(0.0)) };
     number(&value).map(Weight::Number).ok_or(NOT_NUMBERS)
 }
 
-/// As strtod(3) reads it, to the end; nothing at all is zero.
+/// Parses the whole text as strtod(3) does; an empty text is zero.
 fn number(text: &[u8]) -> Option<f64> {
     // C strings end at their first NUL.
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
@@ -189,7 +189,7 @@ fn show(sorted: &[Vec<u8>], request: &Request<'_>, look: Look<'_>, reply: &mut R
     });
 }
 
-/// Visits what each element is shown by: itself, or what GET names.
+/// Visits the output for each element: the element itself, or what GET names.
 fn each_value(
     sorted: &[Vec<u8>],
     request: &Request<'_>,

@@ -6,7 +6,7 @@ use stdx::Slot;
 use stdx::crc16::slot_of;
 use store::{EntryRef, ValueRef};
 
-/// Behind this stands a field.
+/// Separates the key from a hash field.
 const ARROW: &[u8] = b"->";
 
 /// A pattern that BY or GET has.
@@ -16,7 +16,7 @@ pub(super) enum Pattern<'a> {
     Element,
     /// Without `*`: it names nothing.
     Nothing,
-    /// What the element is put between, and perhaps a field.
+    /// The text before and after `*`, and an optional hash field.
     Key { prefix: &'a [u8], postfix: &'a [u8], field: Option<&'a [u8]> },
 }
 
@@ -49,7 +49,7 @@ impl<'a> Pattern<'a> {
         let Pattern::Key { prefix, .. } = self else { return None };
         let open = prefix.iter().position(|byte| *byte == b'{')?;
         let close = prefix[open..].iter().position(|byte| *byte == b'}')?;
-        // Of an empty tag the whole key counts.
+        // With an empty tag the whole key is hashed.
         (close > 1).then(|| slot_of(prefix))
     }
 
@@ -62,7 +62,7 @@ impl<'a> Pattern<'a> {
     pub(super) fn value(self, entry: Option<EntryRef<'_>>) -> Option<Vec<u8>> {
         let Pattern::Key { field, .. } = self else { return None };
         match field {
-            // Of another type it is as if it were not there.
+            // A key of another type counts as missing.
             Some(field) => hash_of(entry).ok()??.get(field).map(<[u8]>::to_vec),
             None => match entry?.value() {
                 ValueRef::String(string) => Some(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]).to_vec()),

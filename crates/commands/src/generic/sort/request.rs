@@ -22,12 +22,12 @@ pub(super) struct Request<'a> {
     unsorted: bool,
     pub(super) gets: Vec<Pattern<'a>>,
     pub(super) store: Option<&'a [u8]>,
-    /// How many are passed over, and how many are wanted at most; negative: all.
+    /// LIMIT's offset and count; a negative count means all.
     limit: Option<(i64, i64)>,
 }
 
 impl<'a> Request<'a> {
-    /// `holds` says whether all keys of a pattern are at hand.
+    /// `holds` says whether all keys of a pattern are in locked partitions.
     pub(super) fn parse(
         args: Args<'a>,
         may_store: bool,
@@ -72,7 +72,7 @@ impl<'a> Request<'a> {
         if !self.unsorted && pattern.makes_keys() && !holds(pattern) {
             return Err(BY_DENIED);
         }
-        // One without `*` keeps its effect whatever comes behind it, as in Redis.
+        // A pattern without `*` disables sorting even if another BY follows, as in Redis.
         self.unsorted |= !pattern.makes_keys();
         self.by = pattern.makes_keys().then_some(pattern);
         Ok(())
@@ -88,14 +88,14 @@ impl<'a> Request<'a> {
         self.unsorted
     }
 
-    /// A set of which a list is to be made gets an order after all, so that it is the same list wherever it is made.
+    /// Forces a set to be sorted for STORE, so that the stored list is deterministic.
     pub(super) fn order_set(&mut self) {
         if self.unsorted && self.store.is_some() {
             (self.unsorted, self.alpha, self.by) = (false, true, None);
         }
     }
 
-    /// The places of what is wanted among `len` elements.
+    /// The index range that LIMIT selects among `len` elements.
     pub(super) fn range(&self, len: usize) -> Range<usize> {
         let (skipped, wanted) = self.limit.unwrap_or((0, -1));
         let start = usize::try_from(skipped.max(0)).map_or(len, |skipped| skipped.min(len));

@@ -1,4 +1,4 @@
-//! The words of a search, in the order in which Redis reads and refuses them (`georadiusGeneric`).
+//! The arguments of a search, parsed and validated in Redis's order (`georadiusGeneric`).
 
 use crate::args::Args;
 use crate::error::{CommandError, Outcome, integer};
@@ -20,7 +20,7 @@ pub(super) enum Form {
 }
 
 impl Form {
-    /// Where the key is that is searched.
+    /// Argument index of the source key.
     pub(super) fn source(self) -> usize {
         if self == Form::SearchStore { 2 } else { 1 }
     }
@@ -46,7 +46,7 @@ pub(super) enum Sort {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Request<'a> {
     center: Option<Position>,
-    /// By its lengths in the unit.
+    /// The shape, with lengths in the request's unit.
     shape: Option<Shape>,
     /// Metres of a unit.
     pub(super) unit: f64,
@@ -65,7 +65,7 @@ pub(super) struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Reads all words. `set` is what is searched: a member may be the centre.
+    /// Reads all arguments. `set` is what is searched: a member may be the centre.
     pub(super) fn parse(args: Args<'a>, form: Form, set: Option<SortedSetRef<'_>>) -> Outcome<Request<'a>> {
         let mut request = Request {
             center: None,
@@ -89,7 +89,7 @@ impl<'a> Request<'a> {
                 args.tail(6)
             }
             Form::AroundMember(_) => {
-                // Without a set the words behind the key are not even looked at.
+                // Without a set, the arguments after the key are not even parsed.
                 if let Some(set) = set {
                     request.set_center(set, args.at(2))?;
                     request.set_circle(args.at(3), args.at(4))?;
@@ -108,7 +108,7 @@ impl<'a> Request<'a> {
         }
         request.check(form, args.name())?;
         if request.count > 0 && request.sort == Sort::None && !request.any {
-            // The nearest are meant.
+            // COUNT selects the nearest members.
             request.sort = Sort::Ascending;
         }
         Ok(request)
@@ -124,7 +124,7 @@ impl<'a> Request<'a> {
         Some(Area { center: self.center?, shape })
     }
 
-    /// Reads one option; the words behind it.
+    /// Parses one option and returns the remaining arguments.
     fn take_option<'w>(
         &mut self,
         words: &'w [&'a [u8]],
@@ -165,7 +165,7 @@ impl<'a> Request<'a> {
         Ok(rest)
     }
 
-    /// The same for what only GEOSEARCH and GEOSEARCHSTORE have.
+    /// Like `take_option`, for the options that only GEOSEARCH and GEOSEARCHSTORE have.
     fn take_search_option<'w>(
         &mut self,
         words: &'w [&'a [u8]],
@@ -225,7 +225,7 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
-    /// Refuses what does not go together or is missing.
+    /// Rejects conflicting or missing options.
     fn check(&self, form: Form, name: &[u8]) -> Outcome<()> {
         if self.store.is_some() && (self.with_distance || self.with_hash || self.with_position) {
             return Err(CommandError::Other(if form == Form::SearchStore {

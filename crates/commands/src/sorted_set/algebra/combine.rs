@@ -1,7 +1,7 @@
-//! What comes of several sorted sets and sets.
+//! Computes unions, intersections and differences of sorted sets and sets.
 //!
-//! The order in which the scores of one member are added up is Redis's (the smallest input first), since sums of floating-point
-//! numbers depend on it. What is no number, infinity less infinity or times zero, counts as zero.
+//! A member's scores are added in Redis's order (the smallest input first), since floating-point sums depend
+//! on it. NaN (infinity minus infinity, or times zero) counts as zero.
 
 use crate::error::{CommandError, Outcome};
 use crate::set::algebra::is_less_by_theirs;
@@ -12,7 +12,7 @@ use store::{EntryRef, SetRef, SortedSetRef, ValueRef};
 /// Score of the members of a set.
 const SET_SCORE: f64 = 1.0;
 
-/// What is made of the inputs.
+/// The set operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Operation {
     Union,
@@ -20,7 +20,7 @@ pub(super) enum Operation {
     Difference,
 }
 
-/// What is made of the scores of one member.
+/// How the scores of one member are aggregated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Aggregate {
     Sum,
@@ -44,7 +44,7 @@ impl Aggregate {
     }
 }
 
-/// Zero instead of what is no number.
+/// Turns NaN into zero.
 fn number(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
@@ -83,7 +83,7 @@ impl<'e> Input<'e> {
         }
     }
 
-    /// The weighted score of a member; it may be no number.
+    /// The weighted score of a member; it may be NaN.
     fn score(&self, member: &[u8]) -> Option<f64> {
         let score = match self.members {
             Members::None => None,
@@ -107,7 +107,7 @@ impl<'e> Input<'e> {
     }
 }
 
-/// The members that come of the inputs with their scores, in order.
+/// The resulting members with their scores, in order.
 pub(super) fn combine(
     mut inputs: Vec<Input<'_>>,
     operation: Operation,

@@ -31,7 +31,7 @@ const fn stored(operation: Operation) -> Form {
     Form { operation, stores: true, counts: false }
 }
 
-/// The words behind the keys.
+/// The options after the keys.
 struct Options {
     /// Of each key.
     weights: Vec<f64>,
@@ -78,10 +78,10 @@ impl Options {
     }
 }
 
-/// Some of the words of a command.
+/// Some of the arguments of a command.
 type Words<'a> = &'a [&'a [u8]];
 
-/// The keys that the word at `count_at` counts, behind it, and the words behind them.
+/// Splits the arguments after the key count at `count_at` into the keys and the rest.
 fn keys_of<'a>(args: Args<'a>, count_at: usize, command: &str) -> Outcome<(Words<'a>, Words<'a>)> {
     let count = integer(args.at(count_at))?;
     if count < 1 {
