@@ -1,13 +1,13 @@
-//! Compiles Lua 5.1.5 from the crate `lua-src`, with the corrections that Redis has made to its copy (as of Redis 8.0.6).
+//! Compiles Lua 5.1.5 from the crate `lua-src`, with Redis's fixes to its own copy (as of Redis 8.0.6).
 //!
-//! Those that are not in [`PATCHES`] or among the compiler's flags cannot be reached here, or are made elsewhere:
+//! Fixes that are not in [`PATCHES`] or the compiler flags are unreachable here, or made elsewhere:
 //!
 //! - CVE-2014-5461 (the stack of a vararg function): `lua-src` has the correction.
-//! - CVE-2022-24735, CVE-2022-24736, CVE-2025-46818 (writable globals and metatables): `src/sandbox.rs` guards them.
+//! - CVE-2022-24735, CVE-2022-24736, CVE-2025-46818 (writable globals and metatables): see `src/sandbox.rs`.
 //! - CVE-2024-46981 (finalizers when a state is closed): a script cannot make one, for it has no `newproxy`.
-//! - CVE-2021-32626 (Lua's stack while replies are converted): `src/bridge.rs` asks for room, and `src/limits.rs` bounds the depth.
-//! - CVE-2018-11218, CVE-2018-11219, CVE-2020-14147, CVE-2022-24834, CVE-2024-31449: `cjson`, `cmsgpack`, `struct` and `bit` are
-//!   written in Rust here.
+//! - CVE-2021-32626 (stack overflow in reply conversion): see `src/bridge.rs` and `src/limits.rs`.
+//! - CVE-2018-11218, CVE-2018-11219, CVE-2020-14147, CVE-2022-24834, CVE-2024-31449: `cjson`, `cmsgpack`,
+//!   `struct` and `bit` are written in Rust here.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ struct Patch {
 }
 
 const PATCHES: &[Patch] = &[
-    // Lua hashes at most 32 bytes of a string, so long strings that differ in the middle share one chain. Hash all, eight at a time.
+    // Lua hashes at most 32 bytes of a string, so long strings can collide. Hash all bytes, eight at a time.
     Patch {
         file: "lstring.c",
         old: "  size_t step = (l>>5)+1;",
@@ -36,7 +36,7 @@ const PATCHES: &[Patch] = &[
   h = cast(unsigned int, wide);",
     },
     Patch { file: "lstring.c", old: "for (l1=l; l1>=step;", new: "for (l1=rest; l1>=step;" },
-    // CVE-2025-49844: the collector could free the name of a chunk while that is parsed. Keep it on the stack meanwhile.
+    // CVE-2025-49844: the collector could free a chunk's name during parsing. Keep it on the stack.
     Patch {
         file: "lparser.c",
         old: "  luaX_setinput(L, &lexstate, z, luaS_new(L, name));",
@@ -45,14 +45,14 @@ const PATCHES: &[Patch] = &[
   luaX_setinput(L, &lexstate, z, rawtsvalue(L->top - 1));",
     },
     Patch { file: "lparser.c", old: "  return funcstate.f;", new: "  L->top--;\n  return funcstate.f;" },
-    // CVE-2025-46819: an error before the first token read an uninitialized one, and the count of `=` in a long bracket could overflow.
+    // CVE-2025-46819: an early error read an uninitialised token; a long bracket's `=` count could overflow.
     Patch { file: "llex.c", old: "  ls->linenumber = 1;", new: "  ls->linenumber = 1;\n  ls->t.token = 0;" },
     Patch {
         file: "llex.c",
         old: "    count++;",
         new: "    if (++count > INT_MAX / 4) luaX_lexerror(ls, \"invalid long string delimiter\", 0);",
     },
-    // CVE-2015-4335: bytecode can break out of any sandbox. `src/base.rs` refuses it first, in Redis's words.
+    // CVE-2015-4335: bytecode can escape any sandbox. `src/base.rs` refuses it first, with Redis's error.
     Patch {
         file: "ldo.c",
         old: "(c == LUA_SIGNATURE[0]) ? luaU_undump : luaY_parser",
@@ -82,17 +82,17 @@ fn main() -> Result<(), Box<dyn Error>> {
     cc::Build::new()
         .files(sources)
         .define("LUA_USE_LINUX", None)
-        // CVE-2025-46817: `unpack` and table look-ups rely on integers that wrap, and the compiler removed their checks.
+        // CVE-2025-46817: `unpack` and table look-ups have overflow checks that need wrapping integers.
         .flag("-fwrapv")
         .warnings(false)
-        // mlua stands behind this crate on the linker's command line.
+        // mlua comes after this crate on the linker's command line.
         .link_lib_modifier("+whole-archive")
         .try_compile("lua")?;
     println!("cargo::rerun-if-changed=build.rs");
     Ok(())
 }
 
-/// The directory with Lua's sources. `lua-src` only compiles them, so the compiler is asked to write down what it has read.
+/// The directory with Lua's sources. `lua-src` does not expose it, so it is read from `-MD` output.
 #[allow(unsafe_code)]
 fn find_sources(scratch: &Path) -> Result<PathBuf, Box<dyn Error>> {
     let flags = env::var("CFLAGS").unwrap_or_default();

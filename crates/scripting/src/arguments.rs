@@ -1,5 +1,5 @@
-//! The arguments of a callback, checked as Lua's auxiliary library does (`luaL_checknumber` and its siblings), with the
-//! same error texts.
+//! The arguments of a callback, checked as Lua's auxiliary library does (`luaL_checknumber` and its
+//! siblings), with the same error texts.
 
 use crate::number;
 use crate::raise;
@@ -47,7 +47,7 @@ impl<'a> Arguments<'a> {
         self.number(position).map(number::truncate)
     }
 
-    /// `luaL_checkint`: the same, and of that the low 32 bits.
+    /// `luaL_checkint`: the low 32 bits of [`Arguments::integer`].
     pub(crate) fn int(&self, position: usize) -> Result<i32> {
         self.integer(position).map(|value| value as i32)
     }
@@ -102,7 +102,7 @@ pub(crate) fn error(lua: &Lua, position: usize, text: &str) -> Error {
     raise::error(lua, format!("bad argument #{position} to '{name}' ({text})"))
 }
 
-/// The name of a value's type in Lua's words.
+/// Lua's name for a value's type.
 pub(crate) fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Nil => "nil",

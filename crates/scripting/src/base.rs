@@ -1,7 +1,7 @@
 //! The functions of Lua's base library and of `table` and `math` that a sandbox needs in another form.
 //!
-//! Those that pass by metatables learn about read-only tables; those that load code refuse bytecode; the garbage collector
-//! is not the script's to stop; `math.random` is Redis's.
+//! Those that bypass metatables respect read-only tables; those that load code refuse bytecode; a script
+//! cannot stop the garbage collector; `math.random` is Redis's.
 
 use crate::arguments::{Arguments, type_name};
 use crate::bridge;
@@ -13,7 +13,7 @@ use crate::run;
 use crate::session::session;
 use mlua::{Function, Lua, MultiValue, Result, Table, Value};
 
-/// Bytecode begins with this byte; so does nothing that could be compiled.
+/// Bytecode begins with this byte, and no valid source text does.
 const BYTECODE_MARK: u8 = 0x1b;
 const READ_ONLY: &str = "Attempt to modify a readonly table";
 
@@ -26,7 +26,7 @@ pub(crate) fn install(lua: &Lua, globals: &Table, table: &Table, math: &Table) -
         (globals, "rawset", memory::callback(lua, raw_set)?, 3),
         (globals, "getmetatable", memory::callback(lua, get_metatable)?, 1),
         (globals, "setmetatable", memory::callback(lua, set_metatable)?, 2),
-        // With three it moves values, for which nothing counts instructions.
+        // With three arguments it shifts values, work that the instruction hook does not count.
         (table, "insert", memory::callback(lua, insert)?, 2),
     ] {
         let native = library.raw_get(name)?;
@@ -50,7 +50,7 @@ fn is_read_only(lua: &Lua, table: &Table) -> bool {
     session(lua).guarded.contains_key(&(table.to_pointer() as usize))
 }
 
-/// Raised by metatables, with the line that wrote.
+/// The metamethod that refuses a write, with the line of the write.
 pub(crate) fn refuse_write(lua: &Lua, _: MultiValue) -> Result<()> {
     Err(raise::error(lua, READ_ONLY))
 }
@@ -73,7 +73,7 @@ pub(crate) fn refuse_read(lua: &Lua, values: MultiValue) -> Result<()> {
     }
 }
 
-/// `pairs`, which shows what is behind a read-only table, and an iterator that does without showing the table itself.
+/// `pairs`, which iterates over the real table behind a read-only one without exposing it.
 fn pairs(lua: &Lua, next: Function) -> Result<Function> {
     let plain_next = next.clone();
     let guarded_next = memory::callback(lua, move |lua, (table, key): (Table, Value)| {
@@ -235,7 +235,7 @@ pub(crate) fn compile_text(
     name: &[u8],
 ) -> Result<MultiValue> {
     if text.first() == Some(&BYTECODE_MARK) {
-        // Behind a blank the compiler takes the mark for the stray byte that it is in a text.
+        // After a blank, the compiler treats the mark as a stray byte in source text.
         text.insert(0, b' ');
     }
     let (text, name) = (lua.create_string(text)?, lua.create_string(name)?);
@@ -246,7 +246,7 @@ fn kilobytes(lua: &Lua) -> f64 {
     lua.used_memory() as f64 / 1024.0
 }
 
-/// `collectgarbage`: collects, but cannot be told to stop.
+/// `collectgarbage`: collects, but cannot stop the collector.
 fn collect_garbage(lua: &Lua, values: MultiValue) -> Result<Value> {
     const OPTIONS: [&str; 7] = ["stop", "restart", "collect", "count", "step", "setpause", "setstepmul"];
     let arguments = Arguments::new(lua, values);
@@ -307,7 +307,7 @@ fn random_seed(lua: &Lua, values: MultiValue) -> Result<()> {
     Ok(())
 }
 
-/// The text of a value as `tostring` gives it, for errors that are no strings.
+/// The text of a value as `tostring` gives it, for errors that are not strings.
 pub(crate) fn describe(value: &Value) -> Vec<u8> {
     match value {
         Value::String(text) => text.as_bytes().to_vec(),

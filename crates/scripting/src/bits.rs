@@ -4,7 +4,7 @@ use crate::arguments::Arguments;
 use crate::memory;
 use mlua::{Lua, MultiValue, Result, Table};
 
-/// Added to a number, this leaves the low 32 bits of its nearest integer at the end of the mantissa: 2^52 + 2^51.
+/// 2^52 + 2^51: added to a number, it leaves the rounded number's low 32 bits at the end of the mantissa.
 const ALIGNING: f64 = 6_755_399_441_055_744.0;
 const HEX_LOWER: &[u8; 16] = b"0123456789abcdef";
 const HEX_UPPER: &[u8; 16] = b"0123456789ABCDEF";

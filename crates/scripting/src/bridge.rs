@@ -1,12 +1,12 @@
-//! The way from a script to its host, which lives only as long as one run.
+//! The bridge from a script to its host, which lives only as long as one run.
 //!
-//! Callbacks of an interpreter are made once and must not borrow anything. So the host is lent to the interpreter's [`Line`] for one
-//! run, as a pointer that is taken back when the run ends ([`with_host`], [`ask`]).
+//! Callbacks are created once and must not borrow anything. So the host is lent to the interpreter's [`Line`]
+//! for one run, as a pointer that is cleared when the run ends ([`with_host`], [`ask`]).
 //!
-//! `redis.call` is what scripts do most, and a callback of mlua's costs more than the command behind it: references for the
-//! arguments, a limit on memory that is lifted and set, guards for every step. So it is a function of Lua's C interface ([`command`]),
-//! which passes on the words and gives back whatever reply has a plain form. All the rest is for a callback that it calls: errors,
-//! replies of RESP3, large ones.
+//! `redis.call` is what scripts do most, and an mlua callback costs more than the command itself: references
+//! for the arguments, lifting and restoring the memory limit, guards for every step. So it is a Lua C
+//! function ([`command`]), which passes on the arguments and converts any plain reply. It leaves the rest to
+//! a callback: errors, RESP3 replies and large replies.
 #![allow(unsafe_code)]
 
 pub(crate) mod entry;
@@ -29,39 +29,39 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::ptr::NonNull;
 use std::rc::Rc;
 
-/// Largest reply, in encoded bytes, that [`command`] turns into values by itself: what it makes counts against the script's memory at
-/// once, where a callback collects garbage first.
+/// Largest reply, in encoded bytes, that [`command`] converts itself. Its values count against the script's
+/// memory at once, whereas a callback collects garbage first.
 const PLAIN_BYTES_MAX: usize = 16 * 1024;
-/// Arrays in arrays that it makes: each level takes two places on Lua's stack, of which a function has at least twenty.
+/// Deepest array nesting that it converts: each level takes two of the twenty guaranteed Lua stack slots.
 const PLAIN_DEPTH_MAX: usize = 4;
-/// Bytes of a reply whose room an idle line keeps.
+/// Capacity of the reply buffer that is kept between runs.
 const REPLY_BYTES_KEPT_MAX: usize = 64 * 1024;
 
-/// What a script and its host pass each other.
+/// The state that a script and its host share.
 pub(crate) struct Line {
-    /// The host of the run that is under way, unless it is at work.
+    /// The host of the current run; `None` while it is being called.
     host: Cell<Option<NonNull<dyn Host>>>,
-    /// The words of the command that is being called.
+    /// The arguments of the command that is being called.
     words: RefCell<Words>,
     /// Its reply, encoded.
     reply: RefCell<Vec<u8>>,
     outcome: Cell<Outcome>,
-    /// A panic of the host, on its way past Lua, which knows nothing of such things.
+    /// A panic of the host, stored while the run leaves Lua, which cannot unwind it.
     panic: Cell<Option<Box<dyn Any + Send>>>,
     /// The script has asked for RESP3.
     pub(crate) is_resp3: Cell<bool>,
-    /// The host has said so; every instruction of Lua fails from now on.
+    /// The host has killed the script; every Lua instruction fails from now on.
     pub(crate) is_killed: Cell<bool>,
     memory_bytes_max: usize,
     /// Memory in use after the last collection that [`Line::make_room`] has made.
     collected_at_bytes: Cell<usize>,
-    /// What a function of a library gives.
+    /// The results of a library function.
     results: RefCell<Results>,
-    /// Functions in C's form, by their addresses: of ours, stacks show one frame more than scripts know of.
+    /// Addresses of our C functions, which add a stack frame that scripts must not see.
     natives: RefCell<Vec<usize>>,
 }
 
-/// What came of a command.
+/// The outcome of a command.
 #[derive(Default)]
 enum Outcome {
     #[default]
@@ -70,12 +70,12 @@ enum Outcome {
     Refused(&'static str),
 }
 
-// SAFETY: what mlua counts references to, without locks, are the interpreters and what is theirs. All of it is the engine's own and moves
-// with it: neither replies nor errors have any.
+// SAFETY: mlua's non-atomic reference counts cover only the interpreters and their values. The engine owns
+// all of them and they move with it: neither replies nor errors hold any.
 unsafe impl Send for Engine {}
 
 impl Line {
-    /// Gives an interpreter its line.
+    /// Creates the [`Line`] of an interpreter.
     pub(crate) fn install(lua: &Lua, memory_bytes_max: usize) -> Rc<Line> {
         let line = Rc::new(Line {
             host: Cell::new(None),
@@ -94,23 +94,23 @@ impl Line {
         line
     }
 
-    /// The host, for one question.
+    /// Borrows the host for one call.
     fn host(&self) -> Option<Lent<'_>> {
         self.host.take().map(|host| Lent { line: self, host })
     }
 
-    /// Asks the host whether the script may go on. Without one nothing may.
+    /// Asks the host whether the script may go on. Without a host it is killed.
     pub(crate) fn tick(&self) -> Tick {
         self.host().map_or(Tick::Kill, |mut host| host.get().tick())
     }
 
-    /// Collects garbage if there may not be room for so much more. Lua 5.1 does not when an allocation fails, and its collector alone
-    /// would let garbage double the memory in use.
+    /// Collects garbage if `bytes` more might not fit. Lua 5.1 does not collect when an allocation fails, and
+    /// its collector alone would let garbage double the memory in use.
     ///
     /// # Safety
     /// `state` runs a function.
     unsafe fn make_room(&self, state: *mut lua_State, bytes: usize) {
-        // SAFETY: as for this function; what is collected has nothing to say.
+        // SAFETY: as for this function; collected values run no script code.
         let used = || unsafe { ffi::lua_gc(state, ffi::LUA_GCCOUNT, 0) } as usize * 1024;
         let before = used();
         let is_short = before + bytes > self.memory_bytes_max / 2;
@@ -122,12 +122,12 @@ impl Line {
     }
 }
 
-/// The line of an interpreter.
+/// The [`Line`] of an interpreter.
 pub(crate) fn line(lua: &Lua) -> AppDataRef<'_, Rc<Line>> {
     lua.app_data_ref().expect("every interpreter is made with a line")
 }
 
-/// The host while it is asked something; nobody else finds it meanwhile.
+/// An exclusive borrow of the host, taken out of the [`Line`] until dropped.
 struct Lent<'l> {
     line: &'l Line,
     host: NonNull<dyn Host>,
@@ -135,8 +135,8 @@ struct Lent<'l> {
 
 impl Lent<'_> {
     fn get(&mut self) -> &mut dyn Host {
-        // SAFETY: a line has a pointer only within `with_host`, which borrows the host for as long; and it was taken out of the line, so
-        // there is no other reference.
+        // SAFETY: a line has a pointer only within `with_host`, which borrows the host for as long; and it
+        // was taken out of the line, so there is no other reference.
         unsafe { self.host.as_mut() }
     }
 }
@@ -156,7 +156,7 @@ pub(crate) fn with_host<R>(line: &Line, host: &mut dyn Host, body: impl FnOnce()
             self.0.host.set(None);
         }
     }
-    // SAFETY: only the lifetime changes, and the line has the pointer no longer than this function borrows the host.
+    // SAFETY: only the lifetime changes, and the pointer is cleared before the borrow of the host ends.
     let host =
         unsafe { std::mem::transmute::<NonNull<dyn Host + '_>, NonNull<dyn Host>>(NonNull::from(host)) };
     let open = Open(line);
@@ -171,12 +171,12 @@ pub(crate) fn with_host<R>(line: &Line, host: &mut dyn Host, body: impl FnOnce()
     }
 }
 
-/// Whether a run is under way.
+/// Whether a run is in progress.
 pub(crate) fn is_open(lua: &Lua) -> bool {
     line(lua).host.get().is_some()
 }
 
-/// Asks the host. An error if no script runs, which a function that was kept from a run can bring about.
+/// Calls the host. Fails if no script is running, as when a function kept from an earlier run is called.
 pub(crate) fn ask<R>(lua: &Lua, question: impl FnOnce(&mut dyn Host) -> R) -> Result<R> {
     let line = line(lua);
     let mut host = line.host().ok_or_else(|| Raised::new(NO_RUN).raise())?;
@@ -188,7 +188,7 @@ const NO_RUN: &str = "redis.call/pcall can only be called inside a script invoca
 pub(crate) const NO_WORDS: &str = "Please specify at least one argument for this redis lib call";
 pub(crate) const NO_TEXT: &str = "Lua redis lib command arguments must be strings or integers";
 
-/// What came of the command that was called last, for what [`command`] leaves to a callback. An error if it was not called.
+/// The last command's reply, where [`command`] leaves it to a callback. An error if it was refused.
 pub(crate) fn outcome(lua: &Lua) -> std::result::Result<Value, Raised> {
     let line = line(lua);
     match line.outcome.take() {
@@ -200,7 +200,7 @@ pub(crate) fn outcome(lua: &Lua) -> std::result::Result<Value, Raised> {
     }
 }
 
-/// Whether a function is one of ours in C's form.
+/// Whether a function is one of our C functions.
 pub(crate) fn is_native(lua: &Lua, function: &Function) -> bool {
     let mut address = 0;
     // SAFETY: the function is on the stack.
@@ -212,37 +212,37 @@ pub(crate) fn is_native(lua: &Lua, function: &Function) -> bool {
     asked.is_ok() && line(lua).natives.borrow().contains(&address)
 }
 
-/// Makes a function of Lua's of one in C's form and its upvalues.
+/// Makes a Lua closure from a C function and its upvalues.
 fn closure(lua: &Lua, native: lua_CFunction, upvalues: impl IntoLuaMulti, count: c_int) -> Result<Function> {
     let line = line(lua);
     let mut natives = line.natives.borrow_mut();
     if !natives.contains(&(native as usize)) {
         natives.push(native as usize);
     }
-    // SAFETY: so many values are on the stack.
+    // SAFETY: `count` values are on the stack.
     unsafe { lua.exec_raw(upvalues, |state| ffi::lua_pushcclosure(state, native, count)) }
 }
 
-/// A function that calls a command. `finish` is called without arguments where there is more to do than to give the reply.
+/// Makes a function that calls a command. It calls `finish`, without arguments, for any non-plain reply.
 pub(crate) fn command_function(lua: &Lua, finish: Function) -> Result<Function> {
     let address = LightUserData(std::ptr::from_ref::<Line>(&line(lua)).cast_mut().cast());
-    // The line stays in its place until the interpreter is closed, after which no function of it is called.
+    // The `Line` does not move until the interpreter is closed, after which no function is called.
     closure(lua, command, (address, finish), 2)
 }
 
-/// `unpack`, from Lua's own.
+/// Wraps Lua's own `unpack`.
 pub(crate) fn unpack_function(lua: &Lua, native: Function) -> Result<Function> {
     closure(lua, unpack, native, 1)
 }
 
-/// `unpack`, which refuses what Lua's own overflows with: that counts in C's `int`, compilers take it that a sum of those does not
-/// overflow and leave its check out, and it would write past the end of its stack.
+/// `unpack`, refusing ranges that overflow Lua's own. That one counts in C's `int`; compilers assume no
+/// overflow and drop its check, so it would write past the end of its stack.
 ///
 /// # Safety
 /// For Lua to call, with the upvalue of [`unpack_function`].
 unsafe extern "C-unwind" fn unpack(state: *mut lua_State) -> c_int {
-    // SAFETY: only looks at arguments; there is nothing to drop when `luaL_error` or Lua's own function leaves by a jump. That one runs
-    // as if it had been called itself.
+    // SAFETY: only reads arguments; there is nothing to drop when `luaL_error` or Lua's own function
+    // longjmps. That function runs as if it had been called directly.
     unsafe {
         let int = |index, absent| match ffi::lua_type(state, index) {
             ffi::LUA_TNONE | ffi::LUA_TNIL => absent,
@@ -259,8 +259,8 @@ unsafe extern "C-unwind" fn unpack(state: *mut lua_State) -> c_int {
     }
 }
 
-/// Makes an iterator of a function and three values: it calls the function with them, and the first result takes the place of the third
-/// value. Without results it is over.
+/// Makes an iterator from a function and three values: it calls the function with them, and the first result
+/// replaces the third value. No result ends the iteration.
 pub(crate) fn iterator_function(lua: &Lua) -> Result<Function> {
     closure(lua, iterate, (), 0)?;
     closure(lua, make_iterator, (), 0)
@@ -280,7 +280,7 @@ unsafe extern "C-unwind" fn make_iterator(state: *mut lua_State) -> c_int {
 /// # Safety
 /// For Lua to call, with the upvalues of [`make_iterator`].
 unsafe extern "C-unwind" fn iterate(state: *mut lua_State) -> c_int {
-    // SAFETY: there is nothing to drop when a function of Lua's leaves by a jump.
+    // SAFETY: there is nothing to drop when a Lua function longjmps.
     unsafe {
         ffi::lua_settop(state, 0);
         (1..=4).for_each(|place| ffi::lua_pushvalue(state, ffi::lua_upvalueindex(place)));
@@ -294,7 +294,7 @@ unsafe extern "C-unwind" fn iterate(state: *mut lua_State) -> c_int {
     }
 }
 
-/// A function of Lua's for tables, which passes by metatables, with `ours` in its place where that matters. `next` is what `pairs` gives.
+/// Wraps a table function that bypasses metatables, using `ours` where that matters. `next` is for `pairs`.
 pub(crate) fn table_function(
     lua: &Lua,
     native: Function,
@@ -305,14 +305,14 @@ pub(crate) fn table_function(
     closure(lua, on_table, (next, native, ours, arguments), 4)
 }
 
-/// Lua's own function, if it is called with as many arguments as usual and a table without a metatable: read-only tables have one. Any
-/// other call is ours.
+/// Runs Lua's own function if it has the usual argument count and a table without a metatable (read-only
+/// tables have one). Any other call goes to ours.
 ///
 /// # Safety
 /// For Lua to call, with the upvalues of [`table_function`].
 unsafe extern "C-unwind" fn on_table(state: *mut lua_State) -> c_int {
-    // SAFETY: there is nothing to drop when a function of Lua's leaves by a jump. Its own one runs as if it had been called itself; of them
-    // only `pairs` has an upvalue, which is the first.
+    // SAFETY: there is nothing to drop when a Lua function longjmps. Lua's own function runs as if called
+    // directly; of those only `pairs` has an upvalue, which is the first.
     unsafe {
         let usual = ffi::lua_tonumber(state, ffi::lua_upvalueindex(4));
         let count = ffi::lua_gettop(state);
@@ -336,8 +336,8 @@ unsafe extern "C-unwind" fn on_table(state: *mut lua_State) -> c_int {
 /// # Safety
 /// For Lua to call, with the upvalues of [`command_function`].
 unsafe extern "C-unwind" fn command(state: *mut lua_State) -> c_int {
-    // SAFETY: the first upvalue is the address of the line, which outlives this function. Functions of Lua may leave by a jump that
-    // drops nothing: whatever has to be dropped is so before `push` and `lua_call`, and what `call_host` calls makes no such jump.
+    // SAFETY: the first upvalue is the address of the `Line`, which outlives this function. Lua may longjmp
+    // past destructors: all is dropped before `push` and `lua_call`, and `call_host` never longjmps.
     unsafe {
         let line = &*ffi::lua_touserdata(state, ffi::lua_upvalueindex(1)).cast::<Line>();
         if call_host(line, state) {
@@ -354,7 +354,7 @@ unsafe extern "C-unwind" fn command(state: *mut lua_State) -> c_int {
     }
 }
 
-/// Calls the command whose words are the arguments of the running function; whether its reply is one for [`push`].
+/// Runs the running function's arguments as a command; returns whether [`push`] can convert the reply.
 ///
 /// # Safety
 /// `state` runs a function.
@@ -390,8 +390,8 @@ unsafe fn call_host(line: &Line, state: *mut lua_State) -> bool {
 /// `state` runs a function.
 unsafe fn take_words(words: &mut Words, state: *mut lua_State) -> std::result::Result<(), &'static str> {
     words.clear();
-    // SAFETY: only arguments that are there are asked for, and what a string has stays where it is as long as it is one of them. A
-    // number is not asked for its text, for which Lua would need memory.
+    // SAFETY: only existing arguments are read, and a string's bytes stay in place while it is an argument.
+    // Lua is not asked to convert a number to text, which would allocate.
     unsafe {
         let count = ffi::lua_gettop(state);
         if count == 0 {
@@ -408,10 +408,10 @@ unsafe fn take_words(words: &mut Words, state: *mut lua_State) -> std::result::R
     Ok(())
 }
 
-/// The string at a place of the stack.
+/// The string at a stack index.
 ///
 /// # Safety
-/// There is one, and it stays there, or in a table that does, as long as the text is looked at.
+/// The value is a string, and stays on the stack, or in a table on it, while the text is in use.
 unsafe fn text_at<'a>(state: *mut lua_State, index: c_int) -> &'a [u8] {
     let mut len = 0;
     // SAFETY: as for this function; Lua allocates nothing for what is a string already.
@@ -421,15 +421,15 @@ unsafe fn text_at<'a>(state: *mut lua_State, index: c_int) -> &'a [u8] {
     }
 }
 
-/// Pushes the value at the start of `rest` in the form that scripts see, and moves `rest` past it. False if that is not for this
-/// function; it may have pushed something by then.
+/// Pushes the value at the start of `rest` as a Lua value, and advances `rest`. Returns false if it is not a
+/// plain value; something may have been pushed by then.
 ///
 /// # Safety
-/// `state` runs a function, and neither it nor a caller in between has anything to drop: memory may run out here.
+/// `state` runs a function, and no Rust frame above it has anything to drop: an allocation may fail here.
 unsafe fn push(state: *mut lua_State, rest: &mut &[u8], depth: usize) -> bool {
     let Ok(Some((item, len))) = protocol::item(rest) else { return false };
     *rest = rest.get(len..).unwrap_or_default();
-    // SAFETY: as for this function; there is room for two values on each level. Lua copies the texts.
+    // SAFETY: as for this function; each level has two free stack slots. Lua copies the texts.
     unsafe {
         let text = |text: &[u8]| {
             ffi::lua_pushlstring(state, text.as_ptr().cast(), text.len());

@@ -10,11 +10,11 @@ use crate::scripts::Scripts;
 use mlua::Error;
 use protocol::Value;
 
-/// What scripts are told and given.
+/// The configuration of an engine.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Memory of each of the engine's two interpreters, in bytes: for what is Lua's, and once more for each buffer that a
-    /// library builds.
+    /// Memory limit of each of the two interpreters, in bytes. It applies to Lua's heap, and separately to
+    /// each buffer that a library builds.
     pub memory_bytes_max: usize,
     /// `redis.REDIS_VERSION`: three numbers between points.
     pub version: &'static str,
@@ -33,15 +33,15 @@ impl Settings {
     }
 }
 
-/// Lua for one thread. Interpreters are made when first needed, and anew after a script that has left one with too little
-/// memory to go on.
+/// Lua for one thread. Interpreters are made when first needed, and anew after a script that has left one
+/// with too little memory to go on.
 pub struct Engine {
     settings: Settings,
     scripts: Option<Scripts>,
     loaded: Option<Loaded>,
 }
 
-/// Threads are made after what they own.
+/// An engine is created before the thread that owns it, so it must be `Send`.
 const _: () = {
     const fn is_send<T: Send>() {}
     is_send::<Engine>();
@@ -56,19 +56,18 @@ impl Engine {
     /// Compiles a script without running it, for SCRIPT LOAD.
     ///
     /// # Errors
-    /// The compiler's, as EVAL and SCRIPT LOAD word it.
+    /// The compile error, as EVAL and SCRIPT LOAD report it.
     pub fn check(&mut self, script: &Script) -> Result<(), ScriptError> {
         self.scripts()?.compile(script).map(|_| ())
     }
 
     /// Runs a script for EVAL and EVALSHA.
     ///
-    /// Whether it may run at all ([`Script::flags`], the number of keys) is decided before by the caller, with the words of
-    /// [`crate::Refusal`].
+    /// The caller first decides whether it may run at all ([`Script::flags`], the number of keys), with the
+    /// error texts of [`crate::Refusal`].
     ///
     /// # Errors
-    /// What the client is told: an error of the compiler, or one that the script has not caught, with the script's digest
-    /// and the line.
+    /// The client's error reply: a compile error, or an uncaught one, with the script's digest and the line.
     pub fn eval(
         &mut self,
         script: &Script,
@@ -89,10 +88,10 @@ impl Engine {
         self.scripts = None;
     }
 
-    /// Runs a function for FCALL. Loads its library first if this engine has not, or has another version of it.
+    /// Runs a function for FCALL. First loads its library, unless this version is already loaded.
     ///
     /// # Errors
-    /// What the client is told: an error that the function has not caught, with its name and the line.
+    /// The client's error reply: an uncaught error, with the function's name and the line.
     pub fn call(
         &mut self,
         library: &Library,
@@ -112,13 +111,13 @@ impl Engine {
         result
     }
 
-    /// Runs the code of a library, which registers functions, and gives them to it. [`crate::Libraries::load`] is what
-    /// FUNCTION LOAD calls.
+    /// Runs the code of a library, which registers functions, and gives them to it.
+    /// [`crate::Libraries::load`] is what FUNCTION LOAD calls.
     pub(crate) fn load(&mut self, library: &mut Library, host: &mut dyn Host) -> Result<(), ScriptError> {
         self.loaded()?.load(library, host)
     }
 
-    /// Forgets what it has loaded of libraries that are not among these.
+    /// Unloads the libraries that are not among these.
     pub fn keep_functions(&mut self, libraries: &Libraries) {
         if let Some(loaded) = &mut self.loaded {
             loaded.keep(libraries);

@@ -1,4 +1,4 @@
-//! Why a script gave no value, in redis-server's words.
+//! Script errors, with redis-server's texts.
 
 use protocol::Value;
 use std::fmt;
@@ -12,8 +12,8 @@ pub struct ScriptError {
 }
 
 impl ScriptError {
-    /// An error with this text, its code first. What would break a line of the protocol becomes blanks, and nothing
-    /// follows a zero byte, since Redis builds these texts as C strings.
+    /// An error with this text, its code first. What would break a line of the protocol becomes blanks, and
+    /// nothing follows a zero byte, since Redis builds these texts as C strings.
     pub(crate) fn new(text: impl Into<Vec<u8>>) -> ScriptError {
         let mut text = text.into();
         crate::raise::cut_at_zero(&mut text);
@@ -25,13 +25,13 @@ impl ScriptError {
         ScriptError { text, is_counted: false, is_kill: false }
     }
 
-    /// The same error, known to have been counted already when a command failed.
+    /// Sets whether the error was already counted when its command failed.
     pub(crate) fn counted(mut self, is_counted: bool) -> ScriptError {
         self.is_counted = is_counted;
         self
     }
 
-    /// The same error, which ends a killed script.
+    /// Sets whether the error ends a killed script.
     pub(crate) fn kill(mut self, is_kill: bool) -> ScriptError {
         self.is_kill = is_kill;
         self
@@ -42,12 +42,12 @@ impl ScriptError {
         &self.text
     }
 
-    /// The error of a command passed on: statistics of errors have seen it when the command failed.
+    /// Whether this is a command's error, which the error statistics have already counted.
     pub fn is_counted(&self) -> bool {
         self.is_counted
     }
 
-    /// The script did not end by itself.
+    /// Whether the script was killed.
     pub fn is_kill(&self) -> bool {
         self.is_kill
     }

@@ -12,7 +12,7 @@ use crate::run::{self, Natives};
 use crate::session::{Loading, session};
 use mlua::{Error, Function, Lua, MultiValue, Result, Table, Value};
 
-/// Runs the code of a library. What it registers becomes the library's functions; returns their callbacks by name.
+/// Runs a library's code, records the functions that it registers, and returns their callbacks by name.
 pub(crate) fn load(
     interpreter: &Interpreter,
     library: &mut Library,

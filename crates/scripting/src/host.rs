@@ -20,15 +20,15 @@ impl Level {
     pub(crate) const ALL: [Level; 4] = [Level::Debug, Level::Verbose, Level::Notice, Level::Warning];
 }
 
-/// What the host says when it is asked at intervals.
+/// The host's answer to the periodic check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Tick {
     /// The script may go on.
     Continue,
     /// The script ends now, as with [`Tick::Kill`], because it has run for too long.
     TimeOut,
-    /// The script ends now: SCRIPT KILL, FUNCTION KILL, or the time that loading a library may take is over. Nothing
-    /// inside of the script can catch it.
+    /// The script ends now: SCRIPT KILL, FUNCTION KILL, or a library's load timeout. Lua code cannot catch
+    /// it.
     Kill,
 }
 
@@ -36,8 +36,8 @@ pub enum Tick {
 pub trait Host {
     /// Runs one command and writes its reply: one value.
     ///
-    /// `words` is never empty. Errors have their code first (`WRONGTYPE ...`); refusals specific to scripts have their texts in
-    /// [`crate::Refusal`]. The version of `reply` is what the script has asked for by `redis.setresp`.
+    /// `words` is never empty. Errors start with their code (`WRONGTYPE ...`); script-specific refusals are
+    /// in [`crate::Refusal`]. `reply` has the protocol version that the script chose with `redis.setresp`.
     fn call(&mut self, words: &[&[u8]], reply: &mut Reply<'_>);
 
     /// Whether the user may run this command (`redis.acl_check_cmd`); `None` if there is no such command.
@@ -46,11 +46,11 @@ pub trait Host {
     /// Writes a line to the node's log (`redis.log`); what is below the log's level is the host's to drop.
     fn log(&mut self, level: Level, text: &[u8]);
 
-    /// Asked every [`crate::TICK_INSTRUCTIONS`] instructions of Lua. The place to look at the clock, to serve what may be
-    /// served while a script is busy, and to notice that it is to be killed.
+    /// Asked every [`crate::TICK_INSTRUCTIONS`] instructions of Lua. The place to look at the clock, to serve
+    /// what may be served while a script is busy, and to notice that it is to be killed.
     fn tick(&mut self) -> Tick;
 
-    /// Asked more often: whether [`Host::tick`] should be asked now, because much time has gone by since.
+    /// Called more often: whether so much time has passed that [`Host::tick`] should be called now.
     fn is_slow(&mut self) -> bool {
         false
     }

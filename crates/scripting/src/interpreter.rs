@@ -15,14 +15,14 @@ use protocol::Value;
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// Garbage that a run may leave behind beyond as much again as is live: it counts against `maxmemory` until the next one.
+/// Garbage that a run may leave beyond the live size; it counts against `maxmemory` until the next run.
 const GARBAGE_BYTES_MAX: usize = 1024 * 1024;
 
-/// An interpreter. What fails inside of it leaves it usable, or says that it is not ([`Interpreter::is_spent`]).
+/// An interpreter. A failure leaves it usable, unless [`Interpreter::is_spent`] says otherwise.
 pub(crate) struct Interpreter {
     pub(crate) lua: Lua,
     pub(crate) sandbox: Sandbox,
-    /// The functions that can be run, by their names or by the names of their libraries and theirs.
+    /// The functions that can be run, by name, or by library name and function name.
     pub(crate) functions: Table,
     entry: Entry,
     line: Rc<Line>,
@@ -60,8 +60,8 @@ impl Interpreter {
         self.sandbox.json.reset();
     }
 
-    /// Runs the function at the end of this path of names with keys and arguments, and gives its value as a reply. `None` if there is no
-    /// such function.
+    /// Runs the function at the end of this path of names with keys and arguments, and gives its value as a
+    /// reply. `None` if there is no such function.
     pub(crate) fn run(
         &self,
         path: &[&[u8]],
@@ -84,8 +84,8 @@ impl Interpreter {
         Some(result)
     }
 
-    /// The error that the handler has noted; otherwise Lua could not even call the handler, as when memory is used up, and
-    /// gives a reason of its own.
+    /// The error that the handler has noted; otherwise Lua could not even call the handler, as when memory is
+    /// used up, and gives a reason of its own.
     fn noted_error(&self, name: &[u8], reason: &[u8]) -> ScriptError {
         match self.take_failure() {
             Some(failure) => failure.into_error(name).kill(self.line.is_killed.get()),
@@ -93,7 +93,7 @@ impl Interpreter {
         }
     }
 
-    /// The error of a run that ended outside of Lua's own protection: what a kill has noted, or what mlua says.
+    /// The error of a run that ended outside Lua's protected call: the recorded kill, or mlua's error.
     pub(crate) fn error(&self, name: &[u8], error: &Error) -> ScriptError {
         if !self.line.is_killed.get() {
             session(&self.lua).failure = None;
@@ -112,7 +112,7 @@ impl Interpreter {
         debug_assert!(put_back.is_ok(), "without a limit on memory nothing here fails: {put_back:?}");
     }
 
-    /// Takes back the hook that ends every instruction.
+    /// Removes the hook that fails every instruction.
     fn unwatch_killed(&self) -> Result<()> {
         if self.line.is_killed.get() { run::watch(&self.lua) } else { Ok(()) }
     }
@@ -129,7 +129,7 @@ impl Interpreter {
         Ok(())
     }
 
-    /// More memory is held for good than the next run could do with.
+    /// Whether so much memory stays in use that the next run would have too little.
     pub(crate) fn is_spent(&self) -> bool {
         self.lua.used_memory() > self.memory_bytes_max / 2
     }
@@ -139,7 +139,7 @@ impl Interpreter {
     }
 }
 
-/// The first line of an error of mlua's, without its own words around it.
+/// The first line of an mlua error, without mlua's own prefixes.
 fn reason(error: &Error) -> Vec<u8> {
     match error {
         Error::MemoryError(_) => raise::OUT_OF_MEMORY.as_bytes().to_vec(),

@@ -1,13 +1,13 @@
 //! Lua scripts and functions as Redis 7.2 runs them: EVAL and FCALL without a server around them.
 //!
-//! The crate turns a script, its keys and arguments into a reply, and calls a [`Host`] whenever the script calls a
-//! command. It must not know connections, the command table, the store or the disk: everything a script may touch
-//! outside of Lua goes through the host.
+//! The crate turns a script, its keys and arguments into a reply, and calls a [`Host`] whenever the script
+//! calls a command. It must not know connections, the command table, the store or the disk: everything a
+//! script may touch outside of Lua goes through the host.
 //!
-//! An [`Engine`] belongs to one thread. It holds up to two interpreters, one for EVAL and one for functions as in
-//! Redis, made when they are first needed, and remembers compiled scripts by their SHA1. What a node shares among its
-//! threads is plain data: a [`Script`] (body, digest, flags of its first line) and the [`Libraries`], from which every
-//! engine loads by itself what it has not loaded yet.
+//! An [`Engine`] belongs to one thread. It holds up to two interpreters, one for EVAL and one for functions
+//! as in Redis, made when they are first needed, and remembers compiled scripts by their SHA1. What a node
+//! shares among its threads is plain data: a [`Script`] (body, digest, flags of its first line) and the
+//! [`Libraries`], from which every engine loads by itself what it has not loaded yet.
 //!
 //! How a run goes: [`Engine::eval`] -> the host is lent to the bridge -> the script, in Lua ->
 //! `redis.call` -> bridge -> [`Host::call`] -> the reply as a Lua value -> ... -> the script's value as a
@@ -39,26 +39,27 @@
 //! # Ok::<(), scripting::ScriptError>(())
 //! ```
 //!
-//! Lua is the vendored 5.1.5 of the crate `mlua`, which is what Redis runs, too, but without Redis's changes to it.
-//! Those are made up for from outside, with safe code but for the bridge:
-//! - Read-only tables. Scripts see an empty table in place of each library and of the globals; its metatable reads from
-//!   the real one and refuses writes, and the few functions of Lua that pass by metatables are our own (`sandbox.rs`).
-//! - Errors. A callback can raise only an opaque value of mlua's. `pcall`, `xpcall` and `coroutine.resume` are wrapped
-//!   in Lua to turn that into the string or table which Redis would have raised (`raise.rs`).
-//! - Patterns. Lua's matcher recurses and backtracks without bound and cannot be interrupted; ours does neither
-//!   (`strings/`).
-//! - `cjson`, `cmsgpack`, `struct` and `bit` are written here, with the results and error texts of those in Redis.
+//! Lua is the 5.1.5 that Redis runs, used through `mlua`. `build.rs` applies Redis's security fixes; Redis's
+//! other changes are made from outside, in safe code except for the bridge:
+//! - Read-only tables. Scripts see an empty proxy for each library and for the globals, which reads from the
+//!   real table and refuses writes. Lua functions that bypass metatables are replaced (`sandbox.rs`).
+//! - Errors. A callback can raise only an opaque value of mlua's. `pcall`, `xpcall` and `coroutine.resume`
+//!   are wrapped in Lua to turn that into the string or table which Redis would have raised (`raise.rs`).
+//! - Patterns. Lua's matcher recurses and backtracks without bound and cannot be interrupted; ours does
+//!   neither (`strings/`).
+//! - `cjson`, `cmsgpack`, `struct` and `bit` are written here, with Redis's results and error texts.
 //!
-//! A script that misbehaves costs its caller an error and nobody else anything: instructions are counted and the host
-//! asked at intervals whether to go on, memory has a limit inside of Lua's allocator and of our own buffers, nesting of
-//! every kind has a named maximum, and bytecode is never loaded.
+//! A misbehaving script costs its caller an error and harms no other client: instructions are counted and the
+//! host is asked at intervals whether to go on, Lua's allocator and our own buffers have a memory limit,
+//! nesting of every kind has a named maximum, and bytecode is never loaded.
 //!
-//! What can be told from redis-server: `next` called by name finds a read-only table empty; settings of `cjson` end with the
-//! script that made them; patterns that nest deeper than 400 and replies deeper than 128 are refused; errors raised by
-//! `pcall(error, text, 2)`, by a tail call of a `gmatch` iterator, or by the reader of `load` may lack the line.
+//! Differences from redis-server: `next` called by name finds a read-only table empty; `cjson` settings last
+//! only for the script that made them; patterns that nest deeper than 400 and replies deeper than 128 are
+//! refused; errors raised by `pcall(error, text, 2)`, by a tail call of a `gmatch` iterator, or by the reader
+//! of `load` may lack the line.
 //!
-//! Left out: the debugger (SCRIPT DEBUG), and the choice of `redis.set_repl` what to replicate, which is accepted and
-//! changes nothing, because effects are replicated rather than commands.
+//! Left out: the debugger (SCRIPT DEBUG), and the choice of `redis.set_repl` what to replicate, which is
+//! accepted and changes nothing, because effects are replicated rather than commands.
 
 mod arguments;
 mod base;

@@ -1,5 +1,5 @@
-//! Libraries of functions, as a node knows them: their code and what they registered. Plain data, to be shared among
-//! threads; each thread's engine loads what it calls.
+//! Libraries of functions, as a node knows them: their code and what they registered. Plain data, to be
+//! shared among threads; each thread's engine loads what it calls.
 
 use crate::engine::Engine;
 use crate::error::ScriptError;
@@ -63,13 +63,13 @@ impl Library {
         &self.functions
     }
 
-    /// The same, to keep.
+    /// The source, as a shared reference.
     pub fn shared_source(&self) -> Arc<[u8]> {
         Arc::clone(&self.source)
     }
 
-    /// All that another node needs to know without running the code: a line for each function with name, flags and description, an
-    /// empty line, and the source.
+    /// All that another node needs to know without running the code: a line for each function with name,
+    /// flags and description, an empty line, and the source.
     pub fn to_text(&self) -> Vec<u8> {
         let mut text = Vec::new();
         for FunctionInfo { name, description, flags } in self.functions.iter() {
@@ -176,8 +176,8 @@ impl Libraries {
         Libraries::default()
     }
 
-    /// FUNCTION LOAD: runs the code of a library in `engine` and adds it. With `replaces` it may take the place of one of
-    /// the same name. The answer is the library, whose name is the reply.
+    /// FUNCTION LOAD: runs the code of a library in `engine` and adds it. With `replaces` it may take the
+    /// place of one of the same name. The answer is the library, whose name is the reply.
     ///
     /// # Errors
     /// What FUNCTION LOAD answers; nothing has changed then.
@@ -206,7 +206,7 @@ impl Libraries {
         Ok(library)
     }
 
-    /// Whether `others` can be added, in place of those of the same names if it `replaces` them (`libraryJoin` of Redis).
+    /// Whether `others` can be added; with `replaces`, over those of the same name (Redis's `libraryJoin`).
     ///
     /// # Errors
     /// What FUNCTION RESTORE answers.
@@ -227,8 +227,8 @@ impl Libraries {
         Ok(())
     }
 
-    /// Adds a library that has been loaded elsewhere, in place of one of the same name; for libraries that come from
-    /// another node, or from a file, and have been checked there.
+    /// Adds a library that has been loaded elsewhere, in place of one of the same name; for libraries that
+    /// come from another node, or from a file, and have been checked there.
     pub fn insert(&mut self, library: Arc<Library>) {
         self.delete(library.name());
         for function in library.functions() {

@@ -2,15 +2,15 @@
 
 /// Memory of one interpreter unless [`crate::Settings`] says otherwise.
 pub const MEMORY_BYTES_MAX: usize = 512 << 20;
-/// Instructions of Lua between two questions to the host, as in Redis.
+/// Lua instructions between two calls of the host's `tick`, as in Redis.
 pub const TICK_INSTRUCTIONS: u32 = 100_000;
-/// Instructions after which the host is asked whether that has come to take long: one may work on a string of any length.
+/// Instructions between two `is_slow` checks: one instruction may work on a string of any length.
 pub(crate) const LOOK_INSTRUCTIONS: u32 = 1_000;
-/// Steps of the pattern matcher between two questions to the host: about the time of as many instructions.
+/// Pattern matcher steps between two ticks: about the time of as many instructions.
 pub(crate) const TICK_STEPS: u32 = 100_000;
 /// Compiled scripts that an engine remembers; the oldest is forgotten first.
 pub const COMPILED_SCRIPTS_MAX: usize = 500;
-/// Deepest nesting of tables in the value that a script returns. Redis stops at the end of Lua's stack, about 8,000.
+/// Deepest table nesting in a script's return value. Redis stops at Lua's stack limit, about 8,000.
 pub const REPLY_DEPTH_MAX: usize = 128;
 /// Nested repetitions and captures of one pattern, all of which recurse.
 pub(crate) const MATCH_DEPTH_MAX: usize = 400;

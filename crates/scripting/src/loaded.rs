@@ -39,12 +39,12 @@ impl Loaded {
         let functions = &self.interpreter.functions;
         self.libraries.retain(|name, sha| {
             let is_there = libraries.get(name).is_some_and(|library| library.sha() == sha);
-            // What cannot be forgotten can still be loaded anew.
+            // If the removal fails, the library stays listed and can still be loaded again.
             is_there || functions.raw_set(BString::from(name.as_slice()), Nil).is_err()
         });
     }
 
-    /// Runs the library's code and gives the functions that it registers to `library`; takes the place of another version.
+    /// Runs the library's code and records its functions in `library`, replacing any other loaded version.
     pub(crate) fn load(
         &mut self,
         library: &mut Library,

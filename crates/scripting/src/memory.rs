@@ -1,22 +1,21 @@
 //! The limit on an interpreter's memory: set while code of Lua runs, lifted while our own does.
 //!
-//! The limit works inside of Lua's allocator, where no instruction escapes it. But while there is one, mlua has to wrap
-//! each of its own operations so that a failing allocation finds its way out, which doubles what a callback costs.
-//! Callbacks therefore run without and are held to the limit when they return; those that build much ask in between
-//! ([`check`]).
+//! The limit works inside Lua's allocator, so no instruction escapes it. But while it is set, mlua has to
+//! protect each of its own operations against a failed allocation, which doubles the cost of a callback. So
+//! callbacks run without it and are checked when they return; those that build much also call [`check`].
 
 use crate::raise;
 use crate::session::session;
 use mlua::{FromLuaMulti, Function, IntoLuaMulti, Lua, Result};
 
-/// Another limit until dropped.
+/// A temporary limit; the previous one is restored on drop.
 struct Limit<'a> {
     lua: &'a Lua,
     before: usize,
 }
 
 impl<'a> Limit<'a> {
-    /// Zero is none.
+    /// Zero means no limit.
     fn set(lua: &'a Lua, bytes_max: usize) -> Result<Limit<'a>> {
         Ok(Limit { lua, before: lua.set_memory_limit(bytes_max)? })
     }
@@ -35,13 +34,13 @@ pub(crate) fn limited<R>(lua: &Lua, body: impl FnOnce() -> Result<R>) -> Result<
     limited_to(lua, bytes_max, body)
 }
 
-/// The same under a limit that is known.
+/// Like [`limited`], with the limit given.
 pub(crate) fn limited_to<R>(lua: &Lua, bytes_max: usize, body: impl FnOnce() -> Result<R>) -> Result<R> {
     let _limit = Limit::set(lua, bytes_max)?;
     body()
 }
 
-/// A function for scripts that runs without limit and is held to it afterwards.
+/// A callback for scripts that runs without the limit, which is checked when it returns.
 pub(crate) fn callback<A, R>(lua: &Lua, body: impl Fn(&Lua, A) -> Result<R> + 'static) -> Result<Function>
 where
     A: FromLuaMulti,

@@ -12,8 +12,8 @@ pub(crate) fn format_g(value: f64, precision: usize, out: &mut Vec<u8>) {
         return out.extend_from_slice(if value < 0.0 { b"-inf" } else { b"inf" });
     }
     let precision = precision.max(1);
-    // "-1.2345e-7". The shortest digits that tell a number are found much sooner, and are those of any precision that has room for them,
-    // as far as a double is precise.
+    // "-1.2345e-7". The shortest round-trip digits are much faster to compute, and serve for any precision
+    // that is wide enough for them, up to the precision of a double.
     let mut scientific = format!("{value:e}");
     let is_precise = precision <= f64::DIGITS as usize && !value.is_subnormal();
     if !is_precise || digits_of(&scientific).count() > precision {
@@ -49,8 +49,8 @@ fn digits_of(scientific: &str) -> impl Iterator<Item = u8> {
     scientific.bytes().take_while(|byte| *byte != b'e').filter(u8::is_ascii_digit)
 }
 
-/// The number that `text` begins with and how many bytes it takes, as C's `strtod` finds it: decimal, hexadecimal,
-/// infinity and NaN, with sign, without blanks before.
+/// The number that `text` begins with and how many bytes it takes, as C's `strtod` finds it: decimal,
+/// hexadecimal, infinity and NaN, with sign, without blanks before.
 pub(crate) fn parse_prefix(text: &[u8]) -> Option<(f64, usize)> {
     let (negative, signed) = match text.first() {
         Some(b'-') => (true, 1),
@@ -144,7 +144,7 @@ fn parse_hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
     Some((mantissa.value(power), end))
 }
 
-/// The first sixteen significant digits of a hexadecimal mantissa; what follows decides only over halves.
+/// The first sixteen significant digits of a hexadecimal mantissa; later ones only break rounding ties.
 #[derive(Default)]
 struct Hexadecimal {
     bits: u64,
@@ -178,7 +178,7 @@ fn count(text: &[u8], from: usize, is_part: impl Fn(&u8) -> bool) -> usize {
     text.get(from..).unwrap_or_default().iter().take_while(|byte| is_part(byte)).count()
 }
 
-/// C's cast of a double to a 64-bit integer as x86-64 carries it out: the smallest integer for what does not fit.
+/// C's cast of a double to a 64-bit integer on x86-64: the smallest integer for what does not fit.
 pub(crate) fn truncate(value: f64) -> i64 {
     // Two to the power of 63, the first double that does not fit.
     const BOUND: f64 = 9_223_372_036_854_775_808.0;

@@ -1,9 +1,9 @@
 //! Errors that callbacks raise, and what scripts catch.
 //!
-//! mlua lets a callback raise only an error of its own, which reaches Lua as an opaque value. [`Raise`] travels inside
-//! of it; whoever catches errors in the sandbox (the wrappers of `pcall`, `xpcall` and `coroutine.resume` in the
-//! prelude, the handler around a run) turns it into the string or table that Redis would have raised. A script never
-//! sees the opaque value.
+//! mlua lets a callback raise only an mlua error, which reaches Lua as an opaque value. [`Raise`] travels
+//! inside it. Every catch point in the sandbox (the prelude's wrappers of `pcall`, `xpcall` and
+//! `coroutine.resume`, and the handler around a run) turns it into the string or table that Redis would have
+//! raised. A script never sees the opaque value.
 
 use crate::stack::{self, Position};
 use mlua::{Error, Lua, Result, Table, Value};
@@ -16,8 +16,8 @@ pub(crate) enum Raise {
     Text(Vec<u8>),
     /// A table with a field `err`, as `redis.call` raises.
     Reply(Reply),
-    /// A value that a function of the script raised inside of a callback, and where it did. Taken out by whoever
-    /// translates it first, so that no reference stays behind in a value that waits for the garbage collector.
+    /// A value that a script function raised inside a callback, and its position. The first translation takes
+    /// it out, so that no reference stays in a value that awaits garbage collection.
     Passed(Mutex<Option<Value>>, Option<Position>),
     /// The script is killed.
     Kill,
@@ -27,7 +27,7 @@ pub(crate) enum Raise {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Reply {
     pub(crate) text: Vec<u8>,
-    /// The error of a command, which statistics have seen already.
+    /// A command's error, which the statistics have already counted.
     pub(crate) is_counted: bool,
 }
 
@@ -37,7 +37,7 @@ impl Reply {
         Reply { text: format!("ERR {text}").into_bytes(), is_counted: false }
     }
 
-    /// `luaPushErrorBuff` of Redis: the text of an error reply without its minus sign; a text of one word gets a code.
+    /// Redis's `luaPushErrorBuff`: an error reply without its minus sign; a one-word text gets a code.
     pub(crate) fn from_text(text: &[u8], is_counted: bool) -> Reply {
         let mut text = text.to_vec();
         cut_at_zero(&mut text);
@@ -100,7 +100,7 @@ pub(crate) fn pass_on(value: Value, position: Option<Position>) -> Error {
     Error::external(Raise::Passed(Mutex::new(Some(value)), position))
 }
 
-/// The text with which memory ends, in Lua and here.
+/// The out-of-memory error text, in Lua and here.
 pub(crate) const OUT_OF_MEMORY: &str = "not enough memory";
 
 /// The error of a buffer of ours that would outgrow the interpreter's memory.
@@ -114,17 +114,17 @@ pub(crate) enum Caught {
     Value(Value),
     /// An error in the form of a reply.
     Reply(Reply),
-    /// A kill; nobody but the engine may catch it.
+    /// A kill; only the engine may catch it.
     Kill,
 }
 
-/// Looks into a caught value; with it, where it was raised if that is not where it was caught.
+/// Unwraps a caught value, with the position where it was raised if that differs from the catch.
 pub(crate) fn look_into(lua: &Lua, value: Value) -> Result<(Caught, Option<Position>)> {
     let Value::Error(error) = value else { return Ok((Caught::Value(value), None)) };
     look_into_error(lua, &error)
 }
 
-/// The same for an error that came back to Rust.
+/// Like [`look_into`], for an error that came back to Rust.
 pub(crate) fn look_into_error(lua: &Lua, error: &Error) -> Result<(Caught, Option<Position>)> {
     match error {
         Error::CallbackError { cause, .. } => look_into_error(lua, cause),
@@ -159,7 +159,7 @@ pub(crate) fn translate(lua: &Lua, value: Value) -> Result<Value> {
     }
 }
 
-/// The same without raising a kill again; tells whether it is one.
+/// Like [`translate`], but returns whether it is a kill instead of raising it again.
 pub(crate) fn peek(lua: &Lua, value: Value) -> Result<(Value, bool)> {
     match look_into(lua, value)?.0 {
         Caught::Value(value) => Ok((value, false)),

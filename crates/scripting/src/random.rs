@@ -1,5 +1,5 @@
-//! The generator behind `math.random`: Redis's `redisLrand48`, which is `lrand48`, so that a seed gives a script the
-//! same numbers as there.
+//! The generator behind `math.random`: Redis's `redisLrand48`, which is `lrand48`, so that a seed gives a
+//! script the same numbers as there.
 
 const MULTIPLIER: u64 = 0x5_DEEC_E66D;
 const INCREMENT: u64 = 0xB;

@@ -61,13 +61,13 @@ pub(crate) fn add_log(lua: &Lua, table: &Table) -> Result<()> {
     Ok(())
 }
 
-/// The version of Redis that scripts are told.
+/// Sets the Redis version that scripts see.
 pub(crate) fn add_version(table: &Table, settings: &Settings) -> Result<()> {
     table.raw_set("REDIS_VERSION", settings.version)?;
     table.raw_set("REDIS_VERSION_NUM", settings.version_number())
 }
 
-/// The end of `redis.call` and, without `raises`, `redis.pcall`, where the bridge does not end it by itself.
+/// Finishes `redis.call` and, without `raises`, `redis.pcall`, where the bridge cannot.
 fn finish_call(lua: &Lua, raises: bool) -> Result<LuaValue> {
     match bridge::outcome(lua) {
         Err(refused) if raises => Err(refused.raise()),
@@ -142,7 +142,7 @@ fn set_repl(lua: &Lua, arguments: MultiValue) -> Result<()> {
     Ok(())
 }
 
-/// `lua_tonumber` cut to an integer: zero for what is no number.
+/// `lua_tonumber` truncated to an integer; zero for a non-number.
 fn first_int(lua: &Lua, mut arguments: MultiValue) -> Result<i32> {
     let number = lua.coerce_number(arguments.pop_front().unwrap_or(LuaValue::Nil))?;
     Ok(number::truncate(number.unwrap_or(0.0)) as i32)
@@ -153,7 +153,7 @@ fn sha1hex(lua: &Lua, arguments: MultiValue) -> Result<LuaValue> {
         return Err(Reply::new("wrong number of arguments").raise());
     }
     let arguments = Arguments::new(lua, arguments);
-    // What is no text counts as the empty one, as in Redis.
+    // A non-string counts as the empty string, as in Redis.
     let digest = match arguments.get(1) {
         Some(LuaValue::String(_) | LuaValue::Integer(_) | LuaValue::Number(_)) => {
             crate::script::sha1_hex(&arguments.string(1)?.as_bytes())

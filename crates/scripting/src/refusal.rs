@@ -1,7 +1,7 @@
 //! The texts by which Redis refuses a script, or a command inside of one.
 //!
-//! Whether to refuse is the host's decision, since only it knows commands, roles and memory; the words are kept here with
-//! those of the engine. Redis: `scriptPrepareForRun` and `scriptCall` in `script.c`.
+//! The host decides whether to refuse, since only it knows commands, roles and memory; the texts are kept
+//! here with the engine's own. Redis: `scriptPrepareForRun` and `scriptCall` in `script.c`.
 
 use protocol::Value;
 
@@ -10,7 +10,7 @@ use protocol::Value;
 pub enum Refusal {
     /// Call: no command has this name.
     UnknownCommand,
-    /// Call: too few or too many words.
+    /// Call: too few or too many arguments.
     WrongArity,
     /// Call: the command's flags say `noscript`.
     NotFromScript,

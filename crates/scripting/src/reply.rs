@@ -66,7 +66,7 @@ fn to_lua_resp3(lua: &Lua, reply: Value) -> Result<LuaValue> {
     }
 }
 
-/// Sets a field; keys that Lua's tables cannot have are left out, where Redis would end the script with an error.
+/// Sets a field. Keys that Lua tables cannot have are skipped, where Redis would fail the script.
 fn set(table: &Table, key: LuaValue, value: LuaValue) -> Result<()> {
     match key {
         LuaValue::Nil => Ok(()),
@@ -125,7 +125,7 @@ pub(crate) fn names(lua: &Lua) -> Result<Table> {
     ])
 }
 
-/// Turns the value of a script, the first argument, into a reply (`luaReplyToRedisReply` of Redis). The names are the second.
+/// Turns a script's result (argument 1) into a reply, as `luaReplyToRedisReply`. Argument 2 has the names.
 ///
 /// With `is_resp3` the script has asked for RESP3: its booleans are booleans.
 pub(crate) fn to_reply(call: &mut Call<'_>, is_resp3: bool) -> std::result::Result<Value, Fault> {
@@ -162,7 +162,7 @@ impl<'a> ToReply<'_, 'a> {
         self.call.field(field as i32)
     }
 
-    /// A table is what its first telling field says, in Redis's order, or else an array up to its first nil.
+    /// A table's type follows from its first special field, in Redis's order; else it is an array up to nil.
     fn table(&mut self, depth: usize) -> std::result::Result<Value, Fault> {
         if let Seen::Text(text) = self.field(Field::Err) {
             return Ok(Value::Error(one_line(raise::trim_line_ends(c_string(text)))));

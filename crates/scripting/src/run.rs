@@ -1,5 +1,5 @@
-//! Running a script under watch: the hook that counts instructions, the handler that notes why a run failed, and
-//! functions of the script that callbacks run.
+//! Supervising a script: the hook that counts instructions, the handler that records why a run failed, and
+//! calls from callbacks into script functions.
 
 use crate::base;
 use crate::bridge;
@@ -12,7 +12,7 @@ use crate::stack;
 use mlua::debug::Debug;
 use mlua::{Error, Function, HookTriggers, IntoLuaMulti, Lua, MultiValue, Result, Table, Value, VmState};
 
-/// Redis's words for both SCRIPT KILL and FUNCTION KILL.
+/// Redis's error for both SCRIPT KILL and FUNCTION KILL.
 const KILLED: &[u8] = b"ERR Script killed by user with SCRIPT KILL...";
 const TIMED_OUT: &[u8] = b"ERR Script ended by the server because it ran for too long";
 const LOAD_TIMEOUT: &[u8] = b"ERR FUNCTION LOAD timeout";
@@ -40,7 +40,7 @@ pub(crate) fn keep_compiler(lua: &Lua, compiler: Function) {
     lua.set_app_data(Compiler(compiler));
 }
 
-/// Compiles the text of a script: a function, or the compiler's words.
+/// Compiles the text of a script: a function, or the compile error.
 pub(crate) fn compile(lua: &Lua, code: &[u8], name: &str) -> Result<std::result::Result<Function, Vec<u8>>> {
     let compiler = lua.app_data_ref::<Compiler>().expect("every interpreter keeps its compiler");
     let results = base::compile_text(lua, &compiler.0, code.to_vec(), name.as_bytes())?;
@@ -57,8 +57,8 @@ pub(crate) fn watch(lua: &Lua) -> Result<()> {
     lua.set_global_hook(HookTriggers::new().every_nth_instruction(LOOK_INSTRUCTIONS), on_count)
 }
 
-/// The hook. Once the script is killed it ends every instruction of the thread that it meets, so that a script which
-/// catches the error gets no further than that.
+/// The hook. Once the script is killed it fails every instruction, so a script that catches the error gets no
+/// further.
 fn on_count(lua: &Lua, _: &Debug<'_>) -> Result<VmState> {
     // What the engine itself does in Lua between runs is counted as well.
     if !bridge::is_open(lua) {
@@ -106,8 +106,8 @@ pub(crate) fn end(lua: &Lua, tick: Tick) -> Result<Error> {
     kill(lua, if tick == Tick::TimeOut { TIMED_OUT } else { KILLED })
 }
 
-/// Collects garbage when memory is nearly used up. Lua 5.1 does not do so when an allocation fails, and its collector
-/// alone would let garbage double the memory in use.
+/// Collects garbage when memory is nearly used up. Lua 5.1 does not do so when an allocation fails, and its
+/// collector alone would let garbage double the memory in use.
 fn collect_if_short(lua: &Lua) -> Result<()> {
     let used = lua.used_memory();
     let (limit, collected_at) = {
@@ -124,7 +124,7 @@ fn collect_if_short(lua: &Lua) -> Result<()> {
 /// The error handler around a whole run: notes the error and where it was raised.
 pub(crate) fn note_failure(lua: &Lua, value: Value) -> Result<()> {
     let failure = failure(lua, value)?;
-    // A script that is killed has its failure already, and reading the fields of an error may be what it was killed in.
+    // A killed script already has its failure; the kill may have hit while the error's fields were read.
     if !bridge::line(lua).is_killed.get() {
         session(lua).failure = failure;
     }
@@ -191,7 +191,7 @@ pub(crate) fn invoke(lua: &Lua, function: &Function, arguments: MultiValue) -> R
     call_caught(lua, |natives| &natives.invoke, arguments)?.map_err(|error| raise_again(lua, error))
 }
 
-/// The same, with the error given as the script would see it.
+/// Like [`invoke`], but returns the error as the script would see it.
 pub(crate) fn try_invoke(
     lua: &Lua,
     function: &Function,

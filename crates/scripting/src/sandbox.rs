@@ -1,12 +1,12 @@
 //! What scripts find in their globals, and what they cannot do to it.
 //!
-//! Redis marks tables as read-only inside of Lua. Here scripts see an empty table instead, whose metatable reads from the
-//! real one and refuses to write. That leaves the functions which pass by metatables: `rawset`, `setmetatable` and
-//! `table.insert` refuse such a table, `rawget` and `pairs` look behind it, `getmetatable` hides how it is done. What
-//! remains different is `next` called with one by name, which finds it empty.
+//! Redis marks tables as read-only inside Lua. Here scripts see an empty proxy table, whose metatable reads
+//! from the real one and refuses writes. Functions that bypass metatables are replaced: `rawset`,
+//! `setmetatable` and `table.insert` refuse a proxy, `rawget` and `pairs` read the real table, and
+//! `getmetatable` hides the mechanism. One difference remains: `next`, called by name, finds a proxy empty.
 //!
-//! The globals are those that Redis 7.2 leaves: neither `print`, `dofile`, `loadfile`, `require`, `io`, `os`, `package` and
-//! `debug`, nor, since its security releases of 2025, `getfenv`, `setfenv` and `newproxy`.
+//! The globals are those that Redis 7.2 leaves: neither `print`, `dofile`, `loadfile`, `require`, `io`, `os`,
+//! `package` and `debug`, nor, since its security releases of 2025, `getfenv`, `setfenv` and `newproxy`.
 
 use crate::arguments;
 use crate::base;
@@ -157,7 +157,7 @@ fn bad_argument(lua: &Lua, (position, text): (usize, String)) -> Result<()> {
     Err(arguments::error(lua, position, &text))
 }
 
-/// A table that reads from `real` and refuses writes, with its metatable; `shown` is what `getmetatable` gives.
+/// A read-only proxy for `real`, with its metatable; `shown` is what `getmetatable` returns.
 fn guard(lua: &Lua, real: Table, shown: Option<Table>) -> Result<(Table, Table)> {
     let visible = lua.create_table()?;
     let metatable = lua.create_table()?;

@@ -21,8 +21,8 @@ pub fn sha1_hex(body: &[u8]) -> Sha {
     text
 }
 
-/// A script whose first line has been read. Cheap to clone and to share among threads; that it compiles is known only
-/// after [`crate::Engine::check`] or a first run.
+/// A script whose first line has been read. Cheap to clone and to share among threads; that it compiles is
+/// known only after [`crate::Engine::check`] or a first run.
 #[derive(Clone, Debug)]
 pub struct Script {
     body: Arc<[u8]>,
@@ -53,8 +53,8 @@ impl Script {
         &self.sha
     }
 
-    /// The flags of the `#!` line. `None` without one: such a script runs under the older rules, by which each of its
-    /// commands is judged on its own and keys may be of several slots.
+    /// The flags of the `#!` line. `None` without one: such a script runs under the older rules, by which
+    /// each of its commands is judged on its own and keys may be of several slots.
     pub fn flags(&self) -> Option<Flags> {
         self.flags
     }

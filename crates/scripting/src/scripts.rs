@@ -12,7 +12,7 @@ use mlua::{Nil, Result};
 use protocol::Value;
 use std::collections::VecDeque;
 
-/// Compiled scripts, the oldest forgotten first. The interpreter's functions are theirs, by their digests.
+/// The compiled scripts, evicted oldest first. The interpreter holds their functions by digest.
 pub(crate) struct Scripts {
     interpreter: Interpreter,
     order: VecDeque<Sha>,
@@ -38,7 +38,7 @@ impl Scripts {
         }
     }
 
-    /// The error is the compiler's words.
+    /// The inner error is the compiler's message.
     fn find_or_compile(&mut self, script: &Script) -> Result<std::result::Result<(), Vec<u8>>> {
         let Interpreter { lua, functions, .. } = &self.interpreter;
         let sha = lua.create_string(script.sha())?;

@@ -8,12 +8,12 @@ use mlua::{AppDataRefMut, Lua, Table};
 use smallvec::SmallVec;
 use std::collections::HashMap;
 
-/// Words of a command that are passed on without allocating.
+/// Arguments of a command that are passed on without allocating.
 const WORDS_INLINE: usize = 8;
-/// Bytes of words whose room an idle session keeps.
+/// Capacity of the argument buffer that an idle session keeps.
 const WORDS_BYTES_KEPT_MAX: usize = 64 * 1024;
 
-/// The words of the command that is being called, one after another in one buffer that is used again.
+/// The arguments of the command that is being called, concatenated in one reused buffer.
 #[derive(Default)]
 pub(crate) struct Words {
     bytes: Vec<u8>,
@@ -27,7 +27,7 @@ impl Words {
         self.ends.clear();
     }
 
-    /// Appends a word that `write` writes.
+    /// Appends an argument that `write` writes.
     pub(crate) fn push(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         write(&mut self.bytes);
         self.ends.push(self.bytes.len());
@@ -89,17 +89,17 @@ impl Failure {
 /// The state of one interpreter that is not Lua's own.
 pub(crate) struct Session {
     pub(crate) random: Random,
-    /// How often the hook has looked.
+    /// How often the hook has run.
     pub(crate) looks: u32,
     pub(crate) failure: Option<Failure>,
     /// Where the function that a callback ran raised its error.
     pub(crate) raised_at: Option<Position>,
     pub(crate) loading: Option<Loading>,
-    /// The real table behind each read-only one, by the address of what scripts see. Those live as long as the globals.
+    /// The real table behind each read-only proxy, by its address. Proxies live as long as the globals.
     pub(crate) guarded: HashMap<usize, Guarded>,
     /// What `getmetatable("")` shows.
     pub(crate) string_metatable: Option<Table>,
-    /// What `collectgarbage` was told last; kept to be told back.
+    /// The last settings of `collectgarbage`, kept only so that scripts can read them back.
     pub(crate) collector: Collector,
     pub(crate) memory_bytes_max: usize,
     /// Memory in use after the last collection that was made because memory ran short.

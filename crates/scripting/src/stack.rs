@@ -1,7 +1,7 @@
-//! Who called, and from where: what Lua puts before the text of an error.
+//! Inspects Lua's call stack for the position and function name that prefix an error text.
 //!
-//! Parts of the sandbox are written in Lua (the prelude). Their frames are passed over, so that an error names the
-//! script's line and the name under which the script called.
+//! Parts of the sandbox are written in Lua (the prelude). Their frames are passed over, so that an error
+//! names the script's line and the name under which the script called.
 
 use crate::bridge;
 use mlua::Lua;
@@ -58,7 +58,7 @@ fn outside_ours(lua: &Lua, mut level: usize) -> (usize, Option<Frame>) {
     }
 }
 
-/// `luaL_where(L, 1)` in a callback: the line that called it as `user_script:1: `; empty if no line of Lua did.
+/// `luaL_where(L, 1)` in a callback: the calling line as `user_script:1: `; empty if no Lua line called.
 pub(crate) fn caller(lua: &Lua) -> Vec<u8> {
     match outside_ours(lua, 1) {
         (_, Some(Frame { short, line: Some(line), .. })) => format!("{short}:{line}: ").into_bytes(),
@@ -80,8 +80,8 @@ pub(crate) fn called_as(lua: &Lua) -> (String, bool) {
     }
 }
 
-/// Where an error was raised, seen from an error handler: the line that raised it, or that called the native function
-/// which did (`__redis__err__handler` of Redis).
+/// Where an error was raised, seen from an error handler: the line that raised it, or that called the native
+/// function which did (`__redis__err__handler` of Redis).
 pub(crate) fn raised_at(lua: &Lua) -> Option<Position> {
     line_from(lua, 1)
 }

@@ -1,4 +1,4 @@
-//! The library `struct`: numbers and strings packed into bytes, by Roberto Ierusalimschy's formats and with Redis's limits.
+//! The library `struct`: packs numbers and strings, with Roberto Ierusalimschy's formats and Redis's limits.
 
 use crate::arguments::Arguments;
 use crate::limits::{RESULTS_MAX, STRUCT_INTEGER_BYTES_MAX};
@@ -121,7 +121,7 @@ impl<'a> Format<'a> {
         Ok(alignment)
     }
 
-    /// The number behind an option.
+    /// The number after an option.
     fn number(&mut self, default: usize) -> Result<usize> {
         if !self.text.first().is_some_and(u8::is_ascii_digit) {
             return Ok(default);
@@ -143,7 +143,7 @@ impl<'a> Format<'a> {
         if size == 0 || matches!(item, Item::Chars { .. }) {
             return 0;
         }
-        // Redis's own arithmetic, which for sizes that are no powers of two gives what it gives.
+        // Redis's own arithmetic, kept even though it assumes that the size is a power of two.
         size.wrapping_sub(position & (size - 1)) & (size - 1)
     }
 }
@@ -190,7 +190,7 @@ fn pack(lua: &Lua, values: MultiValue) -> Result<Value> {
     Ok(Value::String(lua.create_string(out)?))
 }
 
-/// Behind the arguments Redis keeps a nil of its own, so the first missing one counts as nil.
+/// Redis pushes a nil after the arguments, so the first missing one counts as nil.
 fn number_at(arguments: &Arguments<'_>, position: usize) -> Result<f64> {
     match arguments.get(position) {
         None if position == arguments.len() + 1 => Err(arguments.error(position, "number expected, got nil")),

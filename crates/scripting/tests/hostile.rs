@@ -1,5 +1,5 @@
-//! Scripts that mean harm, or are merely wrong: each gets an error, and the engine serves the next script as if nothing had
-//! happened.
+//! Scripts that mean harm, or are merely wrong: each gets an error, and the engine serves the next script as
+//! if nothing had happened.
 
 use protocol::{Reply, Value};
 use scripting::{Engine, Host, Level, Libraries, Script, ScriptError, Settings, Tick};
@@ -9,7 +9,7 @@ use std::cell::Cell;
 const MEMORY: usize = 32 << 20;
 const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
 
-/// A host that ends scripts after a number of questions, and answers every command alike.
+/// A host that ends scripts after a number of ticks, and answers every command alike.
 struct Watch {
     left: Cell<u32>,
     logged: Vec<Vec<u8>>,
@@ -27,7 +27,7 @@ impl Host for Watch {
             b"fail" => reply.error("FAIL on\r\nline"),
             b"echo" => reply.bulk(words[1]),
             b"panic" => panic!("the host's own mistake"),
-            // As many values as the second word says, each in as many arrays as the third says.
+            // As many values as argument 1 says, each nested in as many arrays as argument 2 says.
             b"nested" => {
                 let [count, depth] =
                     [1, 2].map(|at| String::from_utf8_lossy(words[at]).parse().expect("a number"));
@@ -69,7 +69,7 @@ impl Fixture {
         self.eval_for(body, 3)
     }
 
-    /// Runs a script that is killed after as many questions.
+    /// Runs a script that is killed after `ticks` ticks.
     fn eval_for(&mut self, body: &str, ticks: u32) -> Result<Value, ScriptError> {
         let script = Script::new(body.as_bytes())?;
         self.engine.eval(&script, &[], &[], &mut Watch::new(ticks))
@@ -462,7 +462,7 @@ fn functions_are_watched_like_scripts() {
     }
 }
 
-/// The engine counts its own instructions of Lua between runs as well, and asks nobody for them.
+/// The engine's own Lua instructions between runs are counted too, but never tick the host.
 #[test]
 fn many_short_runs_are_no_long_one() {
     let mut fixture = Fixture::new();
@@ -493,7 +493,7 @@ fn replies_of_any_size_and_depth_are_alike() {
     }
 }
 
-/// What replies leave behind is collected in time, although nobody but the script makes anything of Lua's.
+/// Garbage from replies is collected in time, although no callback allocates Lua values.
 #[test]
 fn replies_do_not_fill_the_memory() {
     let mut fixture = Fixture::new();
@@ -504,7 +504,7 @@ fn replies_do_not_fill_the_memory() {
     assert_eq!(fixture.eval_for(body, 99), Ok(Value::Integer(300)));
 }
 
-/// Functions of libraries begin anew when Lua's stack has to grow for them, and leave garbage only as long as there is room.
+/// Library functions restart when Lua's stack has to grow, and their garbage is collected before the limit.
 #[test]
 fn library_functions_find_the_room_they_need() {
     let mut fixture = Fixture::new();

@@ -1,5 +1,5 @@
-//! Scripts with random content: patterns and numbers against Lua's own functions, packing against what comes back, bits
-//! against those of this language.
+//! Scripts with random content: patterns and numbers against Lua's own functions, packing against what comes
+//! back, bits against those of this language.
 
 use mlua::{Lua, Value as LuaValue};
 use protocol::{Reply, Value};

@@ -1,4 +1,4 @@
-//! How the engine runs a function of Lua's: without mlua, which would keep references to all that goes in and comes out.
+//! Runs a Lua function without mlua, which would keep references to all arguments and results.
 #![allow(unsafe_code)]
 
 use super::native::{Call, DEPTH_MAX, DEPTH_USUAL, Fault};
@@ -9,7 +9,7 @@ use mlua::{Function, Lua, Result, Table};
 use std::ffi::c_int;
 use std::rc::Rc;
 
-/// What a run needs of Lua's, where it is found without mlua: places in the registry.
+/// Registry references to the Lua values that a run needs, so that it can find them without mlua.
 pub(crate) struct Entry {
     line: Rc<Line>,
     /// The interpreter's own thread.
@@ -22,7 +22,7 @@ pub(crate) struct Entry {
 
 /// The functions that can be run.
 pub(crate) struct Functions<'a> {
-    /// Is given each error that nothing catches.
+    /// The handler for uncaught errors.
     pub(crate) handler: Function,
     /// For [`Call::field`].
     pub(crate) names: Table,
@@ -49,10 +49,10 @@ impl Entry {
         Ok(Entry { line, state: own, handler, names, functions, globals })
     }
 
-    /// Runs the function at the end of this path of names, in `lua`, which this was made of, under the limit on memory.
+    /// Runs the function at this path of names under the memory limit. `lua` is the state this was made from.
     ///
-    /// Gives what `read` makes of its value, the first argument of the [`Call`]; or Lua's word for why there is none, if it has one.
-    /// `None` if there is no such function.
+    /// Returns what `read` makes of the result (the first argument of the [`Call`]), or Lua's error text if
+    /// it has one. `None` if there is no such function.
     pub(crate) fn run<R>(
         &self,
         lua: &Lua,
@@ -61,8 +61,8 @@ impl Entry {
         read: impl Fn(&mut Call<'_>) -> std::result::Result<R, Fault>,
     ) -> Result<Option<std::result::Result<R, Vec<u8>>>> {
         let state = self.state;
-        // SAFETY: the interpreter is there, and does nothing else. Without a limit on memory nothing here leaves by a jump, and the
-        // function is called in a way that none of its errors leaves either.
+        // SAFETY: the interpreter is alive and idle. Without a memory limit nothing here longjmps, and the
+        // function is called in protected mode, so its errors do not either.
         unsafe {
             ffi::lua_settop(state, 0);
             ffi::lua_checkstack(state, 2 * ffi::LUA_MINSTACK);
@@ -90,7 +90,7 @@ impl Entry {
             let given = ffi::lua_gettop(state) - 2;
             let bytes_max = self.line.memory_bytes_max;
             let status = memory::limited_to(lua, bytes_max, || Ok(ffi::lua_pcall(state, given, 1, 1)))?;
-            // Its value takes the place of the handler, and the names come behind it.
+            // The result replaces the handler, and the names follow it.
             ffi::lua_replace(state, 1);
             push(self.names);
             let outcome = read_value(&self.line, state, status == ffi::LUA_OK, read);
@@ -100,7 +100,7 @@ impl Entry {
     }
 }
 
-/// What `read` makes of the value, or the text that it is.
+/// What `read` makes of the result, or the error text.
 ///
 /// # Safety
 /// `state` runs a function with the arguments that `read` expects.
@@ -120,7 +120,7 @@ unsafe fn read_value<R>(
         }
         match read(&mut call) {
             Ok(value) => return Ok(value),
-            // SAFETY: as for this function; what is seen anew are its arguments.
+            // SAFETY: as for this function; the retry reads the same arguments.
             Err(Fault::Deep) if depth_max < DEPTH_MAX => unsafe {
                 ffi::lua_settop(state, 2);
                 if ffi::lua_checkstack(state, 2 * DEPTH_MAX + ffi::LUA_MINSTACK) == 0 {

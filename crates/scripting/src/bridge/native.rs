@@ -1,9 +1,10 @@
-//! Functions of libraries that Lua calls without mlua in between.
+//! Library functions that Lua calls directly, without mlua.
 //!
-//! A callback of mlua's costs more than what most functions of a library do: a reference for each value, a limit on memory that is lifted
-//! and set, guards for every step. So such a function has two halves. The first is safe code: it sees its arguments through a [`Call`],
-//! which makes nothing of Lua's, so that none of Lua's errors can leave it by a jump, and notes the steps that make its results. The
-//! second takes these steps when there is nothing left to drop, under the limit on memory.
+//! An mlua callback costs more than most library functions: a reference for each value, lifting and restoring
+//! the memory limit, guards for every step. So such a function has two halves. The first is safe code: it
+//! reads its arguments through a [`Call`], which creates no Lua values, so no Lua error can longjmp out of
+//! it, and records the steps that build its results. The second runs those steps under the memory limit, when
+//! there is nothing left to drop.
 #![allow(unsafe_code)]
 
 use super::{Line, line, text_at};
@@ -20,19 +21,19 @@ use std::ffi::c_int;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-/// Tables in tables that a function looks into with the room on Lua's stack that every function has: each takes two places.
+/// Table nesting that fits in the Lua stack slots that every function has: each level takes two.
 pub(super) const DEPTH_USUAL: c_int = 9;
-/// The same with more room, as much as any function needs.
+/// Table nesting after the stack has grown: the most that any function needs.
 pub(super) const DEPTH_MAX: c_int = JSON_DEPTH_MAX as c_int + 1;
-/// Results whose room an idle interpreter keeps.
+/// Capacity for result steps that an idle interpreter keeps.
 const STEPS_KEPT_MAX: usize = 4 * 1024;
 const BYTES_KEPT_MAX: usize = 64 * 1024;
-/// About what a value takes of Lua's memory, apart from a text.
+/// Approximate Lua memory per value, not counting a string's bytes.
 const VALUE_BYTES: usize = 40;
 
 const _: () = assert!(2 * DEPTH_USUAL < ffi::LUA_MINSTACK);
 
-/// A value of Lua's.
+/// A Lua value.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Seen<'a> {
     Nil,
@@ -48,7 +49,7 @@ pub(crate) enum Seen<'a> {
 }
 
 impl Seen<'_> {
-    /// The name of its type in Lua's words.
+    /// Lua's name for its type.
     pub(crate) fn type_name(self) -> &'static str {
         match self {
             Seen::Nil => "nil",
@@ -62,7 +63,7 @@ impl Seen<'_> {
     }
 }
 
-/// Why a function gives nothing.
+/// Why a function failed.
 pub(crate) enum Fault {
     /// `luaL_argerror`: which argument, and what is wrong with it.
     Argument(usize, String),
@@ -74,9 +75,9 @@ pub(crate) enum Fault {
     Memory,
     /// The host ends the script.
     Ended(Tick),
-    /// A number stands where a text is needed. Lua writes it, and the function begins anew.
+    /// A number was given for a string. Lua converts it, and the function restarts.
     Unwritten(c_int),
-    /// Tables nest so deep that Lua's stack has to grow before the function begins anew.
+    /// Tables nest so deep that Lua's stack has to grow; then the function restarts.
     Deep,
 }
 
@@ -97,7 +98,7 @@ impl Fault {
     }
 }
 
-/// What makes the results, one after another on Lua's stack.
+/// One step in building the results on Lua's stack.
 #[derive(Clone, Copy)]
 enum Step {
     Nil,
@@ -121,7 +122,7 @@ enum Step {
     Field,
 }
 
-/// The results of a function, to be made.
+/// The results of a function, still to be built.
 #[derive(Default)]
 pub(super) struct Results {
     steps: Vec<Step>,
@@ -129,7 +130,7 @@ pub(super) struct Results {
     /// Values on the stack after all steps, and the most in between.
     height: usize,
     height_max: usize,
-    /// About what they take of Lua's memory.
+    /// Their approximate size in Lua's memory.
     size: usize,
 }
 
@@ -152,24 +153,24 @@ impl Results {
 
 /// A function that runs: its arguments, what is in them, and its results.
 ///
-/// Arguments are counted from one. Values in tables are seen one at a time, from the table that was entered last.
+/// Arguments are counted from one. Table values are read one at a time, from the table entered last.
 pub(crate) struct Call<'a> {
     state: *mut lua_State,
     line: &'a Line,
     results: &'a mut Results,
     arguments: c_int,
-    /// Tables entered. Each has two places on the stack behind the arguments, for itself and for a key of it; behind those is the value
-    /// seen last, which becomes the next table.
+    /// Tables entered. Each takes two stack slots after the arguments, for itself and its current key; after
+    /// those comes the value seen last, which becomes the next table.
     depth: c_int,
     depth_max: c_int,
 }
 
-// SAFETY, for all of this: no function of Lua's that is called here needs memory or raises an error. `lua_next` would for a key that is
-// not there: each comes from itself, and nothing changes a table meanwhile. Texts stay where they are, since nothing is collected.
+// SAFETY, for this whole block: no Lua function called here allocates or raises. `lua_next` would for a
+// missing key, but its keys come from itself and no table changes. Nothing is collected, so strings stay.
 impl<'a> Call<'a> {
     /// # Safety
-    /// `state` runs a function with so many arguments, or stands still with as many values, and has room for tables as deep as
-    /// `depth_max`.
+    /// `state` runs a function with `arguments` arguments, or is idle with that many values, and has stack
+    /// slots for tables as deep as `depth_max`.
     pub(super) unsafe fn new(
         state: *mut lua_State,
         line: &'a Line,
@@ -200,7 +201,7 @@ impl<'a> Call<'a> {
         if position > self.arguments() { Seen::Nil } else { unsafe { seen(self.state, position as c_int) } }
     }
 
-    /// The same, to be entered if it is a table.
+    /// Like [`Call::argument`], but a table can then be entered.
     pub(crate) fn see(&mut self, position: usize) -> Seen<'a> {
         // SAFETY: see above; the argument is there.
         unsafe {
@@ -254,7 +255,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The last place on the stack that is taken, apart from the value seen last.
+    /// The last used stack slot, not counting the value seen last.
     fn place(&self) -> c_int {
         self.arguments + 2 * self.depth
     }
@@ -264,7 +265,7 @@ impl<'a> Call<'a> {
         if self.depth >= self.depth_max {
             return Err(Fault::Deep);
         }
-        // SAFETY: see above; there is room for a key and a value.
+        // SAFETY: see above; there are free slots for a key and a value.
         unsafe {
             let is_table = ffi::lua_gettop(self.state) == self.place() + 1
                 && ffi::lua_type(self.state, -1) == ffi::LUA_TTABLE;
@@ -318,7 +319,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The value of that key, the same way.
+    /// The value of the last key, to be entered if it is a table.
     pub(crate) fn value(&mut self) -> Seen<'a> {
         self.key();
         // SAFETY: see above; the key is on the stack, and its value comes into its place.
@@ -339,7 +340,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The value under a name, which is an item of the second argument: a new text would need memory.
+    /// The value under a name, given as an index into the second argument: a new string would allocate.
     pub(crate) fn field(&mut self, name: i32) -> Seen<'a> {
         assert!(self.depth > 0 && self.arguments >= 2, "a table was entered, and there are names");
         // SAFETY: see above; the second argument is a table of names.
@@ -368,10 +369,10 @@ impl<'a> Call<'a> {
         self.results.push(step);
     }
 
-    /// Gives a part of the first argument, which is a string. This is what most texts are, and they need not be copied.
+    /// Returns a substring of the first argument. Most result strings are such, and need no copy here.
     pub(crate) fn give_part(&mut self, start: usize, length: usize) {
         self.results.size += length;
-        // Lua's memory does not hold longer ones.
+        // A Lua string cannot exceed `u32` under the memory limit.
         self.results.push(Step::Part { length: length as u32, start });
     }
 
@@ -422,7 +423,7 @@ impl<'a> Call<'a> {
 /// The value at a place of the stack.
 ///
 /// # Safety
-/// The place is one of the running function, and the value stays there, or in a table that does, as long as it is looked at.
+/// The index is valid, and the value stays on the stack, or in a table on it, while it is in use.
 unsafe fn seen<'a>(state: *mut lua_State, index: c_int) -> Seen<'a> {
     // SAFETY: as for this function.
     unsafe {
@@ -459,7 +460,7 @@ impl<F: Fn(&mut Call<'_>) -> std::result::Result<(), Fault>> Native<F> {
     /// The first half.
     ///
     /// # Safety
-    /// `state` runs the function, with room for tables as deep as `depth_max`.
+    /// `state` runs the function, with stack slots for tables as deep as `depth_max`.
     unsafe fn attempt(&self, line: &Line, state: *mut lua_State, depth_max: c_int) -> Next {
         let run = || {
             let results = &mut *line.results.borrow_mut();
@@ -496,7 +497,7 @@ where
 {
     let native = Rc::new(Native { line: Rc::clone(&line(lua)), body, fault: Cell::new(None) });
     let address = LightUserData(Rc::as_ptr(&native).cast_mut().cast());
-    // This callback holds it as long as Lua has the function, which has the callback as an upvalue.
+    // This callback keeps `native` alive: the function holds the callback as an upvalue.
     let raise = lua.create_function(move |lua, ()| -> Result<()> {
         let fault = native.fault.take().unwrap_or(Fault::Plain(super::PANICKED));
         Err(fault.into_error(lua))
@@ -512,8 +513,8 @@ unsafe extern "C-unwind" fn call<F>(state: *mut lua_State) -> c_int
 where
     F: Fn(&mut Call<'_>) -> std::result::Result<(), Fault>,
 {
-    // SAFETY: the first upvalue is the address of a function that the second holds. Nothing here has to be
-    // dropped when Lua leaves by a jump.
+    // SAFETY: the first upvalue is the address of a function that the second keeps alive. Nothing here has to
+    // be dropped when Lua longjmps.
     unsafe {
         let native = &*ffi::lua_touserdata(state, ffi::lua_upvalueindex(1)).cast::<Native<F>>();
         let line = &native.line;
@@ -539,10 +540,10 @@ where
     }
 }
 
-/// The second half: makes the results, and gives how many there are.
+/// The second half: builds the results and returns their count.
 ///
 /// # Safety
-/// `state` runs a function, and neither it nor a caller in between has anything to drop: memory may run out here.
+/// `state` runs a function, and no Rust frame above it has anything to drop: an allocation may fail here.
 unsafe fn make(state: *mut lua_State, line: &Line) -> c_int {
     // SAFETY: as for this function. Nothing changes the results before the next function begins.
     unsafe {

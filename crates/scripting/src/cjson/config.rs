@@ -30,7 +30,7 @@ pub(crate) struct Config {
     pub(super) decode_invalid_numbers: bool,
     /// Significant digits.
     pub(super) number_precision: i32,
-    /// Without effect here; kept to be told back.
+    /// Has no effect here; kept only so that scripts can read it back.
     keep_buffer: bool,
 }
 
@@ -131,7 +131,7 @@ fn integer(
     if !arguments.is_absent_or_nil(position) {
         let value = arguments.int(position)?;
         if value < min || value > max {
-            // The library names the first argument whichever it is.
+            // As in Lua CJSON, the error always names the first argument.
             return Err(arguments.error(1, &format!("expected integer between {min} and {max}")));
         }
         *setting = value;

@@ -1,6 +1,6 @@
 //! `cjson.decode`.
 //!
-//! The parser keeps its own stack of open tables, so that nesting takes no more of the thread's stack than a flat text.
+//! The parser keeps its own stack of open tables, so nesting uses none of the thread's stack.
 
 use super::config::Config;
 use crate::bridge::native::{Call, Fault, Seen};
@@ -192,7 +192,7 @@ impl Decoder<'_, '_> {
         Ok(())
     }
 
-    /// The byte at a place; zero behind the end, as in a C string.
+    /// The byte at an offset; zero past the end, as in a C string.
     fn byte(&self, at: usize) -> u8 {
         self.text.get(at).copied().unwrap_or(0)
     }

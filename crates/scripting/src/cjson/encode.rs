@@ -1,6 +1,6 @@
 //! `cjson.encode`.
 //!
-//! The encoder keeps its own stack of open tables, so that nesting takes no more of the thread's stack than a flat table.
+//! The encoder keeps its own stack of open tables, so nesting uses none of the thread's stack.
 
 use super::config::{Config, InvalidNumbers};
 use crate::bridge::native::{Call, Fault, Seen};
@@ -217,8 +217,8 @@ fn array_index(key: Seen<'_>) -> Option<f64> {
     (index >= 1.0 && index.floor() == index).then_some(index)
 }
 
-/// C's cast to an int as x86-64 carries it out: an index beyond the range becomes the smallest number, which makes an
-/// object of its table.
+/// C's cast to an int as x86-64 carries it out: an index beyond the range becomes the smallest number, which
+/// makes an object of its table.
 fn truncate_int(value: f64) -> i32 {
     if value <= f64::from(i32::MAX) { value as i32 } else { i32::MIN }
 }

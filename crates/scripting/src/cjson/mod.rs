@@ -1,8 +1,8 @@
 //! The library `cjson`: Lua CJSON 2.1.0 as Redis carries it, its settings and error texts included.
 //!
-//! Every table that `cjson.new` returns has settings of its own. Those of the global table return to their defaults
-//! before each run: in Redis they outlive a script, which among several engines would make a script's result depend on
-//! the thread that it runs on.
+//! Every table that `cjson.new` returns has settings of its own. Those of the global table return to their
+//! defaults before each run: in Redis they outlive a script, which among several engines would make a
+//! script's result depend on the thread that it runs on.
 
 mod config;
 mod decode;

@@ -61,7 +61,7 @@ impl Packer<'_, '_> {
         Ok(())
     }
 
-    /// Whether all keys of a table are the numbers from one to their count, and that count. An empty table is an array.
+    /// Whether a table's keys are exactly 1 to their count, and that count. An empty table is an array.
     fn shape(&mut self) -> (bool, usize) {
         let mut count = 0usize;
         let mut highest = 0f64;

@@ -1,7 +1,7 @@
 //! `cmsgpack.unpack` and its siblings.
 //!
-//! Open arrays and maps are kept on a stack of our own, so that nesting takes no more of the thread's stack than a flat
-//! text; what a header announces is never allocated before it has come.
+//! Open arrays and maps are kept on a stack of our own, so that nesting takes no more of the thread's stack
+//! than a flat text; what a header announces is never allocated before it has come.
 
 use crate::bridge::native::{Call, Fault, Seen};
 use crate::limits::{RESULTS_MAX, UNPACK_DEPTH_MAX};
@@ -23,8 +23,8 @@ pub(super) fn unpack_limit(call: &mut Call<'_>) -> Outcome<()> {
     unpack_some(call, limit, offset)
 }
 
-/// Unpacks up to `limit` values from `offset` on, the place of the rest before them; everything, and no place, if both
-/// are zero.
+/// Unpacks up to `limit` values from `offset` on, preceded by the offset of the rest. If both are zero,
+/// unpacks everything and returns no offset.
 fn unpack_some(call: &mut Call<'_>, limit: i64, offset: i64) -> Outcome<()> {
     let text = call.text(1)?;
     let length = text.len();
@@ -72,7 +72,7 @@ struct Open {
     filled: u32,
     is_map: bool,
     has_key: bool,
-    /// The key is none that a table can have.
+    /// The error if the key is not a valid table key.
     refused: Option<&'static str>,
 }
 
@@ -107,13 +107,13 @@ impl<'a> Unpacker<'_, 'a> {
                 }
             };
             match value {
-                // It is what has been read last.
+                // These are the bytes that were just read.
                 Seen::Text(text) => {
                     self.call.give_part(self.length - self.rest.len() - text.len(), text.len());
                 }
                 value => self.call.give(value),
             }
-            // A complete value may complete the tables around it, none of which can be a key that is refused.
+            // A complete value may complete the tables around it, and a table is always a valid key.
             let mut refused = refused_key(value);
             loop {
                 let Some(last) = open.last_mut() else { return Ok(()) };

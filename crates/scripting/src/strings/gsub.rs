@@ -147,7 +147,7 @@ fn expand(
             out.push(*byte);
             continue;
         }
-        // At the end of the text Lua reads the zero byte behind it.
+        // At the end of the text Lua reads the terminating zero byte.
         let (escaped, tail) = rest.split_first().unwrap_or((&0, &[]));
         rest = tail;
         match escaped {

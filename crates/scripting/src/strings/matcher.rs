@@ -7,9 +7,9 @@ use smallvec::SmallVec;
 
 const ESCAPE: u8 = b'%';
 
-/// Why a match cannot be told.
+/// Why matching failed.
 pub(super) enum Fault {
-    /// The pattern is not one, in Lua's words.
+    /// The pattern is malformed; holds Lua's error text.
     Pattern(&'static str),
     /// The host ends the script.
     Ended(Tick),
@@ -40,7 +40,7 @@ pub(super) enum Captured {
     Range(usize, usize),
 }
 
-/// One pattern on one source. Places are offsets; behind its end the pattern reads as zero bytes, as a C string does.
+/// Matches one pattern on one source. Past its end the pattern reads as zero bytes, as a C string does.
 pub(super) struct Matcher<'a> {
     line: &'a Line,
     source: &'a [u8],

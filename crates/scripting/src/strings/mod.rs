@@ -1,8 +1,8 @@
-//! The functions of `string` that Lua's own library cannot be trusted with: `find`, `match`, `gmatch`, `gsub` and `rep`.
+//! Replacements for the `string` functions that Lua does not bound: `find`, `match`, `gmatch`, `gsub`, `rep`.
 //!
-//! Lua's matcher recurses as deep as a pattern is long and may try exponentially many ways, out of reach of the hook that
-//! counts instructions. Results and error texts here are Lua 5.1's; new is only "pattern too complex" for patterns that
-//! nest deeper than [`crate::limits::MATCH_DEPTH_MAX`], which is Lua 5.2's text.
+//! Lua's matcher recurses as deep as a pattern is long and may try exponentially many ways, out of reach of
+//! the hook that counts instructions. Results and error texts here are Lua 5.1's; new is only "pattern too
+//! complex" for patterns that nest deeper than [`crate::limits::MATCH_DEPTH_MAX`], which is Lua 5.2's text.
 
 mod gsub;
 mod matcher;
@@ -17,8 +17,8 @@ const SPECIALS: &[u8] = b"^$*+?.([%-";
 
 type Outcome = std::result::Result<(), Fault>;
 
-/// Puts the functions in place of Lua's. `gmatch` is made of two of them in the prelude, since an iterator must hold its
-/// strings where the garbage collector sees them.
+/// Puts the functions in place of Lua's. `gmatch` is made of two of them in the prelude, since an iterator
+/// must hold its strings where the garbage collector sees them.
 pub(crate) fn install(lua: &Lua, string: &Table) -> Result<()> {
     string.raw_set("find", native::function(lua, |call| find(call, true))?)?;
     string.raw_set("match", native::function(lua, |call| find(call, false))?)?;
@@ -56,7 +56,7 @@ fn find(call: &mut Call<'_>, wants_place: bool) -> Outcome {
     Ok(())
 }
 
-/// Lua tells a plain text by what a C string would show of it.
+/// Whether a pattern has no special characters. As in Lua, only the part before a zero byte counts.
 fn is_plain_text(pattern: &[u8]) -> bool {
     !c_string(pattern).iter().any(|byte| SPECIALS.contains(byte))
 }
@@ -119,7 +119,7 @@ pub(crate) fn gmatch_arguments(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-/// One step of `gmatch` from a place of the source on: the place to go on from and the captures; nothing at the end.
+/// One step of `gmatch` from an offset: returns the next offset and the captures, or nothing at the end.
 pub(crate) fn gmatch_step(call: &mut Call<'_>) -> Outcome {
     let (source, pattern) = (call.text(1)?, call.text(2)?);
     let start = usize::try_from(call.integer(3, None)?).unwrap_or(usize::MAX);

@@ -22,12 +22,12 @@ pub(crate) struct MemoryHost {
     pub(crate) logged: Vec<(Level, Vec<u8>)>,
     /// Writes are refused.
     pub(crate) is_read_only: bool,
-    /// After as many questions the script is killed.
+    /// The script is killed after this many ticks.
     pub(crate) ticks_max: Option<u32>,
     ticks: u32,
 }
 
-/// Name, smallest number of words, whether more may follow, whether it writes.
+/// Name, smallest number of arguments, whether more may follow, whether it writes.
 const COMMANDS: [(&str, usize, bool, bool); 19] = [
     ("ping", 1, true, false),
     ("echo", 2, false, false),

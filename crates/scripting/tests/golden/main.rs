@@ -1,7 +1,7 @@
 //! Golden scripts: every file of `tests/scripts` against an engine and a small host.
 //!
-//! The files were run in a redis-server as well; replies are its bytes, except where a comment says why not. Lines of a
-//! file:
+//! The files were run in a redis-server as well; replies are its bytes, except where a comment says why not.
+//! Lines of a file:
 //! - `> ...` lines of a script, `@ 1 key argument` its number of keys, keys and arguments: EVAL.
 //! - `| ...` lines of a library: FUNCTION LOAD REPLACE.
 //! - `$ name 1 key argument`: FCALL.
