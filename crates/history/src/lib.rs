@@ -1,10 +1,10 @@
 //! What clients did and saw, key by key.
 //!
-//! All values are numbers, and no two writes write the same one, so that a read says which write it saw. An operation whose
-//! outcome nobody knows stays open for ever: it may take effect at any later time, or never. [`linear`] decides whether there is an order
-//! that explains what they saw.
+//! All values are numbers and no two writes write the same one, so a read identifies the write it saw. An
+//! operation with an unknown outcome stays open forever: it may take effect at any later time, or never.
+//! [`linear`] decides whether some order explains what the clients saw.
 //!
-//! The crate must not know servers or sockets: the simulator and runs against real processes both write what they did into it.
+//! The crate must not know servers or sockets: both the simulator and runs of real processes record into it.
 
 pub mod linear;
 
@@ -34,15 +34,15 @@ pub enum Action {
     Del,
     /// `GETDEL`.
     GetDel,
-    /// A transaction that sets the key to the second number if it has not changed since it was read as the first.
+    /// A transaction that reads the key as the first number and, if it is unchanged, sets it to the second.
     Exchange(Option<i64>, i64),
-    /// `SET` for so many milliseconds; the first of its key.
+    /// `SET` with a TTL in milliseconds; the first operation on its key.
     Lend(i64, u64),
     /// `PERSIST` of such a key.
     Persist,
 }
 
-/// What it was answered.
+/// The reply that a client saw.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Seen {
     /// `OK`.
@@ -51,7 +51,7 @@ pub enum Seen {
     Number(i64),
     /// A value, or that there is none.
     Value(Option<i64>),
-    /// What a transaction cannot be answered that is executed: it would have been aborted.
+    /// The transaction was aborted. An executed one never gets this reply.
     Aborted,
 }
 
@@ -60,7 +60,7 @@ pub enum Seen {
 pub enum End {
     /// With this answer, at this time.
     Answered(Mono, Seen),
-    /// Nobody knows, or not yet.
+    /// The outcome is unknown, or not known yet.
     Unknown,
     /// It was refused and has not been executed.
     Refused,
@@ -69,18 +69,18 @@ pub enum End {
 /// One operation on one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Operation {
-    /// Who asked.
+    /// The client session that sent it.
     pub session: usize,
-    /// What.
+    /// The request.
     pub action: Action,
-    /// When the question left the client.
+    /// When the request left the client.
     pub begun: Mono,
     /// How it ended.
     pub end: End,
 }
 
 impl Action {
-    /// A command on one key, as likely as the work on a key that many want is made of; what it writes, it writes as `value`.
+    /// A random command, in the mix used for a contended key. A write stores `value`.
     pub fn any(random: &mut Random, value: i64) -> Action {
         match random.below(20) {
             0..=8 => Action::Get,
@@ -98,7 +98,7 @@ impl Action {
         self != Action::Get
     }
 
-    /// The words of the command; of a transaction, those of the command in it.
+    /// The command's arguments; for a transaction, those of the command in it.
     pub fn words(self, key: &str) -> Vec<Vec<u8>> {
         let number = |name: &str, value: i64| vec![name.into(), key.into(), value.to_string().into_bytes()];
         let bare = |name: &str| vec![name.into(), key.into()];
@@ -118,7 +118,7 @@ impl Action {
         }
     }
 
-    /// What it makes of a key that holds `value`, and what it answers.
+    /// The new value of a key that holds `value`, and the reply.
     pub fn apply(self, value: Option<i64>) -> (Option<i64>, Seen) {
         match self {
             Action::Get => (value, Seen::Value(value)),
@@ -177,7 +177,7 @@ impl History {
         Entry { key, index: operations.len() - 1 }
     }
 
-    /// It has ended.
+    /// Records how an operation ended.
     pub fn end(&mut self, entry: Entry, end: End) {
         if let Some(operation) = self.keys.get_mut(&entry.key).and_then(|all| all.get_mut(entry.index)) {
             operation.end = end;
@@ -195,7 +195,7 @@ impl History {
     }
 }
 
-/// The last of these operations, for a person.
+/// Formats the last of these operations for reading.
 pub fn show(operations: &[Operation]) -> String {
     let from = operations.len().saturating_sub(SHOWN_MAX);
     let mut lines = format!("  begun ms   ended ms  ({from} earlier operations left out)\n");

@@ -1,10 +1,10 @@
-//! Linearizability of one key: is there an order of its operations, each at a moment between its question and its answer, in
-//! which every answer is right?
+//! Linearizability of one key: is there an order of its operations, each at a moment between its request and
+//! its reply, in which every reply is right?
 //!
-//! The search is that of Wing and Gong with the memory that Lowe added: the operations that have been put in order are a set of
-//! bits, and no set is looked at twice with the same value of the key. Keys are independent, so each is searched alone.
+//! The search is Wing and Gong's with Lowe's memoisation: the operations ordered so far are a bit set, and no
+//! set is visited twice with the same value of the key. Keys are independent, so each is searched alone.
 //!
-//! A search may take for ever. It has a budget of steps, and what is not decided by then is reported as such and never as right.
+//! The search has a step budget. A history not decided within it is reported as undecided, never as correct.
 
 use crate::{Action, End, OPERATIONS_PER_KEY_MAX, Operation, Seen};
 use std::collections::HashSet;
@@ -71,7 +71,7 @@ fn search(candidates: &[Candidate], steps_max: usize) -> Verdict {
         }
         let is_open = |index: usize| done & (1 << index) == 0;
         let remaining = candidates.iter().enumerate().filter(|(index, _)| is_open(*index));
-        // Whatever begins after another has ended comes after it.
+        // An operation that begins after another has ended is ordered after it.
         let ends = remaining.clone().filter_map(|(_, candidate)| candidate.answered).map(|(at, _)| at);
         let first_end = ends.min().expect("something is not in order yet");
         let begun = open.len();
