@@ -1,10 +1,10 @@
 //! List-append transactions, checked as Elle does (Kingsbury and Alvaro, VLDB 2020).
 //!
-//! Every element is appended once, so a read of a list shows the order of all its versions up to then, and who wrote each. The longest
-//! read of a list is its version order. From it follow the dependencies between transactions ([`graph`]), and a history is strictly
-//! serializable if they and real time form no cycle. Anomalies that need no graph are looked for first.
+//! Every element is appended once, so a read of a list shows its earlier versions and their writers. The
+//! longest read is the version order, which yields the dependencies between transactions ([`graph`]). A
+//! history is strictly serializable if they and real time form no cycle. Simpler anomalies are checked first.
 //!
-//! A transaction in doubt counts as committed once any read shows one of its elements. Then all of them have to be there.
+//! A transaction in doubt counts as committed once a read shows one of its elements; then all must be there.
 
 mod graph;
 #[cfg(test)]
@@ -145,7 +145,7 @@ impl<'a> Checker<'a> {
         lists
     }
 
-    /// Every read is a prefix of the longest one, whose elements were each appended once by a transaction that may have committed.
+    /// Every read is a prefix of the longest, whose elements each come from one possibly committed append.
     fn check_version_order(&mut self, key: &str, list: &List) {
         let Some(longest) = list.longest_read() else { return };
         let diverging = list.reads.iter().filter(|read| !longest.elements.starts_with(&read.elements));
@@ -167,7 +167,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// A read ends with exactly the earlier appends of its own transaction, and before those with the last append of another.
+    /// A read ends with exactly its own transaction's earlier appends, preceded by another's last append.
     fn check_read(&mut self, key: &str, list: &List, read: &Read) {
         let own = list.appends.iter().filter(|append| append.by == read.by);
         let earlier: Vec<i64> =

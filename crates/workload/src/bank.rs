@@ -1,7 +1,7 @@
 //! Bank transfers: money moves between accounts, and every read of all accounts must find the same total.
 //!
-//! An account that does not exist holds 0 and balances may be negative, so the total is 0 and nothing has to be set up. A transfer
-//! under `WATCH` writes balances that the client has computed: a lost update changes the total too.
+//! A missing account holds 0 and balances may be negative, so the total is 0 and needs no setup. A transfer
+//! under `WATCH` writes balances that the client has computed, so a lost update changes the total too.
 
 use crate::operation::{CommandLine, Form, Operation, Outcome, line, number, writes};
 use crate::violation::{Anomaly, Violation};
@@ -40,7 +40,7 @@ pub(crate) fn read_each(accounts: &[String]) -> Vec<CommandLine> {
 /// Adds the writes to a transfer that has watched and read both accounts.
 pub(crate) fn complete_transfer(operation: &mut Operation, random: &mut Random) {
     let amount = 1 + random.below(AMOUNT_MAX) as i64;
-    // The checker reports a reply that is no balance.
+    // The checker reports a reply that is not a balance.
     let [from, to] = [(0, -amount), (1, amount)].map(|(index, change)| {
         let balance = balance(&operation.replies[index]).unwrap_or(0);
         format!("{} {}", operation.commands[index][1], balance + change)

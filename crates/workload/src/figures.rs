@@ -15,7 +15,7 @@ pub struct Figures {
     pub refused: u64,
     /// Operations whose outcome the client does not know.
     pub in_doubt: u64,
-    /// For each command, by its name in the table: how often it got a reply that is not an error, nil, empty or 0.
+    /// For each command by name: how often its reply was not an error, nil, empty or 0.
     pub successes: BTreeMap<&'static str, u64>,
 }
 
@@ -70,7 +70,7 @@ fn is_success(reply: &Value) -> bool {
     }
 }
 
-/// The lines of a node's `INFO transactions` that show a lock, or a record of a transaction. A field that is absent counts as 0.
+/// The lines of `INFO transactions` that show a lock or a transaction record. An absent field counts as 0.
 pub fn held_by_transactions(info: &[u8]) -> Vec<String> {
     let is_held = |line: &&str| matches!(line.split_once(':'), Some(("transaction_locks" | "transactions_prepared" | "transaction_records", count)) if count != "0");
     String::from_utf8_lossy(info).lines().filter(is_held).map(str::to_owned).collect()

@@ -1,11 +1,11 @@
-//! The workload that follows from the command table: every command with several keys races against single-key commands on its keys.
+//! A workload derived from the command table: every multi-key command races against single-key commands.
 //!
-//! Nothing here lists multi-key commands. The key specifications of a row say whether it is one, its syntax says what arguments it
-//! takes ([`arguments`]), and its group says what type its keys have. A key group concentrates on one such command, mixed with the others
-//! of its type and with single-key writers and readers, each sent alone or with others in `MULTI` or a script. The history must be
-//! linearizable ([`search`]) with respect to one sequential store ([`model`]).
+//! Nothing here lists multi-key commands. A row's key specifications say whether it is one, its syntax gives
+//! its arguments ([`arguments`]), and its group the type of its keys. A key group focuses on one such
+//! command, mixed with others of its type and with single-key writes and reads, sent alone, in `MULTI` or in
+//! a script. The history must be linearizable ([`search`]) with respect to one sequential store ([`model`]).
 //!
-//! Replies must not depend on chance or time, so the single-key commands are a fixed choice for each type.
+//! Replies must not depend on randomness or time, so each type has a fixed set of single-key commands.
 
 mod arguments;
 pub(crate) mod model;
@@ -20,7 +20,7 @@ use commands::table::{Command, Find, Group, KeyFlags, KeySpec, Run};
 use std::sync::LazyLock;
 use stdx::Random;
 
-/// Operations on one group of keys, and how many writes among them may be in doubt: each multiplies the search.
+/// Most operations on one key group, and most writes in doubt among them: each multiplies the search.
 pub(crate) const OPERATIONS_MAX: usize = 24;
 pub(crate) const IN_DOUBT_MAX: usize = 6;
 /// Members of sets, and elements of lists that are sorted, are the numbers from 1 to this.
@@ -28,7 +28,7 @@ const MEMBERS: u64 = 4;
 /// Has several keys, but HyperCache always refuses it: the cluster moves keys by itself.
 const ALWAYS_REFUSED: &str = "migrate";
 
-/// The single-key commands of one type, in which `$key` is a key, `$unique` a new number and `$member` a small one.
+/// One type's single-key commands. `$key` is a key, `$unique` a new number and `$member` a small one.
 struct KeyType {
     group: Group,
     /// All of them together give a key content.
@@ -93,7 +93,7 @@ const TYPES: &[KeyType] = &[
     },
 ];
 
-/// The multi-key commands that work on data. The others (`WATCH`, scripts, functions) are forms in which those are sent.
+/// The multi-key commands that work on data. The others (`WATCH`, scripts, functions) only wrap these.
 static DATA_COMMANDS: LazyLock<Vec<&'static Command>> = LazyLock::new(|| {
     let is_on_data = |command: &&Command| {
         matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_))

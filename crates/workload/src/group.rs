@@ -9,7 +9,7 @@ use stdx::Random;
 /// Operations of a group at most, refused ones included.
 const HISTORY_MAX: usize = 1_000;
 
-/// A kind of work; see the table in the crate's opening.
+/// A kind of workload; see the list in the crate's documentation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Workload {
     /// List-append transactions.
@@ -42,7 +42,7 @@ pub struct KeyGroup {
     written: u64,
     /// Operations that have ended.
     pub(crate) history: Vec<Operation>,
-    /// Operations that are under way.
+    /// Operations in flight.
     pub(crate) open: usize,
     /// The final read has been acknowledged.
     pub(crate) is_finished: bool,
@@ -90,7 +90,7 @@ impl KeyGroup {
             Generator::Bank => (bank::OPERATIONS_MAX, usize::MAX),
             Generator::Generic(_) => (generic::OPERATIONS_MAX, generic::IN_DOUBT_MAX),
         };
-        // What is under way may end in doubt too.
+        // Operations in flight may end in doubt too.
         let in_doubt =
             self.history.iter().filter(|operation| operation.is_write_in_doubt()).count() + self.open;
         self.history.len() + self.open >= HISTORY_MAX
@@ -152,8 +152,8 @@ mod tests {
         true
     }
 
-    /// What is found in 30 groups on one store that runs operations in pairs. In `interleaved_share` of the pairs, one runs
-    /// after the first command of the other.
+    /// The anomalies in 30 groups on one store that runs operations in pairs. In `interleaved_share` of the
+    /// pairs, one runs after the first command of the other.
     fn anomalies(workload: Workload, interleaved_share: f64) -> BTreeSet<Anomaly> {
         let (mut random, mut found) = (Random::seeded(1), BTreeSet::new());
         for _ in 0..30 {

@@ -1,22 +1,21 @@
 //! Workloads of transactions over several keys, and the checkers that judge their histories.
 //!
-//! | workload | what clients do | what must hold |
-//! |---|---|---|
-//! | [`Workload::Append`] | append unique numbers to lists, and read the lists | no dependency cycle: strict serializability |
-//! | [`Workload::Bank`] | transfer money between accounts, and read all accounts | the total never changes |
-//! | [`Workload::Generic`] | run every multi-key command of the command table beside single-key ones | one sequential store explains all replies |
+//! - [`Workload::Append`]: append unique numbers to lists and read them; must be strictly serializable.
+//! - [`Workload::Bank`]: transfer money between accounts and read them all; the total must never change.
+//! - [`Workload::Generic`]: run every multi-key command of the command table beside single-key ones; one
+//!   sequential store must explain all replies.
 //!
-//! A driver owns connections and time. It asks [`Workloads`] for the commands that a client sends next, sends them as one
-//! pipeline, and hands back the replies, or says that the connection broke. Each operation stays within one [`KeyGroup`]. A group is
-//! retired after a bounded number of operations, read a last time once the cluster has healed, and checked alone: strict
-//! serializability of disjoint groups implies that of all of them together.
+//! A driver owns connections and time. It asks [`Workloads`] for a client's next commands, sends them as one
+//! pipeline, and hands back the replies or reports a broken connection. Each operation stays within one
+//! [`KeyGroup`]. A group is retired after a bounded number of operations, read a last time once the cluster
+//! has healed, and checked alone: strict serializability of disjoint groups implies that of their union.
 //!
 //! The crate must not know servers, sockets or clocks, nor how a node executes transactions.
 //!
 //! # Left out
 //!
-//! Expiry, commands over the whole keyspace (`KEYS`, `SCAN`, `FLUSHALL`), databases other than 0, and the order of pipelined
-//! operations: a client has one operation under way. An `EXEC` that `WATCH` aborts without need is not a violation.
+//! Expiry, whole-keyspace commands (`KEYS`, `SCAN`, `FLUSHALL`), databases other than 0, and the order of
+//! pipelined operations: a client has only one in flight. A needless abort by `WATCH` is not a violation.
 
 mod append;
 mod bank;

@@ -1,4 +1,4 @@
-//! One operation of a history: commands that must take effect in one atomic step, how they were sent, and what came of it.
+//! One operation of a history: commands that must take effect atomically, their form, and the outcome.
 
 use commands::{Args, Command, Flags};
 use protocol::Value;
@@ -8,7 +8,7 @@ use stdx::{Mono, Random};
 /// A command's name and arguments.
 pub type CommandLine = Vec<String>;
 
-/// Who sends an operation.
+/// The client that sends an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Client {
     /// Unique among the clients of a run.
@@ -24,7 +24,7 @@ pub(crate) enum Form {
     Plain,
     /// Between `MULTI` and `EXEC`.
     Multi,
-    /// So many reads follow a `WATCH` of their keys. After their replies the other commands are sent as with `Multi`.
+    /// The first `reads` commands follow a `WATCH` of their keys; after their replies the rest go as `Multi`.
     Watch { reads: usize },
     /// As arguments of a script that calls them one by one.
     Script(Script),
@@ -60,7 +60,7 @@ pub struct Operation {
     pub(crate) client: Client,
     pub(crate) form: Form,
     pub(crate) commands: Vec<CommandLine>,
-    /// One for each command if it has committed; otherwise those to the reads behind `WATCH`.
+    /// One for each command if it has committed; otherwise the replies to the reads after `WATCH`.
     pub(crate) replies: Vec<Value>,
     pub(crate) outcome: Outcome,
     /// When the client sent its first command.
@@ -228,8 +228,8 @@ pub(crate) mod handmade {
 
     use super::*;
 
-    /// `BEGUN ENDED command -> reply; command -> reply`. In the place of `ENDED`, `?` means in doubt and `refused` refused. A reply
-    /// is `nil`, `OK`, `:integer`, `[a list]`, `-ERROR` or a string.
+    /// `BEGUN ENDED command -> reply; command -> reply`. In the place of `ENDED`, `?` means in doubt and
+    /// `refused` refused. A reply is `nil`, `OK`, `:integer`, `[a list]`, `-ERROR` or a string.
     pub(crate) fn history(operations: &[&str]) -> Vec<Operation> {
         operations.iter().map(|text| operation(text)).collect()
     }

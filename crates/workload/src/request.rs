@@ -1,14 +1,14 @@
 //! How an operation is sent, and what its replies say about its effect.
 //!
-//! All scripts and functions are the same few lines of Lua, which call the commands that they are given as arguments. So a checker
-//! needs no Lua to know what a script does, and a server cannot learn its keys from its text.
+//! All scripts and functions are the same few lines of Lua, which call the commands given as arguments. So a
+//! checker needs no Lua to know what a script does, and a server cannot learn its keys from its text.
 
 use crate::operation::{CommandLine, Form, Operation, Outcome, Script, keys_of, line, show};
 use protocol::Value;
 use sha1::{Digest, Sha1};
 use std::sync::LazyLock;
 
-/// `ARGV` is `call` or `pcall`, then each command behind its length.
+/// `ARGV` is `call` or `pcall`, then each command preceded by its length.
 const SCRIPT: &str = "local call, replies, at = redis[ARGV[1]], {}, 2 \
     while ARGV[at] do local last = at + ARGV[at] \
     replies[#replies + 1] = call(unpack(ARGV, at + 1, last)) at = last + 1 end return replies";
@@ -19,7 +19,7 @@ static SCRIPT_SHA1: LazyLock<String> =
 const REFUSALS: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "OOM", "BUSY", "NOREPLICAS", "LOADING"];
 const EXEC_REFUSED: &str = commands::transaction::EXEC_REFUSED;
 
-/// The command that loads the functions of the workloads. It must have succeeded before the first operation.
+/// The command that loads the workloads' functions. It must succeed before the first operation.
 pub fn load_library() -> CommandLine {
     let code = format!(
         "#!lua name=workload\nlocal function run(KEYS, ARGV) {SCRIPT} end\n\
@@ -91,12 +91,12 @@ pub(crate) fn cluster_error(reply: &Value) -> Option<Outcome> {
 /// The outcome of an operation and the replies to its commands, from the replies to its last pipeline.
 ///
 /// # Errors
-/// The replies as text, if they are none that such a request may get.
+/// The replies as text, if such a request must never get them.
 pub(crate) fn interpret(form: Form, replies: &[Value]) -> Result<(Outcome, Vec<Value>), String> {
     let unexpected = || replies.iter().map(show).collect::<Vec<_>>().join(", ");
     let (last, before) = replies.split_last().ok_or("no reply")?;
     let is_accepted = |reply: &Value| matches!(reply, Value::Simple(_));
-    // Without MULTI the commands behind it would run one by one.
+    // Without MULTI the commands after it would run one by one.
     if before.first().is_some_and(|multi| !is_accepted(multi)) {
         return Err(unexpected());
     }

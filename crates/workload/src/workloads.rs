@@ -15,7 +15,7 @@ const UNEXPECTED_MAX: usize = 20;
 /// Which replies a client waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// To `WATCH` and the reads behind it.
+    /// To `WATCH` and the reads after it.
     Watch,
     /// To `UNWATCH`, after one of those failed.
     Unwatch,
@@ -48,7 +48,7 @@ pub struct Workloads {
 }
 
 impl Workloads {
-    /// The keys of `one_slot_share` (0 to 1) of the groups share a hash tag; those of the others spread over all primaries.
+    /// In `one_slot_share` (0 to 1) of the groups the keys share a hash tag; in the others they spread out.
     pub fn new(seed: u64, one_slot_share: f64) -> Workloads {
         Workloads {
             random: Random::seeded(seed),
@@ -63,7 +63,7 @@ impl Workloads {
         }
     }
 
-    /// Begins an operation of a client that has none under way; the pipeline to send.
+    /// Begins an operation for a client that has none in flight; returns the pipeline to send.
     pub fn begin(&mut self, client: Client, workload: Workload, now: Mono) -> Vec<CommandLine> {
         let current = self.current.get(&workload).copied().filter(|id| !self.groups[id].is_full());
         let id = current.unwrap_or_else(|| self.add_group(workload));
@@ -72,11 +72,11 @@ impl Workloads {
         self.send(Pending { group: id, stage, operation }, client, now)
     }
 
-    /// Takes one reply for each command of the client's last pipeline. If the operation goes on, returns the pipeline to send next on
-    /// the same connection.
+    /// Takes one reply for each command of the client's last pipeline. If the operation goes on, returns the
+    /// pipeline to send next on the same connection.
     ///
     /// # Panics
-    /// If the client has no operation under way.
+    /// If the client has no operation in flight.
     pub fn receive(&mut self, client: usize, replies: &[Value], now: Mono) -> Option<Vec<CommandLine>> {
         let mut pending = self.pending.remove(&client).expect("replies follow a request");
         pending.operation.ended = now;
@@ -93,7 +93,7 @@ impl Workloads {
         None
     }
 
-    /// The client's connection broke, or the client has stopped waiting and closed it. Does nothing if it has no operation under way.
+    /// The client's connection broke or timed out. Does nothing if it has no operation in flight.
     pub fn abandon(&mut self, client: usize, now: Mono) {
         let Some(mut pending) = self.pending.remove(&client) else { return };
         pending.operation.ended = now;
@@ -110,8 +110,8 @@ impl Workloads {
         self.unread.extend(self.groups.iter().filter(|(_, group)| !group.is_finished).map(|(id, _)| *id));
     }
 
-    /// Begins a final read, if one is due on a group without an operation under way; the pipeline to send. A final read that fails is
-    /// due again.
+    /// Begins a final read, if one is due on a group without an operation in flight; the pipeline to send. A
+    /// final read that fails is due again.
     pub fn begin_final_read(&mut self, client: Client, now: Mono) -> Option<Vec<CommandLine>> {
         let id = *self.unread.iter().find(|id| self.groups[id].open == 0)?;
         let operation = self.groups[&id].final_read();
@@ -131,7 +131,7 @@ impl Workloads {
         finished.into_values().collect()
     }
 
-    /// Ends the run: abandons what is under way, and hands over all groups, with or without a final read.
+    /// Ends the run: abandons operations in flight, and returns all groups, with or without a final read.
     pub fn take_all(&mut self, now: Mono) -> Vec<KeyGroup> {
         let clients: Vec<usize> = self.pending.keys().copied().collect();
         clients.into_iter().for_each(|client| self.abandon(client, now));

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// Why one transaction comes before another in any serial order; with the key that shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Dependency<'a> {
-    /// The second appended behind an element of the first.
+    /// The second appended after an element of the first.
     WriteWrite(&'a str),
     /// The second read an element of the first.
     WriteRead(&'a str),
@@ -58,7 +58,7 @@ impl<'a> Graph<'a> {
         Some(Violation { anomaly: Anomaly::Cycle, witness })
     }
 
-    /// What a topological sort leaves over: transactions on a cycle or behind one.
+    /// What a topological sort leaves over: transactions on a cycle or after one.
     fn unordered(&self) -> Vec<usize> {
         let mut incoming = vec![0_usize; self.edges.len()];
         self.edges.iter().flatten().for_each(|(to, _)| incoming[*to] += 1);

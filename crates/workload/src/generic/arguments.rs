@@ -1,7 +1,7 @@
 //! Arguments for any command, drawn from its syntax in the command table.
 //!
-//! The name of an argument decides its value, or else its type does. A new command whose arguments need other values never succeeds,
-//! and a test says so: give their names a line in [`Arguments::value`].
+//! The name of an argument decides its value, or else its type does. A new command whose arguments need other
+//! values never succeeds, and a test says so: give their names a line in [`Arguments::value`].
 
 use super::MEMBERS;
 use crate::operation::CommandLine;

@@ -1,7 +1,7 @@
 //! The sequential store: the real command handlers on one plain partition, one command after the other.
 //!
-//! Whether a handler does what Redis does is for the differential test to say. Here the handlers only define what a command does when
-//! nothing else happens. A state is the partition's content as encoded effects, so that the search can keep and compare many.
+//! The differential test checks the handlers against Redis; here they only define what a command does in
+//! isolation. A state is the partition's content as encoded effects, so the search can keep and compare many.
 
 use crate::operation::{CommandLine, Form, Operation, Outcome, row, with_args};
 use crate::request::code;
@@ -65,7 +65,8 @@ impl Model {
             Run::Read(read) => read(&mut ReadCtx::new(0, NOW, 1, &mut access), args, reply),
             Run::Write(write) => write(&mut WriteCtx::new(0, NOW, 1, &mut access), args, reply),
             Run::Fanout { local, .. } => self.run(local, args, out),
-            // A blocking command takes effect when it finds something. If it times out, there was a moment when it found nothing.
+            // A blocking command takes effect when it finds data. If it timed out, it found none at some
+            // moment.
             Run::Blocking(blocking) => {
                 self.run(&blocking.attempt, args, out);
                 if out.is_empty() {
@@ -101,7 +102,7 @@ pub(super) fn explains(expected: &[Value], operation: &Operation) -> bool {
     }
 }
 
-/// Equality up to what a script changes in a reply: the kind of nil, and the text of an error behind its code.
+/// Equality up to what a script changes in a reply: the kind of nil, and an error's text after its code.
 fn is_same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Null | Value::NullArray, Value::Null | Value::NullArray) => true,

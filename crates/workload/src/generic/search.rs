@@ -1,7 +1,7 @@
-//! Linearizability of a key group: the search of Wing and Gong with Lowe's memoization, on the sequential store.
+//! Linearizability of a key group: Wing and Gong's search with Lowe's memoization, on the sequential store.
 //!
-//! Each operation takes effect at one moment between its request and its reply. One in doubt does so at any moment after its request,
-//! or never. The search has a budget of steps, and to exhaust it is a violation of its own kind, never a pass.
+//! Each operation takes effect at one moment between its request and its reply; one in doubt, at any moment
+//! after its request, or never. Exhausting the step budget is a violation of its own kind, never a pass.
 
 use super::model::{Model, State, explains};
 use crate::operation::{CommandLine, Operation, show, writes};
@@ -19,12 +19,12 @@ const SHOWN_MAX: usize = 6;
 struct Prefix {
     /// Indices of operations.
     order: Vec<u8>,
-    /// The same as a set of bits.
+    /// The same operations as a bit set.
     done: u64,
     state: Rc<State>,
 }
 
-/// Looks for an order that explains `history` on keys that did not exist before. `read_all` shows those keys in a witness.
+/// Looks for an order that explains `history` on new keys. `read_all` shows those keys in a witness.
 ///
 /// # Panics
 /// If more than 64 operations may have taken effect.
@@ -34,7 +34,7 @@ pub(crate) fn check(history: &[Operation], read_all: &[CommandLine], steps_max: 
         .filter(|operation| operation.is_acknowledged() || operation.is_write_in_doubt())
         .collect();
     assert!(operations.len() <= u64::BITS as usize, "a group is retired long before");
-    // The stack tries the last one first: acknowledged operations by the time of their reply, then those in doubt.
+    // The stack tries the last first: acknowledged operations by reply time, then those in doubt.
     operations.sort_by_key(|operation| std::cmp::Reverse((!operation.is_acknowledged(), operation.ended)));
     let acknowledged = operations.iter().enumerate().filter(|(_, operation)| operation.is_acknowledged());
     let required: u64 = acknowledged.map(|(index, _)| 1 << index).sum();
@@ -113,7 +113,7 @@ mod tests {
         check(history, &[], 1_000).map(|violation| violation.anomaly)
     }
 
-    /// `before` is linearizable with `good` behind it, and is not with `bad`.
+    /// `before` is linearizable if followed by `good`, and is not if followed by `bad`.
     fn check_ending(before: &[&str], good: &str, bad: &str) {
         assert_eq!(anomaly(&history(&[before, &[good]].concat())), None, "{good}");
         assert_eq!(anomaly(&history(&[before, &[bad]].concat())), Some(Anomaly::NotLinearizable), "{bad}");
