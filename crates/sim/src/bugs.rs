@@ -1,18 +1,18 @@
-//! Mistakes that are planted in production code, to be switched on by name: each breaks one rule of the design, and each is to
-//! be found. A simulator that has never found anything proves nothing.
+//! Bugs planted in production code, switched on by name. Each breaks one rule of the design, and the
+//! simulator must find each: one that has never found anything proves nothing.
 
-/// A mistake and the rule that it breaks.
+/// A planted bug and the rule that it breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bug {
-    /// Its name at the line where it is made.
+    /// Its name at the line where it is planted.
     pub name: &'static str,
     /// What goes wrong.
     pub what: &'static str,
-    /// A run that finds it, for the short test; without one it is a matter of a campaign.
+    /// A seed that finds it, for the short test; without one it takes a campaign.
     pub seed: Option<u64>,
 }
 
-/// All of them.
+/// All planted bugs.
 pub const BUGS: &[Bug] = &[
     Bug {
         name: "skip-the-fence",

@@ -1,4 +1,4 @@
-//! Slow is not failed: a node that runs a long command is no failure, so any other node may be killed meanwhile.
+//! A node that runs a long command is slow, not failed, so any other node may be killed meanwhile.
 
 use crate::machine::Standstill;
 use crate::world::World;
@@ -6,12 +6,12 @@ use std::time::Duration;
 
 /// Longest command: a node whose worker is stuck for much longer gives its lease up, and has failed.
 const BUSY_MAX: Duration = Duration::from_millis(3_500);
-/// The command ends so long after the kill at most.
+/// Longest time from the kill to the end of the command.
 const AFTER_KILL_MAX: Duration = Duration::from_millis(700);
 
 impl World {
-    /// Keeps the workers of one of the first `nodes` busy, and kills another, without regard to where the copies are. The cluster
-    /// must be whole.
+    /// Keeps the workers of one of the first `nodes` busy and kills another, wherever the replicas are. The
+    /// cluster must be healthy.
     pub(crate) fn kill_beside_a_busy_node(&mut self, nodes: usize) {
         let busy = self.random.below(nodes as u64) as usize;
         let killed = (busy + 1 + self.random.below(nodes as u64 - 1) as usize) % nodes;

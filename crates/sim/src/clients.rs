@@ -1,9 +1,9 @@
-//! Clients: each asks a random node a few things at once, waits for all answers, and asks again. Now and then one watches a
-//! key, reads it, and changes it in a transaction. Some ask seldom: a node may have been stopped and replaced since they
-//! asked it last.
+//! Single-key clients: each pipelines a few commands to a random node, waits for all replies, and repeats.
+//! Now and then one watches a key, reads it, and changes it in a transaction. Some send rarely, so their node
+//! may have been stopped and replaced since their last request.
 //!
-//! What a client knows is only what it sees: an answer, an error, a connection that breaks, or nothing. Keys are used for a while
-//! and then left for new ones, so that the history of each is short enough to be searched.
+//! A client knows only what it sees: a reply, an error, a broken connection, or nothing. Keys are used for a
+//! while and then replaced, so that the history of each is short enough to search.
 
 use crate::connection::Connection;
 use crate::world::{Event, Place, World};
@@ -16,43 +16,43 @@ use stdx::{Mono, Random};
 
 /// Keys that are only incremented.
 const COUNTERS: usize = 2;
-/// Operations of a key, and how many of them may be in doubt, before another takes its place. Room is left for the last reads.
+/// Operations on a key, and how many may be in doubt, before it is replaced; leaves some for final reads.
 const KEY_OPERATIONS_MAX: usize = OPERATIONS_PER_KEY_MAX - 20;
 const KEY_DOUBTS_MAX: usize = 5;
-/// Questions that a client sends at once.
+/// Most commands in one pipeline.
 const PIPELINE_MAX: u64 = 3;
-/// Share of questions about keys that are written once, and perhaps deleted, or told to stay.
+/// Share of commands on keys that are written once, and perhaps deleted or persisted.
 const WRITTEN_ONCE: f64 = 0.15;
-/// Keys that are written for a while last for so many milliseconds, and up to so many more.
+/// TTL of expiring keys in milliseconds: the minimum, and the most that is added at random.
 const LENT_MS: (u64, u64) = (200, 1_500);
-/// So many of them may still be told to stay.
+/// Most expiring keys that are remembered for a later `PERSIST`.
 const LENT_KNOWN_MAX: usize = 20;
 /// Share of reads that begin a transaction.
 const TRANSACTIONS: f64 = 0.08;
-/// How long a client waits for answers, and how often it looks whether it can write.
+/// How long a client waits for replies, and how often it checks whether it can write.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(2_500);
 const LOOKS_AGAIN: Duration = Duration::from_millis(5);
-/// So many clients think for longer than the others, and for so long at most.
+/// The number of slow clients, and their longest think time.
 const SLOW_CLIENTS: usize = 2;
 const THINKS_SLOWLY_MAX: Duration = Duration::from_millis(1_500);
 
-/// What an answer belongs to.
+/// What a reply belongs to.
 #[derive(Clone, Copy)]
 enum Question {
     /// An operation of the history.
     Of(Entry, Action),
     /// A `WATCH`.
     Watch,
-    /// The read behind it.
+    /// The read after a `WATCH`.
     Watched(Entry),
-    /// What surrounds operations: it says nothing about a key.
+    /// A command around operations, whose reply says nothing about a key.
     Aside,
 }
 
 #[derive(Default)]
 struct Session {
     connection: Option<Connection>,
-    /// What it waits for, in the order of the answers.
+    /// Its requests in flight, in the order of their replies.
     waits_for: VecDeque<Question>,
     /// Its last `WATCH` was accepted.
     is_watching: bool,
@@ -68,13 +68,13 @@ pub(crate) struct Clients {
     /// The keys in use; the number says which, and how many there have been.
     in_use: Vec<usize>,
     keys_made: usize,
-    /// Keys that were written once, and may be deleted: nothing hides it if that is lost.
+    /// Keys that were written once and may be deleted; no later write can hide a lost one.
     settled: Vec<usize>,
-    /// Keys that were written to last for a while.
+    /// Keys that were written with a TTL.
     lent: Vec<usize>,
     doubts: BTreeMap<usize, usize>,
     written: i64,
-    /// Nobody begins anything.
+    /// No client starts a new operation.
     pub(crate) are_idle: bool,
     pub(crate) answered: usize,
     pub(crate) in_doubt: usize,
@@ -100,7 +100,7 @@ impl Clients {
         }
     }
 
-    /// Whether nobody waits for anything.
+    /// Whether no client waits for a reply.
     pub(crate) fn are_done(&self) -> bool {
         self.sessions.iter().all(|session| session.waits_for.is_empty())
     }
@@ -125,12 +125,12 @@ impl Clients {
             self.in_use[place] = self.keys_made;
             self.keys_made += 1;
         }
-        // Far apart, so that increments in between never make two alike.
+        // Far apart, so that increments in between never make two values equal.
         self.written += 1_000;
         (self.in_use[place], Action::any(random, self.written))
     }
 
-    /// Writes a new key, or does the last thing to an old one.
+    /// Writes a new key, or deletes or persists an old one.
     fn choose_once(&mut self, random: &mut Random) -> (usize, Action) {
         let is_lent = random.chance(0.5);
         let (old, last) =
@@ -140,7 +140,7 @@ impl Clients {
             return (old.swap_remove(drawn), last);
         }
         if is_lent && old.len() == LENT_KNOWN_MAX {
-            // Over by now.
+            // It has expired by now.
             old.remove(0);
         }
         old.push(self.keys_made);
@@ -151,7 +151,7 @@ impl Clients {
         (self.keys_made - 1, first)
     }
 
-    /// The connection of a session is gone: what it waited for may have happened or not.
+    /// A session's connection is gone: its requests in flight are in doubt.
     fn give_up(&mut self, session: usize) {
         let session = &mut self.sessions[session];
         (session.connection, session.watched) = (None, None);
@@ -172,7 +172,7 @@ pub(crate) fn name(key: usize) -> String {
 }
 
 impl World {
-    /// Every client begins.
+    /// Starts all clients.
     pub(crate) fn begin_clients(&mut self) {
         self.clients.are_idle = false;
         for session in 0..self.clients.sessions.len() {
@@ -180,7 +180,7 @@ impl World {
         }
     }
 
-    /// A client asks something, sends what is left of its questions, or gives up waiting.
+    /// A client's turn: it sends a request or the rest of its pipeline, or times out.
     pub(crate) fn client(&mut self, number: usize) {
         let session = &self.clients.sessions[number];
         let mut next = LOOKS_AGAIN;
@@ -225,7 +225,7 @@ impl World {
         }
     }
 
-    /// Asks for one operation on an open connection.
+    /// Sends one operation on an open connection.
     fn ask_for(&mut self, number: usize, key: usize, action: Action) {
         let entry = self.clients.history.begin(key, number, action, self.now);
         self.send_question(number, &action.words(&name(key)), Question::Of(entry, action));
@@ -240,7 +240,7 @@ impl World {
         session.asked_at = self.now;
     }
 
-    /// Opens a connection to a random node, or to the one that many are at; false if that does not answer.
+    /// Connects to a random node, or to the currently preferred one; false if it does not answer.
     fn connect(&mut self, number: usize) -> bool {
         self.hang_up(number);
         let connection = self.connect_anywhere();
@@ -345,7 +345,7 @@ impl World {
         clients.history.end(entry, end);
     }
 
-    /// Reads every key that was ever used once more, over one node; false if that does not answer.
+    /// Reads every key that was ever used once more, through one node; false if it does not answer.
     pub(crate) fn read_all(&mut self, limit: Duration) -> bool {
         let keys: Vec<usize> = self.clients.history.keys().collect();
         for key in keys {

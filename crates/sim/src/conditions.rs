@@ -1,4 +1,4 @@
-//! What the network between nodes is like at present, in every direction by itself.
+//! The current network conditions between nodes, for each direction separately.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use std::time::Duration;
 pub(crate) struct NetworkConditions {
     /// `cut[a][b]`: nothing arrives from a at b.
     cut: Vec<Vec<bool>>,
-    /// What each node is sent takes so much longer.
+    /// Extra delay of everything sent to each node.
     late: Vec<Duration>,
     /// Longest one-way delay.
     pub(crate) delay_max: Duration,

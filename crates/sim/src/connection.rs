@@ -1,11 +1,11 @@
-//! A client's connection to one worker of a node. Bytes pass without delay; a stopped node reads them when it goes on.
+//! A client's connection to one worker. Bytes pass without delay; a stopped node reads them when it resumes.
 
 use crate::world::{Place, World};
 use node::SlabId;
 use protocol::Value;
 use std::time::Duration;
 
-/// Clients prefer one node, for so long the same.
+/// How long clients prefer the same node.
 const FAVOURITE_FOR: Duration = Duration::from_secs(1);
 
 /// An open connection.
@@ -38,7 +38,7 @@ impl Connection {
 }
 
 impl World {
-    /// Connects to a random node, or to the one that many are at; `None` if that does not answer.
+    /// Connects to a random node, or to the currently preferred one; `None` if it does not answer.
     pub(crate) fn connect_anywhere(&mut self) -> Option<Connection> {
         let favourite = stdx::hash::mix64(self.setup.seed ^ (self.now.0 / FAVOURITE_FOR.as_nanos() as u64));
         let drawn = if self.random.chance(0.5) { favourite } else { self.random.next_u64() };

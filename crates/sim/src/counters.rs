@@ -1,13 +1,12 @@
 //! Keys that are only ever incremented: a checker that needs no search, for histories of any length.
 //!
-//! Every `INCR` answers with its place in the order. So no two answers are the same, one that began after another had ended
-//! has a higher number, and in the end the counter stands at least at the number of increments that were acknowledged, and at
-//! most as many higher as were in doubt.
+//! Every `INCR` returns its position in the order. So replies are distinct and follow real time, and the
+//! final value is at least the number of acknowledged increments, plus at most those in doubt.
 
 use history::{Action, End, Operation, Seen};
 use stdx::Mono;
 
-/// Decides about a counter that was read as `last` after everything had ended.
+/// Checks a counter whose final read returned `last`.
 ///
 /// # Errors
 /// What is wrong with it.

@@ -1,9 +1,9 @@
-//! What breaks: the seed decides what, when, and for how long.
+//! Fault injection: the seed decides what breaks, when, and for how long.
 //!
-//! Partitions, pauses and clocks may strike as they like; whatever they do, nothing acknowledged may be lost. A process that is
-//! killed takes the memory with it that the only copies are in, so it is killed only while another in-sync replica of
-//! everything it holds has been well for a while: one loss at a time, as the promise says. That replica may be cut off or stopped at
-//! once afterwards. Where data is kept on disk, and acknowledged once it is there, all may be killed at once.
+//! Network partitions, pauses and clock changes may strike at any time; no acknowledged write may be lost. A
+//! killed process loses its memory, so it is killed only while all it holds has another in-sync replica that
+//! has been healthy for a while: the guarantee covers one loss at a time. That replica may be cut off or
+//! stopped right afterwards. If acknowledged writes are on disk, all processes may be killed at once.
 
 use crate::machine::{Machine, Standstill};
 use crate::world::{Event, World};
@@ -12,52 +12,52 @@ use stdx::Wall;
 
 /// Time between faults at most.
 const PAUSE_MAX: Duration = Duration::from_millis(600);
-/// A replica that was well for so long has not been, and will not be, dropped for what ailed it before.
+/// A replica that has been healthy for this long will not be dropped for an earlier fault.
 const WELL_AFTER: Duration = Duration::from_millis(1_800);
-/// Voters of a Raft group that can do without one.
+/// Voters that a Raft group needs to survive the loss of one.
 const VOTERS: usize = 3;
-/// How often a node is told to forget another until it does.
+/// Interval between attempts to make the cluster forget a node.
 const FORGETS_AGAIN: Duration = Duration::from_millis(300);
 /// How far a wall clock is set forward or back at most.
 const JUMP: Duration = Duration::from_secs(3_600);
 /// How fast clocks run, in parts per million: within what leases allow for.
 const RATES_PPM: (u64, u64) = (960_000, 1_040_000);
-/// The longest delay on a bad day.
+/// The longest delay of a slow network.
 const DELAY_BAD: Duration = Duration::from_millis(40);
-/// What a node is sent is this late when the way to it is bad: a lease arrives, but only just.
+/// Extra delay of messages to a delayed node: a lease arrives, but only just.
 const LATE_MS: (u64, u64) = (120, 120);
 
-/// A process dies within so many writes of its Raft log.
+/// A process dies within this many writes of its Raft log.
 const RAFT_WRITES_MAX: u64 = 6;
 
-/// A kind of fault, or of relief.
+/// A kind of fault, or of repair.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    /// A node reaches nobody and is not reached.
+    /// A node is cut off from all others.
     Isolate,
-    /// One direction between two nodes.
+    /// One direction between two nodes is cut.
     Deafen,
-    /// Both directions between two nodes.
+    /// Both directions between two nodes are cut.
     Sever,
-    /// Two groups that hear nothing of each other.
+    /// The network splits into two groups.
     Split,
     /// Links between two nodes break once.
     Break,
     /// Everything takes longer.
     Slow,
-    /// What a node is sent takes long. The next to be isolated is that one.
+    /// Messages to one node are delayed. That node is the next to be isolated.
     Delay,
     /// Requests between control planes break off.
     Lose,
-    /// Somebody sets a machine's wall clock.
+    /// A machine's wall clock is set forward or back.
     Jump,
-    /// A process stands still.
+    /// A process is paused.
     Stop,
-    /// The same, in the moment in which it is about to hear something.
+    /// A process is paused just before it receives a reply.
     StopShort,
     /// A process ends.
     Kill,
-    /// The same, in the moment in which it has taken a request on several keys: only some of what it sends arrives.
+    /// A process ends just after it takes a multi-key request: only some of what it sends arrives.
     KillShort,
     /// A process ends, and its disk is lost.
     Wipe,
@@ -65,13 +65,13 @@ enum Fault {
     Blackout,
     /// A node leaves on purpose.
     Leave,
-    /// One that does not run is started.
+    /// A node that is down is started.
     Start,
-    /// Nothing is cut or stopped any more.
+    /// The network is repaired and all processes resume.
     Calm,
 }
 
-/// What happens in a run: each as often as it is named. Runs of one sort reach further into what that sort can do.
+/// Fault mixes; a fault's weight is how often it is listed. A narrow mix explores its faults more deeply.
 const SEASONS: &[&[Fault]] = {
     use Fault::{
         Blackout, Break, Calm, Deafen, Delay, Isolate, Jump, Kill, KillShort, Leave, Lose, Sever, Slow,
@@ -94,7 +94,7 @@ const SEASONS: &[&[Fault]] = {
 };
 
 impl World {
-    /// From now on things break.
+    /// Starts injecting faults.
     pub(crate) fn begin_faults(&mut self) {
         self.makes_faults = true;
         for node in 0..self.machines.len() {
@@ -162,7 +162,7 @@ impl World {
         self.plan_burst_before(self.now + pause);
     }
 
-    /// The process may die at one of the next writes of its Raft log; one that has just started installs a snapshot there.
+    /// The process may die at one of its next Raft log writes; a fresh one is installing a snapshot then.
     fn plan_raft_crash(&mut self, node: usize) {
         if self.setup.crashes_in_raft && self.machines[node].process.is_some() && self.random.chance(0.5) {
             self.machines[node].raft_log.plan_crash(Some(self.random.below(2 * RAFT_WRITES_MAX)));
@@ -191,7 +191,7 @@ impl World {
         }
     }
 
-    /// Two groups that hear nothing of each other.
+    /// Splits the network into two groups.
     fn split(&mut self) {
         let sides = self.random.next_u64();
         for a in 0..self.machines.len() {
@@ -223,13 +223,13 @@ impl World {
         }
     }
 
-    /// Ends a process whose disk is lost with it: once in a run, since a Raft group of three survives one such loss. What it was
-    /// is no member any more once somebody has had it forgotten.
+    /// Ends a process and destroys its disk: once per run, since a Raft group of three survives one such
+    /// loss. The old node id stays a member until the cluster is told to forget it.
     fn wipe(&mut self, node: usize) {
         let id = self.machines[node].id;
         let mut running = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let has_voters = running.all(|process| process.control.raft_status().voters.len() >= VOTERS);
-        // Until the first three vote, one of them is needed whatever happens.
+        // With fewer than three voters, losing a disk could lose the quorum for good.
         let may = has_voters && !self.is_changing() && self.wiped.is_none() && self.has_well_heirs(node);
         if self.machines[node].process.is_some() && may {
             self.trouble(node);
@@ -240,7 +240,7 @@ impl World {
         }
     }
 
-    /// Has the node forgotten that lost its disk, as the person would who gives the machine a new one.
+    /// Makes the cluster forget the node that lost its disk, as the operator who replaces it would.
     pub(crate) fn forget_wiped(&mut self) {
         let Some(id) = self.wiped.filter(|id| self.machines.iter().all(|machine| machine.id != *id)) else {
             return;
@@ -256,7 +256,7 @@ impl World {
         if let Some(process) = awake.find(|process| process.control.is_ready()) {
             let control = process.control.clone();
             process.runtime.spawn(async move {
-                // Asked again if nothing comes of it.
+                // Retried if it has no effect.
                 let _ = control.forget(&name).await;
             });
         }
@@ -266,12 +266,12 @@ impl World {
         if !self.setup.keeps {
             return self.has_well_heirs(node);
         }
-        // With a disk that is lost, one more failure is one too many until the map knows.
+        // After a disk loss, another failure is one too many until the map reflects the loss.
         let map = &self.witness.newest;
         !map.assignments.iter().flat_map(|assignment| &assignment.in_sync).any(|other| self.is_gone(*other))
     }
 
-    /// Whether what the map counts on as the copy of a node went with its process or its disk.
+    /// Whether the data that the map expects on a node was lost with its process or its disk.
     fn is_gone(&self, node: stdx::NodeId) -> bool {
         let process = self.machines[crate::machine::index_of(node)].process.as_ref();
         let registered = self.witness.newest.member(node).map(|member| member.incarnation);
@@ -279,8 +279,8 @@ impl World {
             && process.map(|process| process.incarnation) != registered
     }
 
-    /// Whether everything that a node holds is also held by another that is well, also after any change of the map that was
-    /// decided before an earlier failure and has not taken effect.
+    /// Whether everything that a node holds has another healthy in-sync replica, even after any pending map
+    /// change that was decided before an earlier failure.
     fn has_well_heirs(&self, node: usize) -> bool {
         let was_well =
             |machine: &Machine| machine.troubled_at.is_none_or(|at| self.now.since(at) >= WELL_AFTER);
@@ -321,7 +321,7 @@ impl World {
         self.conditions.is_cut(a, b) || self.conditions.is_cut(b, a)
     }
 
-    /// Has a node leave the cluster, if enough others stay.
+    /// Makes a node leave the cluster, if enough others stay.
     fn leave(&mut self, node: usize) {
         let serving = self.witness.newest.members.values().filter(|member| member.is_alive()).count();
         let Some(process) = self.machines[node].awake().filter(|_| serving > 3) else { return };
@@ -332,7 +332,7 @@ impl World {
         });
     }
 
-    /// Lets everything go on that was stopped, and mends the network.
+    /// Resumes all stopped processes and repairs the network.
     pub(crate) fn calm(&mut self) {
         (self.stops_next, self.kills_next) = (None, false);
         for a in 0..self.machines.len() {
@@ -356,7 +356,7 @@ impl World {
         (self.conditions.delay_max, self.conditions.loss) = (fair.delay_max, fair.loss);
     }
 
-    /// Starts so many processes that do not run.
+    /// Starts up to `at_most` processes that are down.
     pub(crate) fn start_missing(&mut self, at_most: usize) {
         let missing: Vec<usize> = (0..self.machines.len())
             .filter(|node| self.machines[*node].process.is_none())
@@ -373,7 +373,7 @@ mod tests {
     use cluster::MemberState;
     use cluster::planner;
 
-    /// Longer than anybody has patience with a member that leaves.
+    /// Longer than any timeout for a leaving member.
     const LONG: Duration = Duration::from_secs(60);
 
     #[test]

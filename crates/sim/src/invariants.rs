@@ -1,8 +1,8 @@
 //! What must be true of the cluster itself, whatever clients see.
 //!
-//! Looked at whenever the control planes have run: nodes that have applied the same version of the map hold the same map,
-//! epochs only rise, no partition is served by two nodes at once, and no partition begins empty a second time. Looked at once
-//! everything is quiet: all copies of a partition are alike.
+//! Checked whenever the control planes have run: nodes that have applied the same map version hold the same
+//! map, epochs only rise, no partition is served by two nodes at once, and no partition begins empty a second
+//! time. Checked once the cluster is quiet: all replicas of a partition are equal.
 
 use crate::world::World;
 use cluster::ClusterMap;
@@ -87,7 +87,7 @@ impl World {
             let changes = changes(&known, &self.witness.newest);
             self.tell(&changes);
         }
-        // Of a cluster without clients only the time is wanted.
+        // A run without clients only measures time.
         if self.setup.clients == 0 || self.now.since(self.witness.looked_at) < LOOKS {
             return;
         }
@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    /// Compares the copies of every partition, once nothing changes any more.
+    /// Compares the replicas of every partition, once the cluster is quiet.
     pub(crate) fn compare_copies(&mut self) {
         let map = Arc::clone(&self.witness.newest);
         for (partition, assignment) in map.iter() {
@@ -137,7 +137,7 @@ fn content(shared: &Shared, partition: PartitionId) -> Vec<String> {
         Ok(pieces) => pieces,
         Err(missing) => return vec![format!("{missing:?}")],
     };
-    // Of keys that expire, one copy may be a moment ahead.
+    // For keys with a TTL, one replica may be a moment ahead.
     let lasts =
         |effect: &Result<Effect<'_>, _>| !matches!(effect, Ok(Effect::SetString { expire_at: Some(_), .. }));
     let effects = pieces.iter().flat_map(|piece| effect::decode(piece)).filter(lasts);

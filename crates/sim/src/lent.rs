@@ -1,7 +1,7 @@
-//! Keys that are written once to last for a while, and perhaps told to stay before that is over.
+//! The TTL workload: keys that are written once with a TTL, and perhaps persisted before they expire.
 //!
-//! When exactly a key expires depends on clocks. What does not: one that was told to stay, and said that it was there, is there
-//! for ever, whoever is its primary by then.
+//! When exactly a key expires depends on clocks. But a key whose `PERSIST` succeeded must exist forever,
+//! whichever node is its primary by then.
 
 use history::{Action, End, Operation, Seen};
 
@@ -10,7 +10,7 @@ pub(crate) fn is_lent(operations: &[Operation]) -> bool {
     operations.first().is_some_and(|operation| matches!(operation.action, Action::Lend(..)))
 }
 
-/// Decides about a key that was read after everything had ended.
+/// Checks a key that was read after everything had ended.
 ///
 /// # Errors
 /// What is wrong with it.
@@ -26,7 +26,7 @@ pub(crate) fn check(operations: &[Operation]) -> Result<(), String> {
     match answers.rfind(|(action, _)| *action == Action::Get) {
         Some((_, Seen::Value(Some(last)))) if last != value => Err(format!("{last} was never written")),
         Some((_, Seen::Value(None))) if stays => Err("it was told to stay and is gone".to_owned()),
-        // Without a last read the run has ended early, for a reason of its own.
+        // Without a final read the run has already failed for another reason.
         _ => Ok(()),
     }
 }

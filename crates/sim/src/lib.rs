@@ -1,31 +1,32 @@
-//! Whole clusters in one thread, on the code that runs in production, by a seed that repeats.
+//! A deterministic simulator: whole clusters of production code on one thread, reproducible from a seed.
 //!
 //! ```text
-//!   seed --> faults --> weather, machines                        clients --> history --> linear, counters
+//!   seed --> faults --> network, machines                        clients --> history --> linear, counters
 //!                            |                                      ^                         |
 //!                            v                                      v                         v
 //!   one queue of events: data links ---- worker turns ---- connections                   violations
 //!                        requests  ----- control planes ---------> invariants ----------------^
 //! ```
 //!
-//! A run has five parts. Three nodes form a cluster. Then clients work while, for some seconds, others join, processes are
-//! killed, stopped and started, nodes leave, directions of the network are cut, links break, clocks run apart and are set. Everything is
-//! mended: within a bound all nodes have to be members again, every copy in its place, every question answered. Every key that
-//! was ever used is read once more. Then it is asked whether all answers can be explained by one copy of each key. Other
-//! clients run the multi-key workloads of the crate `workload` meanwhile, and its checkers judge those.
+//! A run has five parts. Three nodes form a cluster. Clients work for some seconds while nodes join and
+//! leave, processes are killed, stopped and started, the network is cut, links break, and clocks drift and
+//! jump. All is repaired: within a bound all nodes must be members again, every replica in place, every
+//! request answered. Every key ever used is read once more. Finally each key's history is checked for
+//! linearizability. Meanwhile other clients run the multi-key workloads of `workload`, which has its
+//! checkers.
 //!
-//! What is real: workers, partitions, replication and hand-overs (`node`, `replication`, `store`); the control plane of the
-//! `hypercache` crate with its requests, their encoding and time-outs; `openraft`, on a runtime of one thread whose time stands
-//! still until the simulation moves it; the Raft log's journal; in a quarter of the runs `persistence`, on a disk that loses in a
-//! crash what was not synced. What is played: sockets, threads, the disk of the Raft log, which is durable at once, and gossip,
-//! which here says of everybody that he is there.
+//! What is real: workers, partitions, replication and hand-overs (`node`, `replication`, `store`); the
+//! control plane (`control`) with its requests, their encoding and timeouts; `openraft`, on a single-threaded
+//! runtime whose time only the simulation advances; the Raft log's journal; in a quarter of the runs
+//! `persistence`, on a disk that loses unsynced data in a crash. What is simulated: sockets, threads, the
+//! disk of the Raft log, which is durable at once, and gossip, which here reports every node as up.
 //!
-//! What a failure looks like: the seed, what was violated, and for a key its last operations. The same seed does it again.
-//! Whether checkers see anything is checked too: [`BUGS`] are mistakes in production code that are switched on by name.
+//! A failure prints the seed, the violation, and for a key its last operations. The same seed reproduces it.
+//! The checkers are tested too: [`BUGS`] are bugs in production code that are switched on by name.
 //!
 //! # Left out
 //!
-//! Threads that run at once: turns of workers follow each other. Snapshots of data on disk. Limits of memory.
+//! Concurrent threads: workers take turns. Snapshots of data on disk. Memory limits.
 
 #![cfg(feature = "simulator")]
 

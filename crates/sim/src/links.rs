@@ -1,7 +1,7 @@
 //! Data links between workers: pairs of ordered queues of bytes.
 //!
-//! Bytes keep their order within a link and direction, and nothing else does: a link that is broken may still deliver what was
-//! on its way, to an end that has not noticed, after its successor has delivered newer bytes.
+//! Only bytes within one link and direction keep their order. A broken link may still deliver bytes in flight
+//! to an end that has not noticed, even after its successor has delivered newer bytes.
 
 use crate::machine::index_of;
 use crate::world::{Event, Place, World};
@@ -23,7 +23,7 @@ const RETRANSMISSION_MAX: Duration = Duration::from_millis(20);
 struct End {
     place: Place,
     key: SlabId,
-    /// Bytes on their way to this end, each with its arrival.
+    /// Bytes in flight to this end, with their arrival times.
     inbox: VecDeque<(Mono, Vec<u8>)>,
     last_arrival: Mono,
     is_open: bool,
@@ -41,7 +41,7 @@ struct Link {
 pub(crate) struct Links {
     links: BTreeMap<u64, Link>,
     opened: u64,
-    /// Asked for and not answered yet: by whom, and the incarnation of the other end.
+    /// Connection attempts in progress: the dialling worker, and the link that it wants.
     dials: Vec<(Place, WantedLink)>,
 }
 
@@ -54,7 +54,7 @@ impl Links {
         })
     }
 
-    /// The links of a node, each behind the node at its other end.
+    /// The links of a node, as pairs of peer node and link number.
     fn of(&self, node: usize) -> BTreeSet<(usize, u64)> {
         let other = |link: &Link| match (link.ends[0].place.node, link.ends[1].place.node) {
             (from, to) if from == node => Some(to),
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// Everybody who has a copy of what `node` has a copy of, by its own map.
+    /// The nodes that share a partition with `node`, according to its own map.
     fn partners(&self, node: usize) -> BTreeSet<NodeId> {
         let Some(process) = &self.machines[node].process else { return BTreeSet::new() };
         let (map, me) = (process.shared.map(), self.machines[node].id);
@@ -196,7 +196,7 @@ impl World {
         }
     }
 
-    /// Both ends notice by and by. What is on its way may be lost from some point on.
+    /// Each end notices after a delay. Bytes in flight may be lost from some point on.
     fn break_link(&mut self, number: u64) {
         for side in 0..2 {
             let noticed =
@@ -209,7 +209,7 @@ impl World {
         }
     }
 
-    /// The process of a node has ended: its ends are gone at once, the others notice by and by.
+    /// A node's process has ended: its ends are gone at once, and the peers notice after a delay.
     pub(crate) fn lose_links(&mut self, node: usize) {
         self.links.dials.retain(|(from, wanted)| from.node != node && index_of(wanted.node) != node);
         for (_, number) in self.links.of(node) {

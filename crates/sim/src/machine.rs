@@ -1,7 +1,7 @@
 //! One machine: a clock that may run fast or slow, disks, and at most one process of a node.
 //!
-//! The control plane of a process has a runtime of its own whose time stands still until [`Process::run`] moves it. So a
-//! process can be stopped, killed at any moment, and live by its machine's clock, and everything it does repeats exactly.
+//! The control plane of a process has its own runtime, whose time only [`Process::run`] advances. So a
+//! process can be stopped or killed at any moment, follows its machine's clock, and is exactly reproducible.
 
 use crate::platform::SimPlatform;
 use crate::post::{Line, Outbox};
@@ -25,21 +25,21 @@ use tokio::time::Instant;
 
 /// What all nodes hash keys with.
 const HASH_KEY: u64 = 7;
-/// A process that has stood still for longer finds its timers overdue, instead of running through all of them.
+/// After a longer pause a process finds its timers overdue, instead of running through each of them.
 const STANDSTILL: Duration = Duration::from_millis(20);
 
-/// Ids of one machine are so far apart.
+/// The step between successive node ids of one machine.
 const MACHINES_MAX: u64 = 1_024;
 
 /// Entries between snapshots where processes crash in Raft.
 const SNAPSHOT_ENTRIES: u64 = 6;
-/// Bytes of a piece where small things travel in pieces.
+/// Piece size in bytes, in runs that split even small messages into pieces.
 const PIECE_BYTES: usize = 8;
 
 /// Why workers stand still.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Standstill {
-    /// The process is stopped: it runs nothing and hears nothing.
+    /// The process is stopped: it runs nothing and receives nothing.
     Stopped,
     /// The machine is suspended: as if stopped, and timers do not notice that time has passed.
     Suspended,
@@ -52,7 +52,7 @@ pub(crate) struct Machine {
     pub(crate) id: NodeId,
     index: usize,
     clock: Clock,
-    /// A moment by the simulation's time and by this machine's clock, and how fast that runs since, in parts per million.
+    /// One moment in simulation time and on this machine's clock, and the clock's rate since then, in ppm.
     anchor: (Mono, Mono),
     rate_ppm: u64,
     pub(crate) raft_log: Arc<RaftDisk>,
@@ -76,7 +76,7 @@ pub(crate) struct Process {
     pub(crate) shared: Arc<Shared>,
     platform: Arc<SimPlatform>,
     pub(crate) workers: Vec<Worker>,
-    /// Workers that have mail.
+    /// Workers that have been woken for their mailbox.
     called: Vec<Arc<AtomicBool>>,
     /// The next turn of each worker that is planned, by the simulation's time.
     pub(crate) turns: Vec<Option<Mono>>,
@@ -186,7 +186,7 @@ impl Machine {
         self.clock.set_wall(to(self.clock.wall()));
     }
 
-    /// From now on the clock runs so many parts per million of true time.
+    /// From now on the clock runs at `rate_ppm` parts per million of true time.
     pub(crate) fn set_rate(&mut self, rate_ppm: u64, now: Mono) {
         self.anchor = (now, self.tell_time(now));
         self.rate_ppm = rate_ppm;
@@ -235,7 +235,7 @@ impl Machine {
             (None, Vec::new())
         };
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        // Without this `select!` begins with any of its branches, in openraft too, and one seed in thirty does not repeat exactly.
+        // Otherwise `select!` starts at a random branch, in openraft too, and one seed in thirty diverges.
         #[cfg(tokio_unstable)]
         runtime.rng_seed(tokio::runtime::RngSeed::from_bytes(&(setup.seed ^ self.id.0).to_le_bytes()));
         let runtime = runtime.enable_time().start_paused(true).build().expect("a runtime on this thread");
@@ -277,8 +277,8 @@ impl Machine {
         });
     }
 
-    /// The node's configuration. A Raft group draws the patience of each voter at random between two numbers: here they
-    /// leave no choice, and the seed chooses instead.
+    /// The node's configuration. Raft draws each voter's election timeout at random from a range: here the
+    /// range has one value, which the seed chooses.
     fn config(&self, setup: &Setup) -> Config {
         let drawn =
             stdx::hash::mix64(setup.seed ^ stdx::hash::mix64(self.starts << 8 | self.index as u64)) % 150;
@@ -290,7 +290,7 @@ impl Machine {
             ("node-id", name.as_str()),
             ("partitions", &partitions),
             ("replication-factor", &copies),
-            // As heavy as it must be: tokens on the ring take time to compute.
+            // The smallest weight: tokens on the ring take time to compute.
             ("weight", "1"),
             ("raft-election-min-ms", &patience),
             ("raft-election-max-ms", &limit),
@@ -347,7 +347,7 @@ impl Process {
         });
     }
 
-    /// Workers that were called to their mail since the last look.
+    /// Workers that were woken for their mailbox since the last call.
     pub(crate) fn take_calls(&self) -> impl Iterator<Item = usize> + '_ {
         self.called
             .iter()

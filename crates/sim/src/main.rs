@@ -1,8 +1,8 @@
-//! The long form: as many seeds as there is time for.
+//! The `simulate` program: runs as many seeds as there is time for.
 //!
-//! Ends with 1 if anything was violated, after the seed and what is known of it; `--seed` with that number and `--seeds 1` runs
-//! it again. `--bug` plants a mistake and ends at the first seed that finds it. `--trace` runs one seed and prints every
-//! operation of every client among the faults and the changes of the map.
+//! On a violation it prints the seed and the details, and exits with 1; `--seed` with that number and
+//! `--seeds 1` reproduces it. `--bug` plants a bug and stops at the first seed that finds it. `--trace` runs
+//! one seed and prints every client operation among the faults and map changes.
 
 #![allow(clippy::print_stdout, reason = "printing is what the program is for")]
 
@@ -21,7 +21,7 @@ const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes
      [--one-slot PERCENT] | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
-/// One in so many seeds runs twice, to see that it does the same: only then can a violation be looked into.
+/// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
 const REPEATED_EVERY: u64 = 20;
 
 #[derive(Default)]
@@ -90,7 +90,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
     Ok(arguments)
 }
 
-/// Runs one large cluster and says what came of it.
+/// Runs one large cluster and prints the results.
 fn large(nodes: usize, seed: u64) -> ExitCode {
     let clock = stdx::Clock::system();
     let began = clock.mono();
@@ -112,7 +112,7 @@ fn large(nodes: usize, seed: u64) -> ExitCode {
     }
 }
 
-/// What came of many runs.
+/// The totals of many runs.
 #[derive(Default)]
 struct Total {
     simulated: Duration,
@@ -146,7 +146,7 @@ impl Total {
     }
 }
 
-/// Runs all seeds, one at a time on each processor, and says what came of it.
+/// Runs all seeds, one at a time on each processor, and prints the results.
 fn campaign(arguments: &Arguments) -> ExitCode {
     let clock = stdx::Clock::system();
     let started = clock.mono();
@@ -195,7 +195,7 @@ fn campaign(arguments: &Arguments) -> ExitCode {
     ExitCode::from(u8::from(!violated.is_empty()))
 }
 
-/// Looks for the first seed that finds a planted mistake.
+/// Looks for the first seed that finds a planted bug.
 fn hunt(bug: &Bug, arguments: &Arguments) -> bool {
     for seed in arguments.seed..arguments.seed + arguments.seeds {
         let report = run_with(arguments.setup(seed), Some(bug));

@@ -1,8 +1,8 @@
 //! The clients that run the multi-key workloads of the crate `workload`.
 //!
-//! A transaction takes about a millisecond, so clients that pause at random would seldom meet each other or a fault, and clients that
-//! never pause would make a run expensive. They work in bursts instead: all begin within one network delay, on the same keys, and each
-//! sends a few operations back to back. Bursts come at random, and just before every fault.
+//! A transaction takes about a millisecond, so clients that pause at random would seldom meet each other or a
+//! fault, and never pausing would be expensive. So they work in bursts, at random times and just before every
+//! fault: all begin within one network delay, on the same keys, and send a few operations back to back.
 
 use crate::clients::PATIENCE;
 use crate::connection::Connection;
@@ -15,12 +15,12 @@ use stdx::Mono;
 use workload::{Client, CommandLine, Workload, Workloads};
 
 const CLIENTS: usize = 5;
-/// Their numbers in a trace begin here, behind those of the single-key clients.
+/// Their numbers in a trace begin here, after those of the single-key clients.
 const FIRST_NUMBER: usize = 10;
 /// Operations of one client in one burst, and the time from one burst to the next.
 const BURST_OPERATIONS_MAX: u64 = 4;
 const BURST_PERIOD_MAX: Duration = Duration::from_millis(250);
-/// A burst begins up to so many network delays before a fault.
+/// A burst begins up to this many network delays before a fault.
 const DELAYS_BEFORE_FAULT_MAX: u64 = 8;
 /// Share of bursts before which a client connects anew.
 const RECONNECTS: f64 = 0.1;
@@ -30,7 +30,7 @@ const ASKS_AGAIN: Duration = Duration::from_millis(50);
 #[derive(Default)]
 struct Session {
     connection: Option<Connection>,
-    /// Commands of the pipeline that is under way; 0 if there is none.
+    /// Commands of the pipeline in flight; 0 if there is none.
     awaited: usize,
     replies: Vec<Value>,
     sent_at: Mono,
@@ -44,7 +44,7 @@ struct Session {
 pub(crate) struct MultiKeyClients {
     sessions: Vec<Session>,
     pub(crate) workloads: Workloads,
-    /// That of the present burst.
+    /// The workload of the current burst.
     workload: Workload,
 }
 
@@ -98,7 +98,7 @@ impl World {
         Ok(())
     }
 
-    /// Plans a burst that is under way when a fault happens `at` that time.
+    /// Plans a burst that is in progress when a fault happens at `at`.
     pub(crate) fn plan_burst_before(&mut self, at: Mono) {
         let ahead = self.delay().as_nanos() as u64 * (1 + self.random.below(DELAYS_BEFORE_FAULT_MAX));
         self.plan(Mono(at.0.saturating_sub(ahead)), Event::Burst { repeats: false });
@@ -236,7 +236,7 @@ impl World {
         Ok(())
     }
 
-    /// Sends one command to a node and waits for the reply. No client may have an operation under way.
+    /// Sends one command to a node and waits for the reply. No client may have an operation in flight.
     fn call(&mut self, node: usize, command: CommandLine, limit: Duration) -> Result<Value, String> {
         let silent = format!("node {node} does not answer {}", command[0]);
         self.disconnect(0);

@@ -1,4 +1,4 @@
-//! The process around a simulated node: nothing to configure, no files, nobody to ask.
+//! The platform of a simulated node: no configuration changes, no files, no outside services.
 
 use cluster::MapCommand;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};

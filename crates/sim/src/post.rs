@@ -1,7 +1,7 @@
-//! Requests between control planes on their way: each direction between two nodes keeps its order, as a TCP link does.
+//! The message queue between control planes. Each direction between two nodes keeps its order, as TCP does.
 //!
-//! A direction that is cut keeps what is sent for a while, as a system that sends again does, and delivers it late or never. A
-//! request may be executed although its asker only hears that the link broke.
+//! A cut direction keeps messages for a while, as TCP retransmission does, and delivers them late or never. A
+//! request may be executed although its sender only sees the link break.
 
 use crate::world::World;
 use control::simulated::Wire;
@@ -30,7 +30,7 @@ pub(crate) struct Letter {
 /// What control planes have handed over since the last collection.
 pub(crate) type Outbox = Arc<Mutex<Vec<Letter>>>;
 
-/// One process's way to all others.
+/// One process's transport to all others.
 pub(crate) struct Line {
     from: usize,
     incarnation: u64,
@@ -80,7 +80,7 @@ struct Parcel {
     content: Content,
 }
 
-/// Everything on its way.
+/// All messages in flight.
 #[derive(Default)]
 pub(crate) struct Post {
     pub(crate) outbox: Outbox,
@@ -99,7 +99,7 @@ impl World {
         for Letter { from, incarnation, to, frame, answer } in letters {
             let (id, to) = (to, crate::machine::index_of(to));
             if self.machines[to].id != id {
-                // Whoever listens there now has another id, and says so.
+                // The node at that address now has another id, and refuses.
                 let refused = Err(io::Error::from(io::ErrorKind::ConnectionRefused));
                 self.send(to, from, Content::Answer { answer, result: refused });
                 continue;
@@ -152,7 +152,7 @@ impl World {
             self.trace.note(&[1, parcel.from as u64, parcel.to as u64]);
             match parcel.content {
                 Content::Answer { answer, result } => {
-                    // The asker may have given up, or its process has ended.
+                    // The sender may have given up, or its process has ended.
                     let _ = answer.send(result);
                 }
                 Content::Request { incarnation, frame, answer } => {

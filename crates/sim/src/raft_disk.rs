@@ -4,8 +4,8 @@ use cluster::raft::{LogDisk, MemoryDisk};
 use parking_lot::Mutex;
 use std::io;
 
-/// Durable at once. The write at which the process dies may be done or not, and fails like all later ones: nothing is acknowledged
-/// in the moment that the process still runs.
+/// Writes are durable at once. The write at which the process dies may or may not be done, and fails like all
+/// later ones, so nothing is acknowledged in the moment before the process ends.
 #[derive(Default)]
 pub(crate) struct RaftDisk {
     disk: MemoryDisk,

@@ -1,4 +1,4 @@
-//! One run: a cluster forms, things break while clients work, everything is mended, and then nothing may be missing.
+//! One run: a cluster forms, faults strike while clients work, all is repaired, and nothing may be lost.
 
 use crate::bugs::Bug;
 use crate::clients::{Clients, name};
@@ -13,14 +13,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use workload::{KeyGroup, Violation};
 
-/// How long a cluster may take to form, and to be whole again once nothing is broken.
+/// How long a cluster may take to form, and to recover once all faults are repaired.
 const FORMS_WITHIN: Duration = Duration::from_secs(20);
 const HEALS_WITHIN: Duration = Duration::from_secs(30);
 /// How long an answer may take then.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 /// How long a transaction may still hold a lock then, or stay prepared.
 const LOCKS_END_WITHIN: Duration = Duration::from_secs(5);
-/// Clients go on for so long after everything was mended.
+/// How long clients go on after all faults are repaired.
 const AFTERMATH: Duration = Duration::from_millis(300);
 /// Nodes that form the cluster; the others join later.
 const FIRST_NODES: usize = 3;
@@ -30,7 +30,7 @@ pub fn run(setup: Setup) -> Report {
     run_with(setup, None)
 }
 
-/// Runs one simulation of nodes that make a planted mistake.
+/// Runs one simulation, optionally with a planted bug.
 pub fn run_with(setup: Setup, bug: Option<&Bug>) -> Report {
     stdx::planted::plant(bug.map(|bug| bug.name));
     let run = AssertUnwindSafe(|| simulate(setup));
@@ -95,7 +95,7 @@ fn phases(world: &mut World) -> Result<(), String> {
     world.clients.are_idle = true;
     let nodes = world.setup.nodes;
     let is_well = |world: &mut World| {
-        // One that was leaving when everything was mended has ended since.
+        // A node that was leaving when the faults were repaired has exited since.
         world.start_missing(usize::MAX);
         world.forget_wiped();
         world.clients.are_done() && world.multi_key.are_done() && is_whole(world, nodes)
@@ -114,7 +114,7 @@ fn phases(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether so many nodes are members, everybody knows the newest map, and every copy is where it should be and up to date.
+/// Whether the cluster has `nodes` members, all know the newest map, and every replica is placed and in sync.
 fn is_whole(world: &mut World, nodes: usize) -> bool {
     let map = std::sync::Arc::clone(&world.witness.newest);
     if map.members.len() != nodes || !planner::is_settled(&map) {
@@ -129,7 +129,7 @@ fn is_whole(world: &mut World, nodes: usize) -> bool {
         })
 }
 
-/// What hinders, for a person.
+/// Describes the cluster's state, to explain why it is not healthy.
 fn state(world: &World) -> String {
     let map = &world.witness.newest;
     let mut lines = format!("map {}, settled: {}\n", map.version, planner::is_settled(map));
@@ -156,7 +156,7 @@ fn add_operations(chronicle: &mut Vec<String>, clients: &Clients, groups: &[KeyG
     chronicle.sort_by(|one, other| one.get(..10).cmp(&other.get(..10)));
 }
 
-/// What the histories of the keys say.
+/// Checks the history of every key and returns the violations.
 fn judge(clients: &Clients) -> Vec<String> {
     let mut violations = Vec::new();
     for key in clients.history.keys() {
@@ -166,7 +166,7 @@ fn judge(clients: &Clients) -> Vec<String> {
                 End::Answered(_, Seen::Value(value)) => Some(value),
                 _ => None,
             });
-            // Without a last read the run has ended early, for a reason of its own.
+            // Without a final read the run has already failed for another reason.
             last.map_or(Ok(()), |last| counters::check(operations, last))
         } else if lent::is_lent(operations) {
             lent::check(operations)

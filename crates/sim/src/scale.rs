@@ -1,6 +1,6 @@
-//! How a large cluster forms, and how it takes the death of a third of its nodes at one moment, by the simulation's clock.
+//! Measures, in simulated time, how a large cluster forms and recovers when a third of its nodes die at once.
 //!
-//! The whole control plane of every node runs. There are no clients, and so only such data links as replicas need.
+//! Every node runs its whole control plane. There are no clients, so only replicas need data links.
 
 use crate::setup::Setup;
 use crate::world::World;
@@ -13,25 +13,25 @@ use stdx::PartitionId;
 /// How long a cluster may take to form, and to serve again.
 const FORMS_WITHIN: Duration = Duration::from_secs(600);
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
-/// How long is listened to a cluster at rest.
+/// How long the traffic of an idle cluster is measured.
 const REST: Duration = Duration::from_secs(2);
 
-/// What came of it.
+/// The results.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Scale {
     /// Nodes, all started at once.
     pub nodes: usize,
-    /// Partitions, each with two copies.
+    /// Partitions, each with a primary and one replica.
     pub partitions: u16,
-    /// When all were members and every copy was in its place.
+    /// When all nodes were members and every replica was in place.
     pub formed: Duration,
     /// Bytes that a node sends in a second of rest: requests between control planes and their answers.
     pub sent: u64,
-    /// The same of the leader.
+    /// Like `sent`, for the Raft leader.
     pub sent_by_leader: u64,
     /// Nodes that died at once.
     pub died: usize,
-    /// Partitions of which no copy was left.
+    /// Partitions that lost both primary and replica.
     pub lost: usize,
     /// When every other partition was served again.
     pub served: Duration,
@@ -108,7 +108,7 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
     })
 }
 
-/// Whether everybody is a member that knows the newest map, by which every copy is in its place.
+/// Whether all nodes are members and know the newest map, in which every replica is in place.
 fn is_formed(world: &mut World) -> bool {
     let map = Arc::clone(&world.witness.newest);
     let mut running = world.machines.iter().filter_map(|machine| machine.process.as_ref());

@@ -1,4 +1,4 @@
-//! What a run is made of, and what came of it.
+//! The parameters of a run, and its report.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,17 +8,17 @@ use std::time::Duration;
 pub struct Setup {
     /// Everything that happens follows from it.
     pub seed: u64,
-    /// Machines, at least 3. Some of them join while the run is under way.
+    /// Machines, at least 3. Some of them join during the run.
     pub nodes: usize,
     /// Workers of each node.
     pub workers: usize,
     /// Partitions: a power of two.
     pub partitions: u16,
-    /// Copies of each.
+    /// The replication factor, the primary included.
     pub copies: u8,
-    /// Clients that ask one thing after the other.
+    /// The number of single-key clients.
     pub clients: usize,
-    /// How long a client thinks at most. Where little is written, what arrives from an earlier reign may still fit.
+    /// Longest client think time. With few writes, records of an earlier primary epoch may still fit the log.
     pub thinks: Duration,
     /// Keys in use at any time, counters apart.
     pub keys: usize,
@@ -28,7 +28,7 @@ pub struct Setup {
     pub forward_timeout: Duration,
     /// Nodes keep what they have on disk, and acknowledge nothing before it is there.
     pub keeps: bool,
-    /// The run begins with a long command at one node and the death of another, and later stops may be long commands or suspends.
+    /// The run starts by killing a node while another is busy; later pauses may be long commands or suspends.
     pub has_slow_nodes: bool,
     /// Raft groups take a snapshot every few entries, and processes die at writes of their Raft logs.
     pub crashes_in_raft: bool,
@@ -67,7 +67,7 @@ impl Setup {
     }
 }
 
-/// What came of a run.
+/// The outcome of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The seed.
@@ -78,7 +78,7 @@ pub struct Report {
     pub simulated: Duration,
     /// Operations of clients that were answered.
     pub answered: usize,
-    /// Operations that nobody knows the outcome of.
+    /// Operations whose outcome is unknown.
     pub in_doubt: usize,
     /// What the multi-key workloads did.
     pub multi_key: workload::Figures,
@@ -88,7 +88,7 @@ pub struct Report {
     pub faults: usize,
     /// Processes that were killed.
     pub crashes: usize,
-    /// What must never happen and did.
+    /// The violations that were found.
     pub violations: Vec<String>,
     /// Faults, starts and changes of the map, in their order.
     pub chronicle: Vec<String>,

@@ -1,7 +1,7 @@
 //! The simulation itself: one queue of events in the order of time, and everything that they happen to.
 //!
-//! Nothing here runs beside anything else. A worker's turn, a control plane's next three milliseconds and the arrival of bytes
-//! happen one after the other, at times that the seed has chosen.
+//! Nothing here runs concurrently. A worker's turn, a control plane's next three milliseconds and the arrival
+//! of bytes happen one after the other, at times that the seed has chosen.
 
 use crate::clients::Clients;
 use crate::conditions::NetworkConditions;
@@ -17,13 +17,13 @@ use std::time::Duration;
 use stdx::hash::mix64;
 use stdx::{Mono, NodeId, Random};
 
-/// Control planes run for so long at a time.
+/// The time slice of the control planes.
 const QUANTUM: Duration = Duration::from_millis(3);
-/// A sync takes so long at most, or now and then much longer.
+/// Longest usual disk sync; now and then one takes much longer.
 const SYNC_MAX: Duration = Duration::from_millis(3);
 const SYNC_SLOW_MAX: Duration = Duration::from_millis(100);
 const SYNCS_SLOW: f64 = 0.05;
-/// A worker that is called looks at its mail within this.
+/// Longest delay before a woken worker reads its mailbox.
 const CALL_MAX: Duration = Duration::from_micros(40);
 
 /// One worker of one process.
@@ -39,7 +39,7 @@ pub(crate) struct Place {
 pub(crate) enum Event {
     /// The control planes run.
     Quantum,
-    /// A worker has a turn: because of its timers, or because it was called.
+    /// A worker has a turn: because of its timers, or because it was woken.
     Turn { place: Place, is_call: bool },
     /// Bytes arrive at one end of a data link.
     Arrive { link: u64, side: usize },
@@ -51,7 +51,7 @@ pub(crate) enum Event {
     Sync { node: usize, incarnation: u64 },
     /// A client looks at what it has to do.
     Client(usize),
-    /// The clients of the multi-key workloads begin a few operations each; the next such event is planned if it `repeats`.
+    /// The multi-key clients begin a few operations each; if it `repeats`, the next burst is planned.
     Burst { repeats: bool },
     /// One of them sends what it has to send.
     MultiKeyClient(usize),
@@ -71,7 +71,7 @@ impl Trace {
     }
 }
 
-/// Everything there is.
+/// The whole state of a simulation.
 pub(crate) struct World {
     pub(crate) setup: Setup,
     pub(crate) now: Mono,
@@ -91,7 +91,7 @@ pub(crate) struct World {
     pub(crate) stops_next: Option<usize>,
     /// The next node that takes a request on several keys is killed.
     pub(crate) kills_next: bool,
-    /// A node that has lost its disk; the map still knows what it was called before, until somebody has it forgotten.
+    /// The old id of a node that lost its disk, which stays in the map until it is forgotten.
     pub(crate) wiped: Option<NodeId>,
     pub(crate) forgotten_at: Mono,
     pub(crate) chronicle: Vec<String>,
@@ -130,12 +130,12 @@ impl World {
         world
     }
 
-    /// Writes down what a person who looks for a cause wants to know.
+    /// Adds a line to the chronicle, for debugging a violation.
     pub(crate) fn tell(&mut self, what: &str) {
         self.chronicle.push(format!("{:>10.3} {what}", self.now.0 as f64 / 1e6));
     }
 
-    /// Has `event` happen at `at`, after what was planned for that time before.
+    /// Schedules `event` at `at`, after any events already planned for that time.
     pub(crate) fn plan(&mut self, at: Mono, event: Event) {
         self.planned += 1;
         self.events.insert((at.max(self.now), self.planned), event);
@@ -194,14 +194,14 @@ impl World {
         (process.incarnation == place.incarnation).then(|| &mut process.workers[place.worker])
     }
 
-    /// One turn of a worker: `act`, what its timers and its mail ask for, and what comes of it.
+    /// One turn of a worker: `act`, then its timers and mailbox, then its output.
     pub(crate) fn turn(&mut self, place: Place, act: impl FnOnce(&mut Worker)) {
         let Some(worker) = self.worker(place) else { return };
         worker.begin_turn();
         self.go_on_with_turn(place, act);
     }
 
-    /// The rest of a turn, behind its look at the clock.
+    /// The rest of a turn, after its clock reading.
     fn go_on_with_turn(&mut self, place: Place, act: impl FnOnce(&mut Worker)) {
         let Some(worker) = self.worker(place) else { return };
         act(worker);
@@ -237,7 +237,7 @@ impl World {
         self.call_workers(place.node);
     }
 
-    /// Plans turns of the workers that have mail.
+    /// Plans turns for the workers that were woken.
     pub(crate) fn call_workers(&mut self, node: usize) {
         let Some(process) = &self.machines[node].process else { return };
         let incarnation = process.incarnation;
@@ -312,7 +312,7 @@ impl World {
         self.lose_multi_key_clients(node);
     }
 
-    /// Stops a node's workers. Some of its workers have just looked at the clock then, and will read what arrives meanwhile.
+    /// Stops a node's workers. Some have just read the clock, and will then read what arrives meanwhile.
     pub(crate) fn pause(&mut self, node: usize, why: Standstill) {
         self.machines[node].tell_time(self.now);
         if let Some(process) = self.machines[node].awake() {
