@@ -1,9 +1,8 @@
-//! `hypercache demo`: a real cluster of server processes on this machine, and seven things a cluster must do.
+//! `hypercache demo`: a real cluster of server processes on this machine, and seven checks of its behaviour.
 //!
-//! Nothing is simulated: every node is this same program run as `hypercache server`, every step goes over HTTP or
-//! RESP as a user's would, and the kill is a SIGKILL. Whatever the demo starts ends with it: at the end, on Ctrl-C
-//! and SIGTERM, when it panics (`Nodes` stops them when dropped), and even when it is killed itself
-//! (`--stop-with-parent`).
+//! Nothing is simulated: every node is this program run as `hypercache server`, every step goes over HTTP or
+//! RESP, and the kill is a SIGKILL. The nodes exit with the demo: at its end, on Ctrl-C and SIGTERM, on a
+//! panic (`Nodes` stops them when dropped), and even when the demo is killed (`--stop-with-parent`).
 
 mod nodes;
 mod resp;
@@ -23,10 +22,10 @@ use nodes::Nodes;
 use scenario::Scenario;
 use screen::Screen;
 
-/// How often a condition is looked at while waiting for it.
+/// Polling interval while waiting for a condition.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Time, and the user's wish to stop: what every wait of the demo needs.
+/// The clock and the user's stop request, which every wait of the demo needs.
 #[derive(Clone)]
 struct Watch {
     clock: Clock,
@@ -47,7 +46,7 @@ impl Watch {
         self.stop.load(Ordering::Relaxed)
     }
 
-    /// Tries until `attempt` succeeds; the last failure after `limit`, or when the user stops the demo.
+    /// Retries `attempt` until it succeeds. Returns the last failure after `limit`, or on a stop request.
     fn until<T>(&self, limit: Duration, mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
         let start = self.clock.mono();
         loop {
@@ -70,7 +69,7 @@ pub fn run(count: usize, once: bool) -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(why) => {
-            // Standard error may be closed; the exit code still tells.
+            // Standard error may be closed; the exit code still reports the failure.
             let _ = writeln!(io::stderr(), "demo: {why}");
             ExitCode::FAILURE
         }

@@ -1,4 +1,4 @@
-//! The demo's server processes: their ports, files, start, end, and whether they form a whole cluster.
+//! The demo's server processes: ports, files, start and stop, and whether their cluster is healthy.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -114,7 +114,7 @@ impl Nodes {
         self.nodes.len()
     }
 
-    /// The node at `index`, counted round and round.
+    /// The node at `index`, wrapping around.
     pub(super) fn at(&self, index: usize) -> &Node {
         &self.nodes[index % self.nodes.len()]
     }
@@ -134,7 +134,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Starts a node again, with all the others to find its cluster by.
+    /// Restarts a node, with all the others as its seeds.
     pub(super) fn restart(&mut self, index: usize) -> Result<(), String> {
         let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != index);
         let seeds: Vec<u16> = others.map(|(_, node)| node.gossip_port).collect();
@@ -175,7 +175,7 @@ impl Nodes {
         #[cfg(unix)]
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
         command.arg("--stop-with-parent").arg(std::process::id().to_string());
-        // The demo's nodes are all alike, whatever the user's shell configures for real ones.
+        // The demo's nodes ignore any configuration in the user's environment.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("HYPERCACHE_") {
                 command.env_remove(name);
@@ -191,7 +191,7 @@ impl Nodes {
     pub(super) fn wait_until_whole(&mut self, limit: Duration) -> Result<(), String> {
         let watch = self.watch.clone();
         let whole = watch.until(limit, || match self.reap().first() {
-            // Waiting for a process that has ended is in vain; the reason is in its log.
+            // Do not wait for a process that has exited; the reason is in its log.
             Some(name) => Ok(Err(format!("{name} has ended"))),
             None => self.check_whole().map(Ok),
         });
@@ -232,7 +232,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Names of the nodes that have ended by themselves since the last call.
+    /// Names of the nodes that have exited on their own since the last call.
     pub(super) fn reap(&mut self) -> Vec<String> {
         let mut ended = Vec::new();
         for node in &mut self.nodes {
@@ -266,7 +266,7 @@ impl Nodes {
     /// Asks every process to stop, and kills those that do not.
     pub(super) fn stop_all(&mut self) {
         for child in self.nodes.iter().filter_map(|node| node.child.as_ref()) {
-            // A process that has ended already is what is wanted.
+            // An error means that the process has already exited.
             let _ = rustix::process::kill_process(
                 rustix::process::Pid::from_child(child),
                 rustix::process::Signal::TERM,

@@ -1,4 +1,4 @@
-//! As much of a Redis client as the demo needs: one command, one reply, over one connection.
+//! A minimal Redis client for the demo: one command and one reply per connection.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -15,11 +15,11 @@ pub(super) enum Reply {
     Text(String),
     /// An integer.
     Integer(i64),
-    /// Nothing.
+    /// A null reply.
     Null,
 }
 
-/// Sends `command` to the node at `address`; an error reply or a broken connection is an `Err` in words.
+/// Sends `command` to the node at `address`; an error reply or a broken connection is an `Err`.
 pub(super) fn ask(address: &str, command: &[&str]) -> Result<Reply, String> {
     let exchange = || -> Result<Reply, String> {
         let target: SocketAddr = address.parse().map_err(|_| "not an address".to_string())?;

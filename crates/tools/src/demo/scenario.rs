@@ -1,7 +1,7 @@
-//! The seven steps: write, read, delete, overwrite and expire across nodes, then lose a primary and get it back.
+//! The seven steps: write, read, delete, overwrite and expire across nodes, then kill and restart a primary.
 //!
-//! Every step states what must hold and fails with what was seen instead. A step that failed does not keep the
-//! later ones from being tried, so that a report shows all that is wrong.
+//! Every step states what must hold and fails with what it saw instead. A failed step does not stop the later
+//! ones, so the report shows every problem.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ const REJOIN_LIMIT: Duration = Duration::from_secs(20);
 /// The TTL of the fifth step, and how much later than that the key may still be seen.
 const TTL: Duration = Duration::from_secs(1);
 const TTL_SLACK: Duration = Duration::from_millis(1_500);
-/// Clocks tick in milliseconds and the TTL counts from the write's arrival: how much earlier the key may be gone.
+/// How much earlier the key may expire: clocks tick in milliseconds and the TTL starts on arrival.
 const TTL_EARLY: Duration = Duration::from_millis(20);
 
 const ORDERS_KEY: &str = "demo:orders";
@@ -47,12 +47,12 @@ pub(super) struct Scenario<'a> {
 type Outcome = Result<String, String>;
 
 impl<'a> Scenario<'a> {
-    /// The scenario on `nodes`, which form a whole cluster.
+    /// The scenario on `nodes`, which form a healthy cluster.
     pub(super) fn new(nodes: &'a mut Nodes, watch: &'a Watch) -> Scenario<'a> {
         Scenario { nodes, watch, killed: None }
     }
 
-    /// Plays every step and shows it; returns how many passed.
+    /// Runs every step and shows it; returns how many passed.
     pub(super) fn run(&mut self, screen: &mut Screen) -> usize {
         let steps: [fn(&mut Scenario<'a>) -> Outcome; STEPS] = [
             Scenario::write,
@@ -225,7 +225,7 @@ fn put(node: &Node, key: &str, body: &Value) -> Result<Value, String> {
     Err(format!("POST {key} on {}: {}", node.name, answer.complaint()))
 }
 
-/// The value of `key` as `node` tells it; `None` if there is no such key.
+/// The value of `key` as `node` returns it; `None` if there is no such key.
 fn get(node: &Node, key: &str) -> Result<Option<Value>, String> {
     let answer =
         node.client().get(&path(key)).map_err(|error| format!("GET {key} on {}: {error}", node.name))?;

@@ -10,11 +10,11 @@ const TITLE_COLUMNS: usize = 44;
 pub(super) enum Progress {
     /// Not begun.
     Waiting,
-    /// Under way.
+    /// In progress.
     Running,
-    /// Done in so many milliseconds, with a remark.
+    /// Passed: elapsed milliseconds and a remark.
     Passed(u128, String),
-    /// Failed after so many milliseconds, and why.
+    /// Failed: elapsed milliseconds and the reason.
     Failed(u128, String),
 }
 
@@ -46,7 +46,7 @@ impl Screen {
                 text += &format!("{}\x1b[K\n", row(index + 1, title, progress, true));
             }
             self.rows_shown = steps.len();
-            // What is wider than the terminal is cut off there: a row that went on below would be counted as one.
+            // Disables line wrap: a wrapped row would break the row count used for redrawing.
             write(&format!("\x1b[?7l{text}\x1b[?7h"));
         } else if let Some((title, progress @ (Progress::Passed(..) | Progress::Failed(..)))) =
             steps.get(changed)
@@ -68,7 +68,7 @@ fn row(number: usize, title: &str, progress: &Progress, coloured: bool) -> Strin
     format!("  {mark} {}", text.trim_end())
 }
 
-/// A demo whose output is closed goes on: its exit code is still awaited.
+/// A demo whose output is closed continues: its exit code still matters.
 fn write(text: &str) {
     let mut out = io::stdout().lock();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());

@@ -1,4 +1,4 @@
-//! Servers as the command line names them: `HOST:PORT`, or `redis://[USER[:PASSWORD]@]HOST[:PORT]`, and `rediss://` over TLS.
+//! Server addresses: `HOST:PORT`, or `redis://[USER[:PASSWORD]@]HOST[:PORT]` (`rediss://` for TLS).
 
 use super::stream::Trust;
 use net::percent;
@@ -6,7 +6,7 @@ use std::fmt;
 
 const DEFAULT_PORT: u16 = 6379;
 
-/// Where a server is, and who asks it.
+/// A server's address and the credentials for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Address {
     /// A name or an address, IPv6 in brackets.
@@ -17,7 +17,7 @@ pub(super) struct Address {
     pub(super) user: Option<String>,
     /// For AUTH.
     pub(super) password: Option<String>,
-    /// Whom to trust, if TLS is spoken there.
+    /// The TLS settings, if the server uses TLS.
     pub(super) tls: Option<Trust>,
 }
 
@@ -28,10 +28,10 @@ impl fmt::Display for Address {
 }
 
 impl Address {
-    /// The address in a URL; `None` if it is another kind of word, such as a file's name.
+    /// Parses a URL; `None` if the text is something else, such as a file name.
     ///
     /// # Errors
-    /// For a person.
+    /// A message for the user.
     pub(super) fn of_url(text: &str) -> Option<Result<Address, String>> {
         let (scheme, rest) = text.split_once("://")?;
         let tls = match scheme {
@@ -45,7 +45,7 @@ impl Address {
     /// The address in `[USER[:PASSWORD]@]HOST[:PORT]`.
     ///
     /// # Errors
-    /// For a person.
+    /// A message for the user.
     pub(super) fn of_authority(text: &str) -> Result<Address, String> {
         let (who, place) = text.rsplit_once('@').map_or((None, text), |(who, place)| (Some(who), place));
         // An IPv6 address has colons of its own.
@@ -64,7 +64,7 @@ impl Address {
         Ok(Address { host: host.to_owned(), port, user, password, tls: None })
     }
 
-    /// The same with a password from elsewhere, if it has none: `PASSWORD`, or `USER:PASSWORD` if no user was named.
+    /// Sets the password if there is none: `PASSWORD`, or `USER:PASSWORD` if no user was named.
     pub(super) fn or_password(mut self, given: Option<String>) -> Address {
         if self.password.is_none() {
             self.password = given.filter(|password| !password.is_empty());
@@ -72,7 +72,7 @@ impl Address {
         self
     }
 
-    /// The same with these files for TLS, if it is spoken there.
+    /// Sets the TLS files, if the address uses TLS.
     pub(super) fn or_trust(mut self, trust: &Trust) -> Address {
         self.tls = self.tls.map(|_| trust.clone());
         self

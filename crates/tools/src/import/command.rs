@@ -6,7 +6,7 @@ use super::{Existing, Options, Outcome, Source};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::path::PathBuf;
 
-/// Most connections to the target.
+/// Maximum number of connections to the target.
 const CONNECTIONS_MAX: u64 = 64;
 
 const EXAMPLES: &str = "\
@@ -69,18 +69,18 @@ pub fn command() -> Command {
         ))
 }
 
-/// Why there is no import.
+/// Why an import failed.
 pub enum Failure {
     /// The command line is wrong.
     Usage(String),
-    /// It broke off.
+    /// The import could not start or was aborted.
     Broken(String),
 }
 
-/// Runs what the command line asks for: the report, and whether everything is there.
+/// Runs the import. Returns the report, and whether everything was imported.
 ///
 /// # Errors
-/// When it cannot begin, or breaks off.
+/// When the import cannot start or is aborted.
 pub fn run(matches: &ArgMatches) -> Result<(String, bool), Failure> {
     let options = options(matches).map_err(Failure::Usage)?;
     let Outcome { text, is_complete } = super::run(&options).map_err(Failure::Broken)?;

@@ -1,13 +1,14 @@
-//! Deadlines are put off while the target is behind the source.
+//! Suspends TTLs while the target lags behind the source.
 //!
-//! The commands of the source are executed later than they were there. A key whose deadline had come meanwhile would be
-//! gone, and a command of the source that had renewed it in time would find nothing: sessions and locks would be lost. A
-//! replica of Redis keeps such keys until its primary deletes them; other servers do not. So as long as the target is
-//! behind, every deadline is written a century or more too late, as a sum from which the right one can be told. Keys that
-//! expire at the source are deleted by its commands. When the target is level with it a walk over all keys sets the right deadlines.
-//! Even then a command arrives a little later than it was executed, so every key keeps two seconds more than it has at the source.
+//! The target executes commands later than the source did. A key could expire in between, and a command that
+//! renewed it in time at the source would find nothing: sessions and locks would be lost. A Redis replica
+//! keeps such keys until its primary deletes them; other servers do not. So while the target lags, every
+//! expiry time is written with an offset of a century or more, from which the real one can be recovered. Keys
+//! that expire at the source are deleted by its commands. Once the target has caught up, a scan of all keys
+//! restores the real expiry times. Commands still arrive slightly late, so every key lives two seconds longer
+//! than at the source.
 //!
-//! Left out are deadlines of the fields of hashes: a field that was renewed while the snapshot was loaded may be missing.
+//! Not covered: TTLs of hash fields. A field that was renewed while the snapshot loaded may be missing.
 
 use super::address::Address;
 use super::link::Link;
@@ -15,39 +16,39 @@ use protocol::Value;
 use stdx::Random;
 
 const CENTURY_MS: u64 = 100 * 365 * 24 * 3600 * 1000;
-/// Imports at the same time into one target, one for each primary of a cluster, are not to take each other's deadlines for theirs.
+/// Concurrent imports into one target (one per primary of a cluster) must use different offsets.
 const CENTURIES: u64 = 1000;
-/// Keys that are looked at together.
+/// Keys per SCAN call.
 const WALK_KEYS: &str = "1000";
 
-/// What keys get beyond their deadline once the target is level with the source.
+/// Added to every expiry time once the target has caught up.
 const MARGIN_MS: u64 = 2_000;
 
-/// By how much deadlines are put off.
+/// The offset added to expiry times, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Delay(u64);
 
 impl Delay {
-    /// For a target that is level with the source.
+    /// For a target that has caught up.
     pub(super) const MARGIN: Delay = Delay(MARGIN_MS);
 
-    /// For one that is behind: another one for every import.
+    /// For a target that lags; differs for every import.
     pub(super) fn new() -> Delay {
         Delay((1 + Random::system().below(CENTURIES)) * CENTURY_MS)
     }
 
-    /// The deadline that is written instead of this one. What is a century away will not come too soon.
+    /// The expiry time to write instead of this one. One that is a century away needs no offset.
     pub(super) fn put_off(self, deadline: u64) -> u64 {
         if deadline < CENTURY_MS { deadline + self.0 } else { deadline }
     }
 
-    /// The right deadline, if this one was put off.
+    /// The real expiry time, if this one has the offset.
     fn right(self, deadline: u64) -> Option<u64> {
         deadline.checked_sub(self.0).filter(|deadline| *deadline < CENTURY_MS)
     }
 
-    /// The same command with its deadline put off; `None` if it has none. Whether it counts from now or from 1970, in
-    /// seconds or milliseconds, the sum is right.
+    /// The command with the offset added to its expiry time or TTL; `None` if it has neither. Works for
+    /// relative and absolute times, in seconds or milliseconds.
     pub(super) fn of_command(self, words: &[&[u8]]) -> Option<Vec<u8>> {
         let (at, unit_ms) = place_of_deadline(words)?;
         let number = words.get(at).and_then(|word| protocol::parse_i64(word)).filter(|number| *number > 0)?;
@@ -61,7 +62,7 @@ impl Delay {
     }
 }
 
-/// Which word of a command is a deadline or a time to live, and its unit.
+/// The index of the argument that is an expiry time or a TTL, and its unit.
 fn place_of_deadline(words: &[&[u8]]) -> Option<(usize, u64)> {
     let options_from = match words.first()?.to_ascii_uppercase().as_slice() {
         b"PEXPIREAT" | b"PEXPIRE" | b"PSETEX" | b"RESTORE" => return Some((2, 1)),
@@ -79,7 +80,7 @@ fn place_of_deadline(words: &[&[u8]]) -> Option<(usize, u64)> {
     units.next()
 }
 
-/// The walk over all keys that sets the right deadlines.
+/// The scan of all keys that restores the real expiry times.
 pub(super) struct Walk {
     link: Link,
     delay: Delay,
@@ -89,20 +90,20 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    /// Begins with the first key.
+    /// Starts at the first key.
     ///
     /// # Errors
-    /// For a person, as everywhere here.
+    /// A message for the user.
     pub(super) fn begin(address: &Address, delay: Delay, databases: usize) -> Result<Walk, String> {
         Ok(Walk { link: Link::connect(address)?, delay, databases, db: 0, cursor: b"0".to_vec() })
     }
 
-    /// Begins again: databases have changed places.
+    /// Restarts the scan, because databases were swapped.
     pub(super) fn begin_again(&mut self) {
         (self.db, self.cursor) = (0, b"0".to_vec());
     }
 
-    /// Goes on by some keys; true when all are done.
+    /// Processes the next batch of keys; true when all are done.
     ///
     /// # Errors
     /// When the connection is lost or the server refuses.
@@ -125,7 +126,7 @@ impl Walk {
         Ok(false)
     }
 
-    /// Sets the right deadline of a key that is about to get another name or place, where the walk might miss it.
+    /// Restores the expiry time of a key that is about to be renamed or moved, so the scan might miss it.
     ///
     /// # Errors
     /// As for [`Walk::step`].

@@ -1,13 +1,13 @@
-//! The commands that the source goes on with, executed in their order over one connection.
+//! Executes the source's replication stream on the target, in order, over one connection.
 //!
-//! What has arrived together is sent together, so batches grow with the load. After each the target has done all of it, and that is
-//! what the source is told: its INFO and its WAIT count the target as a replica.
+//! Commands that arrive together are sent together, so batches grow with the load. Each batch is acknowledged
+//! once the target has executed it, so the source's INFO and WAIT count the target as a replica.
 //!
-//! Transactions are executed command by command: nobody is to read here before the source has been left, and there they are whole.
-//! Keys of several nodes are then no reason to wait, and one refused command does not take the others with it.
+//! Transactions are executed command by command: clients must not read the target before the switchover, and
+//! by then they are complete. So cross-node keys cause no waiting, and a rejected command aborts no others.
 //!
-//! A command whose outcome is not known cannot be repeated, so here every answer that is neither an outcome nor a refusal of
-//! that one command ends the import.
+//! A command with an unknown outcome cannot be retried, so any reply that is neither a result nor a rejection
+//! of that one command ends the import.
 
 use super::address::Address;
 use super::deadlines::{Delay, Walk};
@@ -20,25 +20,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stdx::{Clock, Mono};
 
-/// How long to wait for commands before looking at other things.
+/// How long to wait for commands before doing other work.
 const PATIENCE: Duration = Duration::from_millis(50);
-/// The same while there is something else to do.
+/// The shorter wait that applies while other work is pending.
 const PATIENCE_BUSY: Duration = Duration::from_millis(1);
 
-/// How the target stands to the source.
+/// How far the target has caught up.
 enum Stage {
-    /// Deadlines are put off.
+    /// Lagging: TTLs are suspended.
     Behind(Delay),
-    /// They are being set right.
+    /// The real expiry times are being restored.
     Walking(Walk),
     /// Less than a second behind.
     Level,
 }
 
-/// Whoever follows a source.
+/// Applies a source's replication stream to the target.
 pub(super) struct Follower<'a> {
     primary: Primary,
-    /// Asks the source how far it is.
+    /// A separate connection for querying the source's offset.
     asker: Link,
     connection: TargetConnection,
     stage: Stage,
@@ -49,10 +49,10 @@ pub(super) struct Follower<'a> {
     db: usize,
     in_transaction: bool,
     must_acknowledge: bool,
-    /// Offset up to which commands were taken, and up to which they are done.
+    /// Offsets up to which commands were received, and executed.
     taken: u64,
     done: u64,
-    /// Where the source was a second ago.
+    /// The source's offset a second ago.
     source_before: Option<u64>,
     commands: u64,
     heard: Mono,
@@ -60,10 +60,10 @@ pub(super) struct Follower<'a> {
 }
 
 impl<'a> Follower<'a> {
-    /// Begins behind the snapshot of `primary`, which is at `source`.
+    /// Starts after the snapshot of `primary`, whose address is `source`.
     ///
     /// # Errors
-    /// For a person, as everywhere here.
+    /// A message for the user.
     pub(super) fn begin(
         primary: Primary,
         source: &Address,
@@ -92,15 +92,15 @@ impl<'a> Follower<'a> {
             clock,
         };
         follower.primary.link.set_patience(PATIENCE)?;
-        // A source without a file of its own waits for this before it sends commands.
+        // A diskless source waits for this before it sends commands.
         follower.primary.acknowledge(offset)?;
         Ok(follower)
     }
 
-    /// Follows until `stop` is set and all is done that the source had done by then.
+    /// Replicates until `stop` is set and all writes made by then are applied.
     ///
     /// # Errors
-    /// When a connection is lost, or that happens before the target was level with the source.
+    /// When a connection is lost, or `stop` is set before the target has caught up.
     pub(super) fn run(&mut self, stop: &Arc<AtomicBool>, level: &mut dyn FnMut()) -> Result<u64, String> {
         let mut progress = Progress::begin();
         let mut end = None;
@@ -134,7 +134,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Acknowledges, and sees how many bytes the source is ahead.
+    /// Acknowledges, and returns how many bytes the source is ahead.
     fn look_at_source(&mut self) -> Result<u64, String> {
         self.primary.acknowledge(self.done)?;
         let source = offset_of(&mut self.asker)?;
@@ -146,7 +146,7 @@ impl<'a> Follower<'a> {
         Ok(source.saturating_sub(self.done))
     }
 
-    /// Has the target execute what has arrived.
+    /// Executes the received commands on the target.
     fn forward(&mut self) -> Result<(), String> {
         if self.primary.link.wait()? {
             self.heard = self.clock.mono();
@@ -197,7 +197,7 @@ impl<'a> Follower<'a> {
         self.execute()
     }
 
-    /// Has the batch executed.
+    /// Executes the batch on the target.
     fn execute(&mut self) -> Result<(), String> {
         self.connection.send()?;
         for failed in self.connection.collect()? {

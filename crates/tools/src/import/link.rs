@@ -1,6 +1,6 @@
-//! One connection to a server, for whatever comes over it: replies, an RDB file, or the commands of a primary.
+//! A connection to a server, for replies, an RDB file, or a primary's replication stream.
 //!
-//! Commands have the form of replies, so both are frames: whole ones are handed out in place, without a copy.
+//! Commands are encoded like replies, so both are frames. Complete frames are returned without a copy.
 
 use super::address::Address;
 use super::stream::Stream;
@@ -12,16 +12,16 @@ use stdx::limits::BULK_BYTES_MAX;
 
 /// Silence after which a server counts as lost: `repl-timeout` of Redis.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// Bytes that are read at once; more are there while a longer frame arrives.
+/// Bytes per read; the buffer grows while a longer frame arrives.
 const BUFFER_BYTES: usize = 256 * 1024;
-/// By how much a buffer grows at most: it is not to take twice as much as a large value.
+/// Maximum growth step, so that the buffer does not take twice the size of a large value.
 const GROWTH_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A connection.
 pub(super) struct Link {
     name: String,
     stream: Stream,
-    /// What has arrived and is not used yet is `start..end`; a frame that was handed out is the first `taken` of it.
+    /// Unconsumed input is `start..end`; its first `taken` bytes are the frame last returned.
     buffer: Vec<u8>,
     start: usize,
     end: usize,
@@ -33,7 +33,7 @@ impl Link {
     /// Connects and authenticates.
     ///
     /// # Errors
-    /// For a person, as everywhere here.
+    /// A message for the user.
     pub(super) fn connect(address: &Address) -> Result<Link, String> {
         let name = address.to_string();
         let refused = |error: io::Error| format!("cannot connect to {name}: {error}");
@@ -67,12 +67,12 @@ impl Link {
         answer.map(drop)
     }
 
-    /// Who is at the other end.
+    /// The server's name, for messages.
     pub(super) fn name(&self) -> &str {
         &self.name
     }
 
-    /// Says that the connection is useless, and why.
+    /// The error message for a lost connection.
     pub(super) fn lost(&self, error: &io::Error) -> String {
         let name = &self.name;
         match error.kind() {
@@ -124,7 +124,7 @@ impl Link {
             .ok_or_else(|| self.nonsense(&""))
     }
 
-    /// The next reply or command as it stands. Waits for it.
+    /// The next reply or command as raw bytes. Waits for it.
     ///
     /// # Errors
     /// When the connection is lost.
@@ -135,10 +135,10 @@ impl Link {
         self.take_frame()
     }
 
-    /// The next one if it is there already.
+    /// The next frame, if it is already buffered.
     ///
     /// # Errors
-    /// When what is there cannot become one.
+    /// When the buffered bytes are not valid RESP.
     pub(super) fn frame_at_hand(&mut self) -> Result<Option<&[u8]>, String> {
         if self.has_frame()? { self.take_frame().map(Some) } else { Ok(None) }
     }
@@ -147,7 +147,7 @@ impl Link {
         Ok(self.buffer.get(self.start..self.start + self.taken).unwrap_or_default())
     }
 
-    /// Whether a whole frame is there, which becomes the one that is taken.
+    /// Whether a complete frame is buffered; if so, it becomes the current one.
     fn has_frame(&mut self) -> Result<bool, String> {
         self.start += std::mem::take(&mut self.taken);
         let arrived = self.buffer.get(self.start..self.end).unwrap_or_default();
@@ -160,7 +160,7 @@ impl Link {
         format!("{} does not speak the protocol of Redis: {error}", self.name)
     }
 
-    /// Waits for more, at most as long as was set.
+    /// Waits for more input, up to the configured timeout.
     ///
     /// # Errors
     /// When the connection is lost.
@@ -193,8 +193,8 @@ impl Link {
         if self.end == self.buffer.len() {
             let grown = self.buffer.len() + self.buffer.len().min(GROWTH_BYTES_MAX);
             if self.buffer.len() >= GROWTH_BYTES_MAX {
-                // Room for the longest frame at once: what is not written takes no memory, and nothing is copied again.
-                // Without that room it grows all the same.
+                // Reserve for the longest frame at once: untouched pages take no memory, and nothing is
+                // copied again. If the reservation fails, the buffer still grows.
                 let _ = self.buffer.try_reserve_exact(BULK_BYTES_MAX + GROWTH_BYTES_MAX - self.end);
             }
             self.buffer.resize(grown, 0);
@@ -235,7 +235,7 @@ impl BufRead for Link {
     }
 }
 
-/// The words of an encoded command.
+/// The arguments of an encoded command.
 pub(super) fn words_of(mut command: &[u8]) -> Vec<&[u8]> {
     let mut words = Vec::new();
     while let Ok(Some((item, length))) = protocol::item(command) {

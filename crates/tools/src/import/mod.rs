@@ -1,16 +1,16 @@
-//! `hypercache import`: brings what a Redis or Valkey holds into running nodes, and what is written there meanwhile.
+//! `hypercache import`: copies the data of a Redis or Valkey server, and its new writes, into running nodes.
 //!
 //! ```text
 //!            snapshot (RDB)      RESTORE, over several connections
 //!  source  ------------------>  --------------------------------->  target
 //!            commands            in their order, over one
 //! ```
-//! To the source this process is a replica, to the target a client. A value is never decoded: its RDB encoding is what
-//! RESTORE takes, so it is measured, framed and sent on. The memory needed is that of the largest value. Only the server that is
-//! written to reads the values, and refuses those that it does not know; they are named at the end.
+//! This process is a replica of the source and a client of the target. It never decodes a value: RESTORE
+//! takes the RDB encoding as is. It needs as much memory as the largest value. Only the target decodes
+//! values; those that it rejects are listed at the end.
 //!
-//! Nothing is kept here that a second run would need: whatever ends an import, the next begins from the start. So the target is
-//! asked first whether it is empty. Left out are partial resynchronisation, and append-only files without a snapshot.
+//! An import keeps no state: after any failure, the next run starts over. So it first checks that the target
+//! is empty. Not supported: partial resynchronisation, and append-only files without a snapshot.
 
 mod address;
 pub mod command;
@@ -46,22 +46,22 @@ const READ_BYTES: usize = 1024 * 1024;
 enum Source {
     File(PathBuf),
     Primary(Address),
-    /// A server that is asked as by any client.
+    /// A server that is read with SCAN, as by any client.
     Scan(Address),
 }
 
-/// What becomes of keys that the target has.
+/// What happens to the target's existing keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Existing {
     /// There must be none.
     Refuse,
-    /// Those of the source take the place of those with the same name.
+    /// The source's keys overwrite those with the same name.
     Replace,
     /// All are deleted first.
     Flush,
 }
 
-/// Everything an import is told.
+/// The options of an import.
 #[derive(Clone, Debug)]
 struct Options {
     source: Source,
@@ -72,7 +72,7 @@ struct Options {
     connections: usize,
 }
 
-/// What has come of an import that ran to its end.
+/// The result of a completed import.
 struct Outcome {
     text: String,
     /// Whether nothing was refused.
@@ -82,7 +82,7 @@ struct Outcome {
 /// Runs an import.
 ///
 /// # Errors
-/// For a person: when it cannot begin or does not come to its end.
+/// A message for the user, when the import cannot start or finish.
 fn run(options: &Options) -> Result<Outcome, String> {
     let mut target = Target::connect(&options.target, options.connections)?;
     if options.existing == Existing::Refuse && target.keys_before > 0 {
@@ -114,7 +114,7 @@ fn open(path: &Path) -> Result<BufReader<File>, String> {
     Ok(BufReader::with_capacity(READ_BYTES, file))
 }
 
-/// Follows the source until somebody interrupts it; how many commands that were.
+/// Replicates the source until interrupted. Returns the number of commands.
 fn follow(
     primary: Primary,
     source: &Address,
@@ -141,13 +141,13 @@ fn follow(
     })
 }
 
-/// What is counted here while keys go to the target.
+/// The state of an import while keys go to the target.
 struct Import {
-    /// Whether the keys of the target are still to be deleted: not before the source has shown that it can be read.
+    /// Whether the target still has to be flushed. That waits until the source has proved readable.
     must_flush: bool,
-    /// Keys that were left out because their time was over.
+    /// Keys that were skipped because they had expired.
     expired: u64,
-    /// If the commands of the source will follow.
+    /// Set if the source's replication stream will follow.
     delay: Option<Delay>,
 }
 
@@ -156,7 +156,7 @@ impl Import {
         if std::mem::take(&mut self.must_flush) { target.flush() } else { Ok(()) }
     }
 
-    /// Brings everything over; the number of commands that followed the snapshot, if any were to.
+    /// Imports everything. Returns the number of commands after the snapshot, if they were replicated.
     fn bring(
         &mut self,
         options: &Options,
@@ -195,7 +195,7 @@ impl Import {
         }
     }
 
-    /// Sends a snapshot to the target, and waits until all of it is there. How many bytes it had.
+    /// Sends a snapshot to the target and waits until it is loaded. Returns its size in bytes.
     fn snapshot<R: BufRead>(
         &mut self,
         input: R,
@@ -236,7 +236,7 @@ impl Import {
         Ok(reader.offset())
     }
 
-    /// The report for a person.
+    /// The report for the user.
     fn outcome(&self, target: &Target, followed: Option<u64>, progress: &Progress) -> Outcome {
         let (keys, size) = (target.keys, bytes(target.bytes));
         let mut text = format!("{keys} keys, {size}, in {:.1} s\n", progress.elapsed().as_secs_f64());

@@ -1,9 +1,9 @@
-//! The source as a primary, of which this process is a replica: the handshake, the frame of its snapshot, acknowledgements.
+//! The replica side of Redis replication: handshake, snapshot framing, acknowledgements.
 //!
 //! ```text
-//! PSYNC ? -1  ->  +FULLRESYNC id offset | newlines meanwhile | $length, or $EOF:mark | snapshot | mark, if there is one | commands
+//! PSYNC ? -1 -> +FULLRESYNC id offset | newlines | $length or $EOF:mark | snapshot | mark, if any | commands
 //! ```
-//! Source: Redis's `replication.c`. The offset counts the bytes of the commands; REPLCONF ACK says up to which all is done.
+//! Source: Redis's `replication.c`. The offset counts command bytes; REPLCONF ACK reports those applied.
 
 use super::address::Address;
 use super::link::Link;
@@ -31,10 +31,10 @@ pub(super) struct Primary {
 }
 
 impl Primary {
-    /// Connects, asks for everything, and waits until the snapshot begins.
+    /// Connects, requests a full sync, and waits until the snapshot begins.
     ///
     /// # Errors
-    /// For a person, as everywhere here.
+    /// A message for the user.
     pub(super) fn connect(address: &Address) -> Result<Primary, String> {
         let mut link = Link::connect(address)?;
         link.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"])
@@ -57,7 +57,7 @@ impl Primary {
         Ok(Primary { link, offset, frame })
     }
 
-    /// The length of the snapshot, if it was said.
+    /// The length of the snapshot, if the source announced it.
     pub(super) fn snapshot_bytes(&self) -> Option<u64> {
         match self.frame {
             Frame::Length(length) => Some(length),
@@ -65,10 +65,10 @@ impl Primary {
         }
     }
 
-    /// Reads what stands behind a snapshot of which so many bytes were read.
+    /// Reads the trailer of a snapshot, of which `read` bytes have been consumed.
     ///
     /// # Errors
-    /// When it does not end there.
+    /// When the snapshot does not end there.
     pub(super) fn end_snapshot(&mut self, read: u64) -> Result<(), String> {
         let ends = match &self.frame {
             Frame::Length(length) => *length == read,
@@ -85,7 +85,7 @@ impl Primary {
         }
     }
 
-    /// Says that all commands up to this offset are done.
+    /// Acknowledges all commands up to this offset.
     ///
     /// # Errors
     /// When the connection is lost.
@@ -96,10 +96,10 @@ impl Primary {
     }
 }
 
-/// The offset that a primary has come to.
+/// A primary's current replication offset.
 ///
 /// # Errors
-/// When the connection is lost, or it does not say.
+/// When the connection is lost, or INFO lacks the offset.
 pub(super) fn offset_of(link: &mut Link) -> Result<u64, String> {
     let answer = link.ask(&["INFO", "replication"])?;
     let text = String::from_utf8_lossy(answer.as_bytes().unwrap_or_default());
@@ -107,7 +107,7 @@ pub(super) fn offset_of(link: &mut Link) -> Result<u64, String> {
     offset.ok_or_else(|| format!("{} does not say in INFO how far it is", link.name()))
 }
 
-/// The next line with something in it: newlines alone say that the snapshot is still being made.
+/// The next non-empty line. Bare newlines are keep-alives while the snapshot is being generated.
 fn line(link: &mut Link) -> Result<String, String> {
     loop {
         let mut line = Vec::new();

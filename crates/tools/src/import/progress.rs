@@ -1,14 +1,14 @@
-//! What is said on standard error while an import runs: a line once a second, on a terminal always the same one.
+//! Import progress on standard error: one line a second, overwritten in place on a terminal.
 
 use std::io::{IsTerminal, Write, stderr};
 use std::time::Duration;
 use stdx::{Clock, Mono};
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// Back to the start of the line, and nothing behind it.
+/// Returns to the start of the line and erases it.
 const CLEAR: &str = "\r\x1b[K";
 
-/// How far an import is.
+/// The progress of an import.
 pub(super) struct Progress {
     clock: Clock,
     began: Mono,
@@ -31,7 +31,7 @@ impl Progress {
         self.clock.mono().since(self.began)
     }
 
-    /// Whether another line is due, which counts as written. `count` goes into its rate.
+    /// The rate of `count`, if another line is due. That line then counts as written.
     pub(super) fn is_due(&mut self, count: u64) -> Option<Rate> {
         let now = self.clock.mono();
         let passed = now.since(self.said);
@@ -43,7 +43,7 @@ impl Progress {
         Some(Rate(per_second))
     }
 
-    /// Writes a line that the next one may replace. If standard error is closed there is nobody left to tell.
+    /// Writes a line that the next one may replace. Errors on standard error are ignored.
     pub(super) fn say(&self, text: &str) {
         let (before, after) = if self.is_terminal { (CLEAR, "") } else { ("", "\n") };
         let _ = write!(stderr(), "{before}{text}{after}");
@@ -57,7 +57,7 @@ impl Progress {
     }
 }
 
-/// So many a second.
+/// A rate per second.
 pub(super) struct Rate(f64);
 
 impl std::fmt::Display for Rate {
@@ -66,7 +66,7 @@ impl std::fmt::Display for Rate {
     }
 }
 
-/// Bytes for a person.
+/// A byte count in human-readable units.
 pub(super) fn bytes(count: u64) -> String {
     let units = [("GB", 1e9), ("MB", 1e6), ("kB", 1e3)];
     let unit = units.iter().find(|(_, size)| count as f64 >= *size);

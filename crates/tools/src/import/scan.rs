@@ -1,6 +1,6 @@
-//! The source as a client sees it, for services that let nobody replicate: SCAN, then PTTL and DUMP of every key.
+//! Imports as an ordinary client, for services that forbid replication: SCAN, then PTTL and DUMP per key.
 //!
-//! What is written meanwhile may be missed, so the application should not write until this has ended.
+//! Concurrent writes may be missed, so stop the application's writes until the import has finished.
 
 use super::link::{Link, error_in};
 use super::progress::Progress;
@@ -9,13 +9,13 @@ use commands::generic::payload::{finish, rdb_value, restore_libraries};
 use protocol::{Item, Value};
 use stdx::Clock;
 
-/// Keys that are asked for together: their values may be large, and wait in the source's memory until they are read.
+/// Keys per batch. Their values may be large, and stay in the source's memory until they are read.
 const SCAN_KEYS: &str = "200";
 
-/// Brings all keys and libraries of `source` to `target`.
+/// Copies all keys and libraries from `source` to `target`.
 ///
 /// # Errors
-/// For a person.
+/// A message for the user.
 pub(super) fn scan(source: &mut Link, target: &mut Target, progress: &mut Progress) -> Result<(), String> {
     libraries(source, target)?;
     for (db, size) in sizes(source)?.into_iter().enumerate() {
@@ -52,14 +52,14 @@ fn libraries(source: &mut Link, target: &mut Target) -> Result<(), String> {
     let payload = match source.ask(&["FUNCTION", "DUMP"]) {
         Ok(Value::Bulk(payload)) => payload,
         Ok(_) => return Err(unexpected(source, "FUNCTION DUMP")),
-        // Before Redis 7 there were none.
+        // Functions do not exist before Redis 7.
         Err(error) if error.contains("unknown command") => return Ok(()),
         Err(error) => {
             target.refusals.add(&[b"functions"], &error);
             return Ok(());
         }
     };
-    // The version of the payload may be one that is not known here; what is in it has not changed.
+    // The payload's version may be newer than we know, but its format has not changed.
     let body = payload.get(..payload.len().saturating_sub(10)).unwrap_or_default().to_vec();
     let libraries = restore_libraries(&finish(body))?;
     libraries.iter().for_each(|code| target.load_library(code));
@@ -83,7 +83,7 @@ fn copy(source: &mut Link, db: usize, keys: &[&[u8]], target: &mut Target) -> Re
         }
         let value = match protocol::item(frame) {
             Ok(Some((Item::Bulk { bytes, .. }, _))) => rdb_value(bytes),
-            // It has gone since it was found.
+            // The key was deleted after SCAN returned it.
             Ok(Some((Item::Null, _))) => continue,
             _ => None,
         };

@@ -1,4 +1,4 @@
-//! The bytes of a connection: plain, or over TLS as `redis-cli --tls` speaks it.
+//! A connection's transport: plain TCP, or TLS as with `redis-cli --tls`.
 
 use net::tls::{authorities, certificates, private_key, provider};
 use rustls::pki_types::ServerName;
@@ -8,10 +8,10 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Whom to trust over TLS, and what to show.
+/// The trusted CAs and the client certificate for TLS.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Trust {
-    /// A file with authorities; those of the system if there is none.
+    /// A file of CA certificates; the system's if `None`.
     pub(super) authorities: Option<PathBuf>,
     /// Files with a certificate and its key, for servers that ask for one.
     pub(super) identity: Option<(PathBuf, PathBuf)>,
@@ -56,7 +56,7 @@ impl Stream {
     /// TLS over a connection to this host. The handshake comes with the first bytes.
     ///
     /// # Errors
-    /// When a file cannot be used; for a person.
+    /// A message for the user, when a file cannot be used.
     pub(super) fn over_tls(stream: TcpStream, host: &str, trust: &Trust) -> Result<Stream, String> {
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(host).map_err(|error| error.to_string())?;
@@ -65,7 +65,7 @@ impl Stream {
         Ok(Stream::Tls(Box::new(StreamOwned::new(session, stream))))
     }
 
-    /// The socket below.
+    /// The underlying socket.
     pub(super) fn socket(&self) -> &TcpStream {
         match self {
             Stream::Plain(stream) => stream,

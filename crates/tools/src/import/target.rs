@@ -1,8 +1,8 @@
-//! The server that is written to: snapshots over several connections, whose keys have no order among them.
+//! The target server. A snapshot's keys need no order, so they are loaded over several connections.
 //!
-//! A connection (a lane) has one batch of commands under way. While it is executed the next lanes are filled, so one thread
-//! keeps all of them busy without a lock. A batch is kept until it is answered: what the server could not do just then is
-//! sent again, and what it refuses is named.
+//! Each connection has one batch of commands in flight. While it executes, the next connections are filled,
+//! so one thread keeps all of them busy without a lock. A batch is kept until it is answered: commands that
+//! failed temporarily are resent, and rejected ones are reported.
 
 use super::address::Address;
 use super::link::{Link, error_in, words_of};
@@ -13,22 +13,22 @@ use std::thread::sleep;
 use std::time::Duration;
 use stdx::{Clock, Random};
 
-/// A batch is sent when it has so many bytes or commands.
+/// A batch is sent when it reaches this many bytes or commands.
 const BATCH_BYTES: usize = 256 * 1024;
 const BATCH_COMMANDS: usize = 1_000;
-/// Larger values are sent from where they are, without a copy in a batch.
+/// Larger values are sent in place, without being copied into a batch.
 const COPIED_BYTES_MAX: usize = 64 * 1024;
-/// How long a server may be unable to serve, and the time between two trials.
+/// How long a server may be unavailable, and the interval between retries.
 const UNABLE_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
-/// Refusals that are named; the others are counted.
+/// Maximum number of rejections that are listed; the others are only counted.
 const NAMED_MAX: usize = 100;
 /// Bytes of a key or an error that are shown.
 const SHOWN_BYTES_MAX: usize = 200;
 
-/// Errors of a server that is unable for a while: the command may be sent again.
+/// Temporary errors: the command may be retried.
 const UNABLE: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "BUSY "];
-/// Errors that every further command would get as well, and what helps.
+/// Errors that every further command would get as well, and advice for each.
 const HOPELESS: &[(&str, &str)] = &[
     ("OOM", "it has too little memory: raise its maxmemory"),
     (
@@ -41,17 +41,17 @@ const HOPELESS: &[(&str, &str)] = &[
     ("MISCONF", "it cannot write to its disk"),
 ];
 
-/// What could not be brought over.
+/// What could not be imported.
 #[derive(Default)]
 pub(super) struct Refusals {
-    /// How much that is.
+    /// The number of rejections.
     pub(super) count: u64,
-    /// The first of them.
+    /// The first rejections, as report lines.
     pub(super) named: Vec<String>,
 }
 
 impl Refusals {
-    /// Adds one: `what` is a key or the words of a command.
+    /// Adds one: `what` is a key or the arguments of a command.
     pub(super) fn add(&mut self, what: &[&[u8]], why: &str) {
         self.count += 1;
         if self.named.len() < NAMED_MAX {
@@ -71,15 +71,15 @@ pub(super) struct Failed {
 }
 
 impl Failed {
-    /// Whether the server may do it a little later.
+    /// Whether a retry may succeed.
     pub(super) fn is_for_now(&self) -> bool {
         UNABLE.iter().any(|word| self.error.starts_with(word))
     }
 
-    /// Notes it as refused, unless nothing else would be accepted either.
+    /// Records the command as rejected.
     ///
     /// # Errors
-    /// Then.
+    /// When every further command would fail as well.
     pub(super) fn note(&self, server: &str, refusals: &mut Refusals) -> Result<(), String> {
         if let Some((_, advice)) = HOPELESS.iter().find(|(word, _)| self.error.starts_with(word)) {
             return Err(format!("{server} answers {}: {advice}", self.error));
@@ -103,7 +103,7 @@ impl TargetConnection {
     /// A new connection.
     ///
     /// # Errors
-    /// For a person, as everywhere here.
+    /// A message for the user.
     pub(super) fn connect(address: &Address) -> Result<TargetConnection, String> {
         Ok(TargetConnection { link: Link::connect(address)?, batch: Vec::new(), commands: 0, db: 0 })
     }
@@ -114,7 +114,7 @@ impl TargetConnection {
         self.commands += 1;
     }
 
-    /// Whether the batch has its size.
+    /// Whether the batch is full.
     pub(super) fn is_full(&self) -> bool {
         self.batch.len() >= BATCH_BYTES || self.commands >= BATCH_COMMANDS
     }
@@ -127,7 +127,7 @@ impl TargetConnection {
         self.link.send(&self.batch)
     }
 
-    /// Waits for all replies to the batch that was sent; those that are errors. The lane is empty then.
+    /// Waits for all replies to the sent batch and returns the errors. The batch is empty afterwards.
     ///
     /// # Errors
     /// When the connection is lost.
@@ -147,7 +147,7 @@ impl TargetConnection {
         Ok(failed)
     }
 
-    /// Sends the batch, waits, and repeats what the server could not do: for commands that may be executed twice.
+    /// Sends the batch, waits, and retries temporary failures. Only for idempotent commands.
     fn finish(&mut self, refusals: &mut Refusals) -> Result<(), String> {
         if self.commands > 0 {
             self.send()?;
@@ -155,7 +155,7 @@ impl TargetConnection {
         self.settle(refusals)
     }
 
-    /// The same for a batch that was sent.
+    /// Like `finish`, for a batch that was already sent.
     fn settle(&mut self, refusals: &mut Refusals) -> Result<(), String> {
         let (clock, name) = (Clock::system(), self.link.name().to_owned());
         let began = clock.mono();
@@ -173,7 +173,7 @@ impl TargetConnection {
         }
     }
 
-    /// Chooses the database of what follows.
+    /// Selects the database for the following commands.
     fn select(&mut self, db: usize, refusals: &mut Refusals) -> Result<(), String> {
         if self.db != db {
             self.finish(refusals)?;
@@ -194,18 +194,18 @@ pub(super) struct Target {
     pub(super) keys: u64,
     /// Bytes of their values.
     pub(super) bytes: u64,
-    /// What could not be brought over.
+    /// What could not be imported.
     pub(super) refusals: Refusals,
     connections: Vec<TargetConnection>,
-    /// The lane that is filled; nothing of it is under way.
+    /// The connection being filled; it has nothing in flight.
     current: usize,
 }
 
 impl Target {
-    /// Connects so often, and looks at what is there.
+    /// Opens `connections` connections and counts the existing keys.
     ///
     /// # Errors
-    /// For a person, as everywhere here.
+    /// A message for the user.
     pub(super) fn connect(address: &Address, connections: usize) -> Result<Target, String> {
         let mut connections: Vec<TargetConnection> =
             (0..connections).map(|_| TargetConnection::connect(address)).collect::<Result<_, _>>()?;
@@ -230,10 +230,10 @@ impl Target {
         self.ask(&[b"FLUSHALL"]).map(drop)
     }
 
-    /// Makes sure that `source` does not hold the same data: it would be deleted, or written to itself for ever.
+    /// Checks that `source` is not the target: its data would be flushed, or replicated in a loop.
     ///
     /// # Errors
-    /// If it does, or does not let itself be asked.
+    /// If it is, or if the check fails.
     pub(super) fn must_differ_from(&mut self, source: &mut Link) -> Result<(), String> {
         let mark = format!("hypercache:import:{:016x}", Random::system().next_u64());
         self.ask(&[b"SET", mark.as_bytes(), b"is the source the target?", b"EX", b"60"])?;
@@ -252,7 +252,7 @@ impl Target {
         connection.link.ask(words)
     }
 
-    /// Loads a library of functions, in place of one with its name.
+    /// Loads a function library, replacing one with the same name.
     pub(super) fn load_library(&mut self, code: &[u8]) {
         if let Err(error) = self.ask(&[b"FUNCTION", b"LOAD", b"REPLACE", code]) {
             let name = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
@@ -260,10 +260,10 @@ impl Target {
         }
     }
 
-    /// Writes a key with an encoded value, in place of one with its name. A deadline of 0 is none.
+    /// Writes a key with an encoded value, replacing any existing one. A `deadline` of 0 means no expiry.
     ///
     /// # Errors
-    /// When the connection is lost, or the server would refuse all others, too.
+    /// When the connection is lost, or the server would reject every other key too.
     pub(super) fn restore(
         &mut self,
         db: usize,
@@ -285,7 +285,6 @@ impl Target {
         let (deadline, length) = (deadline.to_string(), head.len() + value.len() + tail.len());
         let mut before =
             if value.len() > COPIED_BYTES_MAX { Vec::new() } else { std::mem::take(&mut connection.batch) };
-        // Writing to memory does not fail.
         let _ = write!(before, "*6\r\n$7\r\nRESTORE\r\n${}\r\n", key.len());
         before.extend_from_slice(key);
         let _ = write!(before, "\r\n${}\r\n{deadline}\r\n${length}\r\n", deadline.len());
@@ -321,7 +320,7 @@ impl Target {
         }
     }
 
-    /// Sends what the lane has, and goes on with the one whose batch was sent first.
+    /// Sends the current batch and switches to the connection with the oldest batch in flight.
     fn next_connection(&mut self) -> Result<(), String> {
         let count = self.connections.len();
         if let Some(connection) = self.connections.get_mut(self.current) {
@@ -334,7 +333,7 @@ impl Target {
         }
     }
 
-    /// Waits until all that was sent is there.
+    /// Waits until everything sent is applied.
     ///
     /// # Errors
     /// As for [`Target::restore`].

@@ -84,7 +84,7 @@ pub fn command() -> clap::Command {
         .arg(text("output", "WORD", "text", "How the result is printed").value_parser(["text", "json"]))
 }
 
-/// Runs what the command line asks for: the report, and whether every reply was good.
+/// Runs what the command line asks for: the report, and whether there were no errors.
 ///
 /// # Errors
 /// As for [`super::run`].

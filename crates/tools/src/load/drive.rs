@@ -1,15 +1,15 @@
-//! One thread of load: the loop between the books and a wire.
+//! One load thread: the loop between the in-flight requests and the I/O backend.
 //!
-//! One turn: wait for replies, book all that came, then send what follows on every connection whose batch is answered. Replies
-//! come first because a server that is told of several requests at once serves them at less cost than one after another,
-//! which is how it meets them from clients on other machines.
+//! Each turn waits for replies, records them, then sends on every connection whose batch is answered. Replies
+//! come first because a server handles several ready requests more cheaply than one at a time, and that is
+//! how requests arrive from remote clients.
 //!
-//! The clock is read once per wait and once per few sends. All replies of a wait lie in memory when it ends, so its reading is
-//! theirs. A request counts as sent when the first of its few is: latencies come out too long by a few microseconds
-//! at most, never too short.
+//! The clock is read once per wait and once per group of sends. All replies of a wait are in memory when it
+//! ends, so they share its timestamp. A request counts as sent when the first of its group is: latencies are
+//! at most a few microseconds too long, never too short.
 //!
-//! In the open loop (a rate is given) the thread never sleeps when a request is due within the wait's resolution of a
-//! millisecond: it would be late by that much, and its own lateness would be measured as the server's.
+//! In the open loop (with a rate) the thread never sleeps when a request is due within the wait's resolution
+//! of a millisecond: its own lateness would be measured as the server's.
 
 use super::in_flight::InFlight;
 use super::tally::{Plan, Tally};
@@ -35,7 +35,7 @@ pub(super) struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    /// A thread that will use `streams` in a copy of its own, so that they outlive this stretch.
+    /// A thread that uses duplicates of `streams`, so that they outlive this phase.
     ///
     /// # Errors
     /// When the system has no more descriptors.
@@ -54,7 +54,7 @@ impl<'a> Driver<'a> {
     /// Sends and receives until the limit, then waits for what is in flight.
     ///
     /// # Errors
-    /// When a connection ends, answers nonsense, or the server is silent for too long; for a person.
+    /// A message for the user, when a connection closes, a reply is malformed, or the server stalls.
     pub(super) fn run(self) -> Result<Tally, String> {
         // The ring belongs to the thread that makes it, so it is made here.
         let ring = match self.backend {

@@ -1,6 +1,6 @@
-//! The books of one thread of load: which requests are under way on which connection, since when, and what is due next.
+//! One load thread's in-flight requests: on which connection, since when, and what is due next.
 //!
-//! Nothing here touches a socket. The driver asks what to send and hands over what came; the wire moves the bytes.
+//! No sockets here: the driver asks what to send and passes in what arrived; a `Wire` does the I/O.
 
 use super::Command;
 use super::request::{Keys, Kind};
@@ -28,7 +28,7 @@ struct Connection {
     in_flight: usize,
 }
 
-/// The books.
+/// The in-flight requests of one thread.
 pub(super) struct InFlight<'a> {
     plan: &'a Plan<'a>,
     connections: Vec<Connection>,
@@ -52,7 +52,7 @@ pub(super) struct InFlight<'a> {
 }
 
 impl<'a> InFlight<'a> {
-    /// Empty books of `thread` out of `threads`, with its share of the connections.
+    /// The initial state of `thread` out of `threads`, with its share of the connections.
     pub(super) fn new(plan: &'a Plan<'a>, thread: usize, threads: usize, connections: usize) -> InFlight<'a> {
         let connection = || Connection {
             scanner: Scanner::new(plan.options.protocol),
@@ -110,7 +110,7 @@ impl<'a> InFlight<'a> {
         now.since(self.last_reply)
     }
 
-    /// In how many reads the replies under way will arrive, about; 1 when none may be kept waiting for others.
+    /// Roughly how many reads the outstanding replies will take; 1 when none may wait for others.
     pub(super) fn reads_expected(&self) -> usize {
         if self.interval_ns.is_some() { 1 } else { self.in_flight / self.plan.pipeline.max(1) }
     }
@@ -123,20 +123,20 @@ impl<'a> InFlight<'a> {
         }
     }
 
-    /// The connections that have something to send, or that [`InFlight::refill`] may give something; `into` must be empty.
+    /// The connections that have output, or that [`InFlight::refill`] may give some. `into` must be empty.
     pub(super) fn take_due(&mut self, into: &mut Vec<usize>) {
         std::mem::swap(&mut self.due, into);
     }
 
-    /// What a connection has to send. Whoever sends it takes it out and may put an empty buffer back.
+    /// A connection's output. The sender takes it and may put an empty buffer back.
     pub(super) fn out(&mut self, index: usize) -> &mut Vec<u8> {
         &mut self.connections[index].out
     }
 
-    /// Takes what came on a connection at `now`.
+    /// Processes the bytes that arrived on a connection at `now`.
     ///
     /// # Errors
-    /// When that is no answer to what was asked.
+    /// When they are not valid replies to the requests.
     pub(super) fn receive(&mut self, index: usize, bytes: &[u8], now: Mono) -> Result<(), String> {
         let counts = self.connections[index].scanner.feed(bytes)?;
         self.tally.bytes_received += bytes.len() as u64;
@@ -147,7 +147,7 @@ impl<'a> InFlight<'a> {
         Ok(())
     }
 
-    /// Books replies against the requests that were sent first.
+    /// Matches replies to the oldest requests.
     fn count(&mut self, index: usize, counts: Counts, now: Mono) -> Result<(), String> {
         let connection = &mut self.connections[index];
         let mut replies = counts.replies;
@@ -159,7 +159,7 @@ impl<'a> InFlight<'a> {
                 return Err("the server sent more replies than it was asked for".to_owned());
             };
             let booked = replies.min(first.count);
-            // Not by when it was sent: a request that a stall delayed past the warm-up's end has to show.
+            // Not by send time: a request that a stall delayed past the end of the warm-up must be counted.
             if now >= self.measure_from {
                 let latency = u64::try_from(now.since(first.at).as_nanos()).unwrap_or(u64::MAX);
                 self.tally.latencies.saturating_record_n(latency, booked);
@@ -170,7 +170,7 @@ impl<'a> InFlight<'a> {
                 connection.sent.pop_front();
             }
         }
-        // No more than were sent, or the loop above would have said so.
+        // No more than were sent, or the loop above would have failed.
         connection.in_flight -= counts.replies as usize;
         self.in_flight -= counts.replies as usize;
         if counts.errors > 0 && self.tally.error.is_none() {
@@ -186,7 +186,7 @@ impl<'a> InFlight<'a> {
         Ok(())
     }
 
-    /// Closed loop: gives a connection its next batch, if all of the last is answered; it counts as sent at `now`.
+    /// Closed loop: gives a connection its next batch, timed from `now`, once the last is fully answered.
     pub(super) fn refill(&mut self, index: usize, now: Mono) {
         if self.interval_ns.is_some() || !self.may_send(now) {
             return;
@@ -208,7 +208,7 @@ impl<'a> InFlight<'a> {
         self.connections[index].sent.push_back(Sent { at: now, count: count as u64 });
     }
 
-    /// Ends a batch with WAIT, without a limit of time; [`InFlight::finish`] takes its replies out of the counts.
+    /// Ends a batch with WAIT, without a timeout. [`InFlight::finish`] subtracts its replies from the counts.
     fn append_wait(&mut self, index: usize, replicas: u64) {
         let replicas = replicas.to_string();
         let request = format!("*3\r\n$4\r\nWAIT\r\n${}\r\n{replicas}\r\n$1\r\n0\r\n", replicas.len());
@@ -218,7 +218,7 @@ impl<'a> InFlight<'a> {
         self.in_flight += 1;
     }
 
-    /// Open loop: hands all that is due to connections with room. Either loop: says how long one may wait for replies.
+    /// Open loop: assigns due requests to connections with capacity. Returns how long to wait for replies.
     pub(super) fn release(&mut self, now: Mono) -> Duration {
         let Some(interval_ns) = self.interval_ns else { return WAIT_MAX };
         loop {

@@ -1,16 +1,16 @@
 //! `hypercache bench`: a load generator that costs less per operation than any server it measures.
 //!
-//! Each thread owns its share of the connections and one event loop, on io_uring where it may or on epoll. What is sent is
-//! a copy of an encoded template with the key's digits patched in; what arrives is only scanned for where replies end.
-//! Nothing is allocated or locked per operation, and one write carries a whole pipeline.
+//! Each thread owns its share of the connections and one event loop, on io_uring if available or on epoll. A
+//! request is a copy of an encoded template with the key's digits patched in; input is only scanned for where
+//! replies end. Nothing is allocated or locked per operation, and one write carries a whole pipeline.
 //!
-//! Two ways to load a server. *Closed* (the default): a connection sends its next batch once the last one is answered, so the
-//! server sets the pace and latency means little but its order of magnitude. *Open* (`--rate`): requests fall due at fixed times,
-//! whether or not the server keeps up, and latency counts from the time a request was due, not from when it could at last
-//! be sent. That is the correction for coordinated omission: a stall of the server delays all that fell due during it, and
-//! every one of those is counted as late.
+//! There are two modes. *Closed loop* (the default): a connection sends its next batch once the last one is
+//! answered, so the server sets the pace and latency is only a rough guide. *Open loop* (`--rate`): requests
+//! are scheduled at fixed times, whether or not the server keeps up, and latency counts from the scheduled
+//! time, not the actual send. This corrects for coordinated omission: every request that was scheduled during
+//! a server stall counts as late.
 //!
-//! Left out: TLS, RESP3, replies with attributes, and clients that follow redirects (any node answers any key).
+//! Left out: TLS, RESP3, replies with attributes, and following redirects (any node serves any key).
 
 pub mod command;
 mod drive;
@@ -46,12 +46,12 @@ pub const MGET_KEYS_MAX: usize = 1_000;
 /// Requests in flight per connection while keys are written before the run.
 const POPULATE_PIPELINE: usize = 32;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Milliseconds that replicas have to confirm that they are there, before the run.
+/// Timeout of the WAIT that checks for replicas before the run, in milliseconds.
 const WAIT_MS: &str = "1000";
 /// Longest answer to AUTH.
 const GREETING_BYTES_MAX: usize = 512;
 
-/// What to say on the connections.
+/// The wire protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Protocol {
     /// RESP2, as Redis speaks it.
@@ -88,7 +88,7 @@ pub enum Distribution {
     Sequential,
 }
 
-/// Everything a run is told.
+/// The options of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Name or address of the server.
@@ -97,7 +97,7 @@ pub struct Options {
     pub port: u16,
     /// Sent as AUTH, or as a bearer token.
     pub password: Option<String>,
-    /// What to speak.
+    /// The protocol to use.
     pub protocol: Protocol,
     /// What to send.
     pub command: Command,
@@ -121,7 +121,7 @@ pub struct Options {
     pub ttl_s: Option<u64>,
     /// Whether every key is written once before the run.
     pub populate: bool,
-    /// After every batch of requests, WAIT for so many replicas (RESP, closed loop).
+    /// After every batch of requests, WAIT for this many replicas (RESP, closed loop).
     pub wait: Option<u64>,
     /// Operations per second over all threads: the open loop.
     pub rate: Option<f64>,
@@ -131,16 +131,16 @@ pub struct Options {
     pub duration: Duration,
     /// Number of requests that are counted.
     pub requests: Option<u64>,
-    /// Start of the random choices.
+    /// The random seed.
     pub seed: u64,
-    /// What the load threads wait with.
+    /// The I/O backend of the load threads.
     pub backend: IoBackend,
 }
 
-/// Runs one load.
+/// Runs the benchmark.
 ///
 /// # Errors
-/// When the server cannot be reached, closes a connection, answers in another protocol, or stops answering; for a person.
+/// A message for the user, when the server is unreachable, disconnects, uses another protocol, or stalls.
 pub fn run(options: &Options) -> Result<Report, String> {
     let clock = Clock::system();
     let templates = Templates::new(options)?;
@@ -181,7 +181,7 @@ pub fn run(options: &Options) -> Result<Report, String> {
     Ok(Report::new(options, stretch(&plan, &streams, &clock)?))
 }
 
-/// One stretch of load over all threads; their counts added.
+/// Runs one phase of load on all threads and sums their counts.
 fn stretch(plan: &Plan<'_>, streams: &[TcpStream], clock: &Clock) -> Result<Tally, String> {
     let threads = plan.options.threads.min(streams.len()).max(1);
     let barrier = Barrier::new(threads);
@@ -211,7 +211,7 @@ fn stretch(plan: &Plan<'_>, streams: &[TcpStream], clock: &Clock) -> Result<Tall
     Ok(sum)
 }
 
-/// Opens all connections, one after another: a burst would overflow the server's queue of new ones.
+/// Opens all connections, one after another: a burst would overflow the server's accept queue.
 fn connect_all(options: &Options) -> Result<Vec<TcpStream>, String> {
     let name = format!("{}:{}", options.host, options.port);
     let refused = |error: io::Error| format!("cannot connect to {name}: {error}");
@@ -249,7 +249,7 @@ fn connect_all(options: &Options) -> Result<Vec<TcpStream>, String> {
 /// Connects to the first of a host's addresses that accepts.
 ///
 /// # Errors
-/// Those of the last one.
+/// The error of the last address.
 pub(crate) fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for address in addresses {

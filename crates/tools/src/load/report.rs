@@ -5,7 +5,7 @@ use super::{Command, Distribution, Options, Protocol};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Above this share of its processors the load generator may be what limits the figures.
+/// Above this share of its processors the load generator may be what limits the results.
 const BUSY_SHARE: f64 = 0.95;
 
 /// How a report is printed.

@@ -1,16 +1,16 @@
-//! What is sent: templates encoded once, and the choice of keys that are patched into them.
+//! Request templates, encoded once, and the choice of the keys that are patched into them.
 //!
-//! A key is `kkk...` and the hexadecimal digits of its number, so that every key has the same length and a template's
-//! bytes never move. Zipf ranks cost a logarithm and two powers each, too much at millions per second: a long sequence of them
-//! is drawn before the clock starts and read in a circle. Ranks are scattered over the key numbers, or the popular
-//! keys would be those that were written first and lie side by side in the server's memory.
+//! A key is `kkk...` plus its number in hexadecimal, so all keys have the same length and a template's bytes
+//! never move. A Zipf rank costs a logarithm and two powers, too much at millions per second, so a long
+//! sequence is sampled before the clock starts and read cyclically. Ranks are scattered over the key numbers;
+//! otherwise the hot keys would be those written first, adjacent in the server's memory.
 
 use super::{Command, Distribution, Options, Protocol};
 use stdx::Random;
 
 /// Hexadecimal digits of a key number.
 const DIGITS: usize = 16;
-/// Length of the drawn sequence of Zipf ranks: 16 MB, read in order, so that it costs no cache misses.
+/// Length of the sampled sequence of Zipf ranks: 16 MB, read in order, so that it costs no cache misses.
 const DRAWN: usize = 1 << 22;
 /// A prime above any number of keys, so that multiplying by it permutes them.
 const SCATTER: u64 = 11_400_714_819_323_198_549;
@@ -49,7 +49,7 @@ impl Templates {
     /// Encodes the templates.
     ///
     /// # Errors
-    /// When the protocol has no such command or keys are too short to be told apart.
+    /// When the protocol has no such command or keys are too short to be unique.
     pub(super) fn new(options: &Options) -> Result<Templates, String> {
         let digits = options.key_size.min(DIGITS);
         let distinct =
@@ -200,7 +200,7 @@ fn hexadecimal(number: u64) -> [u8; DIGITS] {
     text
 }
 
-/// The eight hexadecimal digits of a word: each nibble is moved to a byte of its own, and all become letters at once.
+/// The eight hexadecimal digits of a word: each nibble moves to its own byte, then all become ASCII at once.
 fn spread(word: u32) -> [u8; 8] {
     let mut wide = u64::from(word);
     wide = (wide | wide << 16) & 0x0000_ffff_0000_ffff;
@@ -273,10 +273,10 @@ fn scatter(rank: u64, count: u64) -> u64 {
     (u128::from(rank) * u128::from(SCATTER) % u128::from(count)) as u64
 }
 
-/// Draws ranks 0.. with a probability proportional to 1 / (rank + 1)^theta.
+/// Samples ranks 0.. with a probability proportional to 1 / (rank + 1)^theta.
 ///
-/// Rejection-inversion after W. Hörmann and G. Derflinger, "Rejection-inversion to generate variates from monotone
-/// discrete distributions" (1996): no table, exact for any theta.
+/// Rejection-inversion after W. Hörmann and G. Derflinger, "Rejection-inversion to generate variates from
+/// monotone discrete distributions" (1996): no table, exact for any theta.
 struct Zipf {
     theta: f64,
     count: f64,

@@ -1,7 +1,7 @@
 //! Finds where replies end in a stream of bytes, and nothing more.
 //!
-//! A scanner is fed whatever one read returned and keeps only a few words of state between reads: no reply is ever copied or put
-//! together. It tells values from misses and errors, because a benchmark of error replies would be fast and worthless.
+//! A scanner is fed the result of each read and keeps only a little state: it never copies or reassembles a
+//! reply. It distinguishes values from misses and errors, because a benchmark of errors would be worthless.
 
 use super::Protocol;
 
@@ -25,7 +25,7 @@ pub(super) struct Counts {
 #[derive(Debug)]
 pub(super) struct Scanner {
     grammar: Grammar,
-    /// Bytes of a value still to be passed over.
+    /// Bytes of a value still to be skipped.
     skip: usize,
     /// The text of the first error reply.
     error: Vec<u8>,
@@ -52,7 +52,7 @@ impl Scanner {
     /// Takes the next bytes of the stream.
     ///
     /// # Errors
-    /// When they cannot be what was asked for; the stream is useless from there on.
+    /// When they are not valid replies; the stream is unusable afterwards.
     pub(super) fn feed(&mut self, bytes: &[u8]) -> Result<Counts, &'static str> {
         match &mut self.grammar {
             Grammar::Resp(resp) => resp.feed(bytes, &mut self.skip, &mut self.error),
@@ -67,21 +67,21 @@ impl Scanner {
     }
 }
 
-/// Passes over up to `skip` bytes of a value.
+/// Skips up to `skip` bytes of a value.
 fn pass<'a>(bytes: &'a [u8], skip: &mut usize) -> &'a [u8] {
     let passed = bytes.len().min(*skip);
     *skip -= passed;
     bytes.get(passed..).unwrap_or_default()
 }
 
-/// RESP2: one header line at a time; arrays only raise the number of elements that are owed.
+/// RESP2: one header line at a time; arrays only raise the number of elements still expected.
 #[derive(Debug, Default)]
 struct Resp {
     /// The header's first byte; 0 between headers.
     kind: u8,
     number: usize,
     negative: bool,
-    /// Elements still owed inside the current reply; 0 between replies.
+    /// Elements still expected inside the current reply; 0 between replies.
     owed: usize,
     keep_error: bool,
 }
@@ -131,7 +131,7 @@ impl Resp {
             b'-' => counts.errors += 1,
             _ => {}
         }
-        // The bytes of a last value are still to come, but nothing else of this reply: counting it now is as good.
+        // Only the last value's bytes are outstanding, so the reply can be counted now.
         if self.owed == 0 {
             counts.replies += 1;
         }
@@ -267,7 +267,7 @@ impl Http {
         } else if let Some(value) = line.strip_prefix(b"content-length:") {
             self.body = number(value.trim_ascii());
         } else if line.is_empty() {
-            // Without a length only the connection's end would tell where the body does.
+            // Without a length only the connection's end would mark the end of the body.
             *skip = self
                 .body
                 .take()

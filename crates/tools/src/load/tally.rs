@@ -1,16 +1,16 @@
-//! What one stretch of load is told, and what it counts.
+//! The plan and the counters of one phase of load.
 
 use super::request::Templates;
 use super::{Command, Distribution, Options};
 use hdrhistogram::Histogram;
 use std::time::Duration;
 
-/// The longest latency that is told apart from longer ones.
+/// The largest latency that the histogram resolves.
 const LATENCY_NS_MAX: u64 = 300_000_000_000;
 /// Three digits: 0.1% of the value.
 const LATENCY_DIGITS: u8 = 3;
 
-/// When a stretch ends.
+/// When a phase ends.
 #[derive(Clone, Copy)]
 pub(super) enum Limit {
     /// After this time, the warm-up not included.
@@ -19,7 +19,7 @@ pub(super) enum Limit {
     Requests(u64),
 }
 
-/// What one stretch of load does.
+/// What one phase of load does.
 pub(super) struct Plan<'a> {
     pub(super) command: Command,
     pub(super) distribution: Distribution,
@@ -27,7 +27,7 @@ pub(super) struct Plan<'a> {
     pub(super) rate: Option<f64>,
     pub(super) warmup: Duration,
     pub(super) limit: Limit,
-    /// WAIT for so many replicas after every batch of the closed loop.
+    /// WAIT for this many replicas after every batch of the closed loop.
     pub(super) wait: Option<u64>,
     pub(super) options: &'a Options,
     pub(super) templates: &'a Templates,
@@ -49,7 +49,7 @@ pub(super) struct Tally {
     pub(super) elapsed: Duration,
     /// From the first request to the last reply.
     pub(super) whole: Duration,
-    /// Processor time of the load threads over `whole`; `None` where the system does not tell.
+    /// Processor time of the load threads over `whole`.
     pub(super) cpu: Duration,
     pub(super) bytes_sent: u64,
     pub(super) bytes_received: u64,
@@ -59,7 +59,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Nothing yet.
+    /// An empty tally.
     pub(super) fn new() -> Tally {
         let latencies = Histogram::new_with_bounds(1, LATENCY_NS_MAX, LATENCY_DIGITS);
         Tally {

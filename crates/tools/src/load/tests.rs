@@ -1,4 +1,4 @@
-//! Load against a server of a few lines, on both wires: nothing is lost, and a stall shows in the open loop.
+//! Runs against a minimal server on both I/O backends: nothing is lost, and the open loop shows a stall.
 
 use super::{Command, Distribution, Format, Options, Protocol, run};
 use config::IoBackend;
@@ -71,7 +71,7 @@ fn options(port: u16, backend: IoBackend) -> Options {
     }
 }
 
-/// Runs what `adapt` makes of the options on every wire that works here.
+/// Runs what `adapt` makes of the options on every I/O backend that works here.
 fn check(stall_at: usize, stall: Duration, adapt: impl Fn(&mut Options), expect: impl Fn(&Value)) {
     for backend in [IoBackend::Epoll, IoBackend::Uring] {
         let mut options = options(server(stall_at, stall), backend);
@@ -106,8 +106,8 @@ fn a_stall_delays_all_that_fell_due_during_it() {
         options.duration = Duration::from_millis(500);
     };
     check(300, stall, adapt, |report| {
-        // 400 of 1,000 requests fall due while nobody answers, and only four are under way: without the correction the
-        // tenth slowest of a hundred would know nothing of it.
+        // 400 of 1,000 requests are due during the stall, and only four are in flight: without the correction
+        // for coordinated omission, p90 would not show it.
         let p90 = report["latency_us"]["p90"].as_f64().expect("a number");
         assert!(p90 > 80_000.0, "{report:#}");
         assert_eq!(report["rate_asked"], 2_000.0);

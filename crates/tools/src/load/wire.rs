@@ -1,4 +1,4 @@
-//! How a thread of load moves bytes: on io_uring where it may, which costs less, or on epoll.
+//! The I/O backends of a load thread: io_uring if available, which is cheaper, or epoll.
 
 mod epoll;
 mod uring;
@@ -11,24 +11,24 @@ use std::io;
 use std::time::Duration;
 use stdx::Clock;
 
-/// Moves the bytes of the connections, which it knows by their number in the books.
+/// Does the I/O of the connections, which are identified by their index in `InFlight`.
 pub(super) trait Wire {
     /// Sends what a connection has to send, at the latest with the next wait.
     ///
     /// # Errors
-    /// When the connection is broken; for a person.
+    /// A message for the user, when the connection is broken.
     fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), String>;
 
-    /// Lets go of what `send` has kept back.
+    /// Submits what `send` has queued.
     ///
     /// # Errors
-    /// When the kernel refuses; for a person.
+    /// A message for the user, when the kernel refuses.
     fn push(&mut self) -> Result<(), String>;
 
-    /// Waits for replies, at most `patience`, and books them.
+    /// Waits up to `patience` for replies and records them.
     ///
     /// # Errors
-    /// When a connection breaks or answers nonsense; for a person.
+    /// A message for the user, when a connection breaks or a reply is malformed.
     fn wait(&mut self, patience: Duration, in_flight: &mut InFlight<'_>, clock: &Clock)
     -> Result<(), String>;
 }
@@ -37,5 +37,5 @@ fn broken(error: io::Error) -> String {
     format!("a connection broke: {error}")
 }
 
-/// What ends a run in which the server hangs up.
+/// The error when the server closes a connection.
 const HUNG_UP: &str = "the server closed a connection";

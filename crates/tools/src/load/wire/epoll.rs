@@ -1,7 +1,7 @@
-//! The wire on epoll (through mio), edge-triggered.
+//! The epoll backend (through mio), edge-triggered.
 //!
-//! A read that did not fill the buffer has taken all there was, so an operation without pipeline costs one read, one write and
-//! its share of one wait.
+//! A short read has drained the socket, so an unpipelined operation costs one read, one write and its share
+//! of one wait.
 
 use super::super::in_flight::InFlight;
 use super::{HUNG_UP, Wire, broken};
@@ -65,7 +65,7 @@ impl Poller {
 }
 
 impl Wire for Poller {
-    /// Writes as much as the socket takes; it tells when it takes more.
+    /// Writes as much as the socket takes; epoll reports when it is writable again.
     fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), String> {
         let socket = &mut self.sockets[index];
         let mut sent = 0;
@@ -108,7 +108,7 @@ impl Wire for Poller {
         for event in &events {
             let index = event.token().0;
             self.read(index, in_flight, clock)?;
-            // What found no room before, if anything: the event may say that there is some now.
+            // The socket may have become writable, so retry any pending output.
             self.send(index, in_flight)?;
         }
         self.events = events;

@@ -1,8 +1,8 @@
-//! The wire on io_uring: receives are asked for once per connection, and the sends of a turn go with the next wait.
+//! The io_uring backend: one multishot receive per connection; a turn's sends go with the next wait.
 //!
-//! A wait in the closed loop lets a few replies gather, a few microseconds at most: with fifty connections under way the
-//! server has others to serve meanwhile, and waking this thread for every single reply would cost the server more than the
-//! reply. A single connection waits for nothing but its reply, and so does the open loop.
+//! In the closed loop, a wait lets a few replies accumulate, for microseconds at most: with fifty active
+//! connections the server has others to serve, and waking this thread for every reply would cost the server
+//! more than the reply. With a single connection, and in the open loop, nothing is delayed.
 
 use super::super::in_flight::InFlight;
 use super::{HUNG_UP, Wire, broken};
@@ -12,9 +12,9 @@ use std::net::TcpStream;
 use std::time::Duration;
 use stdx::{Clock, Mono};
 
-/// Longer outputs are sent patiently at once.
+/// Longer outputs skip the non-blocking attempt and use a send that waits.
 const PROMPT_BYTES_MAX: usize = 64 * 1024;
-/// The share of the replies under way that may gather, and the most of them.
+/// The share of the outstanding replies that may accumulate, and their maximum.
 const GATHER_SHARE: usize = 6;
 const GATHER_MAX: usize = 16;
 /// Longest time that a reply waits for others, in microseconds.
@@ -53,7 +53,7 @@ impl RingWire {
         let sockets = streams.into_iter().map(|stream| Socket { stream, sending: false }).collect();
         let mut wire = RingWire { ring, sockets, happened: Vec::new(), again: Vec::new() };
         for index in 0..wire.sockets.len() {
-            // What must not block fails instead of waiting in the ring.
+            // On a non-blocking socket, operations would fail instead of waiting in the ring.
             wire.sockets[index].stream.set_nonblocking(false)?;
             wire.receive(index)?;
         }
@@ -85,7 +85,7 @@ impl RingWire {
             }
             Completion::Sent { error: Some(error), .. } => Err(broken(error)),
             Completion::Sent { token, outgoing, error: None } => self.sent(token, outgoing, in_flight),
-            // Asked for by nobody here.
+            // Never requested here.
             Completion::Accepted { .. } | Completion::Woken { .. } => Ok(()),
         }
     }
@@ -116,7 +116,7 @@ impl Wire for RingWire {
     fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), String> {
         let socket = &mut self.sockets[index];
         let out = in_flight.out(index);
-        // What a send under way cannot take is sent when it has ended.
+        // Output added during a send goes out when that send completes.
         if socket.sending || out.is_empty() {
             return Ok(());
         }
