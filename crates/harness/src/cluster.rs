@@ -1,8 +1,8 @@
 //! A cluster of real server processes on this machine's loopback address.
 //!
-//! Every node has a directory, a log file and three fixed ports of its own, so that it can be killed and started
-//! again as the same node with the very same command line, as a supervisor would. Signals go to process ids this
-//! program started, and dropping a cluster kills what is left of it.
+//! Every node has its own directory, log file and three fixed ports, so it can be killed and restarted with
+//! the same command line, as a supervisor would. Signals go only to processes that this program started, and
+//! dropping a cluster kills its remaining nodes.
 
 use crate::http_client::HttpClient;
 use crate::machine::Machine;
@@ -24,10 +24,10 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const LOG_TAIL_LINES: usize = 12;
 
-/// How long forming may take before a run gives up (the limit that counts is the `form` run's).
+/// Timeout for forming a cluster. The `form` scenario checks the real limit.
 pub const FORM_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What differs between the clusters that runs ask for.
+/// The options of a cluster.
 #[derive(Clone)]
 pub struct Options {
     /// How many nodes start at first.
@@ -38,7 +38,7 @@ pub struct Options {
     pub processor: Option<usize>,
     /// Where the nodes run, in the order in which they are started; those beyond run on the loopback address.
     pub hosts: Vec<Host>,
-    /// Whether every node has a disk and a clock of its own, which root can make.
+    /// Whether every node has its own disk and clock; needs root.
     pub machines: bool,
 }
 
@@ -57,7 +57,7 @@ impl Options {
         Options { nodes, flags: Vec::new(), processor: None, hosts: Vec::new(), machines: false }
     }
 
-    /// The same with one more flag and its value.
+    /// Adds a flag and its value.
     pub fn flag(mut self, name: &str, value: &str) -> Options {
         self.flags.extend([name.to_owned(), value.to_owned()]);
         self
@@ -101,9 +101,9 @@ pub struct Cluster {
 /// What `GET /api/cluster/status` says.
 #[derive(Debug, Deserialize)]
 pub struct Status {
-    /// True when placement is as the ring wants it and every replica is in sync.
+    /// True when placement is as the ring prescribes and every replica is in sync.
     pub settled: bool,
-    /// Partitions with fewer in-sync copies than asked for.
+    /// Partitions with fewer in-sync replicas than configured.
     pub under_replicated: u64,
     /// Version of the cluster map.
     pub epoch: u64,
@@ -120,7 +120,7 @@ pub struct Member {
     pub name: String,
     /// `up`, `suspect`, `down` or `leaving`.
     pub state: String,
-    /// Partitions it executes.
+    /// Partitions that it is the primary of.
     pub primaries: u64,
 }
 
@@ -128,7 +128,7 @@ impl Cluster {
     /// Starts all nodes at once and returns without waiting for them to form.
     ///
     /// # Errors
-    /// When the program does not exist or no ports or directories are to be had.
+    /// When the program does not exist or no ports or directories are available.
     pub fn start(binary: &Path, options: &Options) -> Result<Cluster> {
         if !binary.exists() {
             return Err(format!("{} is not built", binary.display()).into());
@@ -167,7 +167,7 @@ impl Cluster {
         self.add_node_of(&self.binary.clone())
     }
 
-    /// The same with another server program.
+    /// Like [`Cluster::add_node`], with another server binary.
     ///
     /// # Errors
     /// As for [`Cluster::start`].
@@ -179,10 +179,10 @@ impl Cluster {
         Ok(index)
     }
 
-    /// Removes what a node that was killed has left on its disk.
+    /// Deletes the files of a killed node.
     ///
-    /// The first node is told whom to join from then on, as its operator has to: without a past and without anybody to join it would
-    /// create a cluster of its own.
+    /// From then on the first node gets `--join`, as an operator would have to give it: with no state and no
+    /// seed it would create a new cluster.
     ///
     /// # Errors
     /// Those of the operating system.
@@ -204,12 +204,13 @@ impl Cluster {
     /// Waits until every running node answers ready and counts `size` members.
     ///
     /// # Errors
-    /// When that takes longer than `timeout`: says what each node answered last, with the end of its log.
+    /// When that takes longer than `timeout`: gives each node's last response and log tail.
     pub fn wait_ready(&self, size: usize, timeout: Duration) -> Result<Duration> {
         self.wait_for("ready", timeout, |node| node.ready(size))
     }
 
-    /// Waits until every running node says: settled, nothing under-replicated, exactly `size` members and all up.
+    /// Waits until every running node reports: settled, none under-replicated, exactly `size` members, all
+    /// up.
     ///
     /// # Errors
     /// As for [`Cluster::wait_ready`].
@@ -299,7 +300,7 @@ impl Drop for Cluster {
             }
             node.machine = None;
         }
-        // The logs of a run that panicked are what explains it: they stay.
+        // Keep the logs after a panic: they explain it.
         if !std::thread::panicking()
             && std::env::var_os("ACCEPTANCE_KEEP_LOGS").is_none()
             && let Err(error) = fs::remove_dir_all(&self.dir)
@@ -310,7 +311,7 @@ impl Drop for Cluster {
 }
 
 impl Node {
-    /// Starts the process with the same command line as ever.
+    /// Starts the process with its usual command line.
     ///
     /// # Errors
     /// When it cannot be started.
@@ -436,10 +437,10 @@ impl Node {
         resident_bytes(self.pid()?)
     }
 
-    /// What the node says of the cluster.
+    /// The cluster status as this node reports it.
     ///
     /// # Errors
-    /// When it does not answer, or with something else.
+    /// When it does not respond, or not with a status.
     pub fn status(&self) -> Result<Status> {
         let reply =
             HttpClient::new(self.address.http, STATUS_TIMEOUT).request("GET", "/api/cluster/status", b"")?;
@@ -460,10 +461,10 @@ impl Node {
         Err(format!("readyz {ready}, health {health}").into())
     }
 
-    /// True when the process has ended but nobody has asked for its exit status yet.
+    /// True when the process has exited but has not been reaped yet.
     fn has_ended(&self) -> bool {
         let Ok(pid) = self.pid() else { return true };
-        // The state follows the name in brackets; Z is a process that only waits to be asked.
+        // The state follows the name in brackets; Z is a zombie.
         fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| stat.contains(") Z "))
     }
 
@@ -501,7 +502,7 @@ pub fn resident_bytes(pid: u32) -> Result<u64> {
     Ok(kib * 1024)
 }
 
-/// What comes before the program: it dies with us even if we are killed, and keeps to its processor.
+/// The command prefix that pins the server to its processor and kills it when this process dies.
 pub fn launcher(processor: Option<usize>) -> Vec<String> {
     let mut command: Vec<String> = Vec::new();
     if Path::new("/usr/bin/setpriv").exists() {

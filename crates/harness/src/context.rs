@@ -1,22 +1,22 @@
-//! The command line of a run: which server binary, how long, from which seed, and where to keep what it leaves.
+//! The command line of a scenario: server binary, length, seed, and where artefacts go.
 
 use crate::Result;
 use std::path::{Path, PathBuf};
 use stdx::Random;
 
-/// Everything a run is told from outside.
+/// The options of a scenario.
 pub struct Context {
     /// The `hypercache` program under test.
     pub binary: PathBuf,
     /// True for the sizes that continuous integration uses.
     pub short: bool,
-    /// Overrides a run's number of rounds.
+    /// Overrides a scenario's number of rounds.
     pub rounds: Option<u64>,
-    /// Overrides a run's number of operations or cases.
+    /// Overrides a scenario's number of operations or cases.
     pub operations: Option<u64>,
-    /// The families of commands that `differential` is about; all if there is none.
+    /// The families of commands that `differential` covers; all if empty.
     pub families: Vec<String>,
-    /// Where every random choice of the run starts; printed, so that a run can be repeated.
+    /// The seed of all random choices. It is printed, so that a run can be repeated.
     pub seed: u64,
     /// The seed that was asked for with `--seed`, if one was.
     pub asked_seed: Option<u64>,
@@ -25,7 +25,7 @@ pub struct Context {
 }
 
 impl Context {
-    /// Splits the command line into the names of runs and their context.
+    /// Splits the command line into the names of scenarios and their context.
     ///
     /// # Errors
     /// An option that does not exist, lacks its value, or whose value is not a number.
@@ -62,12 +62,12 @@ impl Context {
         Ok((names, context))
     }
 
-    /// The number of rounds: as asked, or by length of run.
+    /// The number of rounds: as given on the command line, else `full` or `short`.
     pub fn rounds(&self, full: u64, short: u64) -> u64 {
         self.rounds.unwrap_or(if self.short { short } else { full })
     }
 
-    /// The number of operations: as asked, or by length of run.
+    /// The number of operations: as given on the command line, else `full` or `short`.
     pub fn operations(&self, full: u64, short: u64) -> u64 {
         self.operations.unwrap_or(if self.short { short } else { full })
     }

@@ -1,8 +1,8 @@
-//! `acceptance floor`: a server that does nothing, to tell what the system costs from what a server adds.
+//! `compare floor`: a server that does nothing, to separate the system's cost from what a server adds.
 //!
-//! It reads whatever has arrived and answers `+OK` to every command, without parsing, data or statistics. With one command at a
-//! time nearly all of an operation is the system's. With a log it writes what it has read to a file and answers once that is on the
-//! disk; one thread serves while another waits for the disk.
+//! It answers `+OK` to every command, without parsing, data or statistics. Unpipelined, nearly all the cost
+//! of an operation is the system's. With a log, it writes its input to a file and replies once that is
+//! synced; one thread serves while another waits for the disk.
 //!
 //! It is no lower bound: io_uring, or waking up less often, can cost less than its epoll loop.
 
@@ -17,9 +17,9 @@ use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-/// This server among the programs of `acceptance`.
+/// Its subcommand of `compare`.
 pub const NAME: &str = "floor";
-const USAGE: &str = "usage: acceptance floor PORT [LOG]";
+const USAGE: &str = "usage: compare floor PORT [LOG]";
 const ANSWER: &[u8] = b"+OK\r\n";
 const LISTENER: Token = Token(usize::MAX - 1);
 const SYNCED: Token = Token(usize::MAX - 2);
@@ -42,17 +42,17 @@ pub fn main(arguments: &[String]) -> ExitCode {
     match served {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("acceptance floor: {error}");
+            eprintln!("compare floor: {error}");
             ExitCode::FAILURE
         }
     }
 }
 
-/// What clients wait for while the disk is asked.
+/// Replies that wait for the disk.
 struct Log {
-    /// What was read and is not on its way to the disk, and how many answers which client gets for it.
+    /// Input not yet passed to the disk, and how many replies each client is due for it.
     pending: (Vec<u8>, Vec<(usize, usize)>),
-    /// Answers that the disk is being asked for, if it is.
+    /// The replies that wait for the sync in progress, if any.
     syncing: Option<Vec<(usize, usize)>>,
     to_disk: Sender<Vec<u8>>,
 }
@@ -78,7 +78,7 @@ fn serve(port: u16, log: Option<&str>) -> Result<()> {
     let mut clients: Vec<Option<TcpStream>> = Vec::new();
     loop {
         match poll.poll(&mut events, None) {
-            // It was stopped by a signal, for others to take their turn.
+            // The process was paused by a signal while other servers were measured.
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             polled => polled?,
         }
@@ -109,7 +109,7 @@ fn serve(port: u16, log: Option<&str>) -> Result<()> {
     }
 }
 
-/// How many commands this is: stars begin them, and are in none that is sent here. Without any it is one in plain words.
+/// Counts commands by their leading `*`, which no argument here contains. An inline command has none.
 fn commands(request: &[u8]) -> usize {
     request.iter().filter(|byte| **byte == b'*').count().max(1)
 }
@@ -128,7 +128,7 @@ fn accept(listener: &TcpListener, poll: &Poll, clients: &mut Vec<Option<TcpStrea
     }
 }
 
-/// Reads once: whoever has more to say is reported again, because the buffer is larger than any request here.
+/// Reads once. The buffer is larger than any request here, and further input raises another event.
 fn read(clients: &mut [Option<TcpStream>], client: usize, buffer: &mut [u8]) -> Option<usize> {
     let place = clients.get_mut(client)?;
     match place.as_mut()?.read(buffer) {
@@ -160,7 +160,7 @@ fn open_log(path: &str, synced: Waker) -> Result<Log> {
     let (to_disk, records) = channel();
     thread::spawn(move || {
         if let Err(error) = write(&file, &records, &synced) {
-            eprintln!("acceptance floor: {error}");
+            eprintln!("compare floor: {error}");
             std::process::exit(1);
         }
     });

@@ -1,4 +1,4 @@
-//! Runs the load generator on its processor and reads what it found.
+//! Runs the load generator on its processor and parses its results.
 
 use crate::Result;
 use crate::servers::{LOAD_PROCESSOR, Running, cpu_of};
@@ -14,14 +14,14 @@ const FILL_PIPELINE: &str = "64";
 /// Enough for every buffer of a server to be used once.
 const TOUCHES: &str = "100000";
 
-/// What a run of the load generator found, times in microseconds.
+/// The results of a run of the load generator, times in microseconds.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Found {
     /// Operations per second.
     pub rate: f64,
     /// Operations, those of the warm-up included.
     pub operations_with_warmup: u64,
-    /// Fell due and were not sent.
+    /// Scheduled but never sent.
     pub operations_unsent: u64,
     /// Error replies.
     pub errors: u64,
@@ -62,7 +62,7 @@ pub struct Sample {
 pub struct Generator<'a> {
     /// The `hypercache` program that generates it.
     pub binary: &'a Path,
-    /// Those that it is pinned to.
+    /// The processors that it is pinned to.
     pub processors: &'a str,
     /// The server.
     pub address: SocketAddr,
@@ -112,8 +112,8 @@ impl<'a> Generator<'a> {
         self.run(&arguments)
     }
 
-    /// Asks for keys that are not there, as often and as deep as [`Generator::fill`] writes: a server that has
-    /// touched its buffers already shows as growth what it keeps for keys, and nothing else.
+    /// Reads missing keys, with the pipeline depth of [`Generator::fill`]. Once a server has touched its
+    /// buffers, its memory growth shows only what it stores for keys.
     ///
     /// # Errors
     /// As for [`Generator::run`].
@@ -137,7 +137,7 @@ impl<'a> Generator<'a> {
     }
 }
 
-/// Words as owned arguments.
+/// Converts arguments to owned strings.
 pub fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }

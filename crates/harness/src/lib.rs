@@ -1,6 +1,6 @@
-//! What acceptance runs and benchmarks share: clusters of real processes, other servers, clients, load and reports.
+//! Shared by scenarios and benchmarks: real clusters, other servers, clients, load and reports.
 //!
-//! Must not know the server's code. Its clients have codecs of their own: a shared one would hide a mistake made on both sides.
+//! Must not know the server's code. Its clients have their own codecs: a shared one would hide mutual bugs.
 
 #![allow(clippy::print_stdout, reason = "printing figures is what this program is for")]
 #![allow(
@@ -25,10 +25,10 @@ pub mod report;
 pub mod resp_client;
 pub mod servers;
 
-/// What every run may fail with: a message for a person, never matched on.
+/// The error of any scenario or benchmark: a message for the user, never matched on.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// The result of a step of a run.
+/// The result of a step of a scenario or benchmark.
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// The exit code for a command line that cannot be understood.

@@ -1,7 +1,7 @@
 //! A closed loop over many connections from one thread: each connection has one request in flight.
 //!
-//! Requests are encoded before the clock starts and replies are only measured for their length and their first
-//! bytes, so that the loop itself stays cheap beside the server it loads.
+//! Requests are encoded before the clock starts, and only the length and first bytes of a reply are checked,
+//! so that the loop stays cheap compared with the server.
 
 use crate::Result;
 use crate::histogram::Histogram;
@@ -17,7 +17,7 @@ const READ_BUFFER: usize = 64 * 1024;
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const STALL_MAX: Duration = Duration::from_secs(10);
 
-/// What is spoken on the connections.
+/// The wire protocol.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     /// RESP2 bulk replies.
@@ -26,11 +26,11 @@ pub enum Protocol {
     Http,
 }
 
-/// One stretch of load.
+/// One phase of load.
 pub struct Load<'a> {
     /// Where to connect.
     pub address: SocketAddr,
-    /// What to speak.
+    /// The protocol to use.
     pub protocol: Protocol,
     /// How many connections.
     pub connections: usize,
@@ -38,11 +38,11 @@ pub struct Load<'a> {
     pub requests: &'a [Vec<u8>],
     /// How long new requests are sent.
     pub duration: Duration,
-    /// Where the random choices start.
+    /// The random seed.
     pub seed: u64,
 }
 
-/// What a stretch of load measured.
+/// What a phase of load measured.
 pub struct Measured {
     /// Requests answered.
     pub requests: u64,
@@ -55,12 +55,12 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// Nothing yet.
+    /// An empty measurement.
     pub fn new() -> Measured {
         Measured { requests: 0, errors: 0, elapsed: Duration::ZERO, latencies: Histogram::new() }
     }
 
-    /// Adds another stretch.
+    /// Adds another phase.
     pub fn add(&mut self, other: &Measured) {
         self.requests += other.requests;
         self.errors += other.errors;
@@ -73,7 +73,7 @@ impl Measured {
         self.requests as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
     }
 
-    /// One line for a person.
+    /// A human-readable summary line.
     pub fn describe(&self, name: &str) -> String {
         let micros = |share| self.latencies.quantile(share).as_secs_f64() * 1e6;
         let (p50, p99) = (micros(0.5), micros(0.99));
@@ -91,7 +91,7 @@ struct Connection {
     sent_at: Instant,
 }
 
-/// Runs one stretch of load.
+/// Runs one phase of load.
 ///
 /// # Errors
 /// When a connection cannot be made, ends, or stalls.
@@ -147,7 +147,7 @@ fn pick<'a>(requests: &'a [Vec<u8>], random: &mut Random) -> Result<&'a [u8]> {
 }
 
 impl Connection {
-    /// A request is far smaller than an empty socket buffer, so it is written at once or something is wrong.
+    /// A request is far smaller than an empty socket buffer, so a partial write is an error.
     fn send(&mut self, request: &[u8]) -> Result<()> {
         self.sent_at = Instant::now();
         let written = self.stream.write(request)?;
@@ -204,7 +204,7 @@ fn resp_length(bytes: &[u8]) -> Option<usize> {
 /// The length of the one response at the front, when its head is there.
 ///
 /// # Errors
-/// For a head that does not say how long the body is: only its end could tell, and there is none on keep-alive.
+/// When the head has no content length, which a keep-alive connection requires.
 fn http_length(bytes: &[u8]) -> Result<Option<usize>> {
     const NAME: &[u8] = b"content-length:";
     let Some(head_end) = find(bytes, b"\r\n\r\n") else { return Ok(None) };

@@ -1,7 +1,7 @@
-//! A disk and a clock of a node's own: the disk can run full, and the clock can be set, while the rest of this machine notices neither.
+//! A private disk and clock for a node, which can be filled and set without affecting the host.
 //!
-//! The disk is a small file system in memory. The clock is the machine's, plus what a file says: a library that is loaded before all
-//! others answers for the wall clock in the node's process, and for no other clock.
+//! The disk is a small in-memory file system. The clock is the host's plus an offset read from a file: a
+//! preloaded library overrides the wall clock in the node's process, and no other clock.
 
 use crate::Result;
 use crate::network::feed;
@@ -21,7 +21,7 @@ impl Machine {
     /// With an empty disk and the right time, in a directory that exists.
     ///
     /// # Errors
-    /// When there is no C compiler, or without the rights of root.
+    /// When there is no C compiler, or without root.
     pub fn new(dir: &Path) -> Result<Machine> {
         let machine = Machine { dir: dir.to_path_buf() };
         machine.set_clock(0)?;
@@ -38,7 +38,7 @@ impl Machine {
         self.dir.join("disk")
     }
 
-    /// What has to come before a program that is to have this clock.
+    /// The command prefix that gives a program this clock.
     pub fn launcher(&self) -> Vec<String> {
         let (library, clock) = (self.library(), self.clock());
         vec![
@@ -48,10 +48,10 @@ impl Machine {
         ]
     }
 
-    /// Leaves no room on the disk.
+    /// Fills the disk.
     ///
     /// # Errors
-    /// Those of the file system, apart from the one that is wanted.
+    /// Those of the file system, except "disk full".
     pub fn fill_disk(&self) -> Result<()> {
         let mut ballast = File::create(self.ballast())?;
         loop {
@@ -63,7 +63,7 @@ impl Machine {
         }
     }
 
-    /// Makes room again.
+    /// Frees the disk space again.
     ///
     /// # Errors
     /// Those of the file system.
@@ -71,12 +71,12 @@ impl Machine {
         Ok(fs::remove_file(self.ballast())?)
     }
 
-    /// Sets the clock so many seconds ahead of the right time, at once.
+    /// Sets the clock `ahead_seconds` ahead of the real time, immediately.
     ///
     /// # Errors
     /// Those of the file system.
     pub fn set_clock(&self, ahead_seconds: i64) -> Result<()> {
-        // In place: the node's process looks at this very file through its memory.
+        // In place, because the node's process has this file memory-mapped.
         let mut file = File::options().create(true).write(true).truncate(false).open(self.clock())?;
         Ok(file.write_all(&ahead_seconds.to_ne_bytes())?)
     }

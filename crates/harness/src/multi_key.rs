@@ -1,5 +1,5 @@
-//! Commands over two keys with a known result, and keys with a chosen primary: for runs that ask whether a command over
-//! several nodes happened wholly or not at all.
+//! Two-key commands with a known result, and keys with a chosen primary, for scenarios that check the
+//! atomicity of commands across nodes.
 //!
 //! Commands are written as text with spaces between arguments, so scripts here have no spaces.
 
@@ -166,10 +166,10 @@ pub const CASES: &[Case] = &[
     },
 ];
 
-/// What came of a request.
+/// The outcome of a request.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// The reply and the keys are those of one Redis.
+    /// The reply and the keys match a single Redis server.
     Executed,
     /// This error was answered, and the keys are unchanged.
     Refused(String),
@@ -196,7 +196,7 @@ impl Prepared {
         Ok(Prepared { before: prepared.state(client)?, ..prepared })
     }
 
-    /// Sends the request and judges what came of it.
+    /// Sends the request and judges its outcome.
     ///
     /// # Errors
     /// When the connection or a single-key read fails.

@@ -1,8 +1,8 @@
-//! Hosts of our own on this machine: network namespaces joined by a bridge, whose packets can be lost.
+//! Virtual hosts on this machine: network namespaces joined by a bridge, with injectable packet loss.
 //!
-//! Every host has one interface and one address; the last one is the clients'. What is not to arrive is dropped where it
-//! would arrive, by the receiver's packet filter, so that the sender notices as little as it would of a cable that is cut.
-//! Everything is made for one run and removed with it, and nothing of it reaches a network that was there before.
+//! Every host has one interface and one address; the last host is the clients'. The receiver's packet filter
+//! drops packets, so the sender notices no more than it would of a cut cable. Everything is created for one
+//! scenario and removed afterwards, and no traffic reaches an existing network.
 
 use crate::Result;
 use crate::cluster::Host;
@@ -31,11 +31,11 @@ pub struct Loss {
     pub from: usize,
     /// Index of the host that does not receive.
     pub to: usize,
-    /// How many of a hundred are lost.
+    /// The loss rate in percent.
     pub percent: u32,
 }
 
-/// Plays a run between so many hosts for nodes and one for clients, unless they are not to be had here.
+/// Runs a scenario on `nodes` hosts plus one for clients, or skips it if namespaces are unavailable.
 ///
 /// # Errors
 /// As for [`Network::new`] and [`Network::at_clients`].
@@ -48,10 +48,10 @@ pub fn play_on_hosts(nodes: usize, play: impl FnOnce(&Network) -> Result<Report>
 }
 
 impl Network {
-    /// So many hosts for nodes, and one for clients.
+    /// Creates `nodes` hosts for nodes, and one for clients.
     ///
     /// # Errors
-    /// When namespaces, bridges or packet filters are not to be had here, as without the rights of root.
+    /// When namespaces, bridges or packet filters are unavailable, as without root.
     pub fn new(nodes: usize) -> Result<Network> {
         let network = Network { prefix: format!("hc{}", std::process::id()), hosts: nodes + 1 };
         let switch = network.switch();
@@ -85,7 +85,7 @@ impl Network {
         self.hosts - 1
     }
 
-    /// Plays something at the clients' host, threads and processes that it starts included. The calling thread stays where it is.
+    /// Runs `play`, and all that it spawns, on the clients' host. The calling thread keeps its namespace.
     ///
     /// # Errors
     /// Those of the operating system and of `play`.
@@ -98,7 +98,7 @@ impl Network {
         thread::scope(|scope| scope.spawn(moved).join().expect("a run does not panic"))
     }
 
-    /// Loses exactly these packets from now on.
+    /// Drops exactly these packets from now on.
     ///
     /// # Errors
     /// Those of `nft`.
@@ -124,7 +124,7 @@ impl Network {
         Ok(())
     }
 
-    /// Narrows the way out of a host to so many megabits a second; `None` makes it wide again.
+    /// Limits a host's outgoing bandwidth, in megabits a second; `None` removes the limit.
     ///
     /// # Errors
     /// Those of `tc`.
@@ -171,7 +171,7 @@ fn run(program: &str, arguments: &[&str]) -> Result<()> {
 /// Runs a program that reads `input`.
 ///
 /// # Errors
-/// When it fails: what it said.
+/// When it fails: its error output.
 pub fn feed(program: &str, arguments: &[&str], input: &str) -> Result<()> {
     let mut child = Command::new(program)
         .args(arguments)

@@ -1,4 +1,4 @@
-//! Keys by where they live, found as any HTTP user could find it: a reply names the key's primary.
+//! Finds keys by their primary, as any HTTP client could: a response names the key's primary.
 
 use crate::Result;
 use crate::cluster::NodeAddress;

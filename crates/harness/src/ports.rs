@@ -13,8 +13,8 @@ const PORT_LOW: u64 = 12_000;
 const PORT_HIGH: u64 = 30_000;
 const ATTEMPTS_MAX: usize = 1_000;
 
-/// Picks `count` ports of the loopback address that are free for TCP and UDP now, and gives out each only once: the port of a killed
-/// server is free until it is restarted.
+/// Picks `count` loopback ports that are free for TCP and UDP. Each is given out only once, because the port
+/// of a killed server looks free until it is restarted.
 ///
 /// # Errors
 /// When so many ports are taken that something else must be wrong.

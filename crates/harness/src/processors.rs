@@ -1,4 +1,4 @@
-//! How busy this machine is, whoever keeps it so: a time measured beside others' work says little without it.
+//! How busy this machine is overall: a timing taken beside other work means little without it.
 
 use crate::Result;
 use std::fs;
@@ -14,7 +14,7 @@ impl Processors {
     /// The counters as they stand.
     ///
     /// # Errors
-    /// When the kernel does not say.
+    /// When the kernel does not report them.
     pub fn now() -> Result<Processors> {
         parse(&fs::read_to_string("/proc/stat")?)
     }
@@ -26,7 +26,7 @@ impl Processors {
     }
 }
 
-/// Reads the first line: user, nice, system, idle, waiting for disks, interrupts of two kinds, stolen by other guests (proc(5)).
+/// Parses the first line: user, nice, system, idle, iowait, irq, softirq, steal (proc(5)).
 fn parse(stat: &str) -> Result<Processors> {
     let line = stat.lines().next().ok_or("an empty /proc/stat")?;
     let ticks: Vec<u64> =

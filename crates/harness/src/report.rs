@@ -1,10 +1,10 @@
-//! What a run found: figures with their limits, and what was skipped. Passing is derived, never set.
+//! A scenario's results: measurements with their limits, and what was skipped. Passing is derived, never set.
 
 use std::fmt::Display;
 
 const MEASURED_CHARS_MAX: usize = 60;
 
-/// One measured figure.
+/// One measurement.
 struct Figure {
     name: String,
     measured: String,
@@ -12,35 +12,35 @@ struct Figure {
     holds: bool,
 }
 
-/// The figures of one run.
+/// The results of one scenario.
 #[derive(Default)]
 pub struct Report {
     figures: Vec<Figure>,
     notes: Vec<String>,
     skipped: Vec<String>,
-    /// Nothing of it can be run by this user.
+    /// The current user cannot run any of it.
     is_not_for_here: bool,
 }
 
 impl Report {
-    /// A run of which nothing can be shown here whatever is installed, and why: neither passed nor failed, but counted as skipped.
+    /// A scenario that cannot run here whatever is installed, and why. It counts as skipped.
     pub fn not_for_here(reason: &str) -> Report {
         Report { skipped: vec![reason.to_owned()], is_not_for_here: true, ..Report::default() }
     }
 
-    /// A run that could not reach its figures counts as failed, with the reason as its figure.
+    /// A scenario that aborted. It counts as failed, with the reason as its result.
     pub fn broken(reason: &str) -> Report {
         let mut report = Report::default();
         report.require("run completes", false, reason);
         report
     }
 
-    /// A figure that must not exceed its limit.
+    /// A measurement that must not exceed its limit.
     pub fn at_most(&mut self, name: &str, measured: f64, limit: f64, unit: &str) {
         self.push(name, amount(measured, unit), format!("<= {}", amount(limit, unit)), measured <= limit);
     }
 
-    /// A figure that must reach its limit.
+    /// A measurement that must reach its limit.
     pub fn at_least(&mut self, name: &str, measured: f64, limit: f64, unit: &str) {
         self.push(name, amount(measured, unit), format!(">= {}", amount(limit, unit)), measured >= limit);
     }
@@ -50,7 +50,7 @@ impl Report {
         self.push(name, measured.to_string(), format!("= {limit}"), measured == limit);
     }
 
-    /// A yes-or-no figure, with what was seen.
+    /// A yes-or-no check, with what was seen.
     pub fn require(&mut self, name: &str, holds: bool, seen: impl Display) {
         self.push(name, seen.to_string(), "yes".to_owned(), holds);
     }
@@ -60,7 +60,7 @@ impl Report {
         self.notes.push(text.into());
     }
 
-    /// Of a run that cannot be made here, and why.
+    /// The report of a scenario that cannot run here, with the reason.
     pub fn skipped(reason: impl Into<String>) -> Report {
         let mut report = Report::default();
         report.skip(reason);
@@ -72,14 +72,14 @@ impl Report {
         self.skipped.push(text.into());
     }
 
-    /// Adds what a part of the run has found.
+    /// Adds the results of a part of the scenario.
     pub fn append(&mut self, mut part: Report) {
         self.figures.append(&mut part.figures);
         self.notes.append(&mut part.notes);
         self.skipped.append(&mut part.skipped);
     }
 
-    /// True when every figure holds. A run without any figure has shown nothing, so it has not passed, whatever it skipped.
+    /// True when every check holds. A scenario without any check has not passed, whatever it skipped.
     pub fn passed(&self) -> bool {
         self.is_not_for_here || (!self.figures.is_empty() && self.figures.iter().all(|figure| figure.holds))
     }
@@ -89,7 +89,7 @@ impl Report {
         self.skipped.len()
     }
 
-    /// The lines printed right after the run.
+    /// The lines printed right after the scenario.
     pub fn rows(&self) -> Vec<String> {
         let mut rows: Vec<String> = self.notes.clone();
         rows.extend(self.skipped.iter().map(|skipped| format!("skipped: {skipped}")));
@@ -123,7 +123,7 @@ fn verdict(holds: bool) -> &'static str {
     if holds { "pass" } else { "FAIL" }
 }
 
-/// What fits into the table of a text that may be a whole log.
+/// Shortens a text, which may be a whole log, to fit the table.
 fn shortened(text: &str) -> String {
     text.lines().next().unwrap_or_default().chars().take(MEASURED_CHARS_MAX).collect()
 }

@@ -61,7 +61,7 @@ impl RespClient {
     /// Sends one command and waits for its reply.
     ///
     /// # Errors
-    /// Those of the socket, and `InvalidData` for bytes that are not RESP; the connection is useless afterwards.
+    /// Those of the socket, and `InvalidData` for malformed RESP; the connection is unusable afterwards.
     pub fn command<A: AsRef<[u8]>>(&mut self, arguments: &[A]) -> io::Result<Reply> {
         let mut request = Vec::with_capacity(64);
         encode(arguments, &mut request);
@@ -80,7 +80,7 @@ impl RespClient {
         }
     }
 
-    /// A number of a section of INFO.
+    /// A numeric field of a section of INFO.
     ///
     /// # Errors
     /// Those of the connection, and when there is no such number.

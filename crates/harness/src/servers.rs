@@ -27,7 +27,7 @@ const VALKEY_PROGRAM: &str = ".tools/valkey/bin/valkey-server";
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
-/// A server is at rest once it has taken no more than [`REST_CPU_MAX`] of a processor's time in so long.
+/// A server is idle once it uses at most [`REST_CPU_MAX`] of processor time in this period.
 const REST: Duration = Duration::from_secs(3);
 const REST_CPU_MAX: Duration = Duration::from_millis(150);
 const REST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -38,11 +38,11 @@ const CLIENTS_MAX: &str = "10900";
 
 /// The name of Valkey in tables and results.
 pub const VALKEY: &str = "Valkey";
-/// That of Redis.
+/// The name of Redis.
 pub const REDIS: &str = "Redis";
-/// That of memcached.
+/// The name of memcached.
 pub const MEMCACHED: &str = "memcached";
-/// That of the server that does nothing.
+/// The name of the server that does nothing.
 pub const FLOOR: &str = "no server at all";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,7 @@ enum Kind {
 pub struct Target {
     /// Its name in tables.
     pub name: &'static str,
-    /// What it says of its version.
+    /// The version that it reports.
     pub version: String,
     kind: Kind,
     program: PathBuf,
@@ -80,7 +80,7 @@ impl Target {
         Ok(Target { name: "HyperCache", version, kind, program: program.to_path_buf() })
     }
 
-    /// The same under another name, on the event loop that is named.
+    /// This target under another name, on the given I/O backend.
     pub fn on_loop(self, name: &'static str, backend: Option<&'static str>) -> Target {
         Target { name, kind: Kind::HyperCache { backend }, ..self }
     }
@@ -119,7 +119,7 @@ impl Target {
         Ok(Target { name: VALKEY, version, kind: Kind::Valkey, program })
     }
 
-    /// A server that does nothing, see `floor`: with a log that is on the disk before it answers, or without.
+    /// A server that does nothing, see `floor`: with or without a log that is synced before each reply.
     ///
     /// # Errors
     /// When this program does not know where it is.
@@ -200,7 +200,7 @@ fn version(program: &Path, flag: &str) -> Result<String> {
 /// Errors of servers that are up.
 const UP: [&str; 2] = ["READONLY", "CLUSTERDOWN Hash slot not served"];
 
-/// A server process; it ends with this value.
+/// A server process; it is killed on drop.
 pub struct Running {
     /// Where it listens.
     pub address: SocketAddr,
@@ -208,7 +208,7 @@ pub struct Running {
     pub protocol: &'static str,
     child: Child,
     dir: PathBuf,
-    /// What it was started with.
+    /// Its command line.
     words: Vec<String>,
 }
 
@@ -221,7 +221,7 @@ impl Running {
         Running::start_with(target, processors, threads, &[])
     }
 
-    /// The same with more arguments.
+    /// Like [`Running::start`], with more arguments.
     ///
     /// # Errors
     /// As for [`Running::start`].
@@ -240,8 +240,8 @@ impl Running {
         Ok(running)
     }
 
-    /// Ends the server as a service manager would and starts it again on the same data: how long it takes from its start until it
-    /// takes writes.
+    /// Stops the server as a service manager would and restarts it on the same data. Returns the time from
+    /// its start until it accepts writes.
     ///
     /// # Errors
     /// When it does not end, or is not up again within `patience`.
@@ -292,7 +292,7 @@ impl Running {
         for command in [&["SET", "probe", "x"][..], &["DEL", "probe"]] {
             let reply = client.command(command)?;
             match reply {
-                // A replica is up when it says that it is one, and a node of a Valkey cluster when it says that it has no slots yet.
+                // These errors come from a replica, or a Valkey cluster node without slots, that is up.
                 Reply::Error(error) if !UP.iter().any(|up| error.starts_with(up)) => return Err(error.into()),
                 _ => {}
             }
@@ -300,11 +300,11 @@ impl Running {
         Ok(())
     }
 
-    /// Waits until the server has done what it has to do after it was filled: allocators tidy up, and huge pages are made. In a virtual
-    /// machine the latter can take half a minute for a gigabyte.
+    /// Waits until the server is idle after being filled: allocators clean up and huge pages are assembled.
+    /// In a virtual machine the latter can take half a minute per gigabyte.
     ///
     /// # Errors
-    /// When it goes on working with nobody asking it for anything.
+    /// When it stays busy without any requests.
     pub fn come_to_rest(&self, name: &str) -> Result<()> {
         let started = Instant::now();
         while started.elapsed() < REST_TIMEOUT {
@@ -317,7 +317,7 @@ impl Running {
         Err(format!("{name} is still at work {REST_TIMEOUT:?} after it was filled").into())
     }
 
-    /// Stops the process until it is to go on: it then takes no processor time at all.
+    /// Pauses the process until it is resumed, so that it takes no processor time.
     ///
     /// # Errors
     /// When the process has ended.
@@ -325,7 +325,7 @@ impl Running {
         self.signal(Signal::STOP)
     }
 
-    /// Lets the process go on, and waits until it takes writes again.
+    /// Resumes the process, and waits until it takes writes again.
     ///
     /// # Errors
     /// When it does not.
@@ -338,10 +338,10 @@ impl Running {
         Ok(kill_process(Pid::from_child(&self.child), signal)?)
     }
 
-    /// Sees that a server has all keys it was given: one that evicts or refuses in silence would look lean and fast.
+    /// Checks that a server holds all its keys: one that silently evicts or rejects would look lean and fast.
     ///
     /// # Errors
-    /// When it has not.
+    /// When it does not.
     pub fn expect_keys(&self, keys: u64, name: &str) -> Result<()> {
         let held = self.keys()?;
         if held == keys { Ok(()) } else { Err(format!("{name} holds {held} of {keys} keys").into()) }
@@ -378,7 +378,7 @@ impl Running {
     }
 }
 
-/// Starts a server that ends with this process. Both programs before it replace themselves by the next, so the process is the server's.
+/// Starts a server that dies with this process. Both wrapper programs `exec`, so the child is the server.
 fn launch(words: &[String], dir: &Path) -> Result<Child> {
     let log = fs::File::create(dir.join("log"))?;
     Ok(Command::new("setpriv")
@@ -389,7 +389,7 @@ fn launch(words: &[String], dir: &Path) -> Result<Child> {
         .spawn()?)
 }
 
-/// Processor time of a process so far, all threads, in the program and in the kernel: utime and stime, fields 14 and 15 of its `stat` (proc(5)).
+/// A process's processor time over all threads: utime plus stime, fields 14 and 15 of its `stat` (proc(5)).
 pub fn cpu_of(pid: u32) -> Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     // The name in parentheses may hold spaces; what follows it begins with field 3.
@@ -401,10 +401,8 @@ pub fn cpu_of(pid: u32) -> Result<Duration> {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended by itself; then there is nothing left to stop.
         let _ = self.child.kill();
         let _ = self.child.wait();
-        // A directory left behind in /tmp harms nobody.
         let _ = fs::remove_dir_all(&self.dir);
     }
 }
