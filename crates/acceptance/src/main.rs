@@ -1,9 +1,9 @@
-//! `acceptance`: every acceptance line of the project as a run against real server processes, with its figures.
+//! `acceptance`: the project's acceptance scenarios, run against real server processes.
 //!
-//! The runs are black-box on purpose: they start `hypercache` as a user would, speak RESP and HTTP with clients
-//! of their own (a codec shared with the server would hide a mistake made on both sides), kill and stop
-//! processes by signal, and compare what they see with models that only know what was acknowledged.
-//! `main` parses the command line and prints the final table; each line lives in its own file under `scenarios/`.
+//! Scenarios are black-box on purpose: they start `hypercache` as a user would, speak RESP and HTTP with
+//! their own clients (a codec shared with the server would hide a mistake made on both sides), kill and pause
+//! processes by signal, and compare what they see with models that only know what was acknowledged. `main`
+//! parses the command line and prints the final table; each scenario has a file under `scenarios/`.
 
 #![allow(clippy::print_stdout, reason = "printing figures is what this program is for")]
 #![allow(
@@ -65,7 +65,7 @@ fn chosen(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, Strin
         .collect()
 }
 
-/// Runs the lines one after another (they share two cores) and prints the table and the closing line.
+/// Runs the scenarios one after another (they share two cores) and prints the table and the closing line.
 fn run_all(scenarios: &[&Scenario], context: &Context) -> ExitCode {
     let mut reports: Vec<(&Scenario, Report)> = Vec::new();
     for scenario in scenarios {

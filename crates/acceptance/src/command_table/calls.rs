@@ -1,12 +1,12 @@
-//! One call of each command with plain words, on new connections: the sort of reply, or the text of the error, has to be
-//! redis-server's. What HyperCache does by itself is refused, and the error has to name what an operator uses instead.
+//! Calls each command once with trivial arguments, on a new connection: the reply type or error text must
+//! match redis-server's. Commands for what HyperCache automates must be refused, naming the alternative.
 
 use super::facts::Row;
 use crate::differential::link::{Link, Words};
 use crate::differential::value::Value;
 use std::net::SocketAddr;
 
-/// Commands that administer what HyperCache does by itself, and what their errors name.
+/// Commands that administer what HyperCache automates, and what their errors name.
 const REFUSED: &[(&str, &str)] = &[
     ("cluster|addslots", "'hypercache cluster status'"),
     ("cluster|addslotsrange", "'hypercache cluster status'"),
@@ -33,7 +33,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("sync", "'join'"),
 ];
 
-/// Words for commands that would end the server, or depend on what it does just now, with ones for words.
+/// Arguments for commands that, with `1` for each argument, would stop the server or depend on its state.
 const WORDS: &[(&str, &[&str])] =
     &[("bgrewriteaof", &[]), ("bgsave", &["schedule"]), ("save", &[]), ("shutdown", &["abort"])];
 
@@ -64,7 +64,7 @@ impl Calls {
 
     /// Calls the command; the error says what is wrong.
     pub(super) fn compare(&mut self, name: &str, row: &Row) -> Result<(), String> {
-        // A container alone is no command, but for COMMAND.
+        // A container without a subcommand is not a command, except COMMAND.
         if row.is_container && name != "command" {
             return Ok(());
         }
@@ -89,7 +89,7 @@ impl Calls {
     }
 }
 
-/// The name and as many ones as the command needs words.
+/// The name, followed by `1` for each required argument.
 fn words(name: &str, arity: i64) -> Words {
     let mut words: Words = name.split('|').map(|word| word.as_bytes().to_vec()).collect();
     match WORDS.iter().find(|(other, _)| *other == name) {

@@ -1,4 +1,4 @@
-//! The reply of COMMAND as one set of facts for each command, so that two rows can be subtracted from each other.
+//! Parses the reply of COMMAND into one set of facts per command, so that two rows can be diffed.
 
 use crate::differential::link::Link;
 use crate::differential::value::Value;
@@ -7,18 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What COMMAND says of one command.
 pub(super) struct Row {
-    /// Words that it takes, its name included; negative: at least so many.
+    /// The number of arguments, name included; negative means at least that many.
     pub(super) arity: i64,
     /// Whether there are subcommands.
     pub(super) is_container: bool,
-    /// All of it, a subcommand's own row excepted: `arity 2`, `flag fast`, `category @read`, `tip ...`, `keys ...`.
+    /// All but the subcommands' rows: `arity 2`, `flag fast`, `category @read`, `tip ...`, `keys ...`.
     pub(super) facts: BTreeSet<String>,
 }
 
 /// The rows of all commands and subcommands by their full names.
 ///
 /// # Errors
-/// Those of the connection, and a reply that is none of COMMAND.
+/// Those of the connection, and a malformed COMMAND reply.
 pub(super) fn rows(link: &mut Link) -> Result<BTreeMap<String, Row>> {
     let reply = link.ask(&["COMMAND"])?;
     let mut rows = BTreeMap::new();
@@ -28,8 +28,8 @@ pub(super) fn rows(link: &mut Link) -> Result<BTreeMap<String, Row>> {
     Ok(rows)
 }
 
-/// The fields of a row in the order of COMMAND: name, arity, flags, first key, last key, step, categories, tips, key
-/// specifications, subcommands.
+/// The fields of a row in the order of COMMAND: name, arity, flags, first key, last key, step, categories,
+/// tips, key specifications, subcommands.
 fn read(row: &Value, rows: &mut BTreeMap<String, Row>) -> Option<()> {
     let [name, arity, flags, first, last, step, categories, tips, keys, subcommands] = row.elements()? else {
         return None;

@@ -1,8 +1,9 @@
-//! Every command of redis-server, subcommands included: whether HyperCache has the same row and answers.
+//! Checks that HyperCache has the same COMMAND row for every Redis command and subcommand, and answers it.
 //!
-//! Client libraries route, check and complete commands by what COMMAND says, so a row that differs misleads them although
-//! every reply may be right. [`facts`] takes COMMAND apart, and [`calls`] sends each command once with plain words: what is
-//! not there, or not meant, answers otherwise than redis-server does. What replies say is the business of the run `differential`.
+//! Client libraries route, validate and complete commands by the output of COMMAND, so a differing row
+//! misleads them even if every reply is right. [`facts`] parses COMMAND, and [`calls`] sends each command
+//! once to find those that are missing or unsupported. The `differential` scenario checks the contents of
+//! replies.
 
 mod calls;
 mod facts;
@@ -27,7 +28,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         Err(reason) => return Ok(Report::skipped(reason)),
     };
     let redis = RedisProcess::start(&reference, &["--appendonly", "yes"])?;
-    // Left to itself, its bus takes the port 10,000 above, which any client's connection may hold.
+    // By default its bus takes the port 10,000 above, which any client connection may be using.
     let [bus_port] = free_ports(1)?[..] else { return Err("one port was asked for".into()) };
     let as_cluster = ["--cluster-enabled", "yes", "--cluster-port", &bus_port.to_string()];
     let redis_cluster = RedisProcess::start(&reference, &as_cluster)?;

@@ -1,11 +1,11 @@
-//! How the replies to a command are compared: exactly, unless the command may answer in any order or at random.
+//! How the replies to a command are compared: exactly, unless the command's reply is unordered or random.
 
 use super::value::Value;
 
 /// A way to compare.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Check {
-    /// The same in every byte.
+    /// Equal in every byte.
     Exact,
     /// The same elements in any order.
     Unordered,
@@ -16,20 +16,20 @@ pub(super) enum Check {
         /// Milliseconds of one unit.
         unit_ms: u64,
     },
-    /// The same but for times that are a server's own.
+    /// Equal except for server-specific times.
     ButTimes,
-    /// The same type: figures of a server's own.
+    /// Only the type must match: the values are server-specific.
     Kind,
     /// Random elements of a collection that does not change; `probe` reads all of it.
     Random {
         /// What reads the collection.
         probe: Probe,
     },
-    /// Random elements that are taken away.
+    /// Random elements that are removed.
     Pop,
-    /// One step of a walk: both are walked to their ends.
+    /// One step of a scan: both scans are run to their ends.
     Walk {
-        /// Where the cursor stands among the words.
+        /// The index of the cursor among the arguments.
         cursor: usize,
         /// How many elements belong together: 2 for a field and its value.
         group: usize,
@@ -38,11 +38,11 @@ pub(super) enum Check {
     Dump,
     /// The estimate of one sketch, which redis-server notes in the sketch itself.
     Estimate,
-    /// The number of keys, among which a server may count some whose time is over.
+    /// The number of keys, among which a server may count some that have expired.
     Size,
     /// The number of members stored, some of which may be others at the same distance.
     Nearest {
-        /// Where the key stands among the words that they are stored in.
+        /// The index of the destination key among the arguments.
         stored: usize,
     },
     /// The replies of a transaction, each compared as its command asks.
@@ -96,7 +96,7 @@ pub(super) fn check_of(words: &[Vec<u8>]) -> Check {
     }
 }
 
-/// Which members are the nearest matters only where they are stored: replies that show them are compared by themselves.
+/// Which members are nearest matters only when they are stored; replies that list them are compared directly.
 fn nearest(name: &[u8], words: &[Vec<u8>]) -> Check {
     let place = |names: &[&str]| {
         words.iter().rposition(|word| names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes())))
@@ -110,7 +110,7 @@ fn nearest(name: &[u8], words: &[Vec<u8>]) -> Check {
 }
 
 impl Check {
-    /// Whether the command needs a conversation of its own, not only a reply.
+    /// Whether the command needs follow-up commands, not only a comparison of replies.
     pub(super) fn is_conversation(self) -> bool {
         !matches!(
             self,

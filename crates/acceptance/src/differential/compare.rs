@@ -12,7 +12,7 @@ use std::time::Instant;
 pub(super) enum Verdict {
     /// Equal, or different in an allowed way.
     Same,
-    /// Different in an allowed way that leaves both servers in different states.
+    /// An allowed difference after which the servers' states have diverged.
     Parted,
     /// Different.
     Differs(String),
@@ -20,13 +20,13 @@ pub(super) enum Verdict {
 
 /// Clocks that are read in different moments may differ by this much at rest.
 const CLOCKS_APART_MS: u64 = 2;
-/// Words of a ZADD of as many members as Redis keeps in a listpack.
+/// Arguments of a ZADD of as many members as Redis keeps in a listpack.
 const SMALL_ZADD_WORDS_MAX: usize = 2 + 2 * 128;
 
 /// What is known while two servers run one program.
 #[derive(Default)]
 pub(super) struct Judge {
-    /// When the program began, if the servers are asked one after the other: so far apart may be what they say of a time.
+    /// When the program began, if the servers are queried in turn. Bounds how far their times may differ.
     pub(super) began: Option<Instant>,
     /// The commands that wait for EXEC, for each connection.
     pub(super) queued: [Vec<Words>; super::servers::CONNECTIONS],
@@ -75,7 +75,7 @@ impl Judge {
             match self.judge_reply(words, theirs, ours, rules) {
                 Verdict::Same => {}
                 Verdict::Parted => parted = true,
-                // What follows finds something else.
+                // Later commands see different data.
                 Verdict::Differs(_) if parted => {}
                 Verdict::Differs(why) => {
                     return Verdict::Differs(format!(
@@ -84,7 +84,7 @@ impl Judge {
                     ));
                 }
             }
-            // Inside a transaction nothing can be made equal: what was taken at random, an estimate that was noted, members as near.
+            // Inside a transaction, random pops, cached estimates and ties in distance cannot be reconciled.
             let check = check_of(words);
             let done = !theirs.is_null() && theirs.error().is_none();
             parted |= done && matches!(check, Check::Pop | Check::Estimate | Check::Nearest { .. });
@@ -120,7 +120,7 @@ impl Judge {
             Check::UnorderedPairs => sorted(theirs, 2) == sorted(ours, 2),
             Check::ButTimes => without_times(theirs) == without_times(ours),
             Check::Time { unit_ms } => is_near(theirs, ours, unit_ms, self.tolerance_ms()),
-            // Conversations are compared where they are held; inside transactions, where that cannot be, by their type.
+            // Follow-up commands are not possible inside a transaction, so there only the type is compared.
             Check::Kind
             | Check::Random { .. }
             | Check::Pop

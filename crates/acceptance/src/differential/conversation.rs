@@ -1,5 +1,5 @@
-//! Commands whose reply alone cannot be compared: what is random is checked for being possible, walks are walked to their
-//! ends, and payloads are given to the other server.
+//! Commands whose reply alone cannot be compared: random replies are checked for being possible, scans are
+//! run to their ends, and payloads are restored on the other server.
 
 use super::checks::{Check, Probe, groups};
 use super::compare::{Judge, Verdict};
@@ -19,7 +19,7 @@ pub(super) struct Conversation<'a> {
     pub(super) redis: &'a mut Link,
     /// Its reply.
     pub(super) theirs: &'a Value,
-    /// What is compared.
+    /// The server under test.
     pub(super) link: &'a mut Link,
     /// Its reply.
     pub(super) ours: &'a Value,
@@ -52,7 +52,7 @@ impl Conversation<'_> {
         Ok(finding.map_or(Verdict::Same, Verdict::Differs))
     }
 
-    /// redis-server notes the estimate in bytes 8 to 15 of the sketch, as does every reader of it afterwards.
+    /// redis-server caches the estimate in bytes 8 to 15 of the sketch, as does every later reader.
     fn estimate(&mut self, judge: &Judge, rules: &mut Rules) -> Result<Verdict> {
         let verdict = judge.judge_reply(self.words, self.theirs, self.ours, rules);
         let Some(key) = self.words.get(1).filter(|_| verdict == Verdict::Same) else { return Ok(verdict) };
@@ -139,7 +139,7 @@ impl Conversation<'_> {
         if groups(&rest[0], 1).is_empty() || taken[0].is_empty() {
             return Ok(None);
         }
-        // The same members as in the reference: first all of them are back, so that the key never goes.
+        // Remove the same members as the reference. All are added back first, so the key is never deleted.
         for (name, members) in [("SADD", &taken[1]), ("SREM", &taken[0])] {
             let mut command = vec![name.as_bytes().to_vec(), key.clone()];
             command.extend(members.iter().flatten().filter_map(|member| member.bytes().map(<[u8]>::to_vec)));
@@ -194,7 +194,7 @@ fn has_repetition(elements: &[Vec<Value>]) -> bool {
     sorted.windows(2).any(|pair| pair[0] == pair[1])
 }
 
-/// All elements of a walk, each once; the reply that is none if there is one.
+/// All elements of a scan, deduplicated; or the first reply that is not a scan reply.
 fn walk_from(
     link: &mut Link,
     words: &Words,
@@ -217,8 +217,8 @@ fn walk_from(
     Ok(Err(reply))
 }
 
-/// Whether both stored as many members, at the same distances or positions one after the other. A position is the integer part of a score, so
-/// another member may have another fraction; one that both stored has the same score.
+/// Whether both stored equally many members, at pairwise equal distances or positions. A position is the
+/// integer part of a score, so another member may have another fraction; a shared member has the same score.
 fn are_as_near(theirs: &[Vec<Value>], ours: &[Vec<Value>], are_distances: bool) -> bool {
     let position =
         |score: &Value| std::str::from_utf8(score.bytes()?).ok()?.parse::<f64>().ok().map(f64::trunc);

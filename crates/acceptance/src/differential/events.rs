@@ -1,6 +1,6 @@
-//! Keyspace events of a program: of every key, the same ones in the same order.
+//! A program's keyspace events: every key must have the same ones in the same order.
 //!
-//! Left out are `expired`, which comes when a server notices, and `keymiss`, which the comparison itself would raise.
+//! Not compared: `expired`, whose timing depends on the server, and `keymiss`, which the comparison raises.
 
 use super::checks::check_of;
 use super::link::Link;
@@ -12,12 +12,13 @@ use std::net::SocketAddr;
 
 /// `notify-keyspace-events` while they are compared.
 const LETTERS: &str = "Kg$lshztn";
-/// Keys whose events say that all earlier ones have come: so many that every node has some.
+/// Marker keys whose events show that all earlier ones have arrived; enough that every node has some.
 const MARKS: usize = 48;
 const MARK: &str = "~mark:";
 
-/// Whether a line leaves the events of both servers comparable. Conversations write in one of them only; what Redis tells of a key whose
-/// time is over depends on whether it has noticed; and of a string that `BITFIELD ... OVERFLOW FAIL` has merely made longer it tells nothing.
+/// Whether a line leaves both servers' events comparable. Conversations write to only one server; Redis's
+/// events for an expired key depend on whether it has noticed the expiry; and it publishes nothing for a
+/// string that `BITFIELD ... OVERFLOW FAIL` has only lengthened.
 pub(super) fn are_comparable(line: &Line) -> bool {
     let may_fail = line.words.iter().any(|word| word.eq_ignore_ascii_case(b"FAIL"));
     !check_of(&line.words).is_conversation() && line.pause_ms == 0 && !may_fail
@@ -78,7 +79,7 @@ impl Listener {
         Ok(())
     }
 
-    /// A channel on which the two have heard different things, and what each has heard from the first difference on.
+    /// A channel on which the two differ, and each one's events from the first difference on.
     pub(super) fn difference(&self, other: &Listener) -> Option<(String, [Vec<Value>; 2])> {
         self.heard.keys().chain(other.heard.keys()).find_map(|channel| {
             let both = [self, other].map(|side| side.heard.get(channel).map_or(&[][..], Vec::as_slice));

@@ -14,7 +14,7 @@ use stdx::Random;
 
 const REPEATED_OFTEN: u64 = 150;
 
-/// The words of one command of a shape.
+/// The arguments of one command of a shape.
 pub(super) fn expand(shape: &str, family: &str, vocabulary: &Vocabulary, random: &mut Random) -> Words {
     let tokens: Vec<&str> = shape.split_ascii_whitespace().collect();
     let mut words = Words::new();

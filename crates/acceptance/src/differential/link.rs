@@ -51,7 +51,7 @@ impl Link {
     /// Waits for the next reply.
     ///
     /// # Errors
-    /// Those of the socket, and for what is no reply; the connection is useless afterwards.
+    /// Those of the socket, and for a malformed reply; the connection is unusable afterwards.
     pub(crate) fn receive(&mut self) -> Result<Value> {
         Ok(Value::read(&mut self.reader)?)
     }

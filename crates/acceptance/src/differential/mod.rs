@@ -1,14 +1,14 @@
 //! The differential test: random programs run in redis-server and in HyperCache, and every reply is compared.
 //!
-//! [`program`] makes a program from a seed: commands of the [`families`], written in the notation of [`grammar`], with words of
-//! the [`vocabulary`]. [`runner`] sends it in pipelines to redis-server, to one HyperCache node and to a random node of a
-//! cluster of three, in RESP2 or RESP3. [`compare`] says whether two replies are equal: exactly, or as [`checks`] asks of
-//! commands that answer in any order; [`conversation`] looks into what is random, walks and payloads. At the end of
-//! each program [`state`] compares all that the servers hold, and of some the keyspace [`events`]. A difference passes only if one of the [`rules`] explains
-//! it; [`shrink`] shortens a program that shows another.
+//! [`program`] generates a program from a seed: commands of the [`families`], in the notation of [`grammar`],
+//! with arguments from the [`vocabulary`]. [`runner`] pipelines it to redis-server, to one HyperCache node
+//! and to a random node of a cluster of three, in RESP2 or RESP3. [`compare`] decides whether two replies are
+//! equal: exactly, or as [`checks`] specifies for unordered replies; [`conversation`] verifies random
+//! replies, scans and payloads. After each program [`state`] compares all data, and for some programs the
+//! keyspace [`events`]. A difference passes only if one of the [`rules`] explains it; [`shrink`] minimises a
+//! program that shows any other.
 //!
-//! What is not compared: when a key expires to the millisecond, what happens under failures, and commands that the
-//! reference does not have.
+//! Not compared: expiry to the millisecond, behaviour under failures, and commands that the reference lacks.
 
 mod checks;
 mod compare;
@@ -44,7 +44,7 @@ const SHORT_SEED: u64 = 1;
 const SHOWN_MAX: usize = 40;
 /// Programs with differences after which a run has shown enough.
 const DIFFERENT_MAX: u64 = 1_000;
-/// Programs that a busy cluster may break off, in a thousand.
+/// Programs that a busy cluster may interrupt, per thousand.
 const INTERRUPTED_PER_MILLE_MAX: f64 = 5.0;
 
 /// Compares until enough commands have run.
@@ -71,7 +71,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         different: 0,
         signatures: BTreeMap::new(),
     };
-    // A short pass is a check of a change, and has to answer the same for the same code; a campaign looks for what is new.
+    // A short pass checks a change and must be deterministic; a campaign looks for new differences.
     let first = if context.short { context.asked_seed.unwrap_or(SHORT_SEED) } else { context.seed };
     println!("   seed {first}; reference {}", run.servers.version);
     while run.counts.commands < wanted && run.different < DIFFERENT_MAX {
@@ -112,7 +112,7 @@ impl Differential {
 
     /// Prints a difference with the shortest program that shows it.
     fn show(&mut self, program: &Program, found: &Difference) -> Result<()> {
-        // What shortening runs is no part of the figures.
+        // Commands run while shrinking do not count in the results.
         let (mut rules, mut counts) = (Rules::default(), Counts::default());
         let (shorter, difference) = shrink::shrink(program, found, |candidate| {
             let ours = self.servers.ours.iter_mut().filter(|party| party.name == found.party).collect();

@@ -1,9 +1,8 @@
 //! Random programs: what is sent to all servers, the same for the same seed.
 //!
-//! All keys of a program begin with one hash tag, so that they share a primary in a cluster; some programs have no tag and their
-//! keys lie anywhere. Commands come from the table of families, some with a slip of a careless
-//! client: a word too many or too few, an odd number, another case. Between them stand transactions, other databases, and
-//! keys whose time is over.
+//! All keys of a program share one hash tag, and so a primary; some programs have no tag. Commands come from
+//! the table of families, some with a mistake: an argument too many or too few, an unusual number, different
+//! letter case. They are mixed with transactions, other databases, and expired keys.
 
 use super::events;
 use super::families::{APART, EVERYWHERE, FAMILIES, Family, WAITING};
@@ -26,7 +25,7 @@ pub(super) struct Line {
     pub(super) words: Words,
     /// Over which connection.
     pub(super) connection: usize,
-    /// How long everything rests afterwards.
+    /// How long to pause afterwards.
     pub(super) pause_ms: u64,
     /// Opens or closes a transaction: cannot be left out alone.
     pub(super) is_edge: bool,
@@ -112,7 +111,7 @@ impl Maker {
         self.push(words, connection);
     }
 
-    /// A command of one of the families, now and then with a slip.
+    /// A command of one of the families, now and then with a mistake.
     fn command(&mut self) -> Words {
         loop {
             let which = if self.random.chance(0.2) { self.families.len() } else { self.own };
@@ -123,12 +122,12 @@ impl Maker {
             if self.vocabulary.has_big_values && words[0] == b"LCS" {
                 continue;
             }
-            // A flush ends what a program has come to.
+            // A flush discards the state that the program has built up.
             if words[0] == b"FLUSHDB" && self.random.chance(0.8) {
                 continue;
             }
             let waits = WAITING.iter().any(|name| name.as_bytes() == words[0]);
-            // What order members of different scores have by name is nowhere said.
+            // The lexical order of members with different scores is unspecified.
             let is_lexical = words[0] == b"ZADD" && family.name == "lexical";
             if self.random.chance(0.04) && !waits && !is_lexical {
                 self.slip(&mut words);
@@ -171,7 +170,8 @@ impl Maker {
             if self.random.chance(0.6) {
                 let connection = usize::from(self.random.chance(0.6));
                 self.add_command(connection);
-                // With us a flush touches watched keys that were not there, too, and LTRIM only those that it changes.
+                // Our flush also touches watched keys that do not exist, and our LTRIM only keys that it
+                // changes.
                 let is_other = |line: &Line| {
                     [&b"FLUSHDB"[..], b"LTRIM"].iter().any(|name| line.words[0].eq_ignore_ascii_case(name))
                 };
@@ -203,7 +203,7 @@ impl Maker {
         }
     }
 
-    /// A key whose time is over at once, and a rest until every server must see it.
+    /// A key that expires immediately, and a pause until every server must treat it as expired.
     fn add_expiry(&mut self) {
         let shapes = ["PEXPIRE %j 1", "PSETEX %j 1 %v", "SET %j %v PX 1"];
         let shape = shapes[self.random.below(shapes.len() as u64) as usize];
@@ -217,7 +217,7 @@ impl Maker {
     fn add_select(&mut self) {
         let words = self.shaped("SELECT %d");
         self.push(words, 0);
-        // Most commands are to meet the keys of the others.
+        // Most commands should hit the keys of other commands.
         if self.random.chance(0.7) {
             self.add_command(0);
             self.push(vec![b"SELECT".to_vec(), DATABASES[0].to_string().into_bytes()], 0);

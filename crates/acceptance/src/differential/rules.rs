@@ -1,4 +1,4 @@
-//! Differences that are meant to be there, each with its name, and how often it was met.
+//! Intended differences, each with its name and a count of occurrences.
 //!
 //! HyperCache is a cluster, which Redis alone is not, and it does not copy Redis's mistakes.
 //! Every rule stands in `docs/compatibility.md` with its reason; what no rule explains fails the run.
@@ -11,7 +11,7 @@ use super::value::Value;
 pub(super) struct Rule {
     /// Its name in `docs/compatibility.md`.
     pub(super) name: &'static str,
-    /// Whether both servers have different contents afterwards, so that the rest of the program cannot be compared.
+    /// Whether the servers' data differs afterwards, so that the rest of the program cannot be compared.
     parts: bool,
     /// Whether it explains these two replies to a command.
     explains: fn(&Call<'_>) -> bool,
@@ -20,7 +20,7 @@ pub(super) struct Rule {
 /// One command with both replies.
 struct Call<'a> {
     words: &'a Words,
-    /// The first word in capitals.
+    /// The command name in upper case.
     name: Vec<u8>,
     theirs: &'a Value,
     ours: &'a Value,
@@ -68,7 +68,7 @@ const ENCODINGS: &[&str] = &[
     "ziplist",
 ];
 
-/// Rules that are found by looking closer, not from two replies.
+/// For rules that other code applies through `note`, rather than from two replies.
 fn by_hand(_: &Call<'_>) -> bool {
     false
 }
@@ -211,7 +211,7 @@ pub(super) const RULES: &[Rule] = &[
             let is_huge = call.words.iter().any(|word| word.ends_with(b"400"))
                 || call.theirs.bytes().is_some_and(|sum| sum.len() > 300)
                 || call.theirs_is_error("ERR increment would produce NaN or Infinity");
-            // What was there is nothing beside what was added.
+            // The old value is negligible compared with the increment.
             let is_tiny =
                 call.words.last().is_some_and(|by| is_nearly(call.theirs, &Value::Bulk(by.clone())));
             call.is_one_of(&["INCRBYFLOAT", "HINCRBYFLOAT"])
@@ -275,7 +275,7 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// Whether a rule explains two different replies, and if so whether the servers have parted.
+    /// Whether a rule explains two different replies, and if so whether the servers have diverged.
     pub(super) fn explain(&mut self, words: &Words, theirs: &Value, ours: &Value) -> Option<bool> {
         let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
         let call = Call { words, name, theirs, ours };
@@ -284,13 +284,13 @@ impl Rules {
         Some(RULES[index].parts)
     }
 
-    /// Counts a rule that was found by looking closer.
+    /// Counts a rule that other code has applied.
     pub(super) fn note(&mut self, name: &str) {
         let index = RULES.iter().position(|rule| rule.name == name).expect("rules are noted by their names");
         self.counts[index] += 1;
     }
 
-    /// The same for one that leaves both servers in different states.
+    /// Like `note`, for a rule after which the servers' states have diverged.
     pub(super) fn used_to_part(&mut self, name: &str) -> Verdict {
         self.note(name);
         Verdict::Parted

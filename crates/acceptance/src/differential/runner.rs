@@ -104,7 +104,7 @@ impl Runner<'_> {
             Ok(()) => Ok(None),
             Err(Stop::Fatal(error)) => Err(error),
             Err(Stop::Different(difference)) => {
-                // Whatever has not been read yet goes with the connections.
+                // Reconnecting discards unread replies.
                 run.redis.reconnect()?;
                 run.sides.iter_mut().try_for_each(|side| side.party.reconnect())?;
                 Ok(Some(*difference))
@@ -207,7 +207,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Compares what subscribers have heard, if there are any.
+    /// Compares what subscribers have received, if there are any.
     fn events(&mut self) -> std::result::Result<(), Stop> {
         let Some(theirs) = &mut self.redis.listener else { return Ok(()) };
         theirs.catch_up().map_err(Stop::Fatal)?;
@@ -251,7 +251,7 @@ fn send(link: &mut Link, lines: &[Line]) -> Result<()> {
     link.flush()
 }
 
-/// Reads so many replies; how many there were before an error.
+/// Reads `count` replies. An error comes with the number read before it.
 fn receive(link: &mut Link, count: usize) -> std::result::Result<Vec<Value>, (usize, harness::Error)> {
     let mut replies = Vec::with_capacity(count);
     while replies.len() < count {
@@ -337,7 +337,7 @@ fn broken(side: &Side<'_>, line: Option<usize>, lines: &[Line], error: &harness:
     }))
 }
 
-/// A command as a person reads it.
+/// A command in human-readable form.
 pub(super) fn command_text(words: &Words) -> String {
     let plain =
         |word: &Vec<u8>| !word.is_empty() && word.iter().all(|byte| byte.is_ascii_graphic() && *byte != b'"');

@@ -54,7 +54,7 @@ impl Party {
         Ok(())
     }
 
-    /// Turns keyspace events on, with a subscriber that has heard nothing yet, or off.
+    /// Turns keyspace events on, with a subscriber that has received nothing yet, or off.
     ///
     /// # Errors
     /// Those of the connections.
@@ -64,7 +64,7 @@ impl Party {
         Ok(())
     }
 
-    /// Chooses the node that a program talks to by its first connection; the second goes to the following node.
+    /// Chooses the node for a program's first connection; the second goes to the next node.
     pub(super) fn choose_node(&mut self, choice: u64) {
         self.first_node = (choice % self.addresses.len() as u64) as usize;
     }
@@ -76,7 +76,7 @@ impl Party {
     }
 }
 
-/// All processes; they end with this value.
+/// All processes; they are killed on drop.
 pub(super) struct Servers {
     /// The reference.
     pub(super) redis: Party,
@@ -110,7 +110,7 @@ impl Servers {
     }
 }
 
-/// A redis-server that ends with this value.
+/// A redis-server that is killed on drop.
 pub(crate) struct RedisProcess {
     child: Child,
     dir: PathBuf,
@@ -119,7 +119,7 @@ pub(crate) struct RedisProcess {
 }
 
 impl RedisProcess {
-    /// Starts a program with this command line, keeping nothing on disk unless `further` words say otherwise.
+    /// Starts a server, without persistence unless the `further` arguments enable it.
     ///
     /// # Errors
     /// When it does not answer in time.
@@ -158,10 +158,8 @@ impl RedisProcess {
 
 impl Drop for RedisProcess {
     fn drop(&mut self) {
-        // It may have ended by itself; then there is nothing left to stop.
         let _ = self.child.kill();
         let _ = self.child.wait();
-        // A directory left behind in /tmp harms nobody.
         let _ = fs::remove_dir_all(&self.dir);
     }
 }
@@ -182,7 +180,7 @@ pub(crate) fn installed(context: &Context, name: &str) -> std::result::Result<Pa
     Err(format!("{name}: {}", note.as_deref().unwrap_or("not installed").trim()))
 }
 
-/// What a server says of its version.
+/// The version that a server reports.
 pub(crate) fn version(program: &Path) -> Result<String> {
     let output = Command::new(program).arg("--version").output()?;
     Ok(String::from_utf8_lossy(&output.stdout).split(" sha=").next().unwrap_or_default().to_owned())

@@ -1,4 +1,4 @@
-//! Leaves out of a failing program what it fails without.
+//! Minimises a failing program by removing the commands that the failure does not need.
 
 use super::program::{Line, Program};
 use super::runner::Difference;
@@ -6,7 +6,7 @@ use harness::Result;
 
 const RUNS_MAX: usize = 300;
 
-/// The shortest program found that still shows the difference, cut off behind it.
+/// The shortest program found that still shows the difference, cut off after it.
 ///
 /// # Errors
 /// Those of the runs.
@@ -54,7 +54,7 @@ pub(super) fn shrink(
     Ok(best)
 }
 
-/// The next transaction behind a line: where it opens and ends.
+/// The next transaction after a line: where it opens and ends.
 fn transaction_from(lines: &[Line], at: usize) -> Option<(usize, usize)> {
     let mut edges =
         lines.iter().enumerate().skip(at).filter(|(_, line)| line.is_edge).map(|(index, _)| index);
@@ -73,7 +73,7 @@ fn cut(program: &Program, found: &Difference) -> Program {
     cut
 }
 
-/// A transaction that is cut in its middle cannot be left out as a whole any more: its beginning is no edge then.
+/// A truncated transaction can no longer be removed as a whole, so its first line stops being an edge.
 fn close(lines: &mut [Line]) {
     if !lines.iter().filter(|line| line.is_edge).count().is_multiple_of(2)
         && let Some(line) = lines.iter_mut().rev().find(|line| line.is_edge)

@@ -95,7 +95,7 @@ pub(super) fn compare_all(
     Ok(None)
 }
 
-/// Makes sure that two servers hold the same; the number of keys. Times may be as far apart as has passed since `began`.
+/// Checks that two servers hold the same data; returns the key count. `began` bounds differences in times.
 ///
 /// # Errors
 /// The first difference, and those of the connections.

@@ -1,4 +1,4 @@
-//! What in replies about streams is a server's own: how long ago something happened, and how entries lie in memory.
+//! The server-specific parts of stream replies: elapsed times, and the memory layout of entries.
 
 use super::value::Value;
 
@@ -6,7 +6,7 @@ use super::value::Value;
 const OWN: &[&[u8]] =
     &[b"idle", b"inactive", b"seen-time", b"active-time", b"radix-tree-keys", b"radix-tree-nodes"];
 
-/// The same reply without what cannot be equal.
+/// The reply without its server-specific parts.
 pub(super) fn without_times(value: &Value) -> Value {
     match value {
         Value::Map(elements) => Value::Map(without_own(elements)),

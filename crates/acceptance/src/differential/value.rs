@@ -1,7 +1,7 @@
-//! A reply with all that the protocol says of it: which null, array or set, number or text.
+//! A reply with its exact protocol type: which null, array or set, number or text.
 //!
-//! The other client of this program ([`harness::resp_client`]) takes RESP3 for RESP2 where both mean the same. Here that
-//! would hide what is looked for, so this decoder keeps every type apart.
+//! The harness's client ([`harness::resp_client`]) merges RESP3 types with their RESP2 equivalents. That
+//! would hide the differences sought here, so this decoder keeps every type distinct.
 
 use std::fmt;
 use std::io::{self, BufRead, ErrorKind, Read};
@@ -50,7 +50,7 @@ impl Value {
     /// Reads one whole reply.
     ///
     /// # Errors
-    /// Those of the socket, and `InvalidData` for what is no RESP.
+    /// Those of the socket, and `InvalidData` for malformed RESP.
     pub(crate) fn read(from: &mut impl BufRead) -> io::Result<Value> {
         read_at(from, 0)
     }
@@ -81,12 +81,12 @@ impl Value {
         if let Value::Error(text) = self { Some(text) } else { None }
     }
 
-    /// Whether it says that there is nothing.
+    /// Whether it is any kind of null.
     pub(crate) fn is_null(&self) -> bool {
         matches!(self, Value::NullBulk | Value::NullArray | Value::Null)
     }
 
-    /// The elements of what has some.
+    /// The elements, if it is an aggregate.
     pub(crate) fn elements(&self) -> Option<&[Value]> {
         match self {
             Value::Array(elements) | Value::Set(elements) | Value::Push(elements) | Value::Map(elements) => {
@@ -170,7 +170,7 @@ fn invalid(what: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, what.to_owned())
 }
 
-/// Bytes as a person reads them, long ones cut short.
+/// Bytes in human-readable form, truncated if long.
 pub(crate) fn shown(bytes: &[u8]) -> String {
     let cut = &bytes[..bytes.len().min(SHOWN_BYTES_MAX)];
     let more = if cut.len() < bytes.len() { format!("..({} bytes)", bytes.len()) } else { String::new() };

@@ -1,13 +1,13 @@
-//! The words that programs are made of: keys under one hash tag, values, and numbers of which many are odd.
+//! The arguments of programs: keys under one hash tag, values, and numbers, many of them edge cases.
 //!
-//! Numbers keep away from what would make a run depend on time or on memory: a time to live is either far away or over,
-//! and no count asks for millions of elements. What is odd about the others, the servers must see for themselves.
+//! Numbers avoid what would make a run depend on time or memory: a TTL is either far away or already past,
+//! and no count asks for millions of elements. All other edge cases are left for the servers to handle.
 
 use stdx::Random;
 
 /// Keys of each family.
 const KEYS: u64 = 5;
-/// One key in so many belongs to another family of the program, so that types clash.
+/// One key in this many belongs to another family of the program, so that types clash.
 const FOREIGN_KEY_EVERY: u64 = 9;
 /// Bytes of the values that are now and then big.
 const BIG_BYTES: usize = 70_000;
@@ -15,7 +15,7 @@ const BIG_BYTES: usize = 70_000;
 /// Databases that programs use.
 pub(super) const DATABASES: [u8; 4] = [0, 1, 2, 15];
 
-/// Words that are no number, or one that parsers disagree about.
+/// Arguments that are not numbers, or that parsers disagree about.
 pub(super) const ODD: &[&str] = &[
     "",
     " ",
@@ -109,7 +109,7 @@ const SCORES: &[&str] = &[
 ];
 const LEXICAL_BOUNDS: &[&str] =
     &["-", "+", "[a", "(a", "[b", "(c", "[f", "[", "(", "[f2", "(m1", "[m2", "a", "", "-inf", "[5", "[\0"];
-/// Moments, and what is none.
+/// Very short timeouts, and invalid ones.
 const TIMEOUTS: &[&str] = &[
     "0.001",
     "0.005",
@@ -205,7 +205,7 @@ const BIT_TYPES: &[&str] =
     &["u1", "u8", "i8", "i16", "u63", "i64", "u64", "i65", "u0", "i5", "U8", "8", "x3"];
 const DATABASE_WORDS: &[&str] = &["0", "1", "2", "15", "0", "1", "16", "-1", "x", ""];
 
-/// Makes the words of one program.
+/// Makes the arguments of one program.
 pub(super) struct Vocabulary {
     /// Begins every key.
     pub(super) tag: Vec<u8>,
@@ -216,7 +216,7 @@ pub(super) struct Vocabulary {
 }
 
 impl Vocabulary {
-    /// The words that a placeholder such as `%g` stands for: most stand for one.
+    /// The arguments that a placeholder such as `%g` stands for: most stand for one.
     pub(super) fn words(&self, placeholder: &str, family: &str, random: &mut Random) -> Vec<Vec<u8>> {
         let pair = match placeholder {
             "%g" if random.chance(0.5) => {
@@ -232,7 +232,7 @@ impl Vocabulary {
         pair.split(|byte| *byte == b' ').map(<[u8]>::to_vec).collect()
     }
 
-    /// The word that a placeholder such as `%k` stands for, in a command of a family.
+    /// The argument that a placeholder such as `%k` stands for, in a command of a family.
     pub(super) fn word(&self, placeholder: &str, family: &str, random: &mut Random) -> Vec<u8> {
         match placeholder {
             "%k" if random.below(FOREIGN_KEY_EVERY) > 0 => self.key(family, random),
@@ -285,7 +285,7 @@ impl Vocabulary {
             50..60 => (random.below(2_000) as i64 - 1_000).to_string().into_bytes(),
             60..78 => bytes(random.below(24) as usize, random),
             78..90 => "x".repeat(random.below(100) as usize).into_bytes(),
-            // Numbers that only a long double holds are no values, or nobody could tell why they are refused.
+            // Numbers that only fit a long double are not values: their rejection could not be explained.
             90..95 => Some(odd(random)).filter(|word| !word.ends_with(b"400")).unwrap_or_default(),
             95..98 => bytes(random.below(3_000) as usize, random),
             _ if self.has_big_values => bytes(BIG_BYTES, random),
@@ -294,7 +294,7 @@ impl Vocabulary {
     }
 }
 
-/// One of the odd words.
+/// One of the edge-case arguments.
 pub(super) fn odd(random: &mut Random) -> Vec<u8> {
     pick(ODD, random)
 }
@@ -311,7 +311,7 @@ fn number(random: &mut Random, low: i64, high: i64) -> Vec<u8> {
     }
 }
 
-/// A field of a hash or a member of a set: few enough to meet again, and now and then of many, so that collections grow.
+/// A hash field or set member: usually from a small pool, so that it recurs; sometimes from a large one.
 fn member(random: &mut Random) -> Vec<u8> {
     match random.below(100) {
         0..70 => pick(MEMBERS, random),

@@ -1,9 +1,9 @@
-//! Clients that contend for the same keys, and whether any order of what they did explains what they saw.
+//! Clients that contend for the same keys, and a linearizability check of their histories.
 //!
-//! Registers have one writer each, which is what makes every answer easy to judge. Here several clients read and change the same keys
-//! at the same time, each through a node of its own, with commands whose answers tell what was there before. A key takes part until it
-//! has as many operations as the search can tell apart; then another takes its place, and whoever is the last to hear about it
-//! reads it once more and has its history decided.
+//! Registers have one writer each, which makes every reply easy to check. Here several clients, each through
+//! its own node, concurrently read and change the same keys, with commands that return the previous state. A
+//! key is used until it has as many operations as the search can handle, and is then replaced. The client
+//! that completes its last operation reads it once more and checks its history.
 
 use harness::cluster::NodeAddress;
 use harness::resp_client::{Outcome, Reply, RespClient, outcome_of};
@@ -18,7 +18,7 @@ use stdx::{Mono, Random};
 
 /// Keys that are contended for at one time.
 const KEYS: usize = 4;
-/// Operations on a key whose outcome nobody knows: each may come anywhere in the order, or nowhere.
+/// Operations per key with an unknown outcome: each may take effect anywhere in the order, or never.
 const DOUBTS_MAX: usize = 5;
 /// So far apart that increments in between never make two values alike.
 const VALUES_APART: u64 = 1_000;
@@ -42,11 +42,11 @@ impl Contest {
     }
 }
 
-/// All contests and what has come of them.
+/// All contests and their results.
 pub(crate) struct Contenders {
     prefix: String,
     start: Instant,
-    /// Those that are open or still wait for answers; the first [`KEYS`] that are not over take new operations.
+    /// Contests that are open or await replies; the first [`KEYS`] unfinished ones take new operations.
     contests: Mutex<Vec<Contest>>,
     keys_made: AtomicU64,
     values_made: AtomicU64,
@@ -62,7 +62,7 @@ pub(crate) struct Contenders {
 }
 
 impl Contenders {
-    /// Nobody contends yet; keys will begin with `prefix`.
+    /// Starts with no contests; keys will begin with `prefix`.
     pub(crate) fn new(prefix: &str) -> Contenders {
         Contenders {
             prefix: prefix.to_owned(),
@@ -107,7 +107,7 @@ impl Contenders {
         }
     }
 
-    /// Decides what is left when nobody contends any more.
+    /// Checks the remaining histories once all clients have stopped.
     pub(crate) fn decide_all(&self, node: &NodeAddress) {
         let left = std::mem::take(&mut *lock(&self.contests));
         let mut client = None;
@@ -133,7 +133,7 @@ impl Contenders {
         Mono(self.start.elapsed().as_nanos() as u64)
     }
 
-    /// Notes the end of an operation; the contest, if that was all.
+    /// Records the end of an operation. Returns the contest if that was its last.
     fn end(&self, key: &str, entry: usize, end: End) -> Option<Contest> {
         let mut contests = lock(&self.contests);
         let at = contests.iter().position(|contest| contest.key == key).expect("it waits for this end");
@@ -195,7 +195,6 @@ fn seen(reply: &Reply) -> Option<Seen> {
         Reply::Simple(_) => Some(Seen::Done),
         Reply::Integer(number) => Some(Seen::Number(*number)),
         Reply::Nil => Some(Seen::Value(None)),
-        // What is no number was never written.
         Reply::Bulk(bytes) => {
             let number = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
             Some(Seen::Value(Some(number.unwrap_or(i64::MIN))))

@@ -1,8 +1,8 @@
 //! Mixed load over RESP and HTTP with an exact model: every worker owns its keys and knows what they hold.
 //!
-//! An operation goes through one random node and is followed by a read of the same key through another; because
-//! no other worker touches the key, the read has exactly one right answer. After a failed write the key's
-//! content is unknown until the next write that succeeds, so that one failure is counted once.
+//! An operation goes through one random node and is followed by a read of the same key through another. No
+//! other worker touches the key, so the read has exactly one right answer. After a failed write the key's
+//! content is unknown until the next successful write, so that one failure is counted once.
 
 use harness::Result;
 use harness::cluster::NodeAddress;
@@ -18,14 +18,14 @@ use stdx::Random;
 const TIMEOUT: Duration = Duration::from_secs(10);
 const SAMPLES_MAX: usize = 10;
 const VALUE_LENGTH_MAX: u64 = 200;
-/// One key in so many has a name of odd bytes, and one value in so many is binary.
+/// One key in this many has a name of unusual bytes, and one value in this many is binary.
 const ODD_KEY_EVERY: usize = 8;
 const BINARY_VALUE_SHARE: f64 = 0.25;
 
 /// When the workers stop.
 #[derive(Clone, Copy)]
 pub(crate) enum Until<'a> {
-    /// After so many operations by all workers together.
+    /// After this many operations by all workers together.
     Operations(u64),
     /// When the flag is set.
     Flag(&'a AtomicBool),
@@ -39,15 +39,15 @@ pub(crate) struct Plan<'a> {
     pub(crate) workers: usize,
     /// How many keys each worker owns.
     pub(crate) keys: usize,
-    /// The share of requests that go over HTTP where HTTP can say the same.
+    /// The share of requests that go over HTTP where HTTP has an equivalent.
     pub(crate) http_share: f64,
     /// When to stop.
     pub(crate) until: Until<'a>,
     /// A pause after every operation, so that what is measured beside the load gets its turn.
     pub(crate) pace: Duration,
-    /// Set while partitions move, if somebody wants to know how long requests take then.
+    /// Set while partitions move, if the caller wants latencies for that period.
     pub(crate) moving: Option<&'a AtomicBool>,
-    /// Where the random choices start.
+    /// The random seed.
     pub(crate) seed: u64,
 }
 

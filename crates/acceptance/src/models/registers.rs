@@ -1,11 +1,11 @@
-//! Registers with one writer each: the model behind the runs that kill and stop nodes.
+//! Single-writer registers: the model behind the scenarios that kill and pause nodes.
 //!
-//! A lane is a key that only one writer writes, with rising numbers. Every step reads the key and then writes the
-//! next number, pipelined on one connection to a random node, so that each acknowledged number is checked by the
-//! very next step: the value read must be exactly the last acknowledged one. A write whose outcome is unknown may
-//! take effect at any later time without breaking any promise, so its lane is closed: the key is never written
-//! again, both values are allowed from then on, and the lane goes on with a fresh key. What remains is exact:
-//! a value below the acknowledged one is a lost write, a value that was refused or never sent is a phantom.
+//! A register is a key that one writer writes with increasing numbers. Every step reads the key and writes
+//! the next number, pipelined on one connection to a random node, so the next step checks each acknowledged
+//! number: the value read must be exactly the last acknowledged one. A write with an unknown outcome may
+//! legally take effect at any later time, so its key is closed: it is never written again, both values are
+//! allowed, and the register continues with a fresh key. The check stays exact: a value below the
+//! acknowledged one is a lost write, and a value that was refused or never sent is a phantom.
 
 use harness::cluster::NodeAddress;
 use harness::resp_client::{Outcome, Reply, RespClient, encode, outcome_of};
@@ -17,7 +17,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use stdx::Random;
 
-/// Far longer than any run, and than a clock is ever set ahead: no value may end.
+/// Far longer than any run, and than a clock is ever set ahead: no key may expire.
 const LIFETIME_SECONDS: &str = "86400";
 const SAMPLES_MAX: usize = 10;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -25,7 +25,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
 const VERIFY_PATIENCE: Duration = Duration::from_secs(15);
 
-/// The state of a lane's present key.
+/// The state of a register's current key.
 #[derive(Clone)]
 struct Register {
     key: String,
@@ -40,12 +40,12 @@ struct Closed {
     in_doubt: u64,
 }
 
-/// All lanes and what was counted over them.
+/// All registers and their counters.
 pub(crate) struct Registers {
     prefix: String,
-    /// Hash tags that the lanes' keys have in turn; none if the keys may lie anywhere.
+    /// Hash tags that the registers' keys have in turn; none if the keys may lie anywhere.
     tags: Vec<String>,
-    /// Lanes that a writer pipelines in one step.
+    /// Registers that a writer pipelines in one step.
     batch: usize,
     registers: Vec<Mutex<Register>>,
     closed: Mutex<Vec<Closed>>,
@@ -75,7 +75,7 @@ impl Registers {
         Registers::tagged(prefix, count, Vec::new(), 1)
     }
 
-    /// The same with keys in the slots of `tags`. Writers pipeline `batch` of their lanes in one step, and have no fewer.
+    /// Like `new`, with keys in the slots of `tags`. A writer pipelines `batch` registers and has no fewer.
     pub(crate) fn tagged(prefix: &str, count: usize, tags: Vec<String>, batch: usize) -> Registers {
         let registers = Registers {
             prefix: prefix.to_owned(),
@@ -103,7 +103,7 @@ impl Registers {
         lock(&self.samples).clone()
     }
 
-    /// Writes to its own share of the lanes through random nodes until told to stop.
+    /// Writes to its own share of the registers through random nodes until told to stop.
     pub(crate) fn write_until(
         &self,
         own: Range<usize>,
@@ -123,7 +123,7 @@ impl Registers {
         }
     }
 
-    /// Plays while `writers` threads write through random `nodes`, each its own even share of the lanes.
+    /// Runs `play` while `writers` threads write through random `nodes`, each to its share of the keys.
     pub(crate) fn under_writes<T>(
         &self,
         nodes: &[NodeAddress],
@@ -145,7 +145,7 @@ impl Registers {
         })
     }
 
-    /// Reads random lanes through one node until told to stop.
+    /// Reads random registers through one node until told to stop.
     ///
     /// What a read may return is fixed before it is sent: nothing older than what was acknowledged by then.
     pub(crate) fn read_until(
@@ -184,7 +184,7 @@ impl Registers {
         self.verify_closed(nodes);
     }
 
-    /// Reads every closed key through every one of `nodes`; writers may go on with the open lanes.
+    /// Reads every closed key through every one of `nodes`; writers may continue with the open keys.
     pub(crate) fn verify_closed(&self, nodes: &[NodeAddress]) {
         let closed: Vec<(String, u64, u64)> = lock(&self.closed)
             .iter()
@@ -209,7 +209,7 @@ impl Registers {
         }
     }
 
-    /// One read and one write of each chosen lane, pipelined. A writer is alone on its lanes.
+    /// One read and one write of each chosen register, pipelined. Each register has only one writer.
     fn step(&self, chosen: &[usize], clients: &mut Clients<'_>, node: usize) {
         let name = &clients.nodes[node].name;
         let Some(client) = clients.connected(node) else {
@@ -344,7 +344,7 @@ impl<'a> Clients<'a> {
 fn number(reply: &std::io::Result<Reply>) -> Option<u64> {
     match reply {
         Ok(Reply::Nil) => Some(0),
-        // What is no number was never written: larger than anything issued, so it counts as a phantom.
+        // A non-numeric value was never written: larger than anything issued, so it counts as a phantom.
         Ok(Reply::Bulk(bytes)) => {
             Some(std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok()).unwrap_or(u64::MAX))
         }

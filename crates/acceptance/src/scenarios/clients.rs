@@ -1,7 +1,7 @@
-//! Client libraries of other people, through each of three nodes.
+//! Third-party client libraries, through each of three nodes.
 //!
-//! Scripts in `tests/clients` for libraries of other languages, `redis_rs` for the one in Rust. What a library
-//! needs is installed by `cargo xtask setup`.
+//! Scripts in `tests/clients` for libraries of other languages, `redis_rs` for the one in Rust. What a
+//! library needs is installed by `cargo xtask setup`.
 
 mod redis_rs;
 
@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 
 const NODES: usize = 3;
 const FAILURE_LINES: usize = 6;
-/// A script that takes longer is ended and has failed.
+/// A script that takes longer is killed and fails.
 const SCRIPT_SECONDS_MAX: &str = "120";
 
 /// Name, script, and what runs it.
@@ -51,7 +51,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 
 /// A script that prints one line per check.
 pub(super) struct Script<'a> {
-    /// Whose library or framework it uses.
+    /// The library or framework that it uses.
     name: &'a str,
     /// The program that runs it, and the script; or the program that it was made into.
     command: Vec<PathBuf>,

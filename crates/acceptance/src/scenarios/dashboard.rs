@@ -1,4 +1,4 @@
-//! The dashboard as a person sees it: headless Chromium, screenshots kept as artefacts, and the page's text checked.
+//! The dashboard in headless Chromium: checks the page's text and keeps screenshots as artefacts.
 
 use crate::models::mixed::{self, Plan, Until};
 use harness::Result;
@@ -20,10 +20,10 @@ const HOT_KEY: &str = "front-page";
 const PACE: Duration = Duration::from_millis(1);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where the page must say so when the others are gone.
+/// What the page must show when the other nodes are unreachable.
 const ALONE: [&str; 2] = ["No quorum", "reaches no majority"];
 
-/// Opens the page of one node while there is some load for its graphs to show, and once more when the others stand still.
+/// Opens one node's page under some load for its graphs, and again while the other nodes are paused.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
     let nodes = cluster.addresses();

@@ -1,4 +1,4 @@
-//! `hypercache demo --once`, as a person's first command.
+//! `hypercache demo --once`, as a user's first command.
 
 use harness::Result;
 use harness::context::Context;
@@ -9,7 +9,7 @@ use std::time::Instant;
 const LIMIT_S: f64 = 15.0;
 const ALL_PASSED: &str = "7/7";
 
-/// Runs it once and looks at what it prints and how it ends.
+/// Runs the demo once and checks its output and exit status.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let started = Instant::now();
     let output = Command::new(&context.binary)

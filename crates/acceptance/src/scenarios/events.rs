@@ -1,8 +1,8 @@
-//! What a client of one node hears of changes that others make through the other nodes: invalidations of keys that it keeps copies
-//! of, then keyspace events.
+//! What a client of one node receives about changes made through other nodes: client-side cache
+//! invalidations, then keyspace events.
 //!
-//! Every listener has a writer of its own and knows what has to come next, so that a message that is missing, late or too early (the
-//! old value can still be read) is seen as such.
+//! Every listener has its own writer and knows what must come next, so it detects a message that is missing,
+//! late or too early (the old value can still be read).
 
 use harness::Result;
 use harness::cluster::{Cluster, NodeAddress, Options};
@@ -18,7 +18,7 @@ const LISTENERS: usize = 4;
 const KEYS_PER_LISTENER: usize = 50;
 /// A message that takes longer is missing.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest that other nodes may publish no events after one was told to.
+/// Maximum delay before the other nodes publish events once they are enabled on one.
 const WANTED_TIMEOUT: Duration = Duration::from_secs(10);
 const P99_LIMIT_MS: f64 = 5.0;
 
@@ -29,7 +29,7 @@ enum Kind {
     Events,
 }
 
-/// What came of the changes of one kind.
+/// The results of the changes of one kind.
 struct Heard {
     latencies: Histogram,
     missed: u64,
@@ -45,7 +45,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let mut report = Report::default();
     for (kind, name) in [(Kind::Invalidations, "invalidations"), (Kind::Events, "events")] {
         let keys: Vec<&String> = match kind {
-            // Of its own node's keys a client hears as well.
+            // A client also receives invalidations for its own node's keys.
             Kind::Invalidations => keys.there.iter().zip(&keys.elsewhere).flat_map(|(a, b)| [a, b]).collect(),
             Kind::Events => keys.elsewhere.iter().collect(),
         };
@@ -129,7 +129,7 @@ impl<'k> Listener<'k> {
         Ok(listener)
     }
 
-    /// Other nodes hear a little later that events are wanted.
+    /// Waits until the other nodes have learned that events are enabled.
     fn until_wanted(&mut self) -> Result<()> {
         let deadline = Instant::now() + WANTED_TIMEOUT;
         for key in self.keys {

@@ -1,7 +1,7 @@
-//! Busy processors and a bad network, for a long time: slow is not dead, and nobody may be failed over.
+//! Busy processors and a lossy network for a long time: slow is not dead, so no node may be failed over.
 //!
-//! As many threads as there are processors compute without end, and one packet in twenty between any two nodes is lost. Clients write a
-//! little meanwhile. Nodes say in their logs whom the cluster has taken out.
+//! One thread per processor spins, and one packet in twenty between any two nodes is dropped, under a light
+//! write load. The nodes' logs show which members the cluster has declared down.
 
 use crate::models::registers::Registers;
 use harness::Result;
@@ -22,7 +22,7 @@ const LOSS_PERCENT: u32 = 5;
 const WRITERS: usize = 2;
 const LANES_PER_WRITER: usize = 32;
 const PACE: Duration = Duration::from_millis(5);
-/// One round; the acceptance line asks for thirty.
+/// One round; the acceptance criterion asks for thirty.
 const ROUND: Duration = Duration::from_secs(60);
 const USED_MIN: f64 = 0.95;
 
@@ -65,11 +65,11 @@ fn play(context: &Context, network: &Network) -> Result<Report> {
     Ok(report)
 }
 
-/// What nodes log when the cluster has taken a member out, and when the leader has spared one.
+/// What nodes log when the cluster has declared a member down, and when the leader has spared one.
 const DOWN: &str = " is down: ";
 const SUSPECTED: &str = " is back in time: ";
 
-/// The most that any node has logged of it: some may have missed it.
+/// The highest count of `text` in any node's log: some nodes may have missed an event.
 fn count(cluster: &Cluster, text: &str) -> Result<usize> {
     cluster.nodes.iter().try_fold(0, |most, node| Ok(most.max(node.logged(text)?)))
 }

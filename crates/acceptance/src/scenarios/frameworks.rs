@@ -1,7 +1,7 @@
-//! Frameworks of other people that use Redis, each with a flow of its own: jobs with retries and delays, caches, sessions, metrics.
+//! Third-party frameworks that use Redis: jobs with retries and delays, caches, sessions, metrics.
 //!
-//! Scripts in `tests/frameworks` connect plain clients to one node and look at the outcome through another. They run side by side, as they wait most
-//! of the time, each in a database of its own. `cargo xtask setup` installs the frameworks and notes which of them cannot be had.
+//! Scripts in `tests/frameworks` use plain clients on one node and check through another. They mostly wait,
+//! so they run at once, each in its own database. `cargo xtask setup` installs them or records why it cannot.
 
 use super::clients::{Script, run_script};
 use harness::Result;
@@ -31,7 +31,7 @@ const FRAMEWORKS: &[(&str, &str, &str)] = &[
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
     let nodes = cluster.addresses();
-    // Whoever may not do everything has each command of each script checked, wherever that runs.
+    // For a restricted user, every command of every script is checked against the ACL, wherever it runs.
     RespClient::connect(nodes[0].resp, ANSWER_TIMEOUT)?.command(&["ACL", "SETUSER", "default", "-debug"])?;
     let mut report = Report::default();
     let reports: Vec<Result<Report>> = thread::scope(|scope| {

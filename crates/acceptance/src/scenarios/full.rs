@@ -1,4 +1,4 @@
-//! A cluster whose memory is full loses a node: the two that are left then hold the same partitions, and have no room for them.
+//! A cluster at `maxmemory` loses a node: both survivors must then hold all partitions, which do not fit.
 
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, Node, Options};
@@ -11,17 +11,17 @@ use std::time::Duration;
 
 const NODES: usize = 3;
 const LIMIT_BYTES: u64 = 100 << 20;
-/// One node has so much of it, as if its clients took the rest.
+/// One node gets only this share of the limit, as if its clients used the rest.
 const LESS_PERCENT: u64 = 96;
 const VALUE_BYTES: usize = 1_000;
 const PIPELINE: u64 = 100;
-/// More keys than three nodes have room for.
+/// More keys than three nodes can hold.
 const FILLING_KEYS: u64 = 170_000;
-/// A third of those that two have room for.
+/// A third of what two nodes can hold.
 const RECENT_KEYS: u64 = 30_000;
-/// Enough for a fail-over and all copies.
+/// Enough for a failover and all full syncs.
 const COPYING_TIME: Duration = Duration::from_secs(4);
-/// The leeway of a node that takes copies, and what is in transit.
+/// The allowance for a node that receives full syncs, plus memory in transit.
 const OVERFULL_PERCENT_MAX: f64 = 103.0;
 /// What a survivor may add to its resident memory, of the limit.
 const GROWTH_PERCENT_MAX: f64 = 5.0;
@@ -79,7 +79,7 @@ fn filled(context: &Context, policy: &str) -> Result<(Cluster, RespClient)> {
     Ok((cluster, client))
 }
 
-/// Writes the keys of these numbers; how many were refused for want of memory.
+/// Writes the keys of these numbers; how many were refused with OOM.
 fn write(client: &mut RespClient, numbers: Range<u64>) -> Result<u64> {
     let (value, mut refused) = ("v".repeat(VALUE_BYTES), 0);
     for first in numbers.clone().step_by(PIPELINE as usize) {

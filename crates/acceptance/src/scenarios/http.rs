@@ -29,7 +29,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let node = cluster.nodes[0].address.clone();
     let mut report = Report::default();
     thread::scope(|scope| {
-        // Of its own thread, because the processor it is bound to is not for the runs after this one.
+        // On its own thread, so that later scenarios do not inherit the processor affinity.
         let measuring = scope.spawn(|| -> Result<()> {
             load::pin_to(LOAD_PROCESSOR)?;
             for keys in [1, MANY_KEYS] {

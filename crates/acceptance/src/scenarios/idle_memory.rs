@@ -1,4 +1,4 @@
-//! The resident memory of each node of a formed cluster that nobody uses.
+//! The resident memory of each node of an idle cluster.
 
 use harness::Result;
 use harness::cluster::{Cluster, Options};
@@ -10,7 +10,7 @@ use std::time::Duration;
 const NODES: usize = 3;
 const LIMIT_MB: f64 = 30.0;
 
-/// Waits in quiet and reads what the kernel counts.
+/// Leaves the cluster idle, then reads the kernel's counters.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
     sleep(Duration::from_secs(if context.short { 5 } else { 20 }));

@@ -1,8 +1,8 @@
-//! `hypercache import` from a running redis-server and a Valkey that are written to all the while: afterwards the target holds the same.
+//! `hypercache import` from redis-server and Valkey under writes: the target must end up identical.
 //!
-//! Clients of the source add to values of every type, in transactions, scripts and beside blocking pops, and renew locks that would
-//! expire while the snapshot is loaded. Once the import says that the target has caught up they go on for a while. Then they
-//! stop, the import is interrupted as an operator does it, and all databases are compared.
+//! Clients of the source add to values of every type, in transactions, scripts and beside blocking pops, and
+//! renew locks that would expire while the snapshot loads. They continue for a while after the import has
+//! caught up. Then they stop, the import is interrupted as an operator would, and all databases are compared.
 
 use crate::differential::link::Link;
 use crate::differential::servers::{RedisProcess, installed};
@@ -108,7 +108,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     Ok(report)
 }
 
-/// One import; the number of keys, which are all the same.
+/// Runs one import and checks that all keys match; returns their number.
 fn import(context: &Context, program: &Path, nodes: usize) -> Result<u64> {
     let began = Instant::now();
     let copies = nodes.min(2).to_string();
@@ -217,7 +217,7 @@ fn pop(source: SocketAddr, stop: &AtomicBool) -> Result<()> {
     Ok(())
 }
 
-/// Renews locks in time; at the end for so long that they can be compared.
+/// Renews locks in time; at the end with a TTL long enough for the comparison.
 fn hold_locks(source: SocketAddr, stop: &AtomicBool) -> Result<()> {
     let mut link = Link::connect(source)?;
     let names: Vec<String> = (0..LOCKS).map(|lock| format!("lock:{lock}")).collect();
@@ -255,7 +255,6 @@ impl Import {
             .spawn()?;
         let out = child.stdout.take().ok_or("it has a standard output")?;
         let (sender, lines) = mpsc::channel();
-        // It ends with the process.
         std::thread::spawn(move || {
             BufReader::new(out).lines().map_while(std::io::Result::ok).try_for_each(|line| sender.send(line))
         });
@@ -267,7 +266,7 @@ impl Import {
         if line.starts_with("caught up") { Ok(()) } else { Err(line.into()) }
     }
 
-    /// Ends it as Ctrl-C does; it has to find that everything is there.
+    /// Interrupts the import as Ctrl-C does; it must report success.
     fn interrupt(&mut self) -> Result<()> {
         kill_process(Pid::from_child(&self.child), Signal::INT)?;
         let status = self.child.wait()?;
@@ -278,7 +277,6 @@ impl Import {
 
 impl Drop for Import {
     fn drop(&mut self) {
-        // It has ended by itself unless the run has failed.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

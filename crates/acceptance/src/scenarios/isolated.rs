@@ -1,8 +1,8 @@
-//! A primary that no other node reaches any more, while clients reach all of them: it must stop serving before others take over.
+//! A primary cut off from the other nodes, but not from clients, must stop serving before they take over.
 //!
-//! Readers ask it for keys that it is primary of and that nobody writes, so that nothing but its lease keeps it from answering: the
-//! last read that it answers tells how long it went on. A writer tries all the while to change the same keys through the
-//! others. Once a write is acknowledged, an answer with the old value is stale.
+//! Readers ask it for keys that it is primary of and that no client writes through it, so only its lease
+//! stops it: its last answered read shows how long it kept serving. A writer keeps trying to change those
+//! keys through the other nodes. Once a write is acknowledged, a reply with the old value is stale.
 
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, NodeAddress, Options};
@@ -22,7 +22,7 @@ const NODES: usize = 3;
 const KEYS: usize = 16;
 const READERS: usize = 4;
 const READ_PACE: Duration = Duration::from_millis(1);
-/// Shorter than the node holds commands back that it cannot answer: a reader is to ask again and again.
+/// Shorter than the time for which the node defers commands, so that a reader keeps retrying.
 const READ_TIMEOUT: Duration = Duration::from_millis(200);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Long enough for the others to take over and to write.
@@ -62,7 +62,7 @@ fn play(context: &Context, network: &Network) -> Result<Report> {
 }
 
 struct Seen {
-    /// From the moment at which nobody reached the node until the last read that it answered was sent.
+    /// From the start of the isolation until the last read that the node answered was sent.
     served: Duration,
     stale: u64,
     rewritten: u64,
@@ -101,7 +101,7 @@ fn play_round(cluster: &Cluster, network: &Network, victim: usize) -> Result<See
     })
 }
 
-/// Cuts the node off from the others; the moment at which it was.
+/// Cuts the node off from the others; returns when.
 fn isolate(network: &Network, victim: usize) -> Result<Instant> {
     let others = || (0..NODES).filter(|node| *node != victim);
     let to = others().map(|from| Loss { from, to: victim, percent: 100 });
@@ -110,7 +110,7 @@ fn isolate(network: &Network, victim: usize) -> Result<Instant> {
     Ok(Instant::now())
 }
 
-/// Reads all keys in turn until `done`. When the last read that was answered before the isolation had `healed` was sent.
+/// Reads all keys in turn until `done`. Returns the send time of the last read answered before `healed`.
 fn read_until(
     node: &NodeAddress,
     keys: &[Watched],
@@ -141,7 +141,7 @@ fn read_until(
     last
 }
 
-/// Changes every key through a node that has taken over, or will; how many it could before the isolation had `healed`.
+/// Changes every key through a node that takes over. Returns how many were changed before `healed`.
 fn change_all(node: &NodeAddress, keys: &[Watched], healed: &AtomicBool) -> Result<u64> {
     let (mut client, mut changed) = (RespClient::connect(node.resp, WRITE_TIMEOUT)?, 0);
     for watched in keys {

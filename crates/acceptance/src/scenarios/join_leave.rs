@@ -46,8 +46,8 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     Ok(report)
 }
 
-/// A key pauses for as long as the request that meets it waits. Short runs are for machines that others keep busy as well, on which
-/// requests wait for a processor.
+/// A key's pause is the wait of the request that hits it. Short runs are meant for busy shared machines,
+/// where requests also wait for a processor.
 fn judge_pauses(context: &Context, report: &mut Report, totals: &Totals) {
     let [quiet, moving] = totals.slowest.map(|slowest| slowest.as_secs_f64() * 1e3);
     report.note(format!("longest request while nothing moved: {quiet:.1} ms"));

@@ -1,9 +1,9 @@
 //! `kill -9` of a random node under write load, and its restart, round after round.
 //!
-//! Two things are timed in every round: from the kill until keys whose primary was the killed node take writes
-//! again (through each of the survivors), and from the restart until the cluster says it is whole. The first write that
-//! fails cannot come before the kill, so the first time is no less than that from the first failed to the first good
-//! write. What is counted over all rounds is whether any acknowledged write is missing, see `registers`.
+//! Every round measures two times: from the kill until the killed primary's keys accept writes again (through
+//! each survivor), and from the restart until the cluster reports that it is healthy. No write can fail
+//! before the kill, so the first is at least the time from the first failed write to the first successful
+//! one. Lost acknowledged writes are counted over all rounds; see `registers`.
 
 use crate::models::registers::Registers;
 use harness::Result;
@@ -30,8 +30,8 @@ const PROBE_GIVE_UP: Duration = Duration::from_secs(20);
 const LOAD_BEFORE_KILL: Duration = Duration::from_millis(500);
 const FAILOVER_P50_LIMIT_S: f64 = 1.2;
 const FAILOVER_P99_LIMIT_S: f64 = 2.5;
-/// Killing the Raft leader costs an election more than killing another node: the median of fewer rounds than this says
-/// mostly how often chance chose the leader. They are only to stay below a limit that a busy machine keeps, too.
+/// Killing the Raft leader costs an extra election, so the median of fewer rounds mostly shows how often the
+/// leader was chosen. Such runs only have to meet a limit that a busy machine meets too.
 const JUDGED_ROUNDS_MIN: u64 = 20;
 const FAILOVER_MAX_LIMIT_S: f64 = 4.0;
 const RESYNC_LIMIT_S: f64 = 5.0;

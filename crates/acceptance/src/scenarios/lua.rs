@@ -1,4 +1,4 @@
-//! Hostile scripts at a node with one thread: each is refused or killed, leaves nothing behind, and others are served meanwhile.
+//! Hostile scripts on a one-thread node: each is refused or killed, leaks nothing, and blocks no client.
 
 use crate::differential::link::Link;
 use crate::differential::value::Value;
@@ -10,9 +10,9 @@ use harness::servers::{Running, SERVER_PROCESSOR, Target};
 use std::time::Duration;
 
 const KEYS: u64 = 10_000;
-/// GETs of 50 clients, counted from when they fall due.
+/// GETs of 50 clients, counted from their scheduled times.
 const LOAD: &[&str] = &["--keys", "10000", "--rate", "20000", "--warmup", "0.1", "--duration", "5"];
-/// The script comes once the load is counted, so that its beginning is in the figure.
+/// The script starts once the load is being measured, so that its start is in the result.
 const DELAY: Duration = Duration::from_millis(300);
 const RATIO_LIMIT: f64 = 2.0;
 
@@ -29,7 +29,7 @@ const SCRIPTS: &[(&str, &str, &str)] = &[
     ("line end in an error", "return redis.error_reply('ERR a\\r\\n+OK')", "ERR a"),
 ];
 
-/// Measures a quiet stretch and one with the script in turns.
+/// Measures a quiet period and one with the script in turns.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let target = Target::hypercache(&context.binary)?;
     let server = Running::start(&target, SERVER_PROCESSOR, 1)?;

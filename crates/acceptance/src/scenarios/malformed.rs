@@ -1,9 +1,9 @@
-//! Malformed input, case after case: the server must answer with the right error or close, and stay what it was.
+//! Malformed input: the server must reply with the right error or close the connection, and stay healthy.
 //!
-//! Every case is a connection of its own: its bytes are sent in one or two pieces, then our side is closed, and
-//! what comes back until the server closes too is judged. So a server that hangs, that leaks a connection, or
-//! that answers a truncated frame is found, and no case hides behind an earlier one. The server's memory is
-//! sampled throughout. `cases` makes the inputs.
+//! Every case is a connection of its own: its bytes are sent in one or two pieces, then our side is closed,
+//! and what comes back until the server closes too is judged. So a server that hangs, that leaks a
+//! connection, or that answers a truncated frame is found, and no case hides behind an earlier one. The
+//! server's memory is sampled throughout. `cases` makes the inputs.
 
 mod cases;
 
@@ -27,11 +27,11 @@ const CASE_TIMEOUT: Duration = Duration::from_secs(10);
 const GROWTH_LIMIT_MB: f64 = 64.0;
 const SAMPLE_EVERY: Duration = Duration::from_millis(20);
 const SAMPLES_MAX: usize = 10;
-/// Hanging connections cost their whole timeout each: after so many a worker has shown enough.
+/// Hanging connections cost their whole timeout each: a worker stops after this many.
 const HUNG_MAX: u64 = 10;
 /// Closed connections keep their address for a minute: spreading them over loopback addresses leaves enough.
 const SOURCE_ADDRESSES: u64 = 200;
-/// One case in so many is followed by a PING on a connection that was there from the start.
+/// One case in this many is followed by a PING on a connection that was there from the start.
 const PING_EVERY: u64 = 500;
 
 /// Runs all cases against one node.
@@ -187,10 +187,10 @@ fn play(node: &NodeAddress, case: &Case, random: &mut Random) -> Result<Answer> 
     let mut stream = connect_from(node.resp, random)?;
     let cut = if random.chance(0.3) { random.below(case.bytes.len() as u64 + 1) as usize } else { 0 };
     let (first, second) = case.bytes.split_at(cut);
-    // The server may close before it has taken everything: that is an answer, not a failure of the run.
+    // The server may close before it has taken everything: that is an answer, not a failure of the scenario.
     let sent = stream.write_all(first).and_then(|()| stream.write_all(second));
     let mut reset = sent.is_err();
-    // A protocol error must close by itself; everything else is told that no more will come.
+    // After a protocol error the server must close by itself; in all other cases we half-close.
     if !matches!(case.expect, Expect::ProtocolError(_))
         && sent.is_ok()
         && stream.shutdown(Shutdown::Write).is_err()
@@ -230,7 +230,7 @@ fn ping(client: &mut RespClient) -> Result<()> {
 
 fn sample_memory(pid: u32, peak: &AtomicU64, stop: &AtomicBool) {
     while !stop.load(Relaxed) {
-        // When the process has ended there is nothing to sample; the run finds that out by itself.
+        // When the process has ended there is nothing to sample; the scenario finds that out by itself.
         let Ok(bytes) = resident_bytes(pid) else { return };
         peak.fetch_max(bytes, Relaxed);
         sleep(SAMPLE_EVERY);

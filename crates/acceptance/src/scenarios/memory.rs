@@ -1,4 +1,4 @@
-//! Memory in transit has a budget: no client, and no replica, makes keys go or the process grow.
+//! Memory in transit has a budget: no client or replica may cause evictions or make the process grow.
 
 mod cache;
 mod clients;
@@ -62,7 +62,7 @@ fn uploads(context: &Context, report: &mut Report) -> Result<()> {
     cache.judge(report, "30 SETs of 20 MB", peaks, LARGE_BYTES)
 }
 
-/// What one client holds does not keep others from being served, and clients that do no wrong stay connected.
+/// What one client holds does not keep others from being served, and well-behaved clients stay connected.
 fn bystanders(context: &Context, report: &mut Report) -> Result<()> {
     let mut cache = Cache::half_full(context, 1, 100)?;
     let node = cache.cluster.nodes[0].address.clone();

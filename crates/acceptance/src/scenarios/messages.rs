@@ -1,4 +1,4 @@
-//! Published messages while nodes fail: none arrives twice, and a subscriber that misses some is disconnected.
+//! Pub/sub while nodes fail: no message arrives twice, and a subscriber that misses some is disconnected.
 
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, Options};
@@ -17,7 +17,7 @@ const PUBLISHERS: usize = 8;
 const PACE: Duration = Duration::from_millis(1);
 const CALM: Duration = Duration::from_millis(300);
 const PAUSE: Duration = Duration::from_secs(3);
-/// A subscriber has everything once nothing has come for so long.
+/// A subscriber has everything once nothing has come for this long.
 const QUIET: Duration = Duration::from_secs(1);
 /// Publishers are at the first node, and faults strike the last.
 const VICTIM: usize = 2;

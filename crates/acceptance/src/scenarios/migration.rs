@@ -1,9 +1,9 @@
-//! `kill -9` of a random node while partitions move, with all writes going to those that do.
+//! `kill -9` of a random node while partitions move, with all writes going to the moving partitions.
 //!
-//! A fourth node joins in one round and leaves in the next. It keeps its identity, so that the ring gives it the same partitions
-//! every time, and the writers only use keys of which it is primary while it is there. When some have moved, a random node is
-//! killed, perhaps the fourth itself, and started again. The move has to come to an end all the same: it is completed, or rolled
-//! back if the node that was leaving comes back as a new process. Then every key has to hold what was acknowledged.
+//! A fourth node (the guest) joins in one round and leaves in the next. It keeps its identity, so it gets the
+//! same partitions every time, and writers only use keys that it becomes primary of. Once some have moved, a
+//! random node, possibly the guest, is killed and restarted. The move must still complete, or roll back if
+//! the leaving node restarts. Then every key must hold what was acknowledged.
 
 use crate::models::registers::Registers;
 use harness::Result;
@@ -23,7 +23,7 @@ const GUEST: usize = NODES;
 const TAGS: usize = 128;
 const WRITERS: usize = 4;
 const LANES_PER_WRITER: usize = 256;
-/// Writes that one writer has under way.
+/// Writes that one writer has in flight.
 const BATCH: usize = 64;
 const PACE: Duration = Duration::from_micros(100);
 const LOAD_BEFORE: Duration = Duration::from_millis(300);
@@ -33,7 +33,7 @@ const KILL_AFTER_MS_MAX: u64 = 400;
 const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 const END_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Plays all rounds on one cluster.
+/// Runs all rounds on one cluster.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let rounds = context.rounds(200, 2);
     let mut cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
@@ -99,7 +99,7 @@ impl Stage {
         played
     }
 
-    /// The guest comes or goes, and somebody is killed before that is done.
+    /// The guest joins or leaves, and a node is killed before that is done.
     fn move_and_kill(&mut self, random: &mut Random) -> Result<()> {
         sleep(LOAD_BEFORE);
         let was_there = self.is_guest_there;

@@ -1,4 +1,4 @@
-//! The table of runs: one row per acceptance line, one file per row.
+//! The table of scenarios: one row and one file for each.
 
 mod clients;
 mod cross_node;
@@ -35,17 +35,17 @@ mod upgrade;
 use harness::context::Context;
 use harness::report::Report;
 
-/// One acceptance line.
+/// One acceptance scenario.
 pub(crate) struct Scenario {
     /// Its name on the command line.
     pub(crate) name: &'static str,
     /// What it shows.
     pub(crate) what: &'static str,
-    /// The run itself.
+    /// Runs the scenario.
     pub(crate) run: fn(&Context) -> harness::Result<Report>,
 }
 
-/// All runs, in the order of `all`.
+/// All scenarios, in the order of `all`.
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario { name: "form", what: "three processes started together form a cluster", run: form::run },
     Scenario { name: "demo", what: "hypercache demo --once", run: demo::run },

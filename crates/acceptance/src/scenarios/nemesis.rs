@@ -1,10 +1,10 @@
-//! Everything that can go wrong between real processes on hosts of their own, one or two faults at a time.
+//! Injects every kind of fault into real processes on separate virtual hosts, one or two at a time.
 //!
-//! Writers and readers go on through all nodes. In each round a fault begins, often a second one on top of it, and in some rounds a
-//! node joins at the same time and leaves again. When all of it is over the cluster has to become whole by itself, and every
-//! key has to hold what was acknowledged; no read at any time may be older than that (see `registers`). Others contend for the same few
-//! keys: there has to be an order of all that they did that explains what they saw (see `contenders`). Still others run
-//! transactions over several keys, which have to be atomic and strictly serializable (see [`multi_key`]).
+//! Writers and readers use all nodes throughout. Each round starts a fault, often a second one, and sometimes
+//! a node also joins and leaves. Afterwards the cluster must heal by itself, and every key must hold what was
+//! acknowledged; no read may ever be older than that (see `registers`). Other clients contend for a few keys,
+//! whose histories must be linearizable (see `contenders`). Still others run multi-key transactions, which
+//! must be atomic and strictly serializable (see [`multi_key`]).
 
 mod faults;
 mod multi_key;
@@ -26,7 +26,7 @@ use std::time::Duration;
 use stdx::Random;
 use workload::Figures;
 
-/// The short pass has the same faults every time: a check of a change is to answer the same for the same code.
+/// The short pass always has the same faults, so that the same code gives the same result.
 const SHORT_SEED: u64 = 1_496_149_859;
 /// Sizes of clusters, one after the other.
 const SIZES: [usize; 3] = [3, 5, 7];
@@ -34,7 +34,7 @@ const SIZES: [usize; 3] = [3, 5, 7];
 const COUNTED_NODES_MAX: usize = 5;
 /// Operations on several keys that have to be acknowledged in those, in the long form and in the short one.
 const MULTI_KEY_OPERATIONS: (u64, u64) = (1_000_000, 4_000);
-/// Among so many of them every multi-key command of the table has to succeed.
+/// Within this many operations, every multi-key command of the table has to succeed.
 const COVERAGE_OPERATIONS_MIN: u64 = 50_000;
 const WRITERS: usize = 4;
 const LANES_PER_WRITER: usize = 64;
@@ -45,16 +45,16 @@ const PACE: Duration = Duration::from_millis(1);
 const CALM: Duration = Duration::from_millis(300);
 const FAULT_MS_MIN: u64 = 300;
 const FAULT_MS_MAX: u64 = 4_000;
-/// From the end of all faults until everything is whole again.
+/// From the end of all faults until the cluster has healed.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Steps from one kind of fault to the next: all have their turn, and neighbours in the list are apart.
 const STRIDE: usize = 5;
-/// One round in so many has a single fault, and one in so many a node that comes and goes.
+/// One round in this many has a single fault, and one in this many a node that joins and leaves.
 const ALONE_ONE_IN: u64 = 3;
 const GUEST_ONE_IN: u64 = 4;
 
-/// Plays as many rounds with each size of cluster.
+/// Runs the same number of rounds for each cluster size.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     if !rustix::process::geteuid().is_root() {
         return Ok(Report::not_for_here("hosts of our own are for root to make"));
@@ -159,7 +159,7 @@ fn judge_order(report: &mut Report, nodes: usize, contenders: &Contenders) {
     report.exactly(&format!("histories not decided, {nodes} nodes"), count(&contenders.undecided), 0);
 }
 
-/// All rounds on one cluster, under load; the longest time until it was whole again.
+/// All rounds on one cluster, under load; the longest time until it healed.
 fn play(
     context: &Context,
     (network, nodes): (&Network, usize),
@@ -202,7 +202,7 @@ fn play(
             let healed =
                 stage.play_round(fault, random).map_err(|error| format!("round {round}: {error}"))?;
             registers.verify_closed(&addresses);
-            // First the audit: the limit for locks counts from the moment when the cluster is whole.
+            // First the audit: the limit for locks counts from the moment when the cluster has healed.
             multi_key.audit(&addresses)?;
             multi_key.await_operations((round + 1) * operations_per_round)?;
             Ok(slowest.max(healed))
@@ -220,13 +220,13 @@ fn play(
 struct Stage<'a> {
     cluster: &'a mut Cluster,
     network: &'a Network,
-    /// Those that are there all the time.
+    /// The number of permanent nodes.
     nodes: usize,
     seen: &'a mut Seen,
 }
 
 impl Stage<'_> {
-    /// One fault, or two, and perhaps a guest; how long it took from their end until all was whole.
+    /// One fault, or two, and perhaps a guest; how long it took from their end until the cluster healed.
     fn play_round(&mut self, fault: Fault, random: &mut Random) -> Result<Duration> {
         sleep(CALM);
         let first = Trouble::new(fault, self.nodes, random);

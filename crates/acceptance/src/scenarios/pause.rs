@@ -1,8 +1,8 @@
-//! SIGSTOP of a node while the others take over its keys, then SIGCONT: an old primary must not serve old values.
+//! SIGSTOP of a node while others take over its keys, then SIGCONT: an old primary must not serve old values.
 //!
-//! Readers keep asking the stopped node; their requests wait in its socket buffers and are the first thing it
-//! sees when it goes on, before it can have heard that it was deposed. Each read may return nothing older than
-//! what had been acknowledged, through the other nodes, when it was sent. Some writers go through the stopped node too.
+//! Readers keep querying the paused node; their requests wait in its socket buffers and are the first thing
+//! it sees on resuming, before it can learn that it was deposed. No read may return a value older than what
+//! the other nodes had acknowledged when it was sent. Some writers use the paused node too.
 
 use crate::models::registers::Registers;
 use harness::Result;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use stdx::Random;
 
 const NODES: usize = 3;
-/// Writers that only use the nodes that go on, and writers that also use the stopped one.
+/// Writers that only use the nodes that keep running, and writers that also use the stopped one.
 const SAFE_WRITERS: usize = 4;
 const BOLD_WRITERS: usize = 2;
 const READERS: usize = 8;

@@ -1,7 +1,7 @@
 //! Redis's own tests, nearly all through a node of three.
 //!
-//! They are those of Debian's source package, which `cargo xtask campaign redis-tests` fetches. What differs from Redis 7.0 on purpose is
-//! skipped by name; `redis_tests/skipped.txt` says why. Whatever else fails is a mistake.
+//! They come from Debian's source package, fetched by `cargo xtask campaign redis-tests`. Intended
+//! differences from Redis 7.0 are skipped; `redis_tests/skipped.txt` says why. Any other failure is a bug.
 
 use harness::Result;
 use harness::cluster::{Cluster, Options};
@@ -46,15 +46,15 @@ const UNITS: &[&str] = &[
     "scripting",
 ];
 const SHORT_UNITS: usize = 13;
-/// Runs on a single node: with several a client hears of its own changes before their replies, not behind them.
+/// Runs on a single node: in a cluster, invalidations for a client's own writes precede the replies.
 const ALONE: &str = "tracking";
 /// Tests that cannot pass, and comments that say why.
 const SKIPPED: &str = include_str!("redis_tests/skipped.txt");
-/// Tests of what only a Redis has: replicas that follow commands, and what DEBUG does to one.
+/// Tests of Redis internals: command replication and DEBUG.
 const TAGS: &str = "-needs:repl -needs:debug";
 
-/// What every test asks the server by, and the same for one that does not let everything be changed: tests change where small collections end
-/// before they look at something else.
+/// The code through which every test sends commands, and its replacement for a server with fixed settings:
+/// tests change the size limits of small collections before they test something else.
 const ASKS: &str = "    [srv $level \"client\"] {*}$args\n}";
 const ASKS_LENIENTLY: &str = r#"    if {[catch {[srv $level "client"] {*}$args} reply options]} {
         if {[string match "*it is fixed in this server*" $reply]} { return OK }

@@ -1,8 +1,8 @@
-//! `kill -9` under write load with an append-only log, and the restart: what was acknowledged must be there again.
+//! `kill -9` under write load with an append-only log, then a restart: acknowledged writes must survive.
 //!
-//! Three parts. One node alone with `appendfsync always`, round after round: nothing acknowledged may be lost. Three such
-//! nodes, all killed at the same moment: nothing either, whichever comes back first. And one node with `everysec`: what a
-//! kill loses may be no older than a second.
+//! Three parts. A single node with `appendfsync always`, repeatedly: nothing acknowledged may be lost. Three
+//! such nodes, all killed at once: nothing may be lost, whichever returns first. And one node with
+//! `everysec`: a kill may lose at most the last second.
 
 use crate::models::registers::Registers;
 use harness::Result;
@@ -91,7 +91,7 @@ fn kills(
     Ok(())
 }
 
-/// Kills every node and starts all again; how long it takes until the cluster is whole.
+/// Kills every node and starts all again; how long it takes until the cluster has healed.
 fn kill_all(cluster: &mut Cluster, size: usize) -> Result<Duration> {
     cluster.nodes.iter_mut().try_for_each(|node| node.kill())?;
     let began = Instant::now();
@@ -123,7 +123,7 @@ fn everysec(context: &Context, report: &mut Report, random: &mut Random) -> Resu
     }
     let (title, oldest) = ("everysec: age of the oldest write lost", oldest.as_secs_f64());
     if context.short {
-        // It depends on how long the disk takes for one sync, which a machine that does something else stretches.
+        // The result depends on the duration of one sync, which grows on a busy machine.
         report.note(format!("{title}: {oldest:.3} s, judged by the long form"));
     } else {
         report.at_most(title, oldest, EVERYSEC_LIMIT_S, "s");

@@ -1,8 +1,9 @@
-//! Two nodes that do not reach each other, while the third reaches both: clients of either get at all keys. In every other round one
-//! of the two is the Raft leader, and the other is failed over.
+//! Two nodes cannot reach each other, but the third reaches both: clients of either can still use all keys.
+//! In every other round one of the two is the Raft leader, and the other is failed over.
 //!
-//! A client at each of the two goes on writing keys that the other is primary of, and as many others. What they lose meanwhile is looked for by `nemesis`, which
-//! has this fault among others; here it is how soon every write succeeds again, and that it stays so.
+//! A client at each of the two keeps writing keys that the other is primary of, and as many others. `nemesis`
+//! checks this fault for lost writes; this scenario checks how soon all writes succeed again, and keep doing
+//! so.
 
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, NodeAddress, Options};

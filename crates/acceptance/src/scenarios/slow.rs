@@ -19,12 +19,12 @@ const PACE: Duration = Duration::from_micros(300);
 /// Keys that are written once, before all rounds.
 const OLD_KEYS: u64 = 10_000;
 const BUSY: Duration = Duration::from_millis(3_500);
-/// The kill comes when primaries have long noticed that the busy node confirms nothing.
+/// The kill comes when primaries have long noticed that the busy node acknowledges nothing.
 const KILL_AFTER: Duration = Duration::from_millis(2_500);
 const SORTED_ELEMENTS: u64 = 200_000;
 /// Redis takes 0.3 s, and Lua's own hash 15 s.
 const SIMILAR_SECONDS_MAX: f64 = 3.0;
-/// Ends when TIME has advanced by so many microseconds.
+/// Ends when TIME has advanced by the given number of microseconds.
 const WAIT_SCRIPT: &str = "local function now() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end \
                            local start = now() while now() - start < tonumber(ARGV[1]) do end return 1";
 

@@ -1,8 +1,8 @@
-//! Commands whose keys have different primaries, on three default nodes. Every figure counts what one Redis never does, so
-//! every figure must be 0.
+//! Commands whose keys have different primaries, on three default nodes. Every check counts anomalies that a
+//! single Redis never shows, so every count must be 0.
 //!
-//! `races` has concurrent clients without a fault, `faults` a killed node and a full one, `large` scripts and operands of
-//! unusual size, and `order` what one connection sends in one piece. An unexpected error reply fails the figure too.
+//! `races` has concurrent clients without a fault, `faults` a killed node and a full one, `large` very large
+//! scripts and operands, and `order` one connection's pipeline. An unexpected error also fails the check.
 
 mod faults;
 mod large;
@@ -42,7 +42,7 @@ const CHECKS: &[(&str, Check)] = &[
 /// What a check found.
 struct Count {
     wrong: u64,
-    /// Out of how many, and whatever else explains the figure.
+    /// Out of how many, and whatever else explains the count.
     detail: String,
 }
 
@@ -88,7 +88,7 @@ impl<'a> Scene<'a> {
         (0..NODES).map(|node| self.connect(node)).collect()
     }
 
-    /// How many rounds a check plays.
+    /// How many rounds a check runs.
     fn rounds(&self, full: u64, short: u64) -> usize {
         self.context.rounds(full, short) as usize
     }

@@ -1,8 +1,8 @@
 //! A cluster of the released server is upgraded node by node under writers and readers.
 //!
-//! After each restart, every kind of command over two keys is sent through every node. The first node is also downgraded
-//! once, which shows that a mixed cluster writes nothing that the released server cannot read. At the end the feature level
-//! must have risen, and the released server must be refused.
+//! After each restart, every kind of command over two keys is sent through every node. The first node is also
+//! downgraded once, which shows that a mixed cluster writes nothing that the released server cannot read. At
+//! the end the feature level must have risen, and the released server must be refused.
 
 use crate::models::registers::Registers;
 use harness::Result;
@@ -173,7 +173,7 @@ impl Upgrade<'_> {
     }
 }
 
-/// What came of commands over two keys.
+/// The outcomes of two-key commands.
 #[derive(Default)]
 struct Tally {
     executed: u64,

@@ -1,6 +1,6 @@
 //! Functions: libraries that come and go, and what they call.
 //!
-//! Each library has one function, since redis-server lists those of one library in any order. `␤` ends a line of its code.
+//! Each library has one function, since redis-server lists them in any order. `␤` ends a line of its code.
 
 pub(super) const FUNCTIONS: &[&str] = &[
     "FUNCTION LOAD [ REPLACE ] #!lua␣name=a␤redis.register_function('get',function(k,v)return(redis.call('GET',k[1]))end)",

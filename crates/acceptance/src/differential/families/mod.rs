@@ -1,7 +1,7 @@
 //! The table of families: which commands programs are made of, in the notation of [`super::grammar`].
 //!
-//! A shape that stands there twice comes twice as often. Commands that other servers do not have (filters, `SET IFEQ`)
-//! are not compared here. Commands that wait do so for moments only: nobody else fills what they wait for.
+//! A shape that is listed twice occurs twice as often. Commands that other servers lack (filters, `SET IFEQ`)
+//! are not compared here. Blocking commands have very short timeouts, because no other client unblocks them.
 
 mod collections;
 mod functions;
@@ -35,7 +35,7 @@ pub(super) const FAMILIES: &[Family] = &[
     Family { name: "functions", shapes: functions::FUNCTIONS },
 ];
 
-/// Commands that may wait for data: a slip of theirs could make them wait for ever.
+/// Blocking commands: a mutated argument could make them block for ever.
 pub(super) const WAITING: &[&str] = &[
     "BLPOP",
     "BRPOP",
@@ -49,8 +49,8 @@ pub(super) const WAITING: &[&str] = &[
     "XREADGROUP",
 ];
 
-/// Families whose keys are left alone by all others: what a damaged sketch counts, or a range of members with different scores, is
-/// not specified.
+/// Families whose keys no other family touches: the count of a damaged sketch, and a lexical range over
+/// different scores, are unspecified.
 pub(super) const APART: &[&str] = &["hyperloglog", "lexical"];
 
 /// The family that takes part in every program.
@@ -112,7 +112,7 @@ const CONNECTION: &[&str] = &[
     "WAITAOF 0|1|2|%z 0|1|-1|%z 1|%z",
     "CLIENT %z",
     "CLIENT TRACKING off [ OPTIN|OPTOUT|BCAST|NOLOOP|%z ] [ REDIRECT~%z ]",
-    // Never on, whatever slips into it: messages come at other moments here.
+    // Tracking must never turn on, even by a mutation: invalidations arrive at different times here.
     "CLIENT TRACKING on BCAST OPTIN OPTOUT",
     "CLIENT TRACKING on PREFIX %f PREFIX %f",
     "CLIENT CACHING yes|no|%z",

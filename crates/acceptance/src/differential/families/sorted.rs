@@ -1,4 +1,4 @@
-//! Sorted sets, and places kept in them.
+//! Sorted sets, and the geospatial commands built on them.
 
 pub(super) const SORTED_SETS: &[&str] = &[
     "ZADD %k { %x %f }",

@@ -1,4 +1,4 @@
-//! Streams and their groups. Identifiers are given: those that a server takes from its clock cannot be compared.
+//! Streams and consumer groups. IDs are explicit: those generated from a server's clock cannot be compared.
 
 pub(super) const STREAMS: &[&str] = &[
     "XADD %k %q %f %v",

@@ -72,7 +72,7 @@ fn cluster(checks: &mut Checks, node: &NodeAddress, beside: &NodeAddress) -> Res
     }
     let value: usize = other.get(format!("{base}:7"))?;
     checks.that("cluster: value through a plain node", value == 7)?;
-    // The library splits a pipeline by the owners of its keys; an ordinary pipe needs a connection to one node.
+    // The library splits a pipeline by key owner; a plain pipeline needs a connection to one node.
     let (mut writes, mut reads) = (cluster_pipe(), cluster_pipe());
     for index in 0..KEYS {
         let key = format!("{base}:pipelined:{index}");

@@ -1,4 +1,4 @@
-//! The inputs of the `malformed` run, each with the answers it allows.
+//! The inputs of the `malformed` scenario, each with the answers it allows.
 
 use harness::resp_client::encode;
 use stdx::Random;
@@ -100,7 +100,7 @@ fn bad_length(random: &mut Random) -> Case {
     case(format!("*1\r\n${length}\r\nPING\r\n"), Expect::ProtocolError("invalid bulk length"))
 }
 
-/// Sizes within the limits that never arrive: nothing may be set aside for them.
+/// Sizes within the limits that never arrive: nothing may be allocated for them.
 fn large_but_allowed(random: &mut Random) -> Case {
     const FRAMES: &[&str] = &[
         "*1048576\r\n$3\r\nSET\r\n",

@@ -27,7 +27,7 @@ pub(super) struct Cache {
     pub(super) keys: u64,
 }
 
-/// The most that any node was seen to have, and the writes of another client that were refused for memory meanwhile.
+/// The peak memory of any node, and another client's writes that were refused with OOM meanwhile.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Peaks {
     used: u64,
@@ -70,7 +70,7 @@ impl Cache {
         })
     }
 
-    /// The share of so many keys that is not there any more.
+    /// The share of `keys` keys that has been evicted.
     pub(super) fn percent_gone(&self, keys: u64) -> Result<f64> {
         let left = connect(&self.cluster.nodes[0].address)?.count(&["DBSIZE"])?;
         Ok(keys.saturating_sub(left) as f64 * 100.0 / keys as f64)
@@ -110,7 +110,7 @@ impl Cache {
         bytes as f64 * 100.0 / self.limit as f64
     }
 
-    /// One request or reply of `largest` bytes may come on top of `used_memory`, if it is larger than the margin.
+    /// One request or reply of `largest` bytes may add to `used_memory`, if it exceeds the margin.
     pub(super) fn judge_used(&self, report: &mut Report, name: &str, peaks: Peaks, largest: usize) {
         let beyond = Some(self.percent(largest as u64))
             .filter(|share| *share > USED_PERCENT_MAX - 100.0)
@@ -142,7 +142,7 @@ fn sample(node: &Node, stop: &AtomicBool) -> Result<Peaks> {
     })
 }
 
-/// Small writes, until `stop`; how many were refused for want of memory.
+/// Small writes, until `stop`; how many were refused with OOM.
 fn write_small(node: &NodeAddress, stop: &AtomicBool) -> Result<u64> {
     let (mut client, mut refused) = (connect(node)?, 0);
     while !stop.load(Relaxed) {

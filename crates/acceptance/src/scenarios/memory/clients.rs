@@ -1,4 +1,4 @@
-//! Clients that need much memory in transit. Each fails unless it is served rightly.
+//! Clients that need much memory in transit. Each fails unless it is served correctly.
 
 use super::cache::{self, Cache, connect};
 use harness::Result;
@@ -9,13 +9,13 @@ use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_secs(3);
-/// Writers go on for so long after it.
+/// Writers continue for this long after the pause.
 const AFTER_PAUSE: Duration = Duration::from_secs(1);
 const WRITERS: usize = 8;
 const KEYS_AT_ONCE: u64 = 500;
 const MESSAGE_BYTES: usize = 64 * 1024;
 
-/// Runs so many of a client.
+/// Runs `count` instances of a client concurrently.
 pub(super) fn at_once(count: usize, client: impl Fn() -> Result<()> + Sync) -> Result<()> {
     thread::scope(|scope| {
         let clients: Vec<_> = (0..count).map(|_| scope.spawn(&client)).collect();
@@ -66,7 +66,7 @@ pub(super) fn read_pipeline(node: &NodeAddress, key: &str, count: usize) -> Resu
     })
 }
 
-/// As many libraries send a pipeline.
+/// Sends a whole pipeline before reading, as many libraries do.
 pub(super) fn send_before_reading(node: &NodeAddress, pairs: usize, bytes: usize) -> Result<()> {
     let (mut client, mut pair, value) = (connect(node)?, Vec::new(), "v".repeat(bytes));
     encode(&["SET", "pair", &value], &mut pair);
@@ -116,7 +116,7 @@ pub(super) fn leave_unread(node: &NodeAddress, key: &str, count: usize, stay: Du
     Ok(())
 }
 
-/// Publishes so many bytes to a subscriber that reads none.
+/// Publishes the given number of bytes to a subscriber that reads none.
 pub(super) fn flood_subscriber(
     publisher: &NodeAddress,
     subscriber: &NodeAddress,
@@ -128,7 +128,7 @@ pub(super) fn flood_subscriber(
     (0..bytes / MESSAGE_BYTES).try_for_each(|_| publisher.count(&["PUBLISH", "flood", &message]).map(drop))
 }
 
-/// Writes the keys of the cache again, in turn, for so long.
+/// Writes the keys of the cache again, in turn, for `time`.
 pub(super) fn overwrite(cache: &Cache, node: &NodeAddress, time: Duration) -> Result<()> {
     let (mut client, started) = (connect(node)?, Instant::now());
     let firsts = (0..cache.keys).step_by(KEYS_AT_ONCE as usize).cycle();

@@ -1,4 +1,4 @@
-//! All clients that need much memory in transit, several at a time as the seed chooses, on three nodes that are half full.
+//! All clients that need much memory in transit, in random concurrent mixes, on three half-full nodes.
 
 use super::cache::{Cache, MEGABYTE};
 use super::clients;
@@ -17,7 +17,7 @@ const SMALL_PERCENT: u64 = 45;
 const CLIENTS_AT_ONCE: usize = 4;
 const KINDS: u64 = 7;
 const STAY: Duration = Duration::from_secs(1);
-/// After one round in so many, a node pauses under writes.
+/// After one round in this many, a node pauses under writes.
 const PAUSE_ONE_IN: u64 = 6;
 
 /// `--rounds` is the number of seconds.

@@ -10,14 +10,14 @@ use std::thread::sleep;
 use std::time::Duration;
 use stdx::Random;
 
-/// Of a hundred packets, those that a bad link loses.
+/// The packet loss of a bad link, in percent.
 const LOSS_PERCENT: u32 = 20;
 /// What is left of a link that is nearly full.
 const NARROW_MEGABITS: u32 = 2;
 /// How far a clock is set forward; it is set back by as much.
 const CLOCK_AHEAD_SECONDS: i64 = 600;
 
-/// How long a long command takes, and when primaries have long noticed that its node confirms nothing.
+/// How long a long command takes, and a time by which primaries have noticed the missing acknowledgements.
 const BUSY_SECONDS: &str = "3.5";
 const KILL_AFTER: Duration = Duration::from_millis(2_500);
 
@@ -36,13 +36,13 @@ pub(crate) enum Fault {
     Busy,
     /// SIGSTOP and SIGCONT.
     Pause,
-    /// Nobody reaches the node.
+    /// Neither nodes nor clients reach the node.
     Isolated,
     /// The other nodes and this one do not reach each other; clients reach all.
     CutOff,
-    /// The node hears no other node, but is heard.
+    /// The node receives nothing from other nodes, but they receive its packets.
     Deaf,
-    /// No other node hears this one, but it hears them.
+    /// No other node receives this node's packets, but it receives theirs.
     Mute,
     /// Two nodes do not reach each other.
     Apart,
@@ -58,7 +58,7 @@ pub(crate) enum Fault {
     Clock,
 }
 
-/// All kinds, those that make a node forget what is in its memory first.
+/// All kinds of faults, starting with those that lose a node's memory.
 pub(crate) const FAULTS: [Fault; 16] = [
     Fault::Kill,
     Fault::Wipe,
@@ -77,8 +77,8 @@ pub(crate) const FAULTS: [Fault; 16] = [
     Fault::FullDisk,
     Fault::Clock,
 ];
-/// How many of [`FAULTS`] forget. Of two copies one may be lost, so that two of them at once may lose data rightly, as may one that
-/// follows another fault before all copies are whole again.
+/// How many of [`FAULTS`] lose a node's memory. Only one of two copies may be lost, so two of them at once
+/// may legitimately lose data, as may one that follows another fault before all replicas are in sync.
 const FORGETTING: usize = 4;
 
 /// A fault that is to last for a while.
@@ -86,7 +86,7 @@ const FORGETTING: usize = 4;
 pub(crate) struct Trouble {
     /// What it is.
     pub(crate) fault: Fault,
-    /// The node that it is about.
+    /// The affected node.
     pub(crate) victim: usize,
     /// Another node, where it takes two.
     other: usize,
@@ -110,7 +110,7 @@ impl Trouble {
         Trouble { fault, victim, other: another(victim, nodes, random) }
     }
 
-    /// One that may come on top of this one: of another node, which forgets nothing.
+    /// A fault that may overlap this one: it affects another node, and loses no memory.
     pub(crate) fn companion(&self, nodes: usize, random: &mut Random) -> Trouble {
         let lasting = &FAULTS[FORGETTING..];
         let fault = lasting[random.below(lasting.len() as u64) as usize];
@@ -118,7 +118,7 @@ impl Trouble {
         Trouble { fault, victim, other: another(victim, nodes, random) }
     }
 
-    /// Makes it happen, apart from lost packets.
+    /// Starts the fault, except for packet loss.
     ///
     /// # Errors
     /// Those of the operating system.
@@ -140,7 +140,7 @@ impl Trouble {
         }
     }
 
-    /// Makes it end, apart from lost packets.
+    /// Ends the fault, except for packet loss.
     ///
     /// # Errors
     /// Those of the operating system.

@@ -1,7 +1,7 @@
 //! The multi-key workloads of the crate `workload` on real connections.
 //!
-//! Clients work through every round. When the cluster is whole again they are held for an audit: no node may keep a lock or a prepared
-//! transaction, every key group is read a last time, and its history is checked and dropped. So memory does not grow with the run.
+//! Clients work through every round. Once the cluster has healed they pause for an audit: no node may keep a
+//! lock or a prepared transaction, and each key group is read, checked and dropped, which bounds memory.
 
 use harness::Result;
 use harness::cluster::NodeAddress;
@@ -31,9 +31,9 @@ const PACE: Duration = Duration::from_micros(500);
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// Share of operations before which a client connects to another node.
 const RECONNECTS: f64 = 0.002;
-/// How long a node may hold a lock once the cluster is whole and the clients have stopped.
+/// How long a node may hold a lock once the cluster has healed and the clients have stopped.
 const LOCKS_END_WITHIN: Duration = Duration::from_secs(5);
-/// How long a whole cluster may go without a single success.
+/// How long a healthy cluster may go without a single success.
 const STALL_MAX: Duration = Duration::from_secs(10);
 /// Witnesses that are kept of each kind of violation.
 const WITNESSES_MAX: usize = 100;
@@ -100,7 +100,7 @@ impl MultiKey {
         }
     }
 
-    /// Waits until so many operations on several keys have been acknowledged.
+    /// Waits until `wanted` operations on several keys have been acknowledged.
     pub(super) fn await_operations(&self, wanted: u64) -> Result<()> {
         let (mut done, mut progress_at) = (0, Instant::now());
         while done < wanted {
@@ -115,7 +115,7 @@ impl MultiKey {
         Ok(())
     }
 
-    /// Holds the clients, looks for locks, and reads all key groups; then checks those. The cluster has to be whole.
+    /// Pauses the clients, looks for locks, then reads and checks all key groups. Needs a healthy cluster.
     pub(super) fn audit(&self, nodes: &[NodeAddress]) -> Result<()> {
         let stopped = self.running.write().expect("no client panics");
         let deadline = Instant::now() + LOCKS_END_WITHIN;

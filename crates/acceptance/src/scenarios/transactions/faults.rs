@@ -18,8 +18,8 @@ const FILLER_BYTES: usize = 1 << 20;
 /// Far enough above the limit that freed buffers do not bring the node below it.
 const FILLERS: usize = 24;
 
-/// Clients of one node make transfers until that node is killed. Each client has its own two counters, whose sum must be 0
-/// afterwards and which must show every acknowledged transfer.
+/// Clients of one node make transfers until it is killed. Each client's two counters must then sum to 0 and
+/// show every acknowledged transfer.
 pub(super) fn kill_during_transfers(scene: &mut Scene<'_>) -> Result<Count> {
     let (kills, mut wrong, mut transfers) = (scene.rounds(24, 3), 0, 0);
     for victim in (0..NODES).cycle().take(kills) {
@@ -69,8 +69,8 @@ fn repeat_until_cut_off(mut client: RespClient, commands: &[String]) -> Result<i
     Ok(acknowledged)
 }
 
-/// The primary of the second key is above `maxmemory`, and no holder of the first is. What Redis refuses at `maxmemory` must
-/// be refused with nothing written; the rest may also happen as a whole.
+/// The second key's primary is above `maxmemory`, and no holder of the first is. What Redis refuses at
+/// `maxmemory` must be refused with nothing written; other commands may also succeed, atomically.
 pub(super) fn participant_at_maxmemory(scene: &mut Scene<'_>) -> Result<Count> {
     let (mut clients, mut requests) = (scene.connect_all()?, Vec::new());
     let roomy = tag_without_copy_at(&mut clients[0], scene.cluster.nodes[FULL].address.resp.port())?;
@@ -101,8 +101,8 @@ pub(super) fn participant_at_maxmemory(scene: &mut Scene<'_>) -> Result<Count> {
     Ok(Count { wrong: wrong.len() as u64, detail: format!("of {}{}", requests.len(), wrong.concat()) })
 }
 
-/// A hash tag, with its braces, whose keys have neither their primary nor a replica at the node with this port. A primary
-/// also refuses writes when its replica is full.
+/// A hash tag, with its braces, whose keys have neither their primary nor a replica at the node with this
+/// port. A primary also refuses writes when its replica is full.
 fn tag_without_copy_at(client: &mut RespClient, port: u16) -> Result<String> {
     let Reply::Array(ranges) = execute(client, &["CLUSTER SLOTS"])? else {
         return Err("CLUSTER SLOTS was not answered with an array".into());

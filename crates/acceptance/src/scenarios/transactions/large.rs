@@ -46,7 +46,7 @@ pub(super) fn delete_by_tag(scene: &mut Scene<'_>) -> Result<Count> {
     Ok(Count { wrong: left, detail: format!("of {}; replies {replies:?}", TAGGED_KEYS * NODES as u64) })
 }
 
-/// A script sets very many undeclared keys. It must set all, and other clients may get no error but BUSY meanwhile.
+/// A script sets very many undeclared keys. It must set all; other clients may get no error but BUSY.
 pub(super) fn long_script(scene: &mut Scene<'_>) -> Result<Count> {
     let keys = scene.context.operations(500_000, 100_000);
     let connect = |node: usize| RespClient::connect(scene.cluster.nodes[node].address.resp, SCRIPT_TIMEOUT);
@@ -79,7 +79,7 @@ pub(super) fn long_script(scene: &mut Scene<'_>) -> Result<Count> {
     })
 }
 
-/// The small set must travel to the large one. That is judged by the bytes between nodes, which a busy machine does not change.
+/// The small set must travel to the large one. Measured in bytes between nodes, which load does not affect.
 pub(super) fn intersect_small_with_large(scene: &mut Scene<'_>) -> Result<Count> {
     let members = if scene.context.short { 200_000 } else { 1_000_000 };
     let (small, large, mut clients) = (scene.tags.key(0), scene.tags.key(1), scene.connect_all()?);

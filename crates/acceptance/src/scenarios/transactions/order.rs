@@ -1,4 +1,4 @@
-//! What one connection sends in one piece takes effect, and in that order.
+//! A connection's pipelined commands all take effect, in order.
 
 use super::{Count, NODES, Scene, number, read_pair, transfer};
 use harness::Result;
@@ -13,7 +13,7 @@ const REQUESTS_PER_PACKET: usize = 20;
 const EXECUTION_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(10);
 
-/// A client sets a large value and notifies another in the same pipeline. The notified client must find the value.
+/// A client sets a large value and notifies another in the same pipeline, which must then find the value.
 pub(super) fn notify_after_write(scene: &mut Scene<'_>) -> Result<Count> {
     let (rounds, value) = (scene.rounds(600, 60), "x".repeat(RESULT_BYTES));
     let (mut writers, mut readers, mut missing) = (scene.connect_all()?, scene.connect_all()?, [0, 0]);

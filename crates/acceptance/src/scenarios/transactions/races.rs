@@ -74,7 +74,7 @@ pub(super) fn read_beside_transfer(scene: &mut Scene<'_>) -> Result<Count> {
     Ok(Count { wrong, detail: format!("of {}, beside {transfers} transfers", reads * NODES) })
 }
 
-/// Sends two commands through two nodes before reading either reply. The pair of nodes changes with the round.
+/// Sends two commands through two nodes before reading either reply. The pair of nodes changes each round.
 fn race(clients: &mut [RespClient], round: usize, commands: [String; 2]) -> Result<[String; 2]> {
     let (first, second) = (round % NODES, (round + 1) % NODES);
     send(&mut clients[first], &commands[..1])?;
