@@ -1,4 +1,4 @@
-//! `compare`: benchmarks of HyperCache beside other servers, as real processes. Each has its own options and tables.
+//! `compare`: benchmarks of HyperCache and other servers as real processes, each with its own options.
 
 #![allow(clippy::print_stdout, reason = "printing figures is what this program is for")]
 #![allow(

@@ -1,8 +1,8 @@
-//! `compare transaction-cost`, run by `cargo xtask bench transactions`: what requests over several nodes cost.
+//! `compare transaction-cost` (`cargo xtask bench transactions`): the cost of cross-node requests.
 //!
-//! The figure is server CPU time per request, summed over three default nodes, as a multiple of that of one Valkey and its
-//! replica. A request is a workload's whole sequence of commands. `valkey-benchmark` sends it on 50 connections to one node,
-//! with 100,000 keys, and stops at the first error reply. The servers take turns, and the ratio is that of the medians.
+//! It measures server CPU time per request, summed over three default nodes, relative to one Valkey and its
+//! replica. A request is a workload's whole command sequence. `valkey-benchmark` sends it on 50 connections
+//! to one node, with 100,000 keys, and stops at the first error. Servers take turns; medians are compared.
 //!
 //! Then it measures what `pipeline-order strict` costs pipelined SETs.
 
@@ -28,10 +28,10 @@ const CONNECTIONS: &str = "50";
 const KEYS: &str = "100000";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A sequence of commands, with spaces between arguments, and the most that it may cost as a multiple of Valkey.
+/// A space-separated command sequence, and its maximum cost as a multiple of Valkey's.
 ///
-/// The hot keys `$second` and `$third` have those nodes as primaries, and clients connect to the first. With fixed names the
-/// figures would depend on the random ids of the nodes.
+/// The hot keys `$second` and `$third` have those nodes as primaries, and clients connect to the first. With
+/// fixed names the results would depend on the random ids of the nodes.
 struct Workload {
     name: &'static str,
     commands: &'static [&'static str],
@@ -85,7 +85,7 @@ struct Servers {
     pids: Vec<u32>,
 }
 
-/// Measures every workload and prints the figures.
+/// Measures every workload and prints the results.
 pub(crate) fn main(arguments: &[String]) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help") {
         println!("{USAGE}");
@@ -151,7 +151,7 @@ fn measure(context: &Context) -> Result<Report> {
     Ok(report)
 }
 
-/// The throughput of pipelined SETs under each `pipeline-order`, which only the node that is asked looks at.
+/// The throughput of pipelined SETs under each `pipeline-order`, which matters only on the client's node.
 fn compare_orders(context: &Context, program: &Path, address: SocketAddr) -> Result<String> {
     let (mut client, requests) =
         (RespClient::connect(address, TIMEOUT)?, 10 * context.operations(200_000, 10_000));
@@ -175,7 +175,7 @@ fn median(mut samples: Vec<f64>) -> f64 {
     samples[samples.len() / 2]
 }
 
-/// Has the load program send so many commands.
+/// Sends `commands` commands with the load program.
 fn run_load(program: &Path, address: SocketAddr, commands: u64, arguments: &[&str]) -> Result<()> {
     let mut load = Command::new(program);
     load.args(["-h", &address.ip().to_string(), "-p", &address.port().to_string()]);

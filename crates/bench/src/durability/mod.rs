@@ -1,13 +1,13 @@
-//! `compare durability`: what persistence costs, and how fast data come back, beside Redis.
+//! `compare durability`: the cost of persistence and the speed of recovery, compared with Redis.
 //!
-//! - `set`: throughput of SET with 50 connections. HyperCache with `appendfsync everysec` against itself without a log, and with `always`
-//!   against Redis with `always`. Each server has processor 0 with all its threads, its log's included; the load has processor 1.
-//!   Snapshots that the growth of the log asks for are part of it.
-//! - `recovery`: a restart with ten million keys, from the log alone and from a snapshot, timed from the start of the process to the first
-//!   write that it takes.
+//! - `set`: SET throughput with 50 connections. HyperCache with `appendfsync everysec` against itself without
+//!   a log, and with `always` against Redis with `always`. All threads of a server, its log's included, run
+//!   on processor 0; the load runs on processor 1. Snapshots triggered by log growth are included.
+//! - `recovery`: a restart with ten million keys, from the log alone and from a snapshot, timed from process
+//!   start to the first accepted write.
 //! - `snapshot`: memory and latency while 5 GB are saved under writes, beside the same writes without a save.
 //!
-//! Servers take turns and the rest of them is stopped by a signal meanwhile; what counts is the ratio of medians.
+//! Servers take turns, the others being paused by a signal. The result is the ratio of medians.
 
 mod recovery;
 mod set;
@@ -41,7 +41,7 @@ struct Settings {
     parts: Vec<Part>,
 }
 
-/// Who takes part.
+/// The servers under comparison.
 struct Servers {
     ours: Target,
     redis: Option<Target>,
@@ -85,7 +85,7 @@ impl Settings {
     }
 }
 
-/// Runs the parts and prints their figures.
+/// Runs the parts and prints their results.
 pub(crate) fn main(arguments: &[String]) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help") {
         println!("{USAGE}");
@@ -126,14 +126,14 @@ fn measure(settings: &Settings) -> Result<Report> {
     Ok(report)
 }
 
-/// The median of some figures.
+/// The median of some measurements.
 fn median(figures: &[f64]) -> f64 {
     let mut sorted = figures.to_vec();
     sorted.sort_by(f64::total_cmp);
     sorted.get(sorted.len() / 2).copied().unwrap_or_default()
 }
 
-/// A figure of `INFO persistence`.
+/// A field of `INFO persistence`.
 fn persistence_figure(address: SocketAddr, name: &str) -> Result<u64> {
     let mut client = RespClient::connect(address, REPLY_TIMEOUT)?;
     let Reply::Bulk(text) = client.command(&["INFO", "persistence"])? else {

@@ -1,4 +1,4 @@
-//! How fast ten million keys come back after a restart.
+//! Recovery time of ten million keys after a restart.
 
 use super::{Servers, Settings, median, order, persistence_figure};
 use harness::Result;
@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(50);
 const LIMIT: f64 = 2.0;
 
-/// What is loaded from.
+/// What the data is loaded from.
 #[derive(Clone, Copy, PartialEq)]
 enum Form {
     Log,
@@ -53,7 +53,7 @@ fn keys_per_second(
     form: Form,
 ) -> Result<f64> {
     let keys = settings.keys(KEYS);
-    // A log that nothing shortens but an order.
+    // Automatic rewrites are off: only an explicit command compacts the log.
     let log = ["--appendonly", "yes", "--appendfsync", "everysec", "--auto-aof-rewrite-percentage", "0"];
     let mut server = Running::start_with(target, processors, threads, &words(&log))?;
     Generator::new(&settings.binary, &server).fill(keys, VALUE_BYTES, None)?;

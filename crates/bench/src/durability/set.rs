@@ -1,4 +1,4 @@
-//! Throughput of SET with a log, against none and against Redis; and of a server that does nothing else, see `floor`.
+//! SET throughput with a log, against no log, Redis, and a server that only logs (see `floor`).
 
 use super::{Servers, Settings, median};
 use harness::Result;
@@ -9,7 +9,7 @@ use harness::servers::{Running, SERVER_PROCESSOR, Target};
 const KEYS: u64 = 1_000_000;
 const VALUE_BYTES: u64 = 64;
 const CONNECTIONS: &str = "50";
-/// Requests in flight per connection: the first is what is judged.
+/// Requests in flight per connection: limits apply to the first.
 const PIPELINES: [&str; 2] = ["1", "16"];
 
 const NONE: &str = "HyperCache, no log";
@@ -91,7 +91,7 @@ pub(super) fn run(settings: &Settings, servers: &Servers, report: &mut Report) -
     for round in 0..settings.rounds {
         let count = contenders.len();
         for place in 0..count {
-            // Another one goes first in every round.
+            // Rotate the order in every round.
             contenders[(place + round) % count].measure(settings, round)?;
         }
     }

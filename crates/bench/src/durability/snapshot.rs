@@ -1,4 +1,4 @@
-//! What a save of 5 GB costs while writes go on: memory, and the slowest command.
+//! What a save of 5 GB costs while writes continue: memory, and the slowest command.
 
 use super::{Servers, Settings, order, persistence_figure};
 use harness::Result;
@@ -9,15 +9,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// With values of so many bytes about 5 GB.
+/// About 5 GB with this value size.
 const KEYS: u64 = 4_700_000;
 const VALUE_BYTES: u64 = 1_024;
-/// Writes per second, over so many connections.
+/// Writes per second, and the number of connections.
 const RATE: &str = "20000";
 const CONNECTIONS: &str = "50";
-/// Seconds of writes before, which are the measure of the machine.
+/// Seconds of writes before the save, as a baseline.
 const QUIET_SECONDS: u64 = 10;
-/// How often as many seconds of writes go to a server that does nothing.
+/// How many periods of that length are measured against a server that does nothing.
 const FLOOR_STRETCHES: usize = 4;
 const POLL: Duration = Duration::from_millis(20);
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -25,7 +25,7 @@ const MEMORY_LIMIT: f64 = 5.0;
 const LATENCY_LIMIT_MS: f64 = 5.0;
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// What a stretch of writes showed.
+/// The results of one period of writes.
 #[derive(Default)]
 struct Stretch {
     p999_ms: f64,
@@ -41,7 +41,7 @@ pub(super) fn run(settings: &Settings, servers: &Servers, report: &mut Report) -
     for target in servers.all() {
         measure(settings, target, report)?;
     }
-    // Whatever the machine does to its processes is in all figures: how long a write takes that nobody works on.
+    // The machine's own noise is in all results: measure it with a server that does nothing.
     let floor = Running::start(&Target::floor(false)?, SERVER_PROCESSOR, 1)?;
     let stretches = (0..FLOOR_STRETCHES).map(|_| writes(settings, &floor, settings.keys(KEYS)));
     let slowest = stretches.map(|stretch| Ok(stretch?.max_ms)).collect::<Result<Vec<f64>>>()?;
@@ -58,7 +58,7 @@ fn measure(settings: &Settings, target: &Target, report: &mut Report) -> Result<
     let server = Running::start_with(target, SERVER_PROCESSOR, 1, &words(&log))?;
     let keys = settings.keys(KEYS);
     Generator::new(&settings.binary, &server).fill(keys, VALUE_BYTES, None)?;
-    // Once, so that both stretches overwrite what was written one by one.
+    // Once, so that both periods overwrite what was written one by one.
     let quiet = writes(settings, &server, keys)?;
     let before = server.resident()?;
     order(server.address, &["BGSAVE"])?;
@@ -95,7 +95,7 @@ fn measure(settings: &Settings, target: &Target, report: &mut Report) -> Result<
     Ok(())
 }
 
-/// Writes at a fixed rate for some seconds, and looks at the server's memory meanwhile.
+/// Writes at a fixed rate for some seconds, and samples the server's memory meanwhile.
 fn writes(settings: &Settings, server: &Running, keys: u64) -> Result<Stretch> {
     let mut arguments = words(&["--command", "set", "--connections", CONNECTIONS, "--rate", RATE]);
     arguments.extend(words(&["--keys", &keys.to_string(), "--value-size", &VALUE_BYTES.to_string()]));

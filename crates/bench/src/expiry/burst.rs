@@ -1,9 +1,9 @@
-//! What a client notices when a million keys of others expire within a second.
+//! What a client notices when a million other keys expire within a second.
 //!
-//! A round fills the server, looks at the latency of GETs of keys without a deadline for as long as nothing is due, and then from
-//! the first deadline until the last dead key is gone. Both are measured in slices, so that a stretch of the quiet time can be
-//! compared that is as long as the expiry took. The machine holds processes up for milliseconds now and then, so a figure is
-//! the median of several rounds.
+//! A round fills the server and measures the latency of GETs of keys without a TTL: first while nothing
+//! expires, then from the first expiry until the last expired key is removed. Both are measured in slices, so
+//! that the expiry can be compared with a quiet period of equal length. The machine occasionally stalls
+//! processes for milliseconds, so each result is the median of several rounds.
 
 use super::dead_keys::keys_held;
 use super::paced::Paced;
@@ -21,30 +21,30 @@ use stdx::Random;
 
 const GETS_PER_SECOND: u32 = 20_000;
 const CONNECTIONS: usize = 32;
-/// Keys that are asked for, and never expire.
+/// Keys that are read, and never expire.
 const LASTING_KEYS: u64 = 100_000;
 const TIMEOUT: Duration = Duration::from_secs(10);
 const SLICE: Duration = Duration::from_millis(100);
-/// What filling may take at first, twice as much after every attempt that took longer; and the quiet time behind it.
+/// The time allowed for filling, doubled after every attempt that overruns it; and the quiet time after it.
 const FILL: Duration = Duration::from_secs(4);
 const FILL_ATTEMPTS: u32 = 5;
 const QUIET: Duration = Duration::from_secs(3);
-/// Nothing is due in the quiet time: it ends so long before the first deadline.
+/// The quiet time ends this long before the first key expires.
 const MARGIN: Duration = Duration::from_millis(200);
-/// A server that holds dead keys for longer has failed.
+/// A server that holds expired keys for longer has failed.
 const EXPIRY_MAX: Duration = Duration::from_secs(60);
 const SETS_PER_BATCH: u64 = 1_000;
 const QUANTILE: f64 = 0.999;
 const RATIO_MAX: f64 = 2.0;
 
-/// How the deadlines lie in their second.
+/// How the expiry times are distributed over their second.
 const SHAPES: [(&str, u64); 2] = [("spread over a second", 1_000), ("all at one moment", 1)];
 
 /// What one round saw, latencies in microseconds.
 struct Round {
     quiet_us: f64,
     expiring_us: f64,
-    /// From the first deadline until no dead key was left.
+    /// From the first expiry until all expired keys were removed.
     took: Duration,
 }
 
@@ -127,7 +127,7 @@ fn round(address: SocketAddr, keys: u64, span_ms: u64, seed: u64) -> Result<Roun
     loop {
         expiring.merge(&gets.slice()?);
         slices += 1;
-        // Deadlines in the future are not dead keys.
+        // Keys that are not due yet do not count as expired.
         if keys_held(&mut client)? <= LASTING_KEYS {
             break;
         }
@@ -141,7 +141,7 @@ fn round(address: SocketAddr, keys: u64, span_ms: u64, seed: u64) -> Result<Roun
     Ok(Round { quiet_us: micros(&as_long), expiring_us: micros(&expiring), took: began.elapsed() })
 }
 
-/// Sets the keys that expire, and gives the first deadline in milliseconds since the epoch: the quiet time lies before it.
+/// Sets the expiring keys. Returns the first expiry time (Unix milliseconds), which follows the quiet time.
 fn fill_in_time(address: SocketAddr, keys: u64, span_ms: u64) -> Result<u64> {
     for attempt in 0..FILL_ATTEMPTS {
         let first_ms = wall_ms() + (FILL * (1 << attempt) + QUIET + MARGIN).as_millis() as u64;
@@ -153,7 +153,7 @@ fn fill_in_time(address: SocketAddr, keys: u64, span_ms: u64) -> Result<u64> {
     Err(format!("{keys} keys were not set in time").into())
 }
 
-/// GETs of lasting keys at a fixed rate.
+/// GETs of keys without a TTL, at a fixed rate.
 struct Gets {
     paced: Paced,
     random: Random,
@@ -182,7 +182,7 @@ impl Gets {
     }
 }
 
-/// Sets so many keys, with the deadlines that `deadline` gives in milliseconds since the epoch.
+/// Sets `keys` keys, with the expiry times that `deadline` gives in Unix milliseconds.
 fn fill(
     address: SocketAddr,
     keys: u64,

@@ -1,4 +1,4 @@
-//! A connection that never blocks: it keeps what the socket did not take, and counts replies instead of collecting them.
+//! A non-blocking connection that buffers unsent output and counts replies instead of collecting them.
 
 use harness::Result;
 use mio::net::TcpStream;
@@ -6,7 +6,7 @@ use mio::{Interest, Registry, Token};
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
 
-/// A client connection with requests on their way.
+/// A client connection with requests in flight.
 pub(super) struct Connection {
     stream: TcpStream,
     /// Requests; the socket has taken those before `written`.
@@ -52,7 +52,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads all that is there; how many replies ended.
+    /// Reads all available input; returns the number of completed replies.
     ///
     /// # Errors
     /// Those of the socket, and an error reply.
@@ -69,7 +69,7 @@ impl Connection {
     }
 }
 
-/// Finds where replies end that are no arrays.
+/// Finds the ends of replies. Arrays are not supported.
 #[derive(Default)]
 struct Replies {
     /// The beginning of a line whose end has not come yet.
@@ -82,7 +82,7 @@ impl Replies {
     /// Replies that end within these bytes.
     ///
     /// # Errors
-    /// An error reply, and what is none.
+    /// An error reply, or malformed input.
     fn count(&mut self, mut bytes: &[u8]) -> Result<u64> {
         let mut ended = 0;
         while !bytes.is_empty() {

@@ -1,7 +1,7 @@
-//! Keys that are past their deadline and held all the same, under a steady stream of short-lived ones; and what it costs the server.
+//! Expired keys still in memory ("dead keys") under a stream of short-lived ones, and the CPU cost of expiry.
 //!
-//! Deadlines are absolute (`SET ... PXAT`), so it is known of every key when it is due. Once a second, when every SET has been
-//! answered, `DBSIZE` less the keys that are not due yet is the number of dead ones.
+//! Expiry times are absolute (`SET ... PXAT`), so each key's is known. Once a second, when every SET has been
+//! answered, `DBSIZE` minus the unexpired keys is the number of dead ones.
 
 use super::paced::Paced;
 use super::wall_ms;
@@ -97,7 +97,7 @@ fn measure(target: &Target, seconds: u32, seed: u64) -> Result<Found> {
 /// Keys that a server holds, dead or alive.
 ///
 /// # Errors
-/// When it does not tell.
+/// When it does not answer.
 pub(super) fn keys_held(client: &mut RespClient) -> Result<u64> {
     match client.command(&["DBSIZE"])? {
         Reply::Integer(keys) => Ok(u64::try_from(keys)?),
@@ -109,7 +109,7 @@ pub(super) fn keys_held(client: &mut RespClient) -> Result<u64> {
 struct Stream {
     paced: Paced,
     random: Random,
-    /// Deadlines of all keys that were set, in milliseconds since the epoch.
+    /// Expiry times of all keys that were set, in milliseconds since the epoch.
     deadlines: Vec<u64>,
     origin: (Instant, u64),
 }
@@ -132,7 +132,7 @@ impl Stream {
         })
     }
 
-    /// Keys that are not due at a time, and those that are.
+    /// The numbers of unexpired and of expired keys at a given time.
     fn alive_and_due(&self, now_ms: u64) -> (u64, u64) {
         let alive = self.deadlines.iter().filter(|at| **at > now_ms).count();
         (alive as u64, (self.deadlines.len() - alive) as u64)

@@ -1,9 +1,9 @@
 //! How far `used_memory` goes beyond `maxmemory` under a mixed load.
 //!
-//! Fifty connections send batches of one or sixteen commands, chosen at random, as fast as they are answered: half of them GET,
-//! the rest SET, SETEX and DEL of keys that would fill the memory three times over, with values of 16 B to 64 KB (each power of
-//! two as likely as the next). Another thread looks ten times a second. What counts is what the limit counts: HyperCache's
-//! memory beyond that of its start, which `INFO` tells, and all of Redis's.
+//! Fifty connections send batches of one or sixteen random commands, as fast as they are answered: half GET,
+//! the rest SET, SETEX and DEL of keys that would fill the memory three times over, with values of 16 B to 64
+//! KB (each power of two equally likely). Another thread samples ten times a second what the limit counts:
+//! HyperCache's memory above its startup usage, as `INFO` reports it, and all of Redis's.
 
 use super::connection::Connection;
 use harness::Result;
@@ -39,7 +39,7 @@ const EXCESS_MAX: f64 = 1.0;
 /// What was seen of one server, in bytes.
 struct Found {
     looks: u64,
-    /// Looks that saw more than the limit.
+    /// Samples above the limit.
     looks_above: u64,
     most: u64,
     resident: u64,
@@ -66,7 +66,7 @@ impl Found {
     }
 }
 
-/// Loads a server with each policy for so long, and Redis with its LRU.
+/// Loads a server with each policy for `duration`, and Redis with its LRU.
 ///
 /// # Errors
 /// When a server does not start or refuses anything.
@@ -107,7 +107,7 @@ fn measure(target: &Target, policy: &str, duration: Duration, seed: u64) -> Resu
     Ok(found)
 }
 
-/// Looks at the memory in use until it is over.
+/// Samples the memory in use until `is_over` is set.
 fn look(server: &Running, is_beyond_start: bool, is_over: &AtomicBool) -> Result<Found> {
     let mut client = RespClient::connect(server.address, TIMEOUT)?;
     let startup = if is_beyond_start { client.figure("memory", "used_memory_startup")? } else { 0 };
@@ -123,7 +123,7 @@ fn look(server: &Running, is_beyond_start: bool, is_over: &AtomicBool) -> Result
     Ok(found)
 }
 
-/// Sends commands for so long; how many were answered.
+/// Sends commands for `duration`; returns how many were answered.
 fn load(address: SocketAddr, duration: Duration, seed: u64) -> Result<u64> {
     let mut poll = Poll::new()?;
     let mut events = Events::with_capacity(CONNECTIONS);

@@ -1,12 +1,12 @@
-//! `compare expiry`: what deadlines and a limit of memory cost, and how well both are kept, beside Redis.
+//! `compare expiry`: the cost and the accuracy of TTLs and of `maxmemory`, compared with Redis.
 //!
 //! | part | what it shows |
 //! |---|---|
-//! | [`dead_keys`] | keys held past their deadline under a stream of short-lived ones, and the processor time for it |
+//! | [`dead_keys`] | expired keys still held under a stream of short-lived ones, and the CPU cost |
 //! | [`burst`] | the latency of other keys' GETs while a million expire within a second |
 //! | [`memory`] | `used_memory` above `maxmemory` under a mixed load |
 //!
-//! Every server in its turn has one processor for itself and the load the other, so the machine should have nothing else to do.
+//! The server under test has one processor and the load the other, so the machine should otherwise be idle.
 //! Servers keep one copy of the data and no log.
 
 mod burst;
@@ -89,7 +89,7 @@ impl Settings {
     }
 }
 
-/// Runs the parts asked for and prints what they found.
+/// Runs the parts asked for and prints their results.
 pub(crate) fn main(arguments: &[String]) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help") {
         println!("{USAGE}");
@@ -137,7 +137,7 @@ fn run_all(settings: &Settings) -> Result<bool> {
     Ok(failed == 0)
 }
 
-/// Milliseconds since the epoch, as deadlines count them.
+/// Milliseconds since the epoch, as expiry times count them.
 fn wall_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

@@ -1,6 +1,6 @@
-//! Requests at a fixed rate, whether the server keeps up or not: each falls due at its time, and its latency counts from then.
+//! Requests at a fixed rate, whether or not the server keeps up. Latency counts from the scheduled time.
 //!
-//! The thread spins, because `epoll_wait` sleeps for whole milliseconds: it wants a processor for itself.
+//! The thread spins, because `epoll_wait` sleeps for whole milliseconds, so it needs its own processor.
 
 use super::connection::Connection;
 use harness::Result;
@@ -51,8 +51,8 @@ impl Paced {
         (self.origin, self.sent) = (Instant::now(), 0);
     }
 
-    /// Sends what falls due until so much time has passed since the schedule began, and waits for all replies. `request` adds
-    /// the request of a number that falls due at a time.
+    /// Sends the scheduled requests up to the given time since the schedule began, and waits for all replies.
+    /// `request` adds one request, given its number and its scheduled time.
     ///
     /// # Errors
     /// Those of the sockets, an error reply, and a server that does not answer at all.
@@ -89,7 +89,7 @@ impl Paced {
         }
     }
 
-    /// Takes the replies that are there; whether there were any.
+    /// Reads the available replies; true if there were any.
     fn receive(&mut self, latencies: &mut Histogram) -> Result<bool> {
         self.poll.poll(&mut self.events, Some(Duration::ZERO))?;
         let mut answered = false;

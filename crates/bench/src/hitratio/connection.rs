@@ -53,7 +53,7 @@ impl Connection {
         encode(&[command.as_bytes(), &key(id)], &mut self.out);
     }
 
-    /// Adds a SET of a value of so many bytes.
+    /// Adds a SET of a value of `bytes` bytes.
     pub(super) fn push_set(&mut self, id: u64, bytes: usize) {
         if self.value.len() < bytes {
             self.value.resize(bytes, b'v');
@@ -128,12 +128,12 @@ impl Connection {
     }
 }
 
-/// The key of a number in a trace, whose numbers are dense and in order: mixed, so that nothing follows from their order.
+/// The key for a number in a trace. The numbers are dense and ordered, so they are mixed to hide that order.
 fn key(id: u64) -> Vec<u8> {
     format!("k:{:016x}", mix64(id)).into_bytes()
 }
 
-/// A figure of `INFO memory`.
+/// A field of `INFO memory`.
 ///
 /// # Errors
 /// When there is none of this name.

@@ -25,7 +25,7 @@ pub(super) struct Contender<'a> {
 }
 
 impl<'a> Contender<'a> {
-    /// The contender of a name such as `allkeys-lru` or `redis:allkeys-lru`; nothing if its server is not there.
+    /// The contender for a name like `allkeys-lru` or `redis:allkeys-lru`; `None` without its server.
     pub(super) fn new(name: &'a str, ours: &'a Target, redis: Option<&'a Target>) -> Option<Contender<'a>> {
         let target = if name.starts_with(REDIS_PREFIX) { redis? } else { ours };
         Some(Contender { name, target })
@@ -53,7 +53,7 @@ impl<'a> Contender<'a> {
         replay(&mut connection, requests, Some(value_bytes), window_for(size), &mut limit)
     }
 
-    /// What a byte of a value takes depends on which values are kept, so whole replays find the limit, each on a fresh server.
+    /// Memory per byte depends on which values are kept, so full replays on fresh servers find the limit.
     fn by_bytes(&self, size: u64, requests: &[Request]) -> Result<Found> {
         let mut allowance = size as f64;
         for attempt in 1.. {

@@ -1,8 +1,8 @@
-//! What others measured on the traces, and what is asked of us: the rows of the table.
+//! Reference hit ratios for the traces, and our targets: the rows of the table.
 
 use std::collections::BTreeMap;
 
-/// Caches of fewer objects have a row only if something is asked of them by name.
+/// Caches of fewer objects have a row only if they have an explicit target.
 const OBJECTS_MIN: u64 = 100;
 /// Points below the better of LRU and S3-FIFO that the adaptive policy may be.
 const TOLERANCE: f64 = 0.5;
@@ -12,7 +12,7 @@ pub(super) const JUDGED: &str = "allkeys-adaptive";
 /// The policy for caches that are limited by the bytes of their values.
 pub(super) const BY_BYTES: &str = "allkeys-gdsf";
 
-/// Hit ratios asked for by name: trace, unit, share, policy, percent.
+/// Explicit hit-ratio targets: trace, unit, share, policy, percent.
 const ASKED: [(&str, Unit, f64, &str, f64); 6] = [
     ("oltp", Unit::Objects, 0.01, JUDGED, 46.0),
     ("scarab_recs", Unit::Objects, 0.01, JUDGED, 42.3),
@@ -84,7 +84,7 @@ impl Row {
     }
 }
 
-/// The rows to measure, in the order of the file. Those with a figure of LRU are caches; other lines tell how many keys a
+/// The rows to measure, in file order. Lines with an LRU result are caches; the others record how many keys a
 /// server happened to hold.
 pub(super) fn rows(figures: &str) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();

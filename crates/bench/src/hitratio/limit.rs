@@ -1,8 +1,8 @@
 //! `maxmemory` for a number of keys.
 //!
-//! What a server takes for a key is measured: one with the same policy is filled with as many keys as the cache is to hold, of the same
-//! value size, and asked. That leaves out what only evictions bring about (remembered hashes), so the number of keys really held is looked
-//! at during the replay, and the limit corrected whenever it is off by more than half a hundredth.
+//! Memory per key is measured by filling a server that has the same policy with the wanted number of keys, of
+//! the same value size. That omits what only evictions create (remembered hashes), so the key count is
+//! sampled during the replay, and the limit is corrected whenever the count is off by more than 0.5%.
 
 use super::connection::{Answer, Connection, memory_figure};
 use harness::Result;
@@ -10,14 +10,14 @@ use harness::servers::{Running, Target};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// A deviation of the number of keys that is left alone: half of what would be too much.
+/// A deviation of the number of keys that is not corrected: half of the acceptable error.
 const TOLERANCE: f64 = 0.005;
-/// Threads of HyperCache look at directives twenty times a second.
+/// HyperCache's threads poll directives twenty times a second.
 const EFFECT_AFTER: Duration = Duration::from_millis(100);
-/// The share of the cache, as a divisor, that has to be stored anew before it is called too full once more.
+/// The share of the cache, as a divisor, that must be written again before the limit is lowered again.
 const STORED_PER_CORRECTION: u64 = 50;
-/// Values are so large that a cache of few keys outweighs the server's own coming and going, within bounds: of their size, and of
-/// what a replay may have to send and receive.
+/// Values are sized so that even a cache of few keys outweighs the server's own memory fluctuations, within
+/// bounds on the value size and on the traffic of a replay.
 const CACHE_BYTES: u64 = 8 << 20;
 const REPLAY_BYTES: u64 = 32 << 30;
 const VALUE_BYTES_MIN: u64 = 256;
@@ -26,7 +26,7 @@ const VALUE_BYTES_MAX: u64 = 64 << 10;
 const FILL_FROM: u64 = 1 << 40;
 const FILL_WINDOW: u64 = 64;
 
-/// A server's limit, and what it is to amount to.
+/// A server's limit, and the number of keys that it should allow.
 pub(super) struct Limit {
     wanted: u64,
     bytes_per_key: f64,
@@ -42,7 +42,7 @@ impl Limit {
         Limit { wanted: u64::MAX, bytes_per_key: 0.0, bytes, stored_before: 0, evicted_before: 0 }
     }
 
-    /// Measures what `wanted` keys with values of a size take in a server without a limit, which is of no more use afterwards.
+    /// Measures the memory of `wanted` keys of one value size in a throwaway server without a limit.
     ///
     /// # Errors
     /// When the server refuses anything.
@@ -73,7 +73,7 @@ impl Limit {
         if self.wanted == u64::MAX { 0 } else { self.wanted }
     }
 
-    /// Tells the server, and waits until it acts accordingly.
+    /// Sets the limit on the server and waits until it takes effect.
     ///
     /// # Errors
     /// When it refuses.
@@ -87,7 +87,7 @@ impl Limit {
         }
     }
 
-    /// Looks at how many keys are `held` after as many were `stored`, and corrects the limit. Whether the cache is full.
+    /// Corrects the limit, given the keys `held` and `stored` so far. Returns whether the cache is full.
     ///
     /// # Errors
     /// When the server refuses the limit.
@@ -100,7 +100,7 @@ impl Limit {
             return Ok(true);
         }
         let missing = self.wanted as f64 - held as f64;
-        // Keys go when others are stored, and come when there is room: without either the last correction still has to show.
+        // The key count only changes with writes or evictions: until then the last correction cannot show.
         let is_news = if missing < 0.0 {
             stored - self.stored_before >= self.wanted / STORED_PER_CORRECTION
         } else {
@@ -115,7 +115,7 @@ impl Limit {
     }
 }
 
-/// The size of the values in a cache of so many keys, for so many requests.
+/// The value size for a cache of `keys` keys and a trace of `requests` requests.
 pub(super) fn value_bytes(keys: u64, requests: usize) -> usize {
     let affordable = (REPLAY_BYTES / (requests as u64).max(1)).clamp(VALUE_BYTES_MIN, VALUE_BYTES_MAX);
     (CACHE_BYTES / keys.max(1)).clamp(VALUE_BYTES_MIN, affordable) as usize
@@ -124,7 +124,7 @@ pub(super) fn value_bytes(keys: u64, requests: usize) -> usize {
 /// Memory that a server counts against its limit: Redis all of it, HyperCache what came after its start.
 ///
 /// # Errors
-/// When the server does not tell.
+/// When the server does not report it.
 pub(super) fn counted(server: &Running, target: &Target) -> Result<u64> {
     let used = memory_figure(server.address, "used_memory")?;
     let startup =

@@ -1,13 +1,13 @@
-//! `compare hitratio`: how many requests of recorded traces find their key, in real servers with a limit of memory.
+//! `compare hitratio`: hit ratios of recorded traces on real servers with a memory limit.
 //!
-//! Reads `../shared/traces` beside the checkout, or the directory `HYPERCACHE_TRACES`; its README describes what is there. For every
-//! cache of its `FIGURES.csv` a server of one node is started, given `maxmemory` for as many keys ([`limit`]), and the trace is
-//! replayed ([`replay`]): GET, and SET after a miss. A replay measures the whole way of a request: the sharing of memory between keys,
-//! lists and buffers, sampling, and evictions a command at a time. `cargo bench -p store --bench hitratio` measures the
-//! policies alone, in a hundredth of the time.
+//! Reads `../shared/traces` beside the checkout, or the directory `HYPERCACHE_TRACES`; its README describes
+//! the contents. For every cache in its `FIGURES.csv`, a single node is started with `maxmemory` for that
+//! many keys ([`limit`]), and the trace is replayed ([`replay`]): GET, and SET after a miss. A replay
+//! measures the whole request path: memory shared between keys, lists and buffers, sampling, and per-command
+//! eviction. `cargo bench -p store --bench hitratio` measures the policies alone, in a hundredth of the time.
 //!
-//! Hit ratios do not depend on how fast or how busy the machine is, except those of Redis a little: its LRU and LFU go by the clock.
-//! Left out: times to live, which the simulators ignored too.
+//! Hit ratios do not depend on the machine's speed or load, except slightly for Redis, whose LRU and LFU use
+//! the clock. TTLs are ignored, as they were by the simulators.
 
 mod connection;
 mod contender;
@@ -108,7 +108,7 @@ impl Settings {
         }
     }
 
-    /// Whether all rows are measured that a mean is asked of.
+    /// Whether all rows are measured that the target for the mean applies to.
     fn is_whole(&self) -> bool {
         !self.short && self.traces.is_empty() && self.shares.is_empty()
     }

@@ -1,11 +1,11 @@
-//! A trace against a server: GET, and SET if there was nothing.
+//! Replays a trace against a server: GET, and SET after a miss.
 //!
-//! A request depends on those before it, so they cannot simply be pipelined: whether a GET finds its key may hang on a SET that hangs
-//! on an earlier GET. One connection sends windows: first the SETs of the keys that the last window did not find, then the GETs of the
-//! next requests, as long as no key occurs twice among them. So the keys are read exactly in the order of the trace, every
-//! repetition is seen after the SET of what it repeats, and a SET comes later by less than a window than it would one by one. A window is
-//! at most a fiftieth of the cache, which is as far as this can shift what is evicted. The SETs being first, the server makes
-//! room for them before it has replies to keep, so that its buffers do not count for keys.
+//! Requests cannot simply be pipelined: whether a GET hits may depend on a SET that depends on an earlier
+//! GET. One connection sends windows: first the SETs for the last window's misses, then the GETs of the next
+//! requests, as long as no key occurs twice. So keys are read in exactly the trace's order, a repeated key is
+//! read after its SET, and a SET is delayed by less than a window. A window is at most a fiftieth of the
+//! cache, which bounds its effect on eviction. With the SETs first, the server evicts for them before it
+//! buffers replies, so its buffers do not displace keys.
 
 use super::connection::{Answer, Connection};
 use super::limit::Limit;
@@ -16,7 +16,7 @@ use std::ops::RangeInclusive;
 /// Requests of a window; it is a fiftieth of the cache between these.
 const WINDOW: RangeInclusive<u64> = 2..=64;
 const WINDOWS_PER_CACHE: u64 = 50;
-/// Looks at how many keys are held, while as many requests are served as there are keys; and requests between two at least.
+/// Samples of the key count per cache size's worth of requests; and the minimum requests between two samples.
 const LOOKS_PER_CACHE: u64 = 8;
 const REQUESTS_PER_LOOK_MIN: u64 = 1_000;
 
@@ -25,7 +25,7 @@ const REQUESTS_PER_LOOK_MIN: u64 = 1_000;
 pub(super) struct Found {
     /// Percentage of GETs that found their key.
     pub(super) hit_ratio: f64,
-    /// Keys held, the mean of all looks since the cache was full.
+    /// Keys held, the mean of all samples since the cache was full.
     pub(super) held: f64,
     /// The fewest and the most of them.
     pub(super) held_range: (u64, u64),
@@ -79,12 +79,12 @@ pub(super) fn replay(
     Ok(Found { hit_ratio, held: mean, held_range: range })
 }
 
-/// The window for a cache of so many keys.
+/// The window for a cache of `keys` keys.
 pub(super) fn window_for(keys: u64) -> usize {
     (keys / WINDOWS_PER_CACHE).clamp(*WINDOW.start(), *WINDOW.end()) as usize
 }
 
-/// Requests at the front of `rest` that may be asked together.
+/// Requests at the front of `rest` that may be sent together.
 fn window_length(rest: &[Request], window_max: usize) -> usize {
     let longest = &rest[..rest.len().min(window_max)];
     let repeats = |at: usize| longest[..at].iter().any(|earlier| earlier.key == longest[at].key);

@@ -34,7 +34,7 @@ pub(super) fn cell(found: &Found) -> String {
     format!("{:.2} ({:.0})", found.hit_ratio, found.held)
 }
 
-/// Holds all rows against what is asked of them. The mean is judged if `is_whole`, over every row that there is.
+/// Checks all rows against their targets. The mean over all rows is checked only if `is_whole`.
 pub(super) fn judge(policies: &[&str], measured: &[Measured], is_whole: bool) -> Report {
     let mut report = Report::default();
     let mut reductions = Vec::new();

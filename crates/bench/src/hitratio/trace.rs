@@ -1,6 +1,6 @@
-//! Traces: zstd, inside records of 20 bytes without a header, `u32 time_s | u64 key | u32 size | u32 ttl_s`, little-endian.
+//! Traces: zstd-compressed, headerless 20-byte records, `u32 time_s | u64 key | u32 size | u32 ttl_s` (LE).
 //!
-//! Times to live are left out: the simulators that we are held against ignored them.
+//! TTLs are ignored, as they were by the reference simulators.
 
 use harness::Result;
 use std::fs::File;

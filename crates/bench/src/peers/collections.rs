@@ -1,4 +1,4 @@
-//! What collections cost: resident memory per element, and how long anybody waits while values of a million elements come and go.
+//! The cost of collections: memory per element, and latency while million-element values come and go.
 
 use super::memory::{SHORT_DIVISOR, one_of_ours, settle};
 use super::results::{Direction, Grid, Results};
@@ -16,10 +16,10 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const ELEMENTS_AT_ONCE: u64 = 100;
 /// Commands that are sent before their replies are read.
 const COMMANDS_AT_ONCE: usize = 50;
-/// Commands that are refused before memory is looked at.
+/// Commands that are refused before memory is measured.
 const REFUSED_COMMANDS: usize = 100_000;
 const MANY: u64 = 1_000_000;
-/// Longest that anybody may wait beside a value of a million elements.
+/// Longest that any client may wait beside a value of a million elements.
 const SLOWEST_LIMIT_MS: f64 = 2.0;
 /// How often a value comes and goes.
 const REPEATS: usize = 3;
@@ -117,7 +117,7 @@ impl Shape {
     }
 }
 
-/// By how much a short run has fewer elements.
+/// The divisor of the element counts in a short run.
 fn scale(settings: &Settings) -> u64 {
     if settings.short { SHORT_DIVISOR } else { 1 }
 }
@@ -161,7 +161,7 @@ fn bytes_per_element(settings: &Settings, target: &Target, shape: &Shape) -> Res
     let server = Running::start(target, SERVER_PROCESSOR, 1)?;
     let mut client = RespClient::connect(server.address, REPLY_TIMEOUT)?;
     client.command(&["SET", "string", "1"])?;
-    // A string refuses to take them: what grows afterwards is what is kept for elements, and no buffer on their way.
+    // Warm the buffers with commands that a string key rejects, so that later growth is only the elements.
     let refused = shape.commands(scale(settings)).take(REFUSED_COMMANDS).map(|mut command| {
         command[1] = "string".to_owned();
         command
@@ -178,7 +178,7 @@ fn bytes_per_element(settings: &Settings, target: &Target, shape: &Shape) -> Res
     Ok(server.resident()?.saturating_sub(empty) as f64 / (sent * shape.at_once()) as f64)
 }
 
-/// Sends the commands, many at a time, and looks at each reply; how many there were.
+/// Sends the commands, many at a time, and checks each reply; returns their number.
 fn send_all(
     client: &mut RespClient,
     commands: impl Iterator<Item = Vec<String>>,
@@ -207,8 +207,8 @@ fn expect_added(reply: &Reply, target: &Target) -> Result<()> {
     }
 }
 
-/// How long anybody waits while each large collection is made, read in part, expired, made again and deleted: those who ask for that,
-/// and a client beside them that reads another key.
+/// Latency while each large collection is created, partly read, expired, recreated and deleted: for the
+/// client that does it, and for another that reads a different key.
 ///
 /// # Errors
 /// As for [`memory`].
@@ -238,8 +238,8 @@ pub(super) fn big_values(settings: &Settings, targets: &[Target], results: &mut 
     Ok(())
 }
 
-/// The slowest step of those that take the server so long every time: a machine that others use as well stands still now and then, but
-/// hardly ever at the same step.
+/// The slowest step that is slow in every repetition: a shared machine stalls occasionally, but hardly ever
+/// at the same step.
 fn slowest(target: &Target, shape: &Shape, scale: u64) -> Result<Duration> {
     let server = Running::start(target, SERVER_PROCESSOR, 1)?;
     let mut steps: Vec<Duration> = Vec::new();
@@ -283,7 +283,7 @@ impl Pair {
                     return Err(format!("{command}: {error}").into());
                 }
             }
-            // What frees it may do so behind the reply.
+            // The value may be freed after the reply.
             for _ in 0..READS_AFTER {
                 self.step(&[])?;
                 sleep(READ_PAUSE);
@@ -295,7 +295,7 @@ impl Pair {
         Ok(())
     }
 
-    /// Sends the commands and, behind them, the read of the other client.
+    /// Sends the commands and, after them, the read of the other client.
     fn step(&mut self, commands: &[Vec<String>]) -> Result<Vec<Reply>> {
         let mut request = Vec::new();
         commands.iter().for_each(|command| encode(command, &mut request));

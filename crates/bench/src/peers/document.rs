@@ -96,7 +96,7 @@ fn machine() -> String {
     format!("{count} processors ({model}), {:.0} GiB, Linux {kernel}", kib / 1024.0 / 1024.0)
 }
 
-/// What a program says, or that it is unknown: the figures do not depend on it.
+/// A program's output, or a note that it is unknown: the results do not depend on it.
 fn output(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output().ok().filter(|output| output.status.success());
     output.map_or("unknown".to_owned(), |output| String::from_utf8_lossy(&output.stdout).trim().to_owned())

@@ -16,7 +16,7 @@ const KEYS: u64 = 20_000_000;
 const PIPELINE: u64 = 16;
 /// How often each server grows from nothing.
 const REPEATS: usize = 3;
-/// So many keys are looked at together: where exactly a table grows may differ a little from one time to the next.
+/// Keys per window: the exact point at which a table grows may vary between runs.
 const KEYS_PER_WINDOW: u64 = 16_000;
 const LIMIT_MS: f64 = 2.0;
 const AIM_MS: f64 = 0.5;
@@ -31,9 +31,10 @@ struct Growth {
     time: Duration,
 }
 
-/// The slowest batch of SETs while keys are added one after another over one connection. Each server does so several times, and a
-/// wait counts if it is as long at about the same number of keys every time: a machine that others use as well stands still now and
-/// then, but hardly ever there. The slowest of all is shown beside it, and how many are slow, also of a server that does nothing.
+/// The slowest batch of SETs while keys are added in sequence over one connection. Each server repeats this,
+/// and a delay counts only if it recurs at about the same key count: a shared machine stalls occasionally,
+/// but hardly ever at the same point. The overall maximum and the number of slow batches are shown too, also
+/// for a server that does nothing.
 ///
 /// # Errors
 /// When a server does not start, or loses a key.

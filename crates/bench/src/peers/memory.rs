@@ -19,10 +19,10 @@ const VALUES: [u64; 2] = [32, 100];
 const TTL_S: u64 = 100_000;
 const AIM: f64 = 32.0;
 const AIM_TTL: f64 = 36.0;
-/// Gives allocators and incremental rehashing time to come to rest; in a short run just a moment.
+/// Gives allocators and incremental rehashing time to settle; in a short run just a moment.
 const SETTLE: Duration = Duration::from_millis(1_000);
 const SETTLE_SHORT: Duration = Duration::from_millis(300);
-/// By how much a short run has fewer keys: with fewer still, the fixed costs of an empty server would drown all else.
+/// Divides the key counts in a short run. With fewer keys, an empty server's fixed costs would dominate.
 pub(super) const SHORT_DIVISOR: u64 = 10;
 
 const IDLE_CONNECTIONS: usize = 10_000;

@@ -1,12 +1,13 @@
-//! `compare peers`: HyperCache beside Valkey, Redis and memcached on the same processor, in the same run.
+//! `compare peers`: HyperCache against Valkey, Redis and memcached on the same processor, in the same run.
 //!
-//! Absolute figures of a virtual machine drift by a third from hour to hour, so nothing is compared across runs: every server is
-//! filled once, all take turns of a quarter of a second at a workload while the others are stopped, the order rotates, and what counts
-//! is the ratio of medians. The server has processor 0 for itself and the load generator (`hypercache bench`, which costs less per operation than any of the servers)
-//! processor 1; persistence is off everywhere and every server has one thread for its data.
+//! Absolute results on a virtual machine drift by a third from hour to hour, so nothing is compared across
+//! runs. Every server is filled once. They take turns of a quarter of a second at a workload, in rotating
+//! order, while the others are paused; the result is the ratio of medians. The server has processor 0 and the
+//! load generator (`hypercache bench`, cheaper per operation than any of the servers) processor 1.
+//! Persistence is off everywhere, and every server has one thread for its data.
 //!
-//! A whole run writes `docs/performance.md` and its plot; one that is shortened or limited to some workloads leaves both alone
-//! and writes into `target/artefacts`.
+//! A full run writes `docs/performance.md` and its plot; a shortened or partial one writes into
+//! `target/artefacts` instead.
 
 mod collections;
 mod document;
@@ -38,7 +39,7 @@ A NAME is a workload, or the beginning of several:";
 /// Names of peers on the command line.
 const PEERS: [&str; 3] = ["valkey", "redis", "memcached"];
 
-/// Rounds and measured time of a cell, at least, for figures that are kept.
+/// Rounds and measured time of a cell, at least, for results that are kept.
 const ROUNDS: usize = 5;
 const MEASURED: Duration = Duration::from_secs(2);
 const MEASURED_SHORT: Duration = Duration::from_millis(500);
@@ -57,7 +58,7 @@ pub(crate) struct Settings {
     measured: Duration,
     /// Peers to compare with, of [`PEERS`].
     peers: Vec<String>,
-    /// Beginnings of the names of the workloads to run; all when empty.
+    /// Prefixes of the names of the workloads to run; all when empty.
     chosen: Vec<String>,
 }
 
@@ -125,7 +126,7 @@ impl Settings {
         if keys < 1_000_000 { format!("{} k", keys / 1_000) } else { format!("{:.1} M", keys as f64 / 1e6) }
     }
 
-    /// Whether the figures are worth keeping in the documentation.
+    /// Whether the results are worth keeping in the documentation.
     fn whole(&self) -> bool {
         let long = !self.short && self.rounds >= ROUNDS && self.measured >= MEASURED;
         long && self.chosen.is_empty() && PEERS.iter().all(|peer| self.compares(peer))

@@ -1,5 +1,5 @@
-//! How long it takes to move half of the data to a new node: ours joins and gets it, Valkey's is met and has the slots migrated to it
-//! in one atomic migration, its fastest way.
+//! The time to move half of the data to a new node. Ours joins; Valkey's is added with CLUSTER MEET and gets
+//! its slots in one atomic migration, Valkey's fastest method.
 
 use super::results::{Direction, Grid, Results, median};
 use super::workloads::MOVING;
@@ -51,7 +51,7 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
     Ok(())
 }
 
-/// From the start of the second process on.
+/// Timed from the start of the second process.
 fn joined(settings: &Settings, target: &Target) -> Result<Duration> {
     let first = Running::start(target, BOTH_PROCESSORS, 1)?;
     fill(settings, &first, target.name)?;
@@ -68,7 +68,7 @@ fn joined(settings: &Settings, target: &Target) -> Result<Duration> {
     wait_for_half(&mut client, &second, begun)
 }
 
-/// From the order to migrate on.
+/// Timed from the migration command.
 fn migrated(settings: &Settings, target: &Target) -> Result<Duration> {
     let bus_ports = free_ports(2)?;
     let start = |bus_port: u16| {

@@ -63,7 +63,7 @@ pub(super) fn second_thread(settings: &Settings, targets: &[Target], results: &m
     Ok(())
 }
 
-/// SETs that two copies confirm: ours through one node of three, Valkey's by WAIT after every pipeline.
+/// Replicated SETs: ours through one node of three, Valkey's with WAIT after every pipeline.
 ///
 /// # Errors
 /// As for [`second_thread`].

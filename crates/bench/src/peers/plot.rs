@@ -11,7 +11,7 @@ const BAR_PITCH: f64 = 13.0;
 const GROUP_GAP: f64 = 12.0;
 const TOP: f64 = 78.0;
 const BOTTOM: f64 = 24.0;
-/// Room for the figure behind the longest bar.
+/// Space for the number after the longest bar.
 const FIGURE_WIDTH: f64 = 60.0;
 /// One for each server, in their order.
 const COLOURS: [&str; 6] = ["#7bc8a4", "#1a936f", "#bf4342", "#e08e79", "#8c7aa9", "#9aa5b1"];

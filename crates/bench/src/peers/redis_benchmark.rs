@@ -1,8 +1,9 @@
-//! What `redis-benchmark` measures by default, by that program itself: every server in turns, with one command at a time and with 16
-//! in each write.
+//! The default tests of `redis-benchmark`, run by that program: the servers take turns, unpipelined and with
+//! 16 commands per write.
 //!
-//! The program has one thread and is busier than either server, so that throughput says what it can do. Judged is what an operation costs the
-//! server. With one command at a time a server that does nothing takes part, because what it costs is the system's.
+//! The program has one thread and is busier than either server, so throughput only shows its own limit. The
+//! limits apply to server CPU per operation. The unpipelined tests include a server that does nothing, to
+//! show the system's share of the cost.
 
 use super::results::{Direction, Grid, Results, median};
 use super::workloads::REDIS_BENCHMARK;
@@ -21,10 +22,10 @@ const ELEMENTS: &str = "1000";
 
 /// Commands in each write, and requests of a test.
 const DEPTHS: [(u64, u64); 2] = [(1, 100_000), (16, 1_000_000)];
-/// By how much there are fewer requests where each has hundreds of elements.
+/// The divisor of the request count for tests with hundreds of elements per request.
 const LONG_DIVISOR: u64 = 4;
 
-/// The default list, as `-t` names it. LRANGE goes by its own words: that test would fill its list in the measured time.
+/// The default tests by their `-t` names. LRANGE is spelled out: the built-in fills its list while timed.
 const TESTS: [(&str, &[&str]); 19] = [
     ("PING_INLINE", &["-t", "ping_inline"]),
     ("PING_MBULK", &["-t", "ping_mbulk"]),
@@ -80,7 +81,7 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
         for (pipeline, requests) in DEPTHS {
             let requests = if settings.short { requests / 100 } else { requests };
             for test in &TESTS {
-                // One after the other, so that what disturbs this machine meets all alike.
+                // One after the other, so that noise on this machine affects all servers equally.
                 let takes_part = |target: &Target| target.name != FLOOR || pipeline == 1;
                 for (target, server) in servers.iter_mut().filter(|(target, _)| takes_part(target)) {
                     server.resume(target.name)?;
@@ -129,7 +130,7 @@ fn load(server: &Running, arguments: &[String]) -> Result<f64> {
     Ok(rate_of(&text).ok_or_else(complaint)?)
 }
 
-/// Operations per second of the only test in the program's table: a line of titles, then the name and the rate in quotes.
+/// Operations per second from the program's table of one test: a header line, then the quoted name and rate.
 fn rate_of(table: &str) -> Option<f64> {
     let mut lines = table.lines().skip_while(|line| !line.starts_with("\"test\",\"rps\"")).skip(1);
     let rate = lines.next()?.split("\",\"").nth(1)?.parse().ok()?;
@@ -164,7 +165,7 @@ fn report(targets: &[Target], samples: &[Sample], pipeline: u64, results: &mut R
         let mut row = Vec::new();
         for (name, ratios) in names.iter().zip(&mut ratios) {
             let Some([our_rate, our_cpu_us]) = figures(name) else { return };
-            // A short run may take less time than the system counts in.
+            // A short run may take less time than one tick of the system's CPU accounting.
             let ratio = [our_rate / rate, cpu_us / our_cpu_us.max(f64::MIN_POSITIVE)];
             row.push(shown(ratio));
             ratios.push(ratio);

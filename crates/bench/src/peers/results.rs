@@ -1,4 +1,4 @@
-//! Everything that was found: samples, their medians, limits and tables.
+//! The results: samples, their medians, limits and tables.
 
 use super::workloads::{DATASETS, LATENCY};
 use harness::generator::Sample;
@@ -14,7 +14,7 @@ pub(super) enum Direction {
     AtMost,
 }
 
-/// How a figure stands to its limits.
+/// How a result compares with its limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
     /// What was aimed at.
@@ -25,7 +25,7 @@ pub(super) enum Verdict {
     Missed,
 }
 
-/// A judged figure.
+/// A result with its verdict.
 pub(super) struct Row {
     pub(super) title: String,
     pub(super) measured: String,
@@ -34,7 +34,7 @@ pub(super) struct Row {
     pub(super) verdict: Verdict,
 }
 
-/// A table of figures by server.
+/// A table of results by server.
 pub(super) struct Grid {
     title: String,
     head: Vec<String>,
@@ -110,13 +110,13 @@ impl Results {
         Some(self.median_rate(workload, target)? / self.median_rate(workload, VALKEY)?)
     }
 
-    /// How much less processor time an operation takes than on the baseline; above one is better, as for throughput.
+    /// The baseline's processor time per operation divided by this server's; above one is better.
     fn cpu_ratio(&self, workload: &str, target: &str) -> Option<f64> {
         let cpu = |target| self.median(workload, target, |sample| sample.cpu_us);
         Some(cpu(VALKEY)? / cpu(target)?)
     }
 
-    /// Holds a figure against its limit and its aim.
+    /// Checks a result against its limit and its aim.
     pub(super) fn judge(
         &mut self,
         title: &str,

@@ -9,14 +9,14 @@ use harness::servers::{Running, SERVER_PROCESSOR, Target, VALKEY};
 use std::time::Duration;
 
 const CONNECTIONS: &str = "50";
-/// Longest that a server is measured at a workload before the next one is: a neighbour on the same hardware slows a processor down for
-/// seconds or minutes, and has to meet all servers alike.
+/// Maximum length of one server's turn at a workload. A noisy neighbour slows a processor down for seconds or
+/// minutes, and must affect all servers equally.
 const TURN_MAX: Duration = Duration::from_millis(250);
 /// Fewest turns that every server has at a workload in each round.
 const TURNS_MIN: usize = 4;
 /// Share of Valkey's saturation rate at which latency is compared.
 const RATE_SHARE: f64 = 0.7;
-/// A reply that takes this long is worth a note: something stood still.
+/// A reply that takes this long is worth a note: something stalled.
 const STALL_US: f64 = 200_000.0;
 
 /// A server that is filled, and stopped while another one is measured.
@@ -42,7 +42,7 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
         for round in 0..settings.rounds {
             for workload in &chosen {
                 for turn in 0..turns(settings) * servers.len() {
-                    // Another one goes first in every round.
+                    // Rotate the order in every round.
                     let place = (turn + round) % servers.len();
                     measure(settings, &mut servers[place], dataset, workload, round, results)?;
                 }
@@ -61,8 +61,8 @@ fn turns(settings: &Settings) -> usize {
     (settings.measured.div_duration_f64(TURN_MAX).ceil() as usize).max(TURNS_MIN)
 }
 
-/// Starts and fills the servers one after another. Filling takes longer than measuring, so that each is filled once for all
-/// rounds; a server that waits for its turn is stopped by a signal and takes no time from the others.
+/// Starts and fills the servers in turn. Filling takes longer than measuring, so each is filled once for all
+/// rounds; a server that waits for its turn is paused by a signal and uses no processor time.
 fn filled<'a>(settings: &Settings, targets: &'a [Target], dataset: &Dataset) -> Result<Vec<Filled<'a>>> {
     let keys = settings.keys(dataset.keys);
     let mut servers = Vec::new();
@@ -119,7 +119,7 @@ fn note_stall(sample: &Sample, workload: &str, target: &Target, round: usize, re
     }
 }
 
-/// What every run of the load generator is told.
+/// The arguments common to all runs of the load generator.
 fn shape(measured: Duration, keys: u64, value_bytes: u64, round: usize) -> Vec<String> {
     let measured = measured.as_secs_f64();
     let pairs = [

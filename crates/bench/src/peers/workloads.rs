@@ -1,4 +1,4 @@
-//! The table of workloads with their limits: ratios of medians to Valkey with jemalloc, one server thread each.
+//! The workloads and their limits: ratios of medians to Valkey with jemalloc, one server thread each.
 
 /// Keys and values that workloads share.
 pub(super) struct Dataset {
@@ -13,11 +13,11 @@ pub(super) struct Workload {
     pub(super) name: &'static str,
     /// Its name in tables.
     pub(super) title: &'static str,
-    /// What the load generator is told, beyond keys, values and times.
+    /// The load generator's arguments, besides keys, values and times.
     pub(super) arguments: &'static [&'static str],
     /// The least ratio, and the one aimed at.
     pub(super) limit: Limit,
-    /// The same on the epoll path, where it has limits of its own.
+    /// The limits on the epoll path, where it has limits of its own.
     pub(super) epoll: Option<Limit>,
 }
 
@@ -35,7 +35,7 @@ const fn limit(at_least: f64, aim: f64) -> Limit {
 const PLAIN_EPOLL: Option<Limit> = Some(limit(1.15, 1.25));
 const DEEP_EPOLL: Option<Limit> = Some(limit(2.5, 4.0));
 
-/// All of them.
+/// All data sets.
 pub(super) const DATASETS: &[Dataset] = &[
     Dataset {
         keys: 1_000_000,
