@@ -17,11 +17,11 @@ const PEER_PACKAGES: &[(&str, &str)] = &[
 const REDIS_PACKAGES: &[(&str, &str)] =
     &[("redis-server", "/usr/bin/redis-server"), ("util-linux", "/usr/bin/taskset")];
 
-/// Benches by their short names, with the acceptance run that measures each.
+/// Benches by their short names, with the scenario that measures each.
 const BENCHES: &[(&str, &str)] =
     &[("latency", "latency"), ("http", "http"), ("lua", "lua"), ("memory", "idle-memory")];
 
-/// The runs that look for faults and reward patience.
+/// The scenarios that search for bugs, and find more the longer they run.
 const CAMPAIGNS: &[&str] = &[
     "kill",
     "restart",
@@ -39,14 +39,14 @@ const CAMPAIGNS: &[&str] = &[
     "redis-tests",
 ];
 
-/// Campaigns of the `persistence` crate on a simulated disk, `PERSISTENCE_IMAGES` cases long, with the test of each.
+/// `persistence` campaigns on a simulated disk, `PERSISTENCE_IMAGES` cases long, each with its test.
 const DISK_CAMPAIGNS: &[(&str, &str)] =
     &[("crash-images", "campaign_of_crash_images"), ("bit-flips", "campaign_of_bit_flips")];
 
-/// Runs acceptance lines; `all` when none is named.
+/// Runs acceptance scenarios; `all` when none is named.
 ///
 /// # Errors
-/// When the build or a figure fails.
+/// When the build or a scenario fails.
 pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     if arguments.first().is_none_or(|first| first.starts_with('-')) {
@@ -71,7 +71,7 @@ fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
 /// Runs one of the benches.
 ///
 /// # Errors
-/// As for [`accept`], and for a name that is none.
+/// As for [`accept`], and for an unknown name.
 pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) = arguments.split_first().ok_or(
         "which bench: latency, http, lua, memory, peers, hitratio, durability, expiry or transactions?",
@@ -118,7 +118,7 @@ fn install_peers(root: &Path) -> Result<()> {
 /// Runs the long form of one of the campaigns.
 ///
 /// # Errors
-/// As for [`accept`], and for a name that is none.
+/// As for [`accept`], and for an unknown name.
 pub(crate) fn campaign(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) =
         arguments.split_first().ok_or_else(|| format!("which campaign: {}?", CAMPAIGNS.join(", ")))?;

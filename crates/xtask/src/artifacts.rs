@@ -48,7 +48,7 @@ impl Build {
     }
 }
 
-/// The executable that a message announces, if any. One that cannot be read is an error, or its tests would not run.
+/// The executable that a message announces, if any. A malformed one is an error, or its tests would not run.
 fn executable(message: &str) -> Result<Option<Executable>> {
     let Some(path) = string_after(message, r#""executable":"#) else { return Ok(None) };
     let read = || {
@@ -65,7 +65,7 @@ fn executable(message: &str) -> Result<Option<Executable>> {
     read().map(Some).ok_or_else(|| format!("cannot read this message of cargo: {message}"))
 }
 
-/// The JSON string that follows `key`. The only escapes in names and paths are those of quotes and backslashes.
+/// The JSON string that follows `key`. Names and paths escape only quotes and backslashes.
 fn string_after(json: &str, key: &str) -> Option<String> {
     let mut characters = json.split_once(key)?.1.strip_prefix('"')?.chars();
     let mut string = String::new();

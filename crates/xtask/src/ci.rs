@@ -10,15 +10,15 @@ use std::path::Path;
 const CORE_SCENARIOS: &[&str] =
     &["form", "cross-node", "kill", "restart", "transactions", "differential", "command-table"];
 
-/// `--full` runs every scenario but these. The figures of the first three are ratios of speeds: on a machine that does something
-/// else as well they would fail for no fault of the change. The others are campaigns.
+/// `--full` runs every scenario but these. The first three measure speed ratios, so on a busy machine they
+/// would fail spuriously. The others are campaigns.
 const NOT_IN_TESTS: &[&str] = &["latency", "http", "lua", "migration", "false-failovers", "redis-tests"];
 
 /// Clusters that are simulated, each with faults of its own.
 const SIMULATED: &str = "50";
 const SIMULATED_IN_FULL: &str = "500";
 
-/// For the quick tier of `ci`, which starts from nothing: optimising the crates at the top takes longer than it saves in one run.
+/// For the quick tier, which builds from scratch: optimising the top crates takes longer than it saves.
 const UNOPTIMISED: &[&str] = &[
     "process",
     "config",
@@ -37,8 +37,8 @@ const UNOPTIMISED: &[&str] = &[
 /// Features that no server for users may have.
 const TEST_FEATURES: &[&str] = &["planted-bugs", "test-support", "test-util"];
 
-/// Crates with `unsafe` that is more than system calls, and which of their tests run under Miri as well: what has nothing to do
-/// with `unsafe` would run for hours.
+/// Crates whose `unsafe` is more than system calls, and which of their tests run under Miri: the tests
+/// unrelated to `unsafe` would take hours.
 const MIRI_RUNS: &[(&str, &[&str])] =
     &[("store", STORE_SKIPPED), ("stdx", &["allocator"]), ("protocol", &["append"])];
 
@@ -67,7 +67,7 @@ impl Options {
     }
 }
 
-/// Format, house rules and lints, then [`test`]. Without `--full` a slip ends the run before the long build.
+/// Format, house rules and lints, then [`test`]. Without `--full` a failure skips the long build.
 ///
 /// # Errors
 /// The steps that failed, or an option that does not exist.
@@ -76,7 +76,7 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     let mut summary = Summary::default();
     summary.step("format", || cargo(root, &["fmt", "--all", "--check"]));
     summary.step("tidy", || tidy::tidy(root));
-    // Where it is missing, `test` skips the comparison with it; that must not pass for a comparison.
+    // Without Redis, `test` skips the comparison with it, which must not count as a pass.
     summary.step("Redis is installed", || tools::install_from_conda(root, &tools::REDIS));
     let goes_on = |summary: &Summary| options.full || summary.failed().is_empty();
     if goes_on(&summary) {
@@ -91,7 +91,7 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     summary.finish()
 }
 
-/// Unit and integration tests, simulated clusters and scenarios. A step that fails does not keep the others from running.
+/// Unit and integration tests, simulated clusters and scenarios. A failed step does not stop the others.
 ///
 /// # Errors
 /// As for [`ci`].
@@ -151,7 +151,7 @@ fn run_tests(root: &Path, options: Options, profile: &[&str], summary: &mut Summ
     }
 }
 
-/// Installs what a tier needs, and reports as skipped what depends on something that cannot be had.
+/// Installs what a tier needs, and reports as skipped what depends on something that is unavailable.
 fn install(root: &Path, full: bool, summary: &mut Summary) {
     if full {
         summary.step("system packages and clients", || tools::install_clients(root));
@@ -179,7 +179,7 @@ fn test_executables(root: &Path, build: &Build, summary: &mut Summary) {
     summary.step("unit and integration tests", || runner::run_all(&tests, &tools::path_for_tests(root)?));
 }
 
-/// Against a server as users build it: optimised, without debug assertions, and by itself, so without the features of tests.
+/// Tests the server as users build it: optimised, and without debug assertions or test features.
 fn all_scenarios(root: &Path, build: &Build, summary: &mut Summary) {
     let optimised = || Build::run(root, &["--profile", "quick", "--package", "hypercache"]);
     let Some(server) = summary.step("optimised server", optimised) else { return };
@@ -205,7 +205,7 @@ fn scenarios(root: &Path, driver: &Build, server: &Build, names: &[&str]) -> Res
     run(root, driver.program("acceptance")?, &[names, &options].concat())
 }
 
-/// A plain `cargo build` or `cargo run` unifies the features that any package of the workspace asks for outside of its tests.
+/// A plain `cargo build` or `cargo run` unifies the non-test features of all workspace packages.
 fn check_server_features(root: &Path) -> Result<()> {
     let tree = ["tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{p} {f}"];
     let tree = cargo_output(root, &tree)?;
@@ -215,7 +215,7 @@ fn check_server_features(root: &Path) -> Result<()> {
     }
 }
 
-/// They are a workspace of their own. Nothing is linked, so libFuzzer need not be built.
+/// The fuzz targets are a workspace of their own. Nothing is linked, so libFuzzer need not be built.
 fn check_fuzz_targets(root: &Path) -> Result<()> {
     let without_fuzzer = "env.CUSTOM_LIBFUZZER_PATH='/none/libfuzzer.a'";
     let fuzz = ["check", "--locked", "--manifest-path", "fuzz/Cargo.toml", "--target-dir", "target"];
@@ -239,10 +239,10 @@ fn run_miri(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Licences, banned crates and sources; known vulnerabilities where their database can be had.
+/// Licences, banned crates and sources; known vulnerabilities where their database is available.
 ///
 /// # Errors
-/// What is not allowed, as cargo-deny words it.
+/// What is not allowed, as cargo-deny reports it.
 pub(crate) fn deny(root: &Path) -> Result<()> {
     let program = tools::cargo_deny(root)?.display().to_string();
     run(root, &program, &["--log-level", "error", "check", "licenses", "bans", "sources"])?;

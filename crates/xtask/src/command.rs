@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Steps that took longer than this say so: what makes a run long is to be seen in its output.
+/// Steps that take longer print their duration, so that the output shows what makes a run slow.
 const WORTH_A_WORD: Duration = Duration::from_secs(10);
 
 /// A program that runs in `dir` and reads no input.
 ///
-/// What `cargo run` told us about our own package is not passed on. Build scripts watch those variables, so `ring` and all above
-/// it would be compiled again at every change between `cargo xtask` and plain `cargo`.
+/// The variables that `cargo run` set for our own package are removed. Build scripts watch them, so `ring`
+/// and its dependents would be rebuilt at every switch between `cargo xtask` and plain `cargo`.
 pub(crate) fn command(dir: &Path, program: &str) -> Command {
     let mut command = Command::new(program);
     command.current_dir(dir).stdin(Stdio::null());

@@ -1,7 +1,7 @@
-//! Installs the frameworks, client libraries and servers that runs use, such as `frameworks`, `clients` and `differential`.
+//! Installs the frameworks, clients and servers that scenarios use (`frameworks`, `clients`, `differential`).
 //!
-//! They come from four package registries, and a test run must not fail because one of them lacks a package. What cannot be
-//! installed is noted with its reason under `.tools/missing`, and the runs count it as skipped.
+//! They come from four package registries, and tests must not fail because one lacks a package. What cannot
+//! be installed is recorded with its reason under `.tools/missing`, and the scenarios count it as skipped.
 
 use crate::Result;
 use crate::command::run;
@@ -19,10 +19,10 @@ enum Source {
     Conda(&'static CondaServer),
 }
 
-/// The name that the runs know the reference server by.
+/// The name that the scenarios know the reference server by.
 pub(crate) const REDIS_NAME: &str = "Redis";
 
-/// By the names that the runs know them by.
+/// By the names that the scenarios know them by.
 const FRAMEWORKS: &[(&str, Source)] = &[
     ("BullMQ", Source::Node(&["bullmq@6.7.12"])),
     ("Celery", Source::Python(&["celery[redis]==5.7.0"])),

@@ -8,7 +8,7 @@ use std::path::Path;
 const RUNS: &str = "10000000";
 /// Longer inputs are slower and hardly ever find more.
 const INPUT_BYTES_MAX: &str = "1024";
-/// What libFuzzer wants to know of the code: which edges are taken, and what is compared.
+/// The instrumentation that libFuzzer needs: edge coverage and comparison tracing.
 const INSTRUMENTATION: &[&str] = &[
     "--cfg=fuzzing",
     "-Cpasses=sancov-module",
@@ -20,10 +20,10 @@ const INSTRUMENTATION: &[&str] = &[
     "-Cdebug-assertions",
 ];
 
-/// Runs all targets, or those that are named, `--runs N` inputs each. What they learn stays in `target/fuzz/corpus`.
+/// Runs the named targets, or all, for `--runs N` inputs each. The corpus is kept in `target/fuzz/corpus`.
 ///
 /// # Errors
-/// When the build fails, or an input does: it is in `target/fuzz` then.
+/// When the build fails, or an input does; that input is saved in `target/fuzz`.
 pub(crate) fn campaign(root: &Path, arguments: &[String]) -> Result<()> {
     let (mut runs, mut chosen) = (RUNS, Vec::new());
     let mut rest = arguments.iter().map(String::as_str);
@@ -40,7 +40,7 @@ pub(crate) fn campaign(root: &Path, arguments: &[String]) -> Result<()> {
     let host = version.lines().find_map(|line| line.strip_prefix("host: ")).ok_or("rustc names no host")?;
     let flags: Vec<String> = INSTRUMENTATION.iter().map(|flag| format!("{flag:?}")).collect();
     let flags = format!("target.{host}.rustflags=[{}]", flags.join(","));
-    // With a target named, programs that only run while it is built are left as they are.
+    // With `--target`, build scripts and procedural macros are not instrumented.
     let build = ["build", "--release", "--locked", "--manifest-path", "fuzz/Cargo.toml", "--target-dir"];
     cargo(root, &[&build[..], &["target/fuzz", "--target", host, "--config", &flags]].concat())?;
     for target in chosen {

@@ -1,8 +1,8 @@
-//! `cargo xtask`: everything this project automates, one word per job.
+//! `cargo xtask`: everything this project automates, one subcommand per job.
 //!
-//! Standard library only, so that it builds in seconds on a cold checkout. What it runs is printed before it runs;
-//! a step that fails gives the whole command a non-zero exit code. `ci` is continuous integration, no more
-//! and no less, so that what passes here passes there.
+//! Standard library only, so that it builds in seconds on a cold checkout. What it runs is printed before it
+//! runs; a step that fails gives the whole command a non-zero exit code. `ci` is continuous integration, so
+//! what passes here passes there.
 
 #![allow(clippy::print_stdout, reason = "printing what runs is part of the job")]
 
@@ -22,7 +22,7 @@ mod tools;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// What a step may fail with: a message for a person.
+/// What a step may fail with: a message for the user.
 type Result<T> = std::result::Result<T, String>;
 
 const EXIT_USAGE: u8 = 2;

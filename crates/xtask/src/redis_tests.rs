@@ -6,7 +6,7 @@ use crate::tools::{install_debian_packages, tools_dir};
 use std::fs;
 use std::path::Path;
 
-/// Where the system says what its package manager fetches from.
+/// Where the system lists its apt sources.
 const SOURCES: &[&str] = &["/etc/apt/sources.list", "/etc/apt/sources.list.d"];
 /// Marks the lists that are Debian's own.
 const KEYRING: &str = "debian-archive-keyring";
@@ -14,7 +14,7 @@ const KEYRING: &str = "debian-archive-keyring";
 /// Puts them under `.tools/redis-tests`, unless they are there.
 ///
 /// # Errors
-/// When this is no Debian, or the package cannot be fetched.
+/// When this is not Debian, or the package cannot be fetched.
 pub(crate) fn install(root: &Path) -> Result<()> {
     let dir = tools_dir(root).join("redis-tests");
     if dir.join("tests").is_dir() {
@@ -41,7 +41,7 @@ pub(crate) fn install(root: &Path) -> Result<()> {
     run(&dir, "tar", &["--extract", "--strip-components=1", "--wildcards", "--file", &archive, "*/tests"])
 }
 
-/// Writes the system's own lists of Debian anew, for sources instead of programs.
+/// Writes a copy of the system's Debian lists that names source packages instead of binaries.
 fn write_sources(path: &Path) -> Result<()> {
     let mut found = String::new();
     for place in SOURCES.iter().map(Path::new) {

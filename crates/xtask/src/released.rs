@@ -22,7 +22,7 @@ const CHEAP_PROFILE: &[&str] = &[
     "--config=profile.release.debug=false",
 ];
 
-/// Puts it at `.tools/released/hypercache` unless it is there. Where git or the commit is missing, that is noted instead.
+/// Builds `.tools/released/hypercache` unless it exists. A missing git or commit is recorded instead.
 ///
 /// # Errors
 /// When the commit is there but cannot be built.

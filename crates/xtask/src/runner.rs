@@ -12,7 +12,7 @@ use std::time::Instant;
 /// # Errors
 /// Names every executable that failed.
 pub(crate) fn run_all(tests: &[&Executable], path: &OsStr) -> Result<()> {
-    // Those that start servers never run beside each other: they compete for ports and have deadlines.
+    // Tests that start servers never run concurrently: they compete for ports and have timeouts.
     let (with_servers, others): (Vec<&Executable>, Vec<&Executable>) =
         tests.iter().partition(|test| test.kind == "test" && test.package_dir.ends_with("hypercache"));
     let next = AtomicUsize::new(0);
@@ -44,8 +44,8 @@ fn run_one(test: &Executable, path: &OsStr) -> Result<()> {
     Ok(())
 }
 
-/// Whether it passed, and what it printed. That goes to a file beside it: a pipe would stay open for as long as a server that a
-/// crashed test left behind, and a file shows which test it is that hangs.
+/// Whether it passed, and its output. The output goes to a file beside the executable: a server left behind
+/// by a crashed test would keep a pipe open, and a file shows which test hangs.
 fn output_of(test: &Executable, path: &OsStr) -> std::io::Result<(bool, String)> {
     let log = format!("{}.log", test.path);
     let file = std::fs::File::create(&log)?;

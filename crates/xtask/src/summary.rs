@@ -1,4 +1,4 @@
-//! The outcome of every step of a test run, so that a run can go on after a failure and list all of them at its end.
+//! The outcome of every step of a test run, so that it can continue after a failure and list all at the end.
 
 use crate::Result;
 use std::time::{Duration, Instant};

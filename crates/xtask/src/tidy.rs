@@ -69,7 +69,7 @@ fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// What is there and is no text, as a directory or a picture, has an empty one.
+/// The text at a link's target; empty for one that exists but is not text, such as a directory or image.
 fn text_at(document: &Path, target: &str) -> Option<String> {
     let path = document.parent()?.join(target);
     path.exists().then(|| fs::read_to_string(&path).unwrap_or_default())

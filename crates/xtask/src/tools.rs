@@ -45,8 +45,8 @@ const CONDA_PROGRAMS: &[&str] = &["micromamba", "mamba", "conda"];
 const PYTHON_PACKAGES: &[&str] = &["redis==8.1.0"];
 const NODE_PACKAGES: &[&str] = &["ioredis@5.11.1", "puppeteer-core@24.43.1"];
 
-/// Where tools of this checkout live. A link is followed, since installers write this path into what they install and several
-/// checkouts may share one directory.
+/// The tools directory of this checkout. Symlinks are resolved, because installers embed this path in what
+/// they install and several checkouts may share one directory.
 pub(crate) fn tools_dir(root: &Path) -> PathBuf {
     let dir = root.join(".tools");
     fs::read_link(&dir).map_or(dir, |target| root.join(target))
@@ -63,7 +63,7 @@ pub(crate) fn install_clients(root: &Path) -> Result<()> {
     if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
 }
 
-/// Notes under `.tools/missing` why a tool cannot be had, or without a reason that it is there. Scenarios read the notes.
+/// Records under `.tools/missing` why a tool is unavailable; `None` clears the record. Scenarios read these.
 ///
 /// # Errors
 /// Those of the file system.
@@ -136,7 +136,7 @@ pub(crate) fn cargo_deny(root: &Path) -> Result<PathBuf> {
     Ok(ours)
 }
 
-/// Whether Miri's toolchain is installed, with the source of the standard library that Miri builds first. Fetches nothing.
+/// Whether Miri's toolchain is installed, with the standard library's source. Downloads nothing.
 pub(crate) fn has_miri(root: &Path) -> bool {
     let sysroot = output_of(root, "rustup", &["run", MIRI_TOOLCHAIN, "rustc", "--print", "sysroot"]);
     sysroot.is_some_and(|sysroot| {
@@ -240,7 +240,7 @@ fn install_node_packages(root: &Path) -> Result<()> {
     stamp.write()
 }
 
-/// A file that says which packages were installed into a directory for something, so that a changed pin installs anew.
+/// A file that records which packages were installed into a directory, so that a changed pin reinstalls.
 pub(crate) struct Stamp {
     path: PathBuf,
     content: String,
@@ -257,7 +257,7 @@ impl Stamp {
         fs::read_to_string(&self.path).is_ok_and(|content| content == self.content)
     }
 
-    /// Notes that they are.
+    /// Records that they are installed.
     ///
     /// # Errors
     /// Those of the file system.

@@ -4,8 +4,8 @@ use crate::Result;
 use std::fs;
 use std::path::Path;
 
-/// Each crate with those of ours it may use. A crate that is not in the table is a finding, so that a new crate is
-/// a decision; removing an edge needs none.
+/// Each crate, with the workspace crates that it may use. A crate missing from the table is a finding, so
+/// adding one is a deliberate decision; removing an edge needs none.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("stdx", &[]),
     ("protocol", &["stdx"]),
@@ -120,8 +120,8 @@ fn check_manifest(name: &str, manifest: &str) -> Vec<String> {
         .collect()
 }
 
-/// The names in the dependency tables of a manifest, as far as our own manifests use TOML. Tests may use what the crate
-/// itself must not know: a real store behind the replication protocol proves more than a double.
+/// The names in a manifest's dependency tables, for the TOML subset that we use. Tests may use what the crate
+/// must not know: a real store behind the replication protocol proves more than a test double.
 fn dependencies(manifest: &str) -> Vec<&str> {
     let mut names = Vec::new();
     let mut inside = false;

@@ -90,7 +90,7 @@ fn long_functions(name: &str, lines: &[&str], code: &[String]) -> Vec<String> {
     findings
 }
 
-/// The line on which the function that begins at `start` ends: its closing brace, or the `;` of one without a body.
+/// The last line of the function that begins at `start`: its closing brace, or its `;` if it has no body.
 ///
 /// A `;` inside brackets (an array type among the parameters) ends nothing.
 fn function_end(code: &[String], start: usize) -> usize {

@@ -1,7 +1,7 @@
-//! Blanks out comments, strings and character literals of Rust source, so that rules see code only.
+//! Blanks out comments, strings and character literals of Rust source, so that rules see only code.
 //!
-//! Every blanked character becomes a space and every line keeps its number. This is a scanner, not a parser: it
-//! knows just enough of the lexical grammar (nested comments, raw strings, lifetimes) to find where code is.
+//! Every blanked character becomes a space and lines keep their numbers. This is a scanner, not a parser: it
+//! knows just enough of the lexical grammar (nested comments, raw strings, lifetimes) to find the code.
 
 /// The code of `source`, line by line.
 pub(crate) fn code_lines(source: &str) -> Vec<String> {
