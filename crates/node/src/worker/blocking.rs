@@ -73,9 +73,16 @@ enum State {
     FindingOut,
     Attempting,
     /// The result waits for `gates` commits.
-    Gated { reply: Vec<u8>, gates: u32, by: By },
+    Gated {
+        reply: Vec<u8>,
+        gates: u32,
+        by: By,
+    },
     /// Waiting for data: requests to other nodes, and parts here.
-    Awaiting { forwards: Vec<SlabId>, here: Vec<usize> },
+    Awaiting {
+        forwards: Vec<SlabId>,
+        here: Vec<usize>,
+    },
 }
 
 /// What produced a result: an attempt, or a lookup of [`State::FindingOut`].

@@ -44,7 +44,7 @@ pub(crate) struct ExecPlan {
 
 /// What is done for a queued command.
 pub(crate) enum Entry {
-    Slab {
+    Keyed {
         is_function: bool,
     },
     /// No longer allowed: the error.
@@ -77,7 +77,7 @@ impl ExecPlan {
         let (mut keyed, mut rest) = (self.keyed.into_iter().flatten(), self.rest.into_iter());
         for entry in &self.entries {
             let part = match entry {
-                Entry::Slab { .. } => keyed.next(),
+                Entry::Keyed { .. } => keyed.next(),
                 Entry::Here { .. } => rest.next(),
                 Entry::Refused(text) => {
                     reply.error(text);
@@ -215,12 +215,12 @@ impl Worker {
         };
         let entries = entries_of(transaction.queue, count, keyed, has_callers, refusal);
         // A command that names no keys after all runs anywhere.
-        if partitions.is_empty() && entries.iter().any(|entry| matches!(entry, Entry::Slab { .. })) {
+        if partitions.is_empty() && entries.iter().any(|entry| matches!(entry, Entry::Keyed { .. })) {
             partitions.push(self.any_partition());
         }
         partitions.sort_unstable();
         partitions.dedup();
-        if !partitions.is_empty() && entries.iter().all(|entry| matches!(entry, Entry::Slab { .. })) {
+        if !partitions.is_empty() && entries.iter().all(|entry| matches!(entry, Entry::Keyed { .. })) {
             return Some(self.exec_keyed(conn_id, connection, (&words, has_scripts), &partitions, mode));
         }
         self.exec_in_parts(conn_id, connection, entries, (words, partitions), mode);
@@ -425,7 +425,8 @@ fn entries_of(
         let has_caller = has_callers && matches!(command.run, Run::Script(_));
         words.push(&command_header(db, has_caller, list.len()));
         list.iter().for_each(|word| words.push(word));
-        entries.push(Entry::Slab { is_function: matches!(command.run, Run::Script(it) if it.is_function()) });
+        entries
+            .push(Entry::Keyed { is_function: matches!(command.run, Run::Script(it) if it.is_function()) });
     }
     entries
 }

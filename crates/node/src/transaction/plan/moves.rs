@@ -43,7 +43,7 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     let source =
         transfer.index.is_none().then(|| planner.read(from, Action::Run, &[transfer.len, args.at(1)]));
     if let (Some(index), Scope::Keys, Run::Write(_)) = (transfer.index, planner.scope, planner.command.run) {
-        parse_batches(planner, from, (transfer.look, index));
+        look_ahead(planner, from, (transfer.look, index));
     }
     Some(Next::Wait(Plan::Move(Box::new(Move {
         transfer,
@@ -54,7 +54,7 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
 }
 
 /// Consumers of a queue send the same command: one round reads the elements for all consecutive ones.
-fn parse_batches(planner: &mut Planner<'_>, from: usize, (look, index): (&[u8], &[u8])) {
+fn look_ahead(planner: &mut Planner<'_>, from: usize, (look, index): (&[u8], &[u8])) {
     for batch in 1..=planner.repeats {
         let index = if index == b"0" { batch.to_string() } else { format!("-{}", batch + 1) };
         let slot = planner.read(from, Action::Run, &[look, planner.args.at(1), index.as_bytes()]);

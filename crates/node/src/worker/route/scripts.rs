@@ -97,7 +97,7 @@ impl Worker {
         let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
         for entry in entries {
             match entry {
-                Entry::Slab { is_function } => all.push(changed.clone().filter(|_| *is_function)),
+                Entry::Keyed { is_function } => all.push(changed.clone().filter(|_| *is_function)),
                 Entry::Here {
                     command: Command { run: Run::Agree(plan), group: Group::Scripting, .. },
                     words,
