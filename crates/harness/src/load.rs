@@ -54,6 +54,12 @@ pub struct Measured {
     pub latencies: Histogram,
 }
 
+impl Default for Measured {
+    fn default() -> Measured {
+        Measured::new()
+    }
+}
+
 impl Measured {
     /// An empty measurement.
     pub fn new() -> Measured {

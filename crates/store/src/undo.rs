@@ -92,7 +92,7 @@ impl Undo {
             match entry.inverse {
                 Inverse::Database(database) => databases.extend(database.map(|database| *database)),
                 Inverse::Key(node) => {
-                    remains.extend(node.filter(KeyRecord::is_large).map(Remains::KeyRecord))
+                    remains.extend(node.filter(KeyRecord::is_large).map(Remains::KeyRecord));
                 }
                 Inverse::Deadline(_) | Inverse::Splice(_) => {}
                 Inverse::Collection(undo) => undo.discard(remains),

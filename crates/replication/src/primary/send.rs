@@ -44,7 +44,7 @@ impl Primary {
                     }
                 }
                 Stage::Streaming => {
-                    send_records(&self.log, peer, (primary_epoch, committed), part_bytes, send)
+                    send_records(&self.log, peer, (primary_epoch, committed), part_bytes, send);
                 }
                 Stage::Syncing { begun: true, .. } => {
                     send_records(&self.log, peer, (primary_epoch, committed), part_bytes, send);

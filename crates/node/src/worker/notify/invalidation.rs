@@ -256,7 +256,7 @@ impl Worker {
                 self.send_invalidation(other, &invalidated, true);
             }
             Some((worker, other)) => {
-                self.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated))
+                self.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated));
             }
             None => {
                 tracking.is_redirect_broken = true;

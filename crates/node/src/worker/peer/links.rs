@@ -458,7 +458,7 @@ impl Worker {
                 self.take_memory_budget(link_id, message);
             }
             Frame::Changes(changes::Message::Listen(on)) => {
-                self.shared.listen(self.listener(Some(link_id)), on)
+                self.shared.listen(self.listener(Some(link_id)), on);
             }
             Frame::Changes(changes::Message::Happened(body)) => {
                 if !self.hear_frame(body) {

@@ -265,7 +265,7 @@ impl Worker {
             self.now >= deferred.deadline + deferred.blocker.map_or(Duration::ZERO, |_| timeout / 2);
         match deferred.blocker {
             Some(blocker) if is_over => {
-                self.respond(link_id, id, Status::Done, crate::partition::key_locks::locked_out(blocker))
+                self.respond(link_id, id, Status::Done, crate::partition::key_locks::locked_out(blocker));
             }
             _ if is_over || self.shared.is_cut_off() => {
                 self.refuse_client(link_id, routes.client);

@@ -118,7 +118,7 @@ impl Worker {
             let reply_to = self.reply_to(Owner::MultiNodeOp(op), part);
             match node {
                 Some(node) => {
-                    self.send_message(node, routes, Header::of(Kind::Query, id).message(), reply_to)
+                    self.send_message(node, routes, Header::of(Kind::Query, id).message(), reply_to);
                 }
                 None => self.deliveries.push_back(crate::base::reply_to::wakes(reply_to)),
             }
