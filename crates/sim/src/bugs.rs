@@ -171,7 +171,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(127),
+        seed: Some(3),
     },
     Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(0) },
     Bug {
@@ -197,7 +197,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-a-prepare-alone",
         what: "a participant aborts a prepared transaction without asking the others",
-        seed: Some(2),
+        seed: Some(7),
     },
     Bug {
         name: "commit-without-all-votes",
@@ -227,7 +227,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: Some(26),
+        seed: Some(44),
     },
     Bug {
         name: "drop-the-slow-replica",
