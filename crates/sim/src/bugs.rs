@@ -222,7 +222,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "prepare-behind-the-fence",
         what: "a participant prepares what it has promised not to",
-        seed: Some(298),
+        seed: Some(5102),
     },
     Bug {
         name: "copy-what-is-not-committed",
