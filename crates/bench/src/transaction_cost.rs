@@ -99,7 +99,7 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
     let report = match context {
         Ok(context) => measure(&context).unwrap_or_else(|error| Report::broken(&error.to_string())),
         Err(error) => {
-            eprintln!("acceptance {NAME}: {error}\n\n{USAGE}");
+            eprintln!("compare {NAME}: {error}\n\n{USAGE}");
             return ExitCode::from(harness::EXIT_USAGE);
         }
     };

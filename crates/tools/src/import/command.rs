@@ -21,8 +21,8 @@ Examples:
   hypercache import redis://ann:secret@10.0.0.5 --to 10.0.0.9:6379
   hypercache import dump.rdb                                    a file that SAVE or BGSAVE has written
   hypercache import rediss://cache.example.com --scan           from a service that allows no replicas, over TLS
-  hypercache import redis://127.0.0.1:6379 --scan --to 10.0.0.5:6379
-                                                                the way back, from HyperCache to Redis";
+  hypercache import redis://127.0.0.1:6379 --scan --flush --to 10.0.0.5:6379
+                                                                the way back to Redis; --flush deletes its old data";
 
 /// The subcommand.
 pub fn command() -> Command {
