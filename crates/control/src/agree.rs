@@ -46,7 +46,7 @@ impl Core {
             match self.propose_change(node::replace_users(&users, expected)).await {
                 ProposalOutcome::Agreed => {
                     return self.events.warn(
-                        "the users of this node's configuration are those of the cluster now (reset-users)",
+                        "the users in this node's configuration have replaced the cluster's (reset-users)",
                     );
                 }
                 ProposalOutcome::Failed(reason) if self.clock.mono() >= tell_at => {

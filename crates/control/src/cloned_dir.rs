@@ -25,7 +25,7 @@ pub fn refuse_copy(map: &ClusterMap, me: NodeId, http: SocketAddr) -> Result<(),
         return Ok(());
     }
     Err(format!(
-        "this directory is a copy of that of {}, which runs at {}: with its identity this process would take its place. Start a new node \
+        "this directory was copied from {}, which runs at {}: this process has the same identity and would replace it. Start a new node \
          with an empty directory; `hypercache check` shows what is in the copy",
         member.name, member.http
     ))

@@ -71,17 +71,17 @@ impl EventBus {
     /// Reports a gossip event.
     pub(super) fn gossip(&self, event: &gossip::Event) {
         match event {
-            gossip::Event::Up(who) => self.info(format!("gossip: {} at {} is there", who.name, who.gossip)),
+            gossip::Event::Up(who) => self.info(format!("gossip: {} at {} is alive", who.name, who.gossip)),
             gossip::Event::Down(who) => {
                 self.warn(format!("gossip: {} at {} does not answer", who.name, who.gossip));
             }
             gossip::Event::Left(who) => self.info(format!("gossip: {} has left", who.name)),
             gossip::Event::Renamed { old, new } if old.incarnation == new.incarnation => {
-                self.info(format!("gossip: {} was taken for failed and is back", new.name));
+                self.info(format!("gossip: {} was declared failed and is back", new.name));
             }
             gossip::Event::Renamed { new, .. } => self.info(format!("gossip: {} was restarted", new.name)),
             gossip::Event::SelfDown(me) => {
-                self.warn(format!("gossip: others took this node for failed; it rejoins ({})", me.bump));
+                self.warn(format!("gossip: others declared this node failed; it rejoins ({})", me.bump));
             }
             gossip::Event::User { name, payload, .. } => {
                 self.info(format!("gossip: event {name}: {}", String::from_utf8_lossy(payload)));

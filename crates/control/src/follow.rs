@@ -61,7 +61,7 @@ impl Follower {
         let discarded = core.plane.older_copies_discarded();
         if let more @ 1.. = discarded.saturating_sub(std::mem::replace(&mut self.discarded, discarded)) {
             core.events.error(format!(
-                "this node has discarded its older copies of {more} partitions that began empty: see on-last-copy-lost"
+                "this node has discarded its older copies of {more} partitions that were reset: see on-last-copy-lost"
             ));
         }
     }
@@ -79,7 +79,7 @@ fn members_changed(core: &Core, before: &ClusterMap, map: &ClusterMap) {
                 let namesakes = map.members.values().filter(is_namesake).count();
                 if namesakes > 1 {
                     core.events.warn(format!(
-                        "{namesakes} living members are called {}: give each a node-id of its own",
+                        "{namesakes} live members are named {}: give each one a different node-id",
                         member.name
                     ));
                 }
@@ -92,7 +92,7 @@ fn members_changed(core: &Core, before: &ClusterMap, map: &ClusterMap) {
     };
     for node in slow(map).difference(&slow(before)) {
         core.events.warn(format!(
-            "{} confirms no writes: they wait until it does, or is replaced",
+            "{} acknowledges no writes: they block until it does or is replaced",
             core.name_of(map, *node)
         ));
     }
@@ -101,7 +101,7 @@ fn members_changed(core: &Core, before: &ClusterMap, map: &ClusterMap) {
             .info(format!("{} is drained: its partitions move to the others", core.name_of(map, *node)));
     }
     for node in before.draining.difference(&map.draining).filter(|node| map.member(**node).is_some()) {
-        core.events.info(format!("{} is drained no more", core.name_of(map, *node)));
+        core.events.info(format!("{} is no longer drained", core.name_of(map, *node)));
     }
     for member in before.members.values().filter(|member| !map.members.contains_key(&member.node)) {
         core.events.info(format!("{} is no longer a member", member.name));

@@ -237,7 +237,7 @@ impl Runner {
             // The sender gets no reply, and its operator would suspect the secret.
             if matches!(error, ReceiveError::Skew { .. }) && self.skews.allows(now) {
                 self.events
-                    .warn(format!("the node at {from} is not listened to: {error}. Set the clocks (NTP)"));
+                    .warn(format!("ignoring gossip from the node at {from}: {error}. Sync clocks (NTP)"));
             }
         }
     }

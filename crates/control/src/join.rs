@@ -64,7 +64,7 @@ impl Core {
                         "another process runs under this node's id, and was started later".to_owned()
                     }
                     Some(Refusal::WrongRole) => {
-                        "a witness cannot become a node with data, nor such a node a witness: use an empty directory"
+                        "a witness cannot become a data node, nor a data node a witness: use an empty directory"
                             .to_owned()
                     }
                     Some(refusal) => format!("refused: {refusal:?}"),

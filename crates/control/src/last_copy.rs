@@ -19,7 +19,7 @@ const ABSENT_MAX: Duration = Duration::from_secs(30);
 
 /// The event for partitions that begin empty.
 pub(super) fn begin_empty(partitions: usize) -> String {
-    format!("the last copy of {partitions} partitions is lost; they begin empty")
+    format!("the last copy of {partitions} partitions is lost; they restart empty")
 }
 
 /// Reports what has become of partitions without an in-sync copy since the map `before`.
@@ -35,13 +35,13 @@ pub(super) fn tell(core: &Core, before: &ClusterMap, map: &ClusterMap) {
             LastCopyPolicy::Wait => {
                 "they are not served until on-last-copy-lost is older-copy or empty on every node"
             }
-            _ => "older copies are looked for",
+            _ => "searching for older copies",
         };
         core.events.error(format!("the last in-sync copy of {lost} partitions is lost; {next}"));
     }
     if adopted > 0 {
         core.events
-            .error(format!("{adopted} partitions go on with an older copy: their latest writes are lost"));
+            .error(format!("{adopted} partitions continue from an older copy: their latest writes are lost"));
     }
     if emptied > 0 {
         core.events.error(begin_empty(emptied));

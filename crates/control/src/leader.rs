@@ -66,12 +66,12 @@ fn step(core: &Arc<Core>) {
         match action {
             Action::Condemned(node) => {
                 let name = core.name_of(&map, node);
-                core.events.warn(format!("{name} neither renews its lease nor answers: it is failed over"));
+                core.events.warn(format!("{name} neither renews its lease nor responds: failing it over"));
             }
             Action::GivenUp(node) => {
                 let name = core.name_of(&map, node);
                 core.events
-                    .warn(format!("{name} confirms no writes and cannot be replaced: it is failed over"));
+                    .warn(format!("{name} acknowledges no writes and cannot be replaced: failing it over"));
             }
             other => {
                 let (acting, term) = (Arc::clone(core), leadership.term);
@@ -213,7 +213,7 @@ impl Core {
         });
         if pardoned {
             self.events
-                .info(format!("{} is back in time: it is not failed over", self.name_of(&map, asker.node)));
+                .info(format!("{} is back in time: failover is cancelled", self.name_of(&map, asker.node)));
         }
         Answer::Lease(granted)
     }

@@ -99,7 +99,7 @@ async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
         if is_stuck && !was_stuck {
             let busy = TURN_MAX.as_secs();
             core.events.error(format!(
-                "a command has kept a worker busy for {busy} s: this node gives up its lease until that is over"
+                "a command has kept a worker busy for {busy} s: this node gives up its lease until the command ends"
             ));
         }
         was_stuck = is_stuck;
@@ -167,14 +167,14 @@ async fn watch(core: &Arc<Core>) {
             (Some(true), false) => {
                 lost_at = now;
                 core.events
-                    .warn("this node's lease has run out: it serves nothing until a leader grants a new one");
+                    .warn("this node's lease has expired: it serves nothing until a leader grants a new one");
             }
             (Some(false), false) if !is_cut_off && now.since(lost_at) >= QUORUM_PATIENCE => {
                 is_cut_off = true;
                 core.plane.set_cut_off(true);
                 core.events.error(
-                    "the quorum is lost or out of reach: this node refuses (CLUSTERDOWN) what it cannot send to a primary \
-                     with a lease, or answers reads from copies that may be stale, as cluster-on-quorum-loss says",
+                    "the quorum is lost or unreachable: this node rejects (CLUSTERDOWN) requests it cannot forward to a primary \
+                     with a lease, or serves possibly stale reads, depending on cluster-on-quorum-loss",
                 );
             }
             (Some(false), true) => {

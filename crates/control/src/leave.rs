@@ -16,7 +16,7 @@ use super::{gossip, hex};
 /// Longest wait for a change of membership to be accepted.
 const PATIENCE: Duration = Duration::from_secs(5);
 const QUORUM_LOOK_PERIOD: Duration = Duration::from_millis(50);
-const NO_QUORUM: &str = "this node reaches no majority of the voters, and without one the members cannot change. If the others are lost for \
+const NO_QUORUM: &str = "this node cannot reach a majority of the voters, so the membership cannot be changed. If the others are lost for \
                          good, see `hypercache cluster recover`";
 /// How often a node logs that it is waiting for its partitions to move away.
 const TELLS_EVERY: Duration = Duration::from_secs(30);
@@ -75,7 +75,7 @@ impl Core {
             let name = self.name_of(&map, *node);
             match self.change_members(MapCommand::Drain { node: *node, undo: true }).await {
                 Ok(()) => {
-                    self.events.warn(format!("{name} gets its share again: nobody else could take over"));
+                    self.events.warn(format!("{name} is no longer drained: no other node can take over"));
                 }
                 Err(obstacle) => tracing::warn!(obstacle, "{name} stays drained; no node can take over"),
             }
@@ -159,7 +159,7 @@ impl Core {
             }
             sleep(QUORUM_LOOK_PERIOD).await;
         }
-        self.events.info("everything has been moved away from this node; it leaves");
+        self.events.info("all partitions have moved off this node; it is leaving");
         // The other nodes no longer route here; forwarded commands in flight find their new primaries.
         self.retire();
         let (done, spread) = oneshot::channel();
@@ -208,7 +208,7 @@ fn find_member(map: &ClusterMap, node: &str, is_alive: bool) -> Result<NodeId, S
         [one] => Ok(one),
         _ => {
             let ids: Vec<String> = named.iter().map(|id| hex::number(id.0)).collect();
-            Err(format!("{} members are called {node}; say which by its id: {}", ids.len(), ids.join(" or ")))
+            Err(format!("{} members are called {node}; specify one by id: {}", ids.len(), ids.join(" or ")))
         }
     }
 }

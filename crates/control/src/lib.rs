@@ -196,7 +196,7 @@ impl Control {
         };
         if setup.is_deaf && knows_others {
             events.error(
-                "no other node is answered: where clients need a password, members need a cluster-secret",
+                "ignoring other nodes: when clients need a password, cluster-secret must be set as well",
             );
         } else if setup.is_deaf {
             tracing::info!("no other node can join until cluster-secret is set");
@@ -360,7 +360,7 @@ impl Control {
     pub fn fence(&self, reason: &str) {
         self.core.retire();
         if self.core.failure.set(reason.to_owned()).is_ok() {
-            self.core.events.error(format!("this node serves no more: {reason}"));
+            self.core.events.error(format!("this node stopped serving: {reason}"));
         }
     }
 
@@ -374,7 +374,7 @@ impl Control {
         let (core, mut is_told, mut is_alone) = (&self.core, false, false);
         let mut deadline = core.clock.mono() + LAST_COPIES_PATIENCE;
         if tokio::time::timeout(LAST_COPIES_PATIENCE, core.recall_drained()).await.is_err() {
-            tracing::warn!("drained nodes could not be asked in time to take over");
+            tracing::warn!("timed out asking drained nodes to take over partitions");
         }
         loop {
             if core.may_stop().await {
@@ -387,13 +387,13 @@ impl Control {
             if core.clock.mono() >= deadline {
                 let what = match core.settings.keeps_log {
                     true => "cannot be served until this node is back",
-                    false => "end with this process",
+                    false => "are lost on exit",
                 };
                 let left = core.last_copies();
                 return core.events.error(format!("{left} partitions {what}: no other node has them yet"));
             }
             if !std::mem::replace(&mut is_told, true) {
-                core.events.info("stops once others have the partitions that only this node holds");
+                core.events.info("shutdown waits for partitions that only this node holds to move");
             }
             if is_alone {
                 core.plane.ask_for_copies();
@@ -418,7 +418,7 @@ impl Control {
         let deadline = core.clock.mono() + HAND_OVER_PATIENCE;
         while !is_done() {
             if core.clock.mono() >= deadline {
-                return tracing::warn!("stops before others have taken over everything");
+                return tracing::warn!("stopping before the handover has completed");
             }
             tokio::time::sleep(HAND_OVER_PERIOD).await;
         }
@@ -450,7 +450,7 @@ fn spawn_tasks(core: &Arc<Core>, knows_others: bool, link_requests: UnboundedRec
     core.tasks.spawn(async move {
         let reason = guarded.raft.stopped().await;
         guarded.retire();
-        guarded.events.error(format!("this node serves no more: {reason}"));
+        guarded.events.error(format!("this node stopped serving: {reason}"));
     });
 }
 

@@ -16,7 +16,7 @@ impl Core {
     pub(super) async fn recover(self: &Arc<Self>, is_forced: bool) -> Result<String, String> {
         let (map, raft) = (self.raft.map(), self.raft.status());
         let Some(own) = map.member(self.me.node) else {
-            return Err("this node is no member of a cluster that it could go on with".to_owned());
+            return Err("this node is not a member of a cluster that it could recover".to_owned());
         };
         if self.plane.may_serve(self.clock.mono()) {
             return Err("this node has a quorum: there is nothing to recover from".to_owned());
@@ -24,12 +24,12 @@ impl Core {
         let (there, lost): (Vec<NodeId>, Vec<NodeId>) =
             raft.voters.iter().partition(|node| self.answers(**node));
         if there.len() > lost.len() {
-            return Err(format!("{} answer, which is a majority of the voters", self.names(&map, &there)));
+            return Err(format!("{} respond, which is a majority of the voters", self.names(&map, &there)));
         }
         let name = &own.name;
         if !is_forced {
             return Ok(format!(
-                "Nothing was changed. With --force {name} becomes the only voter, without {}, and goes on with its copies of some {} of {} \
+                "Nothing was changed. With --force {name} becomes the only voter, without {}, and keeps its replicas of about {} of {} \
                  partitions. Its log ends at {}: where several nodes are left, choose the one with the highest number",
                 self.names(&map, &lost),
                 self.copies(&map),
@@ -38,15 +38,15 @@ impl Core {
             ));
         }
         self.events.warn(format!(
-            "an operator has declared a majority of the voters lost ({}): {name} goes on as the only voter",
+            "an operator has declared a majority of the voters lost ({}): {name} continues as the only voter",
             self.names(&map, &lost)
         ));
         self.raft.begin_anew().await.map_err(|error| error.to_string())?;
         // After a restart the map lags behind the log until there is a leader; this one does not.
         let map = self.raft.map();
         Ok(format!(
-            "{name} is the only voter now and goes on with its copies of {} of {} partitions. Other nodes that are left \
-             join it by themselves. Then forget those that are gone for good: what only they had begins empty",
+            "{name} is the only voter now and keeps its replicas of {} of {} partitions. Other surviving nodes \
+             rejoin automatically. Then forget the nodes that are permanently lost: partitions that only they held restart empty",
             self.copies(&map),
             map.partitions,
         ))

@@ -84,7 +84,7 @@ impl Core {
                     let is_all = lost == usize::from(map.partitions);
                     if is_all && map.is_sole_member(self.me.node) && !self.settings.keeps_log {
                         self.events
-                            .info("this node begins empty: its memory was all there was (appendonly no)");
+                            .info("this node starts empty: its data was only in memory (appendonly no)");
                     } else if *self.in_force.borrow() == stdx::MapVersion(0) {
                         // A node that follows the map reports this when it sees the change.
                         self.events.error(super::last_copy::begin_empty(lost));
@@ -145,7 +145,7 @@ impl Core {
                 Some(Answer::NotLeader { .. }) => obstacle = "no leader is known".to_owned(),
                 Some(Answer::Busy) => {
                     obstacle =
-                        "another change of members, or another holder of its data, is waited for".to_owned();
+                        "waiting for another membership change, or another replica of its data".to_owned();
                 }
                 Some(Answer::InDoubt) => obstacle = "no quorum answers".to_owned(),
                 Some(answer) => return Ok(answer),

@@ -516,7 +516,7 @@ fn a_leader_that_serves_no_more_is_failed_over() {
     let name = &nodes[leader].name;
     nodes[leader].control.fence("its disk has failed");
     assert_eq!(nodes[leader].control.status().failure.as_deref(), Some("its disk has failed"));
-    let took = wait_for("it is failed over", 5_000, || nodes[follower].state_of(name) == Some("down"));
+    let took = wait_for("failing it over", 5_000, || nodes[follower].state_of(name) == Some("down"));
     eprintln!("fenced leader failed over in {took} ms");
     wait_for("the others have all partitions", 5_000, || {
         let ring = nodes[follower].control.ring();

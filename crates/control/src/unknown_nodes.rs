@@ -37,7 +37,7 @@ pub(super) async fn watch(core: Arc<Core>) {
 fn text(stranger: &Identity, own_name: &str) -> String {
     let Identity { name, gossip, .. } = stranger;
     format!(
-        "{name} ({gossip}) answers gossip but is no member of this cluster. If it has begun a cluster of its own, clients see \
-         two: stop the one of {name} and {own_name} that is to join the other, and start it with join and an empty dir"
+        "{name} ({gossip}) answers gossip but is not a member of this cluster. If it has created its own cluster, clients see \
+         two: stop whichever of {name} and {own_name} should join the other, and start it with join and an empty dir"
     )
 }

@@ -60,7 +60,7 @@ pub(crate) type OnFailure = Box<dyn Fn(&str) + Send + Sync>;
 fn advice(dir: &Path) -> String {
     let dir = dir.display();
     format!(
-        "`hypercache check {dir}` shows all damage, and `hypercache check {dir} --extract FILE` saves what is sound"
+        "`hypercache check {dir}` shows all damage, and `hypercache check {dir} --extract FILE` saves the intact data"
     )
 }
 
@@ -78,7 +78,7 @@ pub fn make_room(config: &Config) -> bool {
     let removed = RealDisk::open(&dir).map(|disk| persistence::make_room(&disk));
     match removed {
         Ok(Ok(files)) => {
-            tracing::warn!(dir = %dir.display(), files, "the disk is full; removed what nothing needs");
+            tracing::warn!(dir = %dir.display(), files, "the disk is full; removed the obsolete files");
             files > 0
         }
         // There is no such directory, or a start will say what is wrong with it.
@@ -107,8 +107,8 @@ pub fn miss_no_log(
         return Ok(());
     }
     Err(format!(
-        "{} holds no data, but this node has kept some that no other node has, in {}: put it back, or name it by appenddirname. \
-         One start with appendonly no gives it up",
+        "{} holds no data, but this node stored data that no other node has in {}: restore it, or point appenddirname at it. \
+         To discard that data, start once with appendonly no",
         config.dir.join(&config.appenddirname).display(),
         config.dir.join(kept).display()
     ))
@@ -199,7 +199,7 @@ impl Persistence {
                 file = tail.file,
                 at = tail.offset,
                 bytes = tail.bytes,
-                "the log's torn end is cut"
+                "truncated a torn log tail"
             );
         }
         for damage in plan.damage().iter().take(DAMAGE_LOGGED_MAX) {
@@ -284,7 +284,7 @@ impl Persistence {
     }
 
     fn fail(&self, reason: &str) {
-        tracing::error!("{reason}: this node serves no more until it is restarted");
+        tracing::error!("{reason}: this node stops serving until it is restarted");
         self.shared.fence();
         if let Some(tell) = self.on_failure.get() {
             tell(reason);

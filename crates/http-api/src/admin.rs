@@ -138,7 +138,7 @@ pub(crate) async fn drain(server: &Server, encoded: &str, undo: bool) -> Result<
     server.admin.drain(&node, undo).await.map_err(refused)?;
     let message = match undo {
         false => {
-            format!("Draining {node}: its partitions move to the others, and it goes on to serve clients")
+            format!("Draining {node}: its partitions move to the others, and it keeps serving clients")
         }
         true => format!("{node} gets its share of the partitions again"),
     };
@@ -166,7 +166,7 @@ pub(crate) async fn link(server: &Server, request: Request<Incoming>) -> Respons
 /// The node that a path names.
 fn node_name(encoded: &str) -> Result<String, Failure> {
     let node = percent::decode(encoded).ok().and_then(|bytes| String::from_utf8(bytes.into_owned()).ok());
-    node.filter(|node| !node.is_empty()).ok_or_else(|| Failure::bad_request("no node is named"))
+    node.filter(|node| !node.is_empty()).ok_or_else(|| Failure::bad_request("missing node name"))
 }
 
 fn refused(reason: String) -> Failure {

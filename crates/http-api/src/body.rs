@@ -98,13 +98,13 @@ async fn next_part(body: &mut Incoming, room: Option<&Room>) -> Result<Option<By
             if waited < PART_MAX && !room.is_some_and(Room::is_contended) {
                 continue;
             }
-            let message = "the body did not come in time";
+            let message = "timed out reading the body";
             return Err(closing(Failure::new(StatusCode::REQUEST_TIMEOUT, message)));
         };
         match frame {
             None => return Ok(None),
             Some(Err(error)) => {
-                return Err(closing(Failure::bad_request(format!("the body is broken: {error}"))));
+                return Err(closing(Failure::bad_request(format!("cannot read the body: {error}"))));
             }
             // Trailers are of no use here.
             Some(Ok(frame)) => match frame.into_data() {

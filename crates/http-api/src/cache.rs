@@ -130,8 +130,8 @@ async fn set(
         Some(Reply::Simple) => {}
         Some(Reply::Null) => {
             let message = match condition {
-                Some(Condition::Absent) => "the key is there already",
-                _ => "the key is not there",
+                Some(Condition::Absent) => "the key already exists",
+                _ => "the key does not exist",
             };
             return Err(Failure::new(StatusCode::PRECONDITION_FAILED, message));
         }
@@ -176,7 +176,7 @@ fn condition(headers: &HeaderMap) -> Result<Option<Condition>, Failure> {
         (None, Some(header)) if any(header) => Ok(Some(Condition::Present)),
         _ => Err(Failure::new(
             StatusCode::PRECONDITION_FAILED,
-            "values have no entity tags: a write can demand If-None-Match: * or If-Match: *",
+            "values have no entity tags: a write can specify If-None-Match: * or If-Match: *",
         )),
     }
 }
@@ -191,7 +191,7 @@ async fn delete(
     if matches!(condition, Some(Condition::Absent)) {
         return Err(Failure::new(
             StatusCode::PRECONDITION_FAILED,
-            "a key that is not there cannot be deleted",
+            "a key that does not exist cannot be deleted",
         ));
     }
     let place = server.backend.place_of(key);
@@ -202,7 +202,7 @@ async fn delete(
         other => return Err(Failure::from_reply(other)),
     };
     if !deleted && condition.is_some() {
-        return Err(Failure::new(StatusCode::PRECONDITION_FAILED, "the key is not there"));
+        return Err(Failure::new(StatusCode::PRECONDITION_FAILED, "the key does not exist"));
     }
     let mut out = Vec::with_capacity(ENVELOPE_BYTES);
     out.extend_from_slice(b"{\"success\":true,\"message\":\"Delete processed\"");

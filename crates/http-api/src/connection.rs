@@ -168,7 +168,7 @@ async fn run(server: &Arc<Server>, stream: impl Stream, activity: &Arc<Activity>
                 look.set(sleep(IDLE_MAX));
             }
             () = stall.as_mut() => {
-                warn!(client = %activity.peer, "closing an HTTP connection that does not read its response, whose memory others wait for");
+                warn!(client = %activity.peer, "closing an HTTP connection that does not read its response, to free memory for others");
                 return Ok(());
             }
             () = activity.told_to_leave() => {

@@ -38,7 +38,7 @@ impl Failure {
     /// From a reply that is not what the command answers when it succeeds.
     pub(crate) fn from_reply(reply: Option<Reply<'_>>) -> Failure {
         let Some(Reply::Error(text)) = reply else {
-            return Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "the command's reply made no sense");
+            return Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "unexpected reply to the command");
         };
         let (code, message) = text.split_once(' ').unwrap_or((text, text));
         let status = match code {

@@ -185,7 +185,7 @@ pub async fn serve(
             accepted = listener.accept() => match accepted {
                 Ok((stream, peer)) => {
                     if let Err(error) = stream.set_nodelay(true) {
-                        debug!(%error, "an HTTP connection was gone at once");
+                        debug!(%error, "an HTTP connection closed on accept");
                         continue;
                     }
                     admit(&server, stream, peer);
@@ -199,7 +199,7 @@ pub async fn serve(
             },
             Some(stream) = secured.recv() => match stream.get_ref().0.peer_addr() {
                 Ok(peer) => admit(&server, stream, peer),
-                Err(error) => debug!(%error, "an HTTPS connection was gone at once"),
+                Err(error) => debug!(%error, "an HTTPS connection closed on accept"),
             },
         }
     }
@@ -218,7 +218,7 @@ fn admit(server: &Arc<Server>, mut stream: impl Stream, peer: SocketAddr) {
         tokio::spawn(async move {
             // The send buffer is empty, so this write does not wait for the client.
             if let Err(error) = stream.write_all(REFUSAL).await {
-                debug!(%error, "a client was gone before it could be refused");
+                debug!(%error, "a client closed before it could be rejected");
             }
         });
         return;

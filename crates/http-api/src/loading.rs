@@ -67,7 +67,7 @@ pub async fn serve(
 }
 
 fn answer(path: &str, node_name: &str, (done, total): (u64, u64)) -> Response<Body> {
-    let reason = format!("this node loads its data: {done} of {total} bytes");
+    let reason = format!("this node is loading: {done} of {total} bytes");
     let (status, said) = match path {
         "/livez" => (StatusCode::OK, r#"{"alive":true"#),
         "/health" => (StatusCode::SERVICE_UNAVAILABLE, r#"{"healthy":false"#),
@@ -117,18 +117,18 @@ mod tests {
         assert!(live.starts_with("HTTP/1.1 200 OK\r\n"), "{live}");
         assert!(
             live.ends_with(
-                r#"{"alive":true,"node":"n\"1","loading":"this node loads its data: 3 of 9 bytes"}"#
+                r#"{"alive":true,"node":"n\"1","loading":"this node is loading: 3 of 9 bytes"}"#
             )
         );
         for (path, body) in [
             (
                 "/health",
-                r#"{"healthy":false,"node":"n\"1","reason":"this node loads its data: 3 of 9 bytes"}"#,
+                r#"{"healthy":false,"node":"n\"1","reason":"this node is loading: 3 of 9 bytes"}"#,
             ),
-            ("/readyz", r#"{"ready":false,"node":"n\"1","reason":"this node loads its data: 3 of 9 bytes"}"#),
+            ("/readyz", r#"{"ready":false,"node":"n\"1","reason":"this node is loading: 3 of 9 bytes"}"#),
             (
                 "/api/cache/k",
-                r#"{"success":false,"error":"LOADING","node":"n\"1","message":"this node loads its data: 3 of 9 bytes"}"#,
+                r#"{"success":false,"error":"LOADING","node":"n\"1","message":"this node is loading: 3 of 9 bytes"}"#,
             ),
         ] {
             let answer = ask(address, path);

@@ -171,7 +171,7 @@ async fn dispatch(
     if !is_exempt && server.gate.refuses(activity.peer) {
         return Err(Failure::new(
             StatusCode::FORBIDDEN,
-            "protected mode: the default user has no password, so only clients of this machine are let in",
+            "protected mode: the default user has no password, so only local clients are accepted",
         ));
     }
     if !is_exempt && user.is_none() {
@@ -179,17 +179,17 @@ async fn dispatch(
         auth::note_refusal(&*server.gate, headers, activity.peer);
         let message = match server.gate.guest() {
             Some(_) => {
-                "a password is required for this host name, since any web page could have given it to this machine: use localhost \
+                "a password is required for this host name, since a web page could point it at this machine (DNS rebinding): use localhost \
                  or an IP address"
             }
-            None => "a password is required, and this is none or a wrong one: Authorization: Bearer or Basic",
+            None => "missing or invalid credentials: send a password with Authorization: Bearer or Basic",
         };
         return Err(Failure::new(StatusCode::UNAUTHORIZED, message));
     }
     let route = route
-        .ok_or_else(|| Failure::new(StatusCode::NOT_FOUND, format!("there is nothing at {}", uri.path())))?;
+        .ok_or_else(|| Failure::new(StatusCode::NOT_FOUND, format!("no route matches {}", uri.path())))?;
     if !route.allows(request.method()) {
-        let message = format!("{} has the methods {}", uri.path(), route.allow());
+        let message = format!("{} allows only {}", uri.path(), route.allow());
         return Err(Failure {
             allow: Some(route.allow()),
             ..Failure::new(StatusCode::METHOD_NOT_ALLOWED, message)
@@ -249,7 +249,7 @@ fn refuse_foreign_pages(request: &Request<Incoming>) -> Result<(), Failure> {
     if is_own || matches!(*request.method(), Method::GET | Method::HEAD) {
         return Ok(());
     }
-    Err(Failure::new(StatusCode::FORBIDDEN, "pages from elsewhere may not change anything here"))
+    Err(Failure::new(StatusCode::FORBIDDEN, "cross-origin requests may not change anything"))
 }
 
 fn log(server: &Server, correlation: &HeaderValue, method: &Method, uri: &Uri, status: StatusCode) {

@@ -48,7 +48,7 @@ impl LazyFreeThread {
             }
         });
         if let Err(error) = freeing {
-            tracing::warn!(%error, "no thread to free large values: clients will wait for that");
+            tracing::warn!(%error, "no lazy-free thread: freeing large values will block clients");
         }
         LazyFreeThread { sender, progress, allocator }
     }

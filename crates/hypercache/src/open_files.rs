@@ -27,7 +27,7 @@ pub(crate) fn prepare(config: &Config) -> u32 {
         Ok(()) => tracing::warn!(
             "maxclients is {possible} instead of {wanted}: this process may have {files} open files (ulimit -n)"
         ),
-        Err(error) => tracing::error!(error, "maxclients cannot be kept with {files} open files"),
+        Err(error) => tracing::error!(error, "maxclients is too high for {files} open files"),
     }
     http
 }

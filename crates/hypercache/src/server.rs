@@ -187,7 +187,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
                 .await
                 .is_err()
             {
-                tracing::info!("clients that have not taken all their replies are cut off");
+                tracing::info!("disconnecting clients that have not read all their replies");
             }
         };
         shutdown.finish(finish).await;

@@ -112,7 +112,7 @@ fn play(count: usize, once: bool, screen: &mut Screen) -> Result<bool, String> {
 }
 
 fn stay_up(nodes: &mut Nodes, watch: &Watch, screen: &mut Screen) {
-    screen.line("\nThe cluster is up; every node answers for all keys:");
+    screen.line("\nThe cluster is up; every node serves all keys:");
     for node in nodes.iter() {
         screen.line(&format!("  {}   RESP {}   HTTP http://{}", node.name, node.resp(), node.http()));
     }

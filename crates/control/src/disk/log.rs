@@ -112,7 +112,7 @@ impl LogDisk for RaftLog {
             let end = self.read_frames(&bytes, &mut records)?;
             if end < bytes.len() {
                 let cut = bytes.len() - end;
-                tracing::warn!(path = %self.path.display(), offset = end, bytes = cut, "torn end of the raft log cut");
+                tracing::warn!(path = %self.path.display(), offset = end, bytes = cut, "torn raft log tail truncated");
                 file.set_len(end as u64)?;
                 file.sync_all()?;
             }

@@ -120,7 +120,7 @@ impl SeedBook {
                 let nobody = if only_own {
                     "that is this node itself"
                 } else {
-                    "nobody answers there, or only nodes with another cluster-secret or with clocks that are half a minute off"
+                    "no response: no node runs there, or it has a different cluster-secret, or its clock is half a minute off"
                 };
                 let reason = seed.error.clone().unwrap_or_else(|| nobody.to_owned());
                 let silent = seconds(now, since);

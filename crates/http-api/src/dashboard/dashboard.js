@@ -312,7 +312,7 @@
     const { node, quorum, failure } = state.status || {};
     const idle = Boolean(failure) || quorum === false;
     if (idle) {
-      const text = failure ? words(node) + ' has failed and serves no more until it is started again: ' + failure
+      const text = failure ? words(node) + ' has failed and serves no requests until it is restarted: ' + failure
         : words(node) + ' reaches no majority of the voters and refuses commands. Members and partitions are shown as they were last known.';
       // An alert is read out when its text changes.
       if ($('banner').textContent !== text) $('banner').replaceChildren(text);

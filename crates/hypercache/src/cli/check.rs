@@ -121,14 +121,14 @@ fn render(dir: &Path, report: &Report) -> String {
     let incomplete = report.partitions.iter().filter(|partition| !partition.whole);
     if whole < count {
         let incomplete = ranges(incomplete.map(|partition| partition.partition));
-        text += &format!("a copy had not arrived completely, other nodes have it: {incomplete}\n");
+        text += &format!("full sync was incomplete, other nodes have the data: {incomplete}\n");
     }
     let snapshots = damaged_in_snapshots(report);
     if !snapshots.is_empty() {
         text += &format!("but damaged in a snapshot: {}\n", ranges(snapshots.into_iter()));
     }
     if damage_in_snapshots(report).any(|damage| damage.partition.is_none()) {
-        text += "but a snapshot is damaged where it is not known whose data that was: --extract tells\n";
+        text += "but a snapshot is damaged in an unknown partition: run --extract to find out which\n";
     }
     if !report.refused.is_empty() {
         let refused = ranges(report.refused.keys().copied());
@@ -136,7 +136,7 @@ fn render(dir: &Path, report: &Report) -> String {
     }
     if let Some(tail) = &report.tail {
         text += &format!(
-            "the log's torn end is cut at the next start: {} bytes of {} from offset {} on, {} sound frames among them\n",
+            "the torn log tail will be truncated at the next start: {} bytes of {} from offset {}, including {} intact frames\n",
             tail.bytes, tail.file, tail.offset, tail.frames_behind
         );
     }
@@ -210,7 +210,7 @@ fn render_extracted(file: &Path, extracted: &Extracted) -> String {
     let mut text =
         format!("\n{keys} keys are in {file}; load them with `redis-cli -p PORT --pipe < {file}`\n");
     if *expired > 0 {
-        text += &format!("{expired} keys whose time to live has ended are left out\n");
+        text += &format!("{expired} expired keys were skipped\n");
     }
     if *loading > 0 {
         text += &format!("{loading} filters that were being loaded by LOADCHUNK are left out\n");
@@ -238,7 +238,7 @@ fn partial_line(partial: &Partial) -> String {
              {damage}\n"
         ),
         None => format!(
-            "partition {partition} is incomplete: {keys} keys of a copy that had not arrived completely\n"
+            "partition {partition} is incomplete: {keys} keys from a full sync that had not completed\n"
         ),
     }
 }

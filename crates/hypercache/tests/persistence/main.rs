@@ -359,9 +359,9 @@ fn a_torn_end_is_cut_with_a_warning() {
         tear(&mut bytes);
         std::fs::write(&segment, bytes).expect("writable");
         let (code, said) = check_directory(node.path(), None);
-        assert!(code == Some(0) && said.contains("torn end is cut at the next start"), "{code:?} {said}");
+        assert!(code == Some(0) && said.contains("torn log tail will be truncated"), "{code:?} {said}");
         node.restart();
-        assert!(node.log().contains("the log's torn end is cut"), "{}", node.log());
+        assert!(node.log().contains("truncated a torn log tail"), "{}", node.log());
         assert_eq!(node.client().ask(&["GET", "round:0"]), "v");
     }
 }
@@ -384,7 +384,7 @@ fn a_log_is_not_forgotten_by_a_start_with_another_directory() {
     node.shut_down();
     node.flags = &["--appenddirname", "other"];
     let refusal = node.refusal();
-    assert!(refusal.contains("put it back, or name it by appenddirname"), "{refusal}");
+    assert!(refusal.contains("restore it, or point appenddirname at it"), "{refusal}");
     node.flags = &[];
     let (log, aside) = (node.log_path(), node.path().join("aside"));
     std::fs::rename(&log, &aside).expect("its own directory");
@@ -400,7 +400,7 @@ fn a_copy_of_a_running_node_does_not_take_its_place() {
     let node = Node::start("always");
     node.client().check(&[("SET k v", "OK")]);
     let refusal = node.refusal_of_copy();
-    assert!(refusal.contains("this directory is a copy of that of"), "{refusal}");
+    assert!(refusal.contains("this directory was copied from"), "{refusal}");
     node.client().check(&[("SET k w", "OK"), ("GET k", "w")]);
 }
 

@@ -95,7 +95,7 @@ fn an_older_copy_takes_over_if_that_is_wanted() {
     let [first, second, witness] = lose_the_last_copy("older-copy");
     wait_formed(&[&first, &second, &witness]);
     first.client().check(&[("GET key", "old"), ("SET key newer", "OK")]);
-    await_log(&witness, "go on with an older copy");
+    await_log(&witness, "continue from an older copy");
     assert_eq!(metric(&second, "hypercache_older_copies_discarded_total"), 0);
 }
 

@@ -155,7 +155,7 @@ impl<'a> Scenario<'a> {
                 seen.map_or(Ok(()), |_| Err(format!("{} still has {key}", node.name)))
             })?;
             if self.watch.clock.mono().since(start) + TTL_EARLY < TTL {
-                return Err(format!("{} lost {key} before its time", node.name));
+                return Err(format!("{} expired {key} too early", node.name));
             }
         }
         let millis = self.watch.clock.mono().since(written).as_millis();

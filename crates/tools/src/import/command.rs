@@ -10,14 +10,14 @@ use std::path::PathBuf;
 const CONNECTIONS_MAX: u64 = 64;
 
 const EXAMPLES: &str = "\
-To the source this is a replica, so nothing has to be changed there; its user needs PSYNC, REPLCONF, PING, INFO and EXISTS. After the
-snapshot it follows what is written there, says when it has caught up, and ends when it is interrupted (Ctrl-C) and has all that the
-source had by then. Whatever breaks it off: start it again, with --flush.
+Connects to the source as a replica, so the source needs no changes; its user needs PSYNC, REPLCONF, PING, INFO and EXISTS. After
+the snapshot it replicates new writes and reports when it has caught up. On Ctrl-C it applies all writes made until then and exits.
+If the import fails, run it again with --flush.
 
-Exit codes: 0 if everything is there, 1 if something was refused or it broke off, 2 for a mistake in the command line.
+Exit codes: 0 if everything was imported, 1 if something was rejected or the import failed, 2 for a usage error.
 
 Examples:
-  hypercache import redis://10.0.0.5:6379                       everything, then what is written meanwhile
+  hypercache import redis://10.0.0.5:6379                       a snapshot, then live writes
   hypercache import redis://ann:secret@10.0.0.5 --to 10.0.0.9:6379
   hypercache import dump.rdb                                    a file that SAVE or BGSAVE has written
   hypercache import rediss://cache.example.com --scan           from a service that allows no replicas, over TLS

@@ -117,7 +117,7 @@ impl<'a> Follower<'a> {
             if end.is_none() && stop.load(Ordering::Relaxed) {
                 if !matches!(self.stage, Stage::Level) {
                     progress.end_line();
-                    return Err("it was interrupted before the target had caught up".to_owned());
+                    return Err("interrupted before the target had caught up".to_owned());
                 }
                 end = Some(offset_of(&mut self.asker)?);
             }

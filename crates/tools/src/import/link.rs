@@ -157,7 +157,7 @@ impl Link {
     }
 
     fn nonsense(&self, error: &dyn std::fmt::Display) -> String {
-        format!("{} does not speak the protocol of Redis: {error}", self.name)
+        format!("{} does not speak the Redis protocol: {error}", self.name)
     }
 
     /// Waits for more input, up to the configured timeout.

@@ -88,7 +88,7 @@ fn run(options: &Options) -> Result<Outcome, String> {
     if options.existing == Existing::Refuse && target.keys_before > 0 {
         return Err(format!(
             "{} holds {} keys: --flush deletes them first, as a replica of Redis does; --replace keeps those that the \
-             source has not",
+             source does not have",
             options.target, target.keys_before
         ));
     }
@@ -102,7 +102,7 @@ fn run(options: &Options) -> Result<Outcome, String> {
         Err(error) => {
             let flag = if options.existing == Existing::Replace { "--replace" } else { "--flush" };
             Err(format!(
-                "{error}\n{} has only a part of the data: start the import again, with {flag}",
+                "{error}\n{} has only part of the data: run the import again with {flag}",
                 options.target
             ))
         }
@@ -134,8 +134,8 @@ fn follow(
         Follower::begin(primary, source, (&options.target, databases), delay, &mut target.refusals)?;
     follower.run(&stop, &mut || {
         process::console::print(&format!(
-            "caught up: {} has what {source} has. To switch over, have nobody write to the source any more, interrupt \
-             this command (Ctrl-C), and send the application to {} when it has ended.\n",
+            "caught up: {} is in sync with {source}. To switch over, stop writes to the source, interrupt \
+             this command (Ctrl-C), and point the application at {} once the command has exited.\n",
             options.target, options.target
         ));
     })
@@ -169,8 +169,8 @@ impl Import {
                 let length = file.get_ref().metadata().map(|metadata| metadata.len()).ok();
                 self.snapshot(&mut file, length, target, progress)?;
                 if file.fill_buf().is_ok_and(|rest| !rest.is_empty()) {
-                    return Err("the file goes on behind its snapshot, as append-only files do: have the server write a \
-                                plain one by SAVE"
+                    return Err("the file has data after its snapshot, as append-only files do: create a plain RDB file \
+                                with SAVE and import that"
                         .to_owned());
                 }
                 Ok(None)
@@ -241,14 +241,14 @@ impl Import {
         let (keys, size) = (target.keys, bytes(target.bytes));
         let mut text = format!("{keys} keys, {size}, in {:.1} s\n", progress.elapsed().as_secs_f64());
         if let Some(commands) = followed {
-            text += &format!("{commands} commands that the source has executed meanwhile\n");
+            text += &format!("{commands} commands replicated after the snapshot\n");
         }
         if self.expired > 0 {
-            text += &format!("{} keys whose time to live has ended are left out\n", self.expired);
+            text += &format!("{} expired keys were skipped\n", self.expired);
         }
         let refusals = &target.refusals;
         if refusals.count > 0 {
-            text += &format!("\n{} could not be brought over:\n", refusals.count);
+            text += &format!("\n{} could not be imported:\n", refusals.count);
             refusals.named.iter().for_each(|line| text += &format!("{line}\n"));
             let more = refusals.count - refusals.named.len() as u64;
             if more > 0 {

@@ -13,7 +13,7 @@ use std::io::{BufRead, ErrorKind, Read};
 const LINE_BYTES_MAX: u64 = 1024;
 const MARK_BYTES: usize = 40;
 
-const NO_REPLICATION: &str = "if it lets nobody replicate, as most services do, try --scan";
+const NO_REPLICATION: &str = "if it forbids replication, as most managed services do, try --scan";
 
 /// How the end of the snapshot is known.
 enum Frame {
@@ -81,7 +81,7 @@ impl Primary {
         if ends {
             Ok(())
         } else {
-            Err(format!("the snapshot of {} does not end where it should", self.link.name()))
+            Err(format!("the snapshot of {} lacks the expected ending", self.link.name()))
         }
     }
 
@@ -104,7 +104,7 @@ pub(super) fn offset_of(link: &mut Link) -> Result<u64, String> {
     let answer = link.ask(&["INFO", "replication"])?;
     let text = String::from_utf8_lossy(answer.as_bytes().unwrap_or_default());
     let offset = text.lines().find_map(|line| line.strip_prefix("master_repl_offset:")?.trim().parse().ok());
-    offset.ok_or_else(|| format!("{} does not say in INFO how far it is", link.name()))
+    offset.ok_or_else(|| format!("{} reports no replication offset in INFO", link.name()))
 }
 
 /// The next non-empty line. Bare newlines are keep-alives while the snapshot is being generated.

@@ -41,7 +41,7 @@ fn authorities_of_the_system() -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     if roots.is_empty() {
-        return Err("this system has no certificates of authorities: name a file with --cacert".to_owned());
+        return Err("this system has no CA certificates installed: pass a file with --cacert".to_owned());
     }
     Ok(roots)
 }

@@ -33,10 +33,10 @@ const HOPELESS: &[(&str, &str)] = &[
     ("OOM", "it has too little memory: raise its maxmemory"),
     (
         "MOVED",
-        "it sends clients to other nodes: set its directive `redirect` to `no` for the time of the import",
+        "it redirects clients to other nodes: set its `redirect` directive to `no` during the import",
     ),
-    ("NOAUTH", "it wants a password: --requirepass"),
-    ("NOPERM", "this user may not do that there"),
+    ("NOAUTH", "it requires a password: use --requirepass"),
+    ("NOPERM", "this user lacks the ACL permission"),
     ("READONLY", "it is a replica"),
     ("MISCONF", "it cannot write to its disk"),
 ];
@@ -241,7 +241,7 @@ impl Target {
         self.ask(&[b"DEL", mark.as_bytes()])?;
         match seen? {
             Value::Integer(0) => Ok(()),
-            _ => Err(format!("{} holds the data of the target itself", source.name())),
+            _ => Err(format!("{} and the target share the same data", source.name())),
         }
     }
 

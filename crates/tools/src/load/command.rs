@@ -187,7 +187,7 @@ fn parse_rate(text: &str) -> Result<f64, String> {
 
 fn parse_duration(text: &str) -> Result<Duration, String> {
     match parse_seconds(text)? {
-        Duration::ZERO => Err("nothing is counted in no time".to_owned()),
+        Duration::ZERO => Err("the duration must be above 0".to_owned()),
         duration => Ok(duration),
     }
 }

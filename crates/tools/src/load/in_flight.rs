@@ -156,7 +156,7 @@ impl<'a> InFlight<'a> {
         }
         while replies > 0 {
             let Some(first) = connection.sent.front_mut() else {
-                return Err("the server sent more replies than it was asked for".to_owned());
+                return Err("the server sent more replies than it got requests".to_owned());
             };
             let booked = replies.min(first.count);
             // Not by send time: a request that a stall delayed past the end of the warm-up must be counted.

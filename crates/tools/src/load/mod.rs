@@ -232,13 +232,13 @@ fn connect_all(options: &Options) -> Result<Vec<TcpStream>, String> {
         streams.push(stream);
     }
     if let (Protocol::Resp, Some(first)) = (options.protocol, streams.first()) {
-        ask(first, &["PING"]).map_err(|error| format!("{name} refuses to be asked: {error}"))?;
+        ask(first, &["PING"]).map_err(|error| format!("{name} did not accept PING: {error}"))?;
         if let Some(replicas) = options.wait {
             let confirmed = ask(first, &["WAIT", &replicas.to_string(), WAIT_MS])
                 .map_err(|error| format!("{name} refuses WAIT: {error}"))?;
             if confirmed.parse::<u64>().is_ok_and(|confirmed| confirmed < replicas) {
                 return Err(format!(
-                    "--wait {replicas}: only {confirmed} replicas of {name} confirm anything"
+                    "--wait {replicas}: only {confirmed} replicas of {name} acknowledged WAIT"
                 ));
             }
         }

@@ -81,7 +81,7 @@ impl Report {
         if let Some(rate) = options.rate {
             let unsent = grouped(tally.unsent);
             text += &format!(
-                "asked for     {:>14} op/s    {unsent} fell due but were never sent\n",
+                "asked for     {:>14} op/s    {unsent} were scheduled but never sent\n",
                 grouped(rate as u64)
             );
         }
@@ -146,7 +146,7 @@ impl Report {
 
 fn describe(options: &Options) -> String {
     let plural = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
-    let ttl = options.ttl_s.map(|ttl| format!(", written to live {ttl} s")).unwrap_or_default();
+    let ttl = options.ttl_s.map(|ttl| format!(", written with TTL {ttl} s")).unwrap_or_default();
     let length = match options.requests {
         Some(requests) => format!("{} requests", grouped(requests)),
         None => seconds(options.duration),

@@ -55,7 +55,7 @@ impl Templates {
         let distinct =
             u32::try_from(digits).ok().and_then(|digits| 16u64.checked_pow(digits)).unwrap_or(u64::MAX);
         if options.keys > distinct {
-            return Err(format!("{} keys of {} bytes cannot be told apart", options.keys, options.key_size));
+            return Err(format!("{} keys of {} bytes cannot all be unique", options.keys, options.key_size));
         }
         let supported = match options.protocol {
             Protocol::Resp => true,
@@ -63,7 +63,7 @@ impl Templates {
             Protocol::Http => !matches!(options.command, Command::Ping | Command::Mget(_)),
         };
         if !supported || (options.wait.is_some() && options.protocol != Protocol::Resp) {
-            return Err("this protocol has no such command: take --protocol resp".to_owned());
+            return Err("this protocol has no such command: use --protocol resp".to_owned());
         }
         let many = if let Command::Mget(keys) = options.command { keys } else { 1 };
         let encode = match options.protocol {

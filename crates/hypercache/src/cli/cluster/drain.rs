@@ -31,10 +31,10 @@ fn drain(client: &AdminClient, node: &str) -> Result<(), String> {
         let status = accepted(client.get("/api/cluster/status"))?;
         let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
         let is_it = |member: &&Value| member["name"] == node || member["id"] == node;
-        let member = members.iter().find(is_it).ok_or_else(|| format!("{node} is no member any more"))?;
+        let member = members.iter().find(is_it).ok_or_else(|| format!("{node} is no longer a member"))?;
         // The queried node's map may not show the drain yet.
         match (was_heard, member["draining"] == true) {
-            (true, false) => return Err(format!("{node} is drained no more: somebody has taken that back")),
+            (true, false) => return Err(format!("{node} is no longer drained: the drain was cancelled")),
             (_, heard) => was_heard = heard,
         }
         let held = ["primaries", "replicas", "learners"].map(|role| member[role].as_u64().unwrap_or(0));

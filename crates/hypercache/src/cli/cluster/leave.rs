@@ -17,7 +17,7 @@ const LOOKS_MAX: usize = 5;
 /// Makes the node behind `client` leave. Interrupting the command stops the wait, not the leave.
 pub(super) fn run(client: &AdminClient) -> ExitCode {
     match leave(client) {
-        Ok(()) => print("the node has left the cluster and ended\n"),
+        Ok(()) => print("the node has left the cluster and exited\n"),
         Err(reason) => {
             complain(&reason);
             ExitCode::FAILURE
@@ -38,7 +38,7 @@ fn leave(client: &AdminClient) -> Result<(), String> {
     }
     let id = &status["id"];
     accepted(client.post("/api/cluster/leave", &nothing()))?;
-    print("the node hands its partitions over\n");
+    print("the node is handing over its partitions\n");
     // A crash ends it too, and a supervisor may restart it: only its peers can confirm that it has left.
     let others = members(&status).iter().filter(|member| member["id"] != *id);
     let others: Vec<AdminClient> =
@@ -52,7 +52,7 @@ fn leave(client: &AdminClient) -> Result<(), String> {
     while !has_left() {
         looks += usize::from(has_ended());
         if looks == LOOKS_MAX {
-            return Err("the node has ended, but the others still count it as a member: it may have crashed before it had handed everything over".to_owned());
+            return Err("the node has exited, but the others still count it as a member: it may have crashed before the handover completed".to_owned());
         }
         sleep(PERIOD);
     }

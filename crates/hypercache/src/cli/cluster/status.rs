@@ -30,7 +30,7 @@ fn look(client: &AdminClient, as_json: bool) -> Result<String, String> {
     match status["members"].is_array() {
         _ if as_json => Ok(format!("{status:#}\n")),
         true => Ok(render(&status)),
-        false => Err("the node's answer is no cluster status".to_owned()),
+        false => Err("the response is not a cluster status".to_owned()),
     }
 }
 
@@ -43,15 +43,15 @@ fn render(status: &Value) -> String {
     };
     let copies = match (status["copies"].as_u64(), status["replication_factor"].as_u64()) {
         (Some(copies), Some(wanted)) if copies < wanted => {
-            format!("copies of each: {copies}, not {wanted}, for want of nodes")
+            format!("copies of each: {copies}, not {wanted} (too few nodes)")
         }
         (_, wanted) => format!("copies of each: {}", wanted.unwrap_or_default()),
     };
     let mut out = String::new();
     if let Some(reason) = status["failure"].as_str() {
-        out += &format!("THIS NODE HAS FAILED and serves no more until it is started again: {reason}\n");
+        out += &format!("THIS NODE HAS FAILED and serves no requests until it is restarted: {reason}\n");
     } else if status["quorum"] == Value::Bool(false) {
-        out += "NO QUORUM: this node holds no lease and serves nothing but stale reads, if it may; what follows may be out of date\n";
+        out += "NO QUORUM: this node holds no lease and serves only stale reads, if they are enabled; this status may be out of date\n";
     }
     out += &format!(
         "cluster {} seen by {}: epoch {}, leader {}, {} partitions, {copies}, {settled}, {} under-replicated{}\n\n",
