@@ -8,7 +8,6 @@
 
 pub mod acl_file;
 mod document;
-mod glob;
 mod limits;
 mod live;
 pub mod redis_names;

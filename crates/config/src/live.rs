@@ -15,7 +15,8 @@ use store::eviction::Policy;
 use super::source::{Place, Settings};
 use super::table::{self, DIRECTIVES, index_of};
 use super::value::{Secret, Value};
-use super::{BufferLimits, SavePoints, glob, relations, rewrite};
+use super::{BufferLimits, SavePoints, relations, rewrite};
+use commands::glob;
 
 /// Shown by CONFIG GET in place of a secret that no client needs.
 const HIDDEN: &str = "***";
@@ -39,7 +40,9 @@ impl Directives {
     pub fn get<'a>(&self, patterns: impl IntoIterator<Item = &'a str>) -> Vec<(&'static str, String)> {
         let patterns: Vec<&str> = patterns.into_iter().collect();
         let settings = self.read();
-        let wanted = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name));
+        let wanted = |name: &str| {
+            patterns.iter().any(|pattern| glob::matches_ignoring_case(pattern.as_bytes(), name.as_bytes()))
+        };
         let names = DIRECTIVES
             .iter()
             .map(|directive| directive.name)
