@@ -26,6 +26,7 @@ pub use functions::{dump_libraries, restore_libraries};
 pub use rdb::{RdbError, RdbReader, Record, payload_of, rdb_value};
 pub use streams::dump_stream;
 
+use crc::{CRC_64_REDIS, Crc, Table};
 use effect::{ElementsBuilder, Kind};
 use stdx::limits::BULK_BYTES_MAX;
 use store::Filter;
@@ -261,55 +262,18 @@ fn decompress(compressed: &[u8], length: usize) -> Option<Vec<u8>> {
     (out.len() == length).then_some(out)
 }
 
-/// Jones's CRC64, reflected, without inversion: polynomial 0xad93d23594c935a9.
-///
-/// Eight bytes in a step (Kounavis and Berry's slicing): their remainders are looked up at the same time.
+static CRC64: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
+
 fn crc64(bytes: &[u8]) -> u64 {
-    crc64_on(0, bytes)
+    CRC64.checksum(bytes)
 }
 
-/// Continues the checksum `before` over more bytes.
+/// The checksum of bytes that follow others, whose checksum is `before`.
 fn crc64_on(before: u64, bytes: &[u8]) -> u64 {
-    let (steps, rest) = bytes.as_chunks::<8>();
-    let crc = steps.iter().fold(before, |crc, step| {
-        let mixed = (crc ^ u64::from_le_bytes(*step)).to_le_bytes();
-        let remainders = mixed.iter().zip(CRC64_TABLES.iter().rev());
-        remainders.fold(0, |crc, (byte, table)| crc ^ table[usize::from(*byte)])
-    });
-    rest.iter().fold(crc, |crc, &byte| CRC64_TABLES[0][usize::from(crc as u8 ^ byte)] ^ (crc >> 8))
-}
-
-/// Table `n` holds the CRC of each byte followed by `n` zero bytes.
-static CRC64_TABLES: [[u64; 256]; 8] = {
-    let mut tables = [crc64_table(); 8];
-    let mut zeros = 1;
-    while zeros < 8 {
-        let mut i = 0;
-        while i < 256 {
-            let before = tables[zeros - 1][i];
-            tables[zeros][i] = tables[0][(before & 0xff) as usize] ^ (before >> 8);
-            i += 1;
-        }
-        zeros += 1;
-    }
-    tables
-};
-
-const fn crc64_table() -> [u64; 256] {
-    let polynomial = 0xad93_d235_94c9_35a9u64.reverse_bits();
-    let mut table = [0u64; 256];
-    let mut i = 0;
-    while i < 256 {
-        let mut crc = i as u64;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = if crc & 1 != 0 { (crc >> 1) ^ polynomial } else { crc >> 1 };
-            bit += 1;
-        }
-        table[i] = crc;
-        i += 1;
-    }
-    table
+    // The algorithm is reflected, and the library reflects the initial value.
+    let mut digest = CRC64.digest_with_initial(before.reverse_bits());
+    digest.update(bytes);
+    digest.finalize()
 }
 
 #[cfg(test)]
@@ -330,6 +294,7 @@ mod tests {
     fn crc_of_the_reference() {
         // The check value in Redis's crc64.c.
         assert_eq!(crc64(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
+        assert_eq!(crc64_on(crc64(b"1234"), b"56789"), 0xe9c6_d914_c4b8_d9ca);
     }
 
     #[test]
