@@ -2,26 +2,12 @@
 
 use stdx::NodeId;
 
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
-
-/// Two digits per byte.
-pub(super) fn encode(bytes: &[u8]) -> String {
-    let digit = |nibble: u8| char::from(DIGITS[usize::from(nibble & 15)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]).collect()
-}
+pub(super) use ::hex::encode;
 
 /// Exactly `N` bytes.
 pub(super) fn decode<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digits = text.as_bytes();
-    if digits.len() != 2 * N {
-        return None;
-    }
-    let mut bytes = [0u8; N];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let [high, low] = pair else { return None };
-        *byte = nibble(*high)? << 4 | nibble(*low)?;
-    }
-    Some(bytes)
+    let mut bytes = [0; N];
+    ::hex::decode_to_slice(text, &mut bytes).ok().map(|()| bytes)
 }
 
 /// A node's id as people see it: sixteen digits.
@@ -41,17 +27,13 @@ pub(super) fn parse_number(text: &str) -> Option<u64> {
     if is_plain { u64::from_str_radix(text, 16).ok() } else { None }
 }
 
-fn nibble(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).and_then(|value| u8::try_from(value).ok())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn text_and_bytes_are_each_others_inverse() {
-        assert_eq!(encode(&[0, 0xab, 0xff]), "00abff");
+        assert_eq!(encode([0, 0xab, 0xff]), "00abff");
         assert_eq!(decode::<3>("00abFF"), Some([0, 0xab, 0xff]));
         assert_eq!((decode::<3>("00abf"), decode::<3>("00abfg"), decode::<1>("é")), (None, None, None));
         assert_eq!(parse_number(&number(u64::MAX - 1)), Some(u64::MAX - 1));

@@ -126,7 +126,7 @@ impl ServerPlatform {
                 .unwrap_or_default(),
             ports,
             bind: config.bind.to_string(),
-            run_id: id.iter().map(|byte| format!("{byte:02x}")).collect(),
+            run_id: hex::encode(id),
             os: format!(
                 "{} {} {}",
                 uname.sysname().to_string_lossy(),

@@ -57,7 +57,7 @@ impl Links {
         for (name, value) in [
             (header::VERSION, reply.version.to_string()),
             (header::FROM_INCARNATION, reply.incarnation.to_string()),
-            (header::NONCE, hex::encode(&reply.nonce)),
+            (header::NONCE, hex::encode(reply.nonce)),
         ] {
             headers.insert(name, value.parse().expect("digits are plain text"));
         }

@@ -76,7 +76,7 @@ fn request(target: Target, offer: &Offer, proof: &[u8]) -> String {
         (header::TO_INCARNATION, offer.to_incarnation.to_string()),
         (header::KIND, offer.kind.to_string()),
         (header::ENCRYPTED, offer.is_encrypted.to_string()),
-        (header::NONCE, hex::encode(&offer.nonce)),
+        (header::NONCE, hex::encode(offer.nonce)),
         (header::MAC, hex::encode(proof)),
     ] {
         text.extend([name, ": ", &value, "\r\n"]);

@@ -240,7 +240,7 @@ async fn what_is_not_a_handshake_is_refused() {
     let links = dialer(10, "hush", 7);
     let offer = offer(false);
     let key = links.key.as_ref().expect("a secret was given");
-    let proof = hex::encode(&mac_bytes(key.hello(&offer)));
+    let proof = hex::encode(mac_bytes(key.hello(&offer)));
     let request = format!(
         "GET {LINK_PATH} HTTP/1.1\r\nconnection: upgrade\r\nupgrade: {PROTOCOL}\r\n{}: 7\r\n{}: 1\r\n{}: 10\r\n\
          {}: 2\r\n{}: 20\r\n{}: {DATA}\r\n{}: false\r\n{}: {}\r\n{}: {proof}\r\nhost: x\r\n\r\n",
@@ -252,7 +252,7 @@ async fn what_is_not_a_handshake_is_refused() {
         header::KIND,
         header::ENCRYPTED,
         header::NONCE,
-        hex::encode(&offer.nonce),
+        hex::encode(offer.nonce),
         header::MAC,
     );
     let mut silent = TcpStream::connect(http).await.expect("listening");
