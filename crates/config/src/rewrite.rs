@@ -1,14 +1,13 @@
 //! CONFIG REWRITE: writes the changes made by CONFIG SET to the configuration file, keeping all other lines.
 //!
-//! The new text is parsed before it replaces the file, so that a line which only looks like a directive
-//! (within a string of several lines) can never cost a node its configuration.
+//! The new text is loaded before it replaces the file, so that a mistake cannot cost a node its configuration.
 
 use super::source::{Place, Settings};
 use super::table::DIRECTIVES;
 use super::value::Value;
 use crate::acl_file::save;
-use std::fmt::Write;
 use std::path::Path;
+use toml_edit::{DocumentMut, Item, TomlError};
 
 /// Writes the values of `settings` that came by CONFIG SET to the file at `path`.
 ///
@@ -18,57 +17,27 @@ pub(super) fn rewrite(path: &Path, settings: &Settings) -> Result<(), String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
     let changed: Vec<usize> =
         (0..DIRECTIVES.len()).filter(|index| *settings.place(*index) == Place::Command).collect();
-    let lines: Vec<(&str, String)> = changed
-        .iter()
-        .map(|index| {
-            let name = DIRECTIVES[*index].name;
-            (name, format!("{name} = {}", toml(settings.value(*index))))
-        })
-        .collect();
-    let text = rewritten(&text, &lines);
+    let mut document: DocumentMut = text.parse().map_err(|error: TomlError| error.message().to_owned())?;
+    for index in &changed {
+        document[DIRECTIVES[*index].name] = toml(settings.value(*index));
+    }
+    let text = document.to_string();
     let (mut again, mut mistakes) = (Settings::default(), Vec::new());
     again.apply_toml(path, &text, &mut mistakes);
     let is_there = |index: &usize| again.value(*index).to_string() == settings.value(*index).to_string();
     if !mistakes.is_empty() || !changed.iter().all(is_there) {
-        return Err("a directive is not on a line of its own, change the file by hand".to_owned());
+        return Err("the file has mistakes, change it by hand".to_owned());
     }
     save(path, text.as_bytes()).map_err(|error| error.to_string())
 }
 
-/// The text with these lines replacing those of the same directives, or appended if there are none.
-fn rewritten(text: &str, lines: &[(&str, String)]) -> String {
-    let mut left: Vec<&(&str, String)> = lines.iter().collect();
-    let mut out = String::with_capacity(text.len());
-    for line in text.lines() {
-        let name = line.split_once('=').map(|(name, _)| name.trim().trim_matches('"'));
-        let new = left.iter().position(|(changed, _)| Some(*changed) == name);
-        out.push_str(new.map_or(line, |at| &left.remove(at).1));
-        out.push('\n');
-    }
-    for (_, line) in left {
-        out.push_str(line);
-        out.push('\n');
-    }
-    out
-}
-
 /// A value as TOML writes it.
-fn toml(value: &Value) -> String {
+fn toml(value: &Value) -> Item {
     let text = value.to_string();
-    if matches!(value, Value::Number(_)) && text.parse::<i64>().is_ok() {
-        return text;
+    match (value, text.parse::<i64>()) {
+        (Value::Number(_), Ok(number)) => toml_edit::value(number),
+        _ => toml_edit::value(text),
     }
-    let mut quoted = String::from("\"");
-    for character in text.chars() {
-        match character {
-            '"' | '\\' => quoted.extend(['\\', character]),
-            control if control.is_control() => {
-                let _ = write!(quoted, "\\u{:04x}", u32::from(control));
-            }
-            plain => quoted.push(plain),
-        }
-    }
-    quoted + "\""
 }
 
 #[cfg(test)]
@@ -92,8 +61,12 @@ mod tests {
         let again = load();
         assert_eq!(again.get(["*"]), directives.get(["*"]));
 
-        std::fs::write(&path, "user = '''\nalice on\nmaxclients = 3\n'''\n").expect("written");
-        assert!(directives.rewrite_file().expect_err("part of a string").contains("by hand"));
+        std::fs::write(&path, "maxclients = 3\nunknown = 1\n").expect("written");
+        assert!(directives.rewrite_file().expect_err("a mistake").contains("by hand"));
+        std::fs::write(&path, "dir = '''\nodd\nmaxclients = 3'''\n").expect("written");
+        directives.rewrite_file().expect("rewritten");
+        let text = std::fs::read_to_string(&path).expect("there");
+        assert!(text.contains("odd\nmaxclients = 3") && text.contains("\nmaxclients = 9\n"), "{text}");
         std::fs::remove_file(&path).expect("removed");
         assert!(directives.rewrite_file().expect_err("no file").starts_with("Rewriting config file: "));
     }
