@@ -63,7 +63,7 @@ impl Default for Measured {
 impl Measured {
     /// An empty measurement.
     pub fn new() -> Measured {
-        Measured { requests: 0, errors: 0, elapsed: Duration::ZERO, latencies: Histogram::new() }
+        Measured { requests: 0, errors: 0, elapsed: Duration::ZERO, latencies: Histogram::default() }
     }
 
     /// Adds another phase.

@@ -72,7 +72,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 
 /// Runs all listeners of the first node, each with a writer at one of the others.
 fn listen(kind: Kind, nodes: &[NodeAddress], keys: &[&String], changes: u64) -> Result<Heard> {
-    let mut total = Heard { latencies: Histogram::new(), missed: 0, stale: 0 };
+    let mut total = Heard { latencies: Histogram::default(), missed: 0, stale: 0 };
     let each = changes / LISTENERS as u64;
     std::thread::scope(|scope| {
         let listeners: Vec<_> = keys
@@ -144,7 +144,7 @@ impl<'k> Listener<'k> {
 
     /// Writes one key after the other and waits for the message about each.
     fn run(mut self, changes: u64) -> Result<Heard> {
-        let mut heard = Heard { latencies: Histogram::new(), missed: 0, stale: 0 };
+        let mut heard = Heard { latencies: Histogram::default(), missed: 0, stale: 0 };
         for (number, key) in (1..=changes).zip(self.keys.iter().cycle()) {
             let value = number.to_string();
             match self.change(key, &value)? {

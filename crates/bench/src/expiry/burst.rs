@@ -123,7 +123,7 @@ fn round(address: SocketAddr, keys: u64, span_ms: u64, seed: u64) -> Result<Roun
     }
     sleep(Duration::from_millis(first_ms.saturating_sub(wall_ms())));
     gets.restart();
-    let (mut expiring, mut slices, began) = (Histogram::new(), 0, Instant::now());
+    let (mut expiring, mut slices, began) = (Histogram::default(), 0, Instant::now());
     loop {
         expiring.merge(&gets.slice()?);
         slices += 1;
@@ -135,7 +135,7 @@ fn round(address: SocketAddr, keys: u64, span_ms: u64, seed: u64) -> Result<Roun
             return Err(format!("dead keys were left after {EXPIRY_MAX:?}").into());
         }
     }
-    let mut as_long = Histogram::new();
+    let mut as_long = Histogram::default();
     quiet.iter().rev().take(slices).for_each(|slice| as_long.merge(slice));
     let micros = |histogram: &Histogram| histogram.quantile(QUANTILE).as_secs_f64() * 1e6;
     Ok(Round { quiet_us: micros(&as_long), expiring_us: micros(&expiring), took: began.elapsed() })
@@ -172,7 +172,7 @@ impl Gets {
     }
 
     fn slice(&mut self) -> Result<Histogram> {
-        let mut latencies = Histogram::new();
+        let mut latencies = Histogram::default();
         self.until += SLICE;
         let random = &mut self.random;
         self.paced.run_until(self.until, &mut latencies, &mut |_, _, out| {

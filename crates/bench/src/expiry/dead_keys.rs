@@ -123,7 +123,7 @@ impl Stream {
 
     fn run_until(&mut self, end: Duration) -> Result<()> {
         let Stream { paced, random, deadlines, origin: (mono, wall) } = self;
-        paced.run_until(end, &mut Histogram::new(), &mut |number, due, out| {
+        paced.run_until(end, &mut Histogram::default(), &mut |number, due, out| {
             let lot = random.below(100);
             let ttl_ms = TTLS.iter().find(|(up_to, _)| lot < *up_to).map_or(0, |(_, ttl_ms)| *ttl_ms);
             let at = *wall + due.duration_since(*mono).as_millis() as u64 + ttl_ms;
