@@ -1,15 +1,16 @@
-//! A blocking keep-alive HTTP/1.1 client for the cache API, small enough to see all of what it sends.
+//! A blocking keep-alive HTTP/1.1 client for the cache API.
 
 use crate::Result;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde_json::Value;
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
+use ureq::Agent;
+use ureq::http::Request;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const HEADERS_MAX: usize = 100;
-const BODY_MAX: usize = 64 * 1024 * 1024;
+const BODY_MAX: u64 = 64 * 1024 * 1024;
 
 /// RFC 3986 unreserved characters stay; every other byte of a key is escaped.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -36,116 +37,40 @@ impl HttpReply {
 /// A client of one node; connects when first used and again after an error.
 pub struct HttpClient {
     address: SocketAddr,
-    timeout: Duration,
-    stream: Option<BufReader<TcpStream>>,
+    agent: Agent,
 }
 
 impl HttpClient {
     /// A client that is not connected yet.
     pub fn new(address: SocketAddr, timeout: Duration) -> HttpClient {
-        HttpClient { address, timeout, stream: None }
+        let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
+        let config = config.timeout_connect(Some(CONNECT_TIMEOUT)).timeout_send_body(Some(timeout));
+        let config = config.timeout_recv_response(Some(timeout)).timeout_recv_body(Some(timeout));
+        HttpClient { address, agent: config.build().into() }
     }
 
     /// Sends one request and reads the whole response. Never retried here.
     ///
     /// # Errors
-    /// Those of the socket, and `InvalidData` for what is not HTTP/1.1. The next request connects anew.
+    /// Those of the socket and of the protocol. The next request connects anew.
     pub fn request(&mut self, method: &str, path: &str, body: &[u8]) -> io::Result<HttpReply> {
-        let mut stream = match self.stream.take() {
-            Some(stream) => stream,
-            None => self.connect()?,
+        let request = Request::builder().method(method).uri(format!("http://{}{path}", self.address));
+        let response = match body {
+            [] => self.agent.run(request.body(()).map_err(io::Error::other)?),
+            _ => self.agent.run(
+                request.header("Content-Type", "application/json").body(body).map_err(io::Error::other)?,
+            ),
         };
-        let request = encode_request(method, path, body);
-        stream.get_mut().write_all(&request)?;
-        let (reply, keep) = read_reply(&mut stream)?;
-        if keep {
-            self.stream = Some(stream);
-        }
-        Ok(reply)
-    }
-
-    fn connect(&self) -> io::Result<BufReader<TcpStream>> {
-        let stream = TcpStream::connect_timeout(&self.address, CONNECT_TIMEOUT)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(self.timeout))?;
-        stream.set_write_timeout(Some(self.timeout))?;
-        Ok(BufReader::new(stream))
+        let mut response = response.map_err(ureq::Error::into_io)?;
+        let body =
+            response.body_mut().with_config().limit(BODY_MAX).read_to_vec().map_err(ureq::Error::into_io)?;
+        Ok(HttpReply { status: response.status().as_u16(), body })
     }
 }
 
 /// The path of a key in the cache API, every odd byte percent-encoded.
 pub fn key_path(key: &[u8]) -> String {
     format!("/api/cache/{}", percent_encode(key, ESCAPED))
-}
-
-/// The bytes of one keep-alive request.
-pub fn encode_request(method: &str, path: &str, body: &[u8]) -> Vec<u8> {
-    let mut request = format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\n");
-    if !body.is_empty() {
-        request.push_str(&format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len()));
-    }
-    request.push_str("\r\n");
-    let mut bytes = request.into_bytes();
-    bytes.extend_from_slice(body);
-    bytes
-}
-
-fn read_reply(stream: &mut BufReader<TcpStream>) -> io::Result<(HttpReply, bool)> {
-    let status_line = read_line(stream)?;
-    let status = status_line.split(' ').nth(1).and_then(|word| word.parse().ok());
-    let status: u16 = status.ok_or_else(|| invalid("no status line"))?;
-    let (mut length, mut chunked, mut keep) = (0usize, false, true);
-    for _ in 0..HEADERS_MAX {
-        let line = read_line(stream)?.to_ascii_lowercase();
-        let Some((name, value)) = line.split_once(':') else {
-            let body = if chunked { read_chunks(stream)? } else { read_exact(stream, length)? };
-            return Ok((HttpReply { status, body }, keep));
-        };
-        match (name, value.trim()) {
-            ("content-length", value) => length = value.parse().map_err(|_| invalid("bad content-length"))?,
-            ("transfer-encoding", value) => chunked = value == "chunked",
-            ("connection", "close") => keep = false,
-            _ => {}
-        }
-    }
-    Err(invalid("too many headers"))
-}
-
-fn read_chunks(stream: &mut BufReader<TcpStream>) -> io::Result<Vec<u8>> {
-    let mut body = Vec::new();
-    loop {
-        let length =
-            usize::from_str_radix(read_line(stream)?.trim(), 16).map_err(|_| invalid("bad chunk"))?;
-        body.extend(read_exact(stream, length)?);
-        read_line(stream)?;
-        if length == 0 {
-            return Ok(body);
-        }
-        if body.len() > BODY_MAX {
-            return Err(invalid("body too large"));
-        }
-    }
-}
-
-fn read_exact(stream: &mut BufReader<TcpStream>, length: usize) -> io::Result<Vec<u8>> {
-    if length > BODY_MAX {
-        return Err(invalid("body too large"));
-    }
-    let mut body = vec![0; length];
-    stream.read_exact(&mut body)?;
-    Ok(body)
-}
-
-fn read_line(stream: &mut BufReader<TcpStream>) -> io::Result<String> {
-    let mut line = String::new();
-    if stream.read_line(&mut line)? == 0 {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    Ok(line.trim_end().to_owned())
-}
-
-fn invalid(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use harness::Result;
 use harness::cluster::{Cluster, NodeAddress, Options};
 use harness::context::Context;
-use harness::http_client::{encode_request, key_path};
+use harness::http_client::key_path;
 use harness::load::{self, Load, Measured, Protocol};
 use harness::report::Report;
 use harness::resp_client::{Reply, RespClient, encode};
@@ -77,8 +77,12 @@ fn compare(context: &Context, node: &NodeAddress, keys: usize, report: &mut Repo
             request
         })
         .collect();
-    let http_requests: Vec<Vec<u8>> =
-        names.iter().map(|name| encode_request("GET", &key_path(name.as_bytes()), b"")).collect();
+    let http_requests: Vec<Vec<u8>> = names
+        .iter()
+        .map(|name| {
+            format!("GET {} HTTP/1.1\r\nHost: localhost\r\n\r\n", key_path(name.as_bytes())).into_bytes()
+        })
+        .collect();
     let (mut resp, mut http) = (Measured::new(), Measured::new());
     let (slices, duration) =
         if context.short { (4, Duration::from_millis(500)) } else { (8, Duration::from_millis(1_500)) };
