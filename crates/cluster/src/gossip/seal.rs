@@ -19,7 +19,7 @@ use super::report::ReceiveError;
 use super::wire::{DecodeError, Reader};
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{ChaCha20Poly1305, Key, Nonce};
-use hmac::{Hmac, Mac};
+use hkdf::Hkdf;
 use sha2::Sha256;
 use stdx::{NodeId, Random, Wall, random};
 
@@ -142,11 +142,9 @@ impl Sealer {
 impl Lock {
     fn new(secret: &[u8]) -> Lock {
         let mut okm = [0; 33];
-        let extracted = hmac(b"hypercache", &[secret]);
-        let first = hmac(&extracted, &[b"gossip v1", &[1]]);
-        let second = hmac(&extracted, &[&first, b"gossip v1", &[2]]);
-        okm[..32].copy_from_slice(&first);
-        okm[32] = second[0];
+        Hkdf::<Sha256>::new(Some(b"hypercache"), secret)
+            .expand(b"gossip v1", &mut okm)
+            .expect("33 bytes are few");
         Lock { cipher: ChaCha20Poly1305::new(Key::from_slice(&okm[..32])), key_id: okm[32] }
     }
 
@@ -176,20 +174,18 @@ fn short(_: DecodeError) -> ReceiveError {
     ReceiveError::Malformed("too short")
 }
 
-fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
-    let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(key).expect("HMAC takes keys of any length");
-    for part in parts {
-        mac.update(part);
-    }
-    mac.finalize().into_bytes().into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn sealer(node: u64, secret: Option<&[u8]>) -> Sealer {
         Sealer::new(NodeId(node), 5, secret, Nonces::Seeded, node)
+    }
+
+    /// The id is the last byte that is derived, so it depends on the whole key.
+    #[test]
+    fn the_key_is_derived_as_in_the_first_release() {
+        assert_eq!(Lock::new(b"secret").key_id, 200);
     }
 
     #[test]
