@@ -38,6 +38,12 @@ pub(crate) struct Slab<T> {
     generation: u32,
 }
 
+impl<T> Default for Slab<T> {
+    fn default() -> Slab<T> {
+        Slab::new()
+    }
+}
+
 impl<T> Slab<T> {
     pub(crate) fn new() -> Slab<T> {
         Slab { slab: slab::Slab::new(), generation: 0 }

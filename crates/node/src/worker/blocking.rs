@@ -22,17 +22,21 @@ use super::multi_node::scatter_gather::meta_of;
 use super::route::dispatch::{Meta, Outcome, Routes};
 use crate::base::errors::unconfirmed;
 use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::slab::SlabId;
+use crate::base::slab::{Slab, SlabId};
 use crate::execute::Refusal;
 use crate::partition::blocked_clients::Client;
 use crate::shared::routing::Destination;
 use crate::transaction::plan::parts_by_primary;
 use crate::wire::frame::{Argv, Request, Scope};
+use crate::worker::client::Clients;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use commands::table::{Blocking, Wait};
 use commands::{Args, Command};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::cmp::Reverse;
+use std::collections::{BinaryHeap, HashMap};
 use std::time::Duration;
 use stdx::Mono;
 
@@ -98,6 +102,17 @@ enum End {
     Error,
 }
 
+/// Blocking commands that wait for data.
+#[derive(Default)]
+pub(crate) struct BlockedCommands {
+    /// Blocked clients, with indexes by timeout and by connection.
+    blocked: Slab<Blocked>,
+    pub(super) deadlines: BinaryHeap<Reverse<(Mono, u32, u32)>>,
+    pub(super) by_connection: HashMap<SlabId, SlabId>,
+    /// Blocked clients to retry soon.
+    pub(super) retries: Vec<ReplyTo>,
+}
+
 impl Worker {
     /// Runs a blocking command. `None` if it cannot run now.
     pub(super) fn attempt_blocking(
@@ -115,15 +130,15 @@ impl Worker {
                 return Some(Outcome::Ready);
             }
             Ok(Wait::No) => return self.attempt_routed(command, args, meta, reply_to, out),
-            Ok(Wait::For(time)) => Some(self.now + time),
+            Ok(Wait::For(time)) => Some(self.env.now + time),
             Ok(Wait::Forever) => None,
         };
-        let partitions = self.partitions_of(command, args, meta)?;
-        match self.routing.destination(&partitions) {
+        let partitions = self.env.partitions_of(command, args, meta)?;
+        match self.env.routing.destination(&partitions) {
             Destination::Nowhere => return None,
             Destination::Here if must_find_out(command, blocking, args).is_empty() => {
                 let mark = out.len();
-                let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
+                let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
                 let meta = Meta { scope: Scope::Attempt, ..*meta };
                 match self.run_one_step(command, args, &meta, &routes, reply_to, out) {
                     Ok(outcome) if out.len() > mark => return Some(outcome),
@@ -152,8 +167,8 @@ impl Worker {
             request: Request { scope: Scope::Attempt, ..meta.request(args) },
             reply_to,
             until,
-            since: self.shared.wall_origin.wrapping_add(self.shared.clock.mono().0),
-            began: self.now,
+            since: self.env.shared.wall_origin.wrapping_add(self.env.shared.clock.mono().0),
+            began: self.env.now,
             round: 0,
             parts: Vec::new(),
             questions: questions_of(command, blocking, args),
@@ -161,87 +176,71 @@ impl Worker {
             state: State::FindingOut,
             end: None,
         };
-        let key = self.blocked.insert(blocked);
+        let key = self.blocking.blocked.insert(blocked);
         if let Some(until) = until {
-            self.blocked_until.push(Reverse((until, key.index, key.generation)));
-            self.forget_answered();
+            self.blocking.deadlines.push(Reverse((until, key.index, key.generation)));
+            self.blocking.forget_answered();
         }
         if let Owner::Connection(connection) = reply_to.owner {
-            self.blocked_connections.insert(connection, key);
+            self.blocking.by_connection.insert(connection, key);
         }
-        self.note_blocked(reply_to, true);
+        self.clients.note_blocked(&self.env, reply_to, true);
         self.find_out(key);
         Outcome::Deferred
     }
 
-    /// Prunes the timeout entries of answered commands once they are the majority.
-    fn forget_answered(&mut self) {
-        if self.blocked_until.len() > DEADLINES_MIN.max(self.blocked.len() * 2) {
-            let mut deadlines = std::mem::take(&mut self.blocked_until).into_vec();
-            deadlines.retain(|Reverse((_, index, generation))| {
-                self.blocked.get(SlabId { index: *index, generation: *generation }).is_some()
-            });
-            self.blocked_until = deadlines.into();
-        }
-    }
-
     /// Routes the keys again and makes an attempt.
     fn begin_round(&mut self, key: SlabId) {
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
-        (blocked.round, blocked.began) = (blocked.round + 1, self.now);
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
+        (blocked.round, blocked.began) = (blocked.round + 1, self.env.now);
         blocked.parts.clear();
         let (command, blocking, blocked_for) = (blocked.command, blocked.blocking, blocked.reply_to);
         let request = blocked.request.clone();
         let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
         let args = Args::new(&words);
-        if let Some(error) = self.refusal_of_waiting(blocked_for, command, args) {
+        if let Some(error) = self.clients.refusal_of_waiting(&self.env, blocked_for, command, args) {
             let mut out = Vec::new();
             Reply::new(&mut out, request.version).error(&error);
-            return self.answer_blocked(key, out);
+            return self.blocking.answer_blocked(&self.env, &mut self.queues, &mut self.clients, key, out);
         }
         let parts = match blocking.on_some {
-            Some(on_some) => parts_by_primary(&self.routing, command, args, on_some),
+            Some(on_some) => parts_by_primary(&self.env.routing, command, args, on_some),
             None => vec![request.words.clone()],
         };
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
         (blocked.parts, blocked.state) = (parts, State::Attempting);
         let round = blocked.round;
-        self.send_part(key, round, &request, self.deadline());
+        self.send_part(key, round, &request, self.env.deadline());
     }
 
     /// Runs a request of a blocked client here or elsewhere; the answer is delivered to it.
     fn send_part(&mut self, key: SlabId, round: u64, request: &Request, deadline: Mono) {
-        let reply_to = self.reply_to(Owner::Blocked(key), round);
+        let reply_to = self.env.reply_to(Owner::Blocked(key), round);
         let list: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
         let meta = meta_of(request, deadline);
         let mut out = Vec::new();
         let Some(command) = super::peer::rows::find(request.scope, Args::new(&list)) else {
             Reply::new(&mut out, request.version)
                 .error("ERR the command cannot be run on a part of its keys");
-            return self.deliveries.push_back((reply_to, Delivery::Bytes(out)));
+            return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out)));
         };
         match self.submit(command, Args::new(&list), &meta, reply_to, &mut out) {
-            Outcome::Ready => self.deliveries.push_back((reply_to, Delivery::Bytes(out))),
-            Outcome::Gated(gates) => self.gate_blocked(key, out, gates),
+            Outcome::Ready => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
+            Outcome::Gated(gates) => self.blocking.gate_blocked(&self.env, &mut self.queues, key, out, gates),
             Outcome::Elsewhere | Outcome::Deferred => {}
         }
-    }
-
-    /// Whether no data has been popped for a blocked client, and no attempt is in flight that could pop any.
-    pub(super) fn has_nothing(&self, key: SlabId) -> bool {
-        self.blocked.get(key).is_none_or(|blocked| matches!(blocked.state, State::Awaiting { .. }))
     }
 
     /// Waits for data after an attempt found none.
     fn await_data(&mut self, key: SlabId) {
         if let Some(Owner::Connection(connection)) =
-            self.blocked.get(key).map(|blocked| blocked.reply_to.owner)
+            self.blocking.blocked.get(key).map(|blocked| blocked.reply_to.owner)
         {
             // The client may have disconnected meanwhile.
-            self.flush_now(connection);
+            self.clients.flush_now(&mut self.queues, connection);
         }
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
-        let is_over = blocked.until.is_some_and(|until| until <= self.now);
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
+        let is_over = blocked.until.is_some_and(|until| until <= self.env.now);
         if let Some(end) = blocked.end.or(is_over.then_some(End::TimedOut)) {
             return self.stop_waiting(key, end);
         }
@@ -249,19 +248,19 @@ impl Worker {
         let (command, blocking, round) = (blocked.command, blocked.blocking, blocked.round);
         let (parts, request, since) = (blocked.parts.clone(), blocked.request.clone(), blocked.since);
         blocked.state = State::Awaiting { forwards: Vec::new(), here: Vec::new() };
-        let reply_to = self.reply_to(Owner::Blocked(key), round);
+        let reply_to = self.env.reply_to(Owner::Blocked(key), round);
         for (part, words) in parts.into_iter().enumerate() {
             let mut request = Request { scope: Scope::Await, words, ..request.clone() };
             let list: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
-            let meta = meta_of(&request, self.now);
-            let partitions = self.partitions_of(
+            let meta = meta_of(&request, self.env.now);
+            let partitions = self.env.partitions_of(
                 &command.awaited(),
                 Args::new(&list),
                 &Meta { scope: Scope::Keys, ..meta },
             );
-            let Some(partitions) = partitions else { return self.wake_later(reply_to) };
-            let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
-            match self.routing.destination(&partitions) {
+            let Some(partitions) = partitions else { return self.blocking.wake_later(reply_to) };
+            let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
+            match self.env.routing.destination(&partitions) {
                 Destination::Here => {
                     let args = Args::new(&list);
                     let client = Client::new(blocking, args, since, reply_to);
@@ -269,51 +268,43 @@ impl Worker {
                         executor.await_data(command, blocking, args, &routes, &client)
                     });
                     if awaited != Ok(false) {
-                        return self.wake_later(reply_to);
+                        return self.blocking.wake_later(reply_to);
                     }
                     if let Some(State::Awaiting { here, .. }) =
-                        self.blocked.get_mut(key).map(|it| &mut it.state)
+                        self.blocking.blocked.get_mut(key).map(|it| &mut it.state)
                     {
                         here.push(part);
                     }
                 }
                 Destination::There(node) => {
-                    let Some(link) = self.link_to(node) else { return self.wake_later(reply_to) };
+                    let Some(link) = self.peers.link_to(node) else {
+                        return self.blocking.wake_later(reply_to);
+                    };
                     drop(list);
                     request.words.push(&since.to_le_bytes());
-                    let forward = self.forwards.next_key();
-                    self.forward(link, routes, request, reply_to, self.now + AWAIT_MAX);
+                    let forward = self.peers.forwards.next_key();
+                    self.forward(link, routes, request, reply_to, self.env.now + AWAIT_MAX);
                     if let Some(State::Awaiting { forwards, .. }) =
-                        self.blocked.get_mut(key).map(|it| &mut it.state)
+                        self.blocking.blocked.get_mut(key).map(|it| &mut it.state)
                     {
                         forwards.push(forward);
                     }
                 }
-                Destination::Nowhere | Destination::Split => return self.wake_later(reply_to),
+                Destination::Nowhere | Destination::Split => return self.blocking.wake_later(reply_to),
             }
         }
     }
 
-    /// Schedules a retry: the map, a lease or a link is about to change.
-    fn wake_later(&mut self, reply_to: ReplyTo) {
-        self.blocked_retries.push(reply_to);
-    }
-
-    /// Runs the scheduled retries.
-    pub(super) fn retry_blocked(&mut self) {
-        for reply_to in std::mem::take(&mut self.blocked_retries) {
-            self.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
-        }
-    }
-
     pub(super) fn deliver_to_blocked(&mut self, key: SlabId, round: u64, delivery: Delivery) {
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
         if blocked.round != round {
             return;
         }
         match (&mut blocked.state, delivery) {
             (State::Attempting, Delivery::Bytes(reply)) if reply.is_empty() => self.await_data(key),
-            (State::Attempting, Delivery::Bytes(reply)) => self.answer_blocked(key, reply),
+            (State::Attempting, Delivery::Bytes(reply)) => {
+                self.blocking.answer_blocked(&self.env, &mut self.queues, &mut self.clients, key, reply)
+            }
             (State::FindingOut, Delivery::Bytes(reply)) => self.found_out(key, reply),
             (State::Awaiting { .. }, Delivery::Bytes(_)) => {
                 self.cancel_awaits(key);
@@ -331,21 +322,35 @@ impl Worker {
                         self.found_out(key, reply);
                     }
                     By::Attempt if reply.is_empty() => self.await_data(key),
-                    By::Attempt => self.answer_blocked(key, reply),
+                    By::Attempt => self.blocking.answer_blocked(
+                        &self.env,
+                        &mut self.queues,
+                        &mut self.clients,
+                        key,
+                        reply,
+                    ),
                 }
             }
             (State::Gated { .. }, Delivery::Unconfirmed { wrote }) => {
-                self.answer_blocked(key, unconfirmed(wrote).to_vec());
+                self.blocking.answer_blocked(
+                    &self.env,
+                    &mut self.queues,
+                    &mut self.clients,
+                    key,
+                    unconfirmed(wrote).to_vec(),
+                );
             }
             // Left over from an attempt that found nothing.
             (_, Delivery::Bytes(_) | Delivery::Released | Delivery::Unconfirmed { .. }) => {}
         }
     }
+}
 
+impl Clients {
     /// Records whether a client is blocked, for INFO, CLIENT LIST and CLIENT UNBLOCK.
-    pub(super) fn note_blocked(&mut self, reply_to: ReplyTo, is_blocked: bool) {
+    pub(super) fn note_blocked(&mut self, env: &Env, reply_to: ReplyTo, is_blocked: bool) {
         let Owner::Connection(key) = reply_to.owner else { return };
-        let mut all = self.shared.blocked.lock();
+        let mut all = env.shared.blocked.lock();
         if is_blocked {
             all.insert((reply_to.worker, key));
         } else {
@@ -356,8 +361,38 @@ impl Worker {
         if let Some(Some(connection)) = self.connections.get_mut(key) {
             connection.session.blocked = is_blocked;
             // Time spent blocked is not idle time.
-            connection.session.last_interaction = self.now;
+            connection.session.last_interaction = env.now;
         }
         self.note_active(key);
+    }
+}
+
+impl BlockedCommands {
+    /// Prunes the timeout entries of answered commands once they are the majority.
+    fn forget_answered(&mut self) {
+        if self.deadlines.len() > DEADLINES_MIN.max(self.blocked.len() * 2) {
+            let mut deadlines = std::mem::take(&mut self.deadlines).into_vec();
+            deadlines.retain(|Reverse((_, index, generation))| {
+                self.blocked.get(SlabId { index: *index, generation: *generation }).is_some()
+            });
+            self.deadlines = deadlines.into();
+        }
+    }
+
+    /// Whether no data has been popped for a blocked client, and no attempt is in flight that could pop any.
+    pub(super) fn has_nothing(&self, key: SlabId) -> bool {
+        self.blocked.get(key).is_none_or(|blocked| matches!(blocked.state, State::Awaiting { .. }))
+    }
+
+    /// Schedules a retry: the map, a lease or a link is about to change.
+    fn wake_later(&mut self, reply_to: ReplyTo) {
+        self.retries.push(reply_to);
+    }
+
+    /// Runs the scheduled retries.
+    pub(super) fn retry_blocked(&mut self, queues: &mut Queues) {
+        for reply_to in std::mem::take(&mut self.retries) {
+            queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
+        }
     }
 }

@@ -21,6 +21,8 @@ use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::transaction::multi::{command_header, encode_watches, split_array};
 use crate::wire::frame::{Argv, Request, Scope};
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
 use commands::acl::{LogContext, check_command};
 use commands::session::ReplyMode;
 use commands::table::lookup;
@@ -102,31 +104,31 @@ impl Worker {
     ) -> Option<bool> {
         match command.name {
             "multi" if connection.transaction.is_some() => {
-                self.answer(connection, Err(texts::MULTI_NESTED), mode)
+                self.env.answer(connection, Err(texts::MULTI_NESTED), mode)
             }
             "multi" => {
                 let db = connection.session.db;
                 connection.transaction =
                     Some(super::client::connection::Transaction { db, ..Default::default() });
                 (connection.session.in_multi, connection.session.multi_len) = (true, 0);
-                self.answer(connection, Ok(()), mode)
+                self.env.answer(connection, Ok(()), mode)
             }
             "discard" if connection.transaction.is_none() => {
-                self.answer(connection, Err(texts::DISCARD_WITHOUT_MULTI), mode)
+                self.env.answer(connection, Err(texts::DISCARD_WITHOUT_MULTI), mode)
             }
             // Tokens of a pipelined WATCH that come later would outlive them.
             "discard" | "unwatch" if connection.watches_to_come > 0 => None,
             "discard" => {
                 end_transaction(connection);
-                self.answer(connection, Ok(()), mode)
+                self.env.answer(connection, Ok(()), mode)
             }
             "unwatch" => {
                 connection.watches.clear();
                 connection.session.watching = 0;
-                self.answer(connection, Ok(()), mode)
+                self.env.answer(connection, Ok(()), mode)
             }
             "watch" if connection.transaction.is_some() => {
-                self.answer(connection, Err(texts::WATCH_INSIDE_MULTI), mode)
+                self.env.answer(connection, Err(texts::WATCH_INSIDE_MULTI), mode)
             }
             "watch" => self.watch(conn_id, connection, args, mode),
             "exec" => self.exec(conn_id, connection, mode),
@@ -134,71 +136,35 @@ impl Worker {
             // A second MONITOR gets no reply.
             "monitor" if connection.session.monitoring => Some(false),
             "monitor" => {
-                self.begin_monitoring(conn_id, connection);
-                self.answer(connection, Ok(()), mode)
+                self.env.begin_monitoring(conn_id, connection);
+                self.env.answer(connection, Ok(()), mode)
             }
-            _ => self.answer(connection, Err("ERR this command is not available here"), mode),
-        }
-    }
-
-    pub(super) fn answer(
-        &mut self,
-        connection: &mut Connection,
-        result: Result<(), &str>,
-        mode: ReplyMode,
-    ) -> Option<bool> {
-        let mut bytes = Vec::new();
-        let mut reply = Reply::new(&mut bytes, connection.session.version);
-        match result {
-            Ok(()) => reply.ok(),
-            Err(text) => {
-                reply.error(text);
-                self.shared.stats.of(self.index).error(text.as_bytes());
-            }
-        }
-        if !connection.discards(mode) {
-            connection.reply(&bytes);
-        }
-        Some(result.is_err())
-    }
-
-    pub(super) fn in_flight_version(&self, connection: &Connection) -> u64 {
-        if connection.in_flight == 0 { self.hop_version() } else { connection.in_flight_version }
-    }
-
-    /// Feeds the commands of a transaction to MONITOR clients.
-    fn show_queue(&mut self, connection: &Connection, queue: &[Queued]) {
-        if !self.shared.is_monitored.load(Ordering::Acquire) {
-            return;
-        }
-        for Queued { command, db, words } in queue {
-            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
-            self.show_script(&connection.session, *db, command, Args::new(&list));
-            self.show_command(&connection.session, *db, command, Args::new(&list));
+            _ => self.env.answer(connection, Err("ERR this command is not available here"), mode),
         }
     }
 
     fn exec(&mut self, conn_id: SlabId, connection: &mut Connection, mode: ReplyMode) -> Option<bool> {
         if connection.transaction.is_none() {
-            return self.answer(connection, Err(texts::EXEC_WITHOUT_MULTI), mode);
+            return self.env.answer(connection, Err(texts::EXEC_WITHOUT_MULTI), mode);
         }
         // Wait for the tokens of a pipelined WATCH, and for a newly started process to join its cluster.
-        let has_begun = || self.now.since(self.shared.started) < self.shared.config.forward_timeout;
-        if connection.watches_to_come > 0 || (self.routing.partitions() == 0 && has_begun()) {
+        let has_begun =
+            || self.env.now.since(self.env.shared.started) < self.env.shared.config.forward_timeout;
+        if connection.watches_to_come > 0 || (self.env.routing.partitions() == 0 && has_begun()) {
             return None;
         }
         let mut transaction = connection.transaction.take().unwrap_or_default();
         let watches = std::mem::take(&mut connection.watches);
         end_transaction(connection);
         if transaction.spoiled {
-            return self.answer(connection, Err(texts::EXEC_ABORTED), mode);
+            return self.env.answer(connection, Err(texts::EXEC_ABORTED), mode);
         }
-        self.show_queue(connection, &transaction.queue);
+        self.env.show_queue(connection, &transaction.queue);
         let unremembered = tracking::unremembered_reads(&transaction.queue);
-        let has_callers = self.complete_scripts(connection, &mut transaction.queue);
-        let count = self.routing.partitions();
+        let has_callers = self.scripts.complete_scripts(&self.env, connection, &mut transaction.queue);
+        let count = self.env.routing.partitions();
         if count == 0 {
-            return self.answer(connection, Err("CLUSTERDOWN The cluster has not been formed yet"), mode);
+            return self.env.answer(connection, Err("CLUSTERDOWN The cluster has not been formed yet"), mode);
         }
         let mut partitions: Vec<PartitionId> =
             watches.iter().map(|watched| PartitionId::of_key(&watched.key, count)).collect();
@@ -210,13 +176,13 @@ impl Worker {
         let keyed = (&mut partitions, &mut words);
         let refusal = |command: &Command, args: Args<'_>| {
             let denial = check_command(&connection.session.user, command, args).err()?;
-            self.note_denial(connection, &denial, LogContext::Multi);
+            self.env.note_denial(connection, &denial, LogContext::Multi);
             Some(denial.error_in_exec())
         };
         let entries = entries_of(transaction.queue, count, keyed, has_callers, refusal);
         // A command that names no keys after all runs anywhere.
         if partitions.is_empty() && entries.iter().any(|entry| matches!(entry, Entry::Keyed { .. })) {
-            partitions.push(self.any_partition());
+            partitions.push(self.env.any_partition());
         }
         partitions.sort_unstable();
         partitions.dedup();
@@ -240,7 +206,7 @@ impl Worker {
         mode: ReplyMode,
     ) -> bool {
         let words: Vec<&[u8]> = words.iter().collect();
-        let reply_to = self.reply_to(Owner::Connection(conn_id), connection.next_slot());
+        let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
         let meta = Meta {
             scope: Scope::Transaction,
             db: connection.session.db,
@@ -248,13 +214,13 @@ impl Worker {
             touch: !connection.session.no_touch,
             partitions,
             locations: &[],
-            deadline: self.deadline(),
+            deadline: self.env.deadline(),
         };
         let (mut out, mark, direct) = Self::room_for_reply(connection);
         let command = lookup(b"exec").expect("EXEC is in the table");
         let outcome = self.submit(command, Args::new(&words), &meta, reply_to, &mut out);
         if outcome == Outcome::Elsewhere {
-            connection.note_sent(self.path_to(partitions), has_scripts);
+            connection.note_sent(self.peers.path_to(&self.env, partitions), has_scripts);
         }
         self.take_outcome(conn_id, connection, outcome, (out, mark, direct), mode)
     }
@@ -268,22 +234,22 @@ impl Worker {
         (words, partitions): (Argv, Vec<PartitionId>),
         mode: ReplyMode,
     ) {
-        let reply_to = self.reply_to(Owner::Connection(key), connection.next_slot());
+        let reply_to = self.env.reply_to(Owner::Connection(key), connection.next_slot());
         let command = lookup(b"exec").expect("EXEC is in the table");
-        connection.in_flight_version = self.hop_version();
+        connection.in_flight_version = self.peers.hop_version(&self.env);
         let discard = connection.discards(mode);
         // Later commands must see the database that the transaction selects, the users that it creates, and
         // the effects of its other keyless commands.
         let has_rest = entries.iter().any(|entry| matches!(entry, Entry::Here { .. }));
         connection.note_sent(Path::Other, true);
         connection.await_reply(has_rest, discard);
-        let libraries = self.libraries_of(&entries);
+        let libraries = self.queues.libraries_of(&self.env, &entries);
         let version = connection.session.version;
         let plan = ExecPlan { connection: key, entries, keyed: None, rest: Vec::new(), looked_at: 0 };
-        let op = self.multi_node_ops.insert(MultiNodeOp::new(reply_to, version, Kind::Exec(plan), 1));
+        let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, version, Kind::Exec(plan), 1));
         if partitions.is_empty() {
-            let part = self.reply_to(Owner::MultiNodeOp(op), 0);
-            self.deliveries.push_back((part, Delivery::Bytes(b"*0\r\n".to_vec())));
+            let part = self.env.reply_to(Owner::MultiNodeOp(op), 0);
+            self.queues.deliveries.push_back((part, Delivery::Bytes(b"*0\r\n".to_vec())));
             return;
         }
         let request = Request {
@@ -297,15 +263,15 @@ impl Worker {
         if !libraries.is_empty() {
             // Only this node has these libraries yet.
             let (part, words) =
-                (self.reply_to(Owner::MultiNodeOp(op), 0), request.words.iter().collect::<Vec<_>>());
+                (self.env.reply_to(Owner::MultiNodeOp(op), 0), request.words.iter().collect::<Vec<_>>());
             let (meta, hints, mut out) =
-                (meta_of(&request, self.deadline()), Hints { libraries, refusal: None }, Vec::new());
+                (meta_of(&request, self.env.deadline()), Hints { libraries, refusal: None }, Vec::new());
             if self.begin_transaction((command, Args::new(&words)), &meta, hints, part, &mut out)
                 == Outcome::Ready
             {
-                self.deliveries.push_back((part, Delivery::Bytes(out)));
+                self.queues.deliveries.push_back((part, Delivery::Bytes(out)));
             }
-        } else if self.start_part(op, 0, command, request, self.deadline()) {
+        } else if self.start_part(op, 0, command, request, self.env.deadline()) {
             connection.set_deferred(reply_to.slot, true);
         }
     }
@@ -325,7 +291,7 @@ impl Worker {
             plan.keyed = Some(keyed);
         } else {
             // Aborted, or an error: that is the whole reply.
-            self.deliveries.push_back((reply_to, Delivery::Bytes(answer)));
+            self.queues.deliveries.push_back((reply_to, Delivery::Bytes(answer)));
             return;
         }
         self.run_rest(plan, reply_to, version);
@@ -334,33 +300,33 @@ impl Worker {
     /// Runs the keyless commands until one has to wait; assembles the reply when all are done.
     fn run_rest(&mut self, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
         while let Some((command, db, words)) = plan.next() {
-            let (connection, started) = (plan.connection, self.shared.clock.mono());
+            let (connection, started) = (plan.connection, self.env.shared.clock.mono());
             if matches!(command.run, Run::Session(_) | Run::Connection | Run::Container) {
                 let reply = self.run_late(connection, command, &words);
-                let nanos = self.shared.clock.mono().0 - started.0;
-                self.account_late(connection, (command, &words), nanos, &reply);
+                let nanos = self.env.shared.clock.mono().0 - started.0;
+                self.clients.account_late(&self.env, connection, (command, &words), nanos, &reply);
                 // An error nested in the EXEC reply would not be counted otherwise.
-                self.note_late_error(&reply);
+                self.env.note_late_error(&reply);
                 plan.rest.push(reply);
                 continue;
             }
-            let op = self.multi_node_ops.insert(MultiNodeOp::new(reply_to, version, Kind::Exec(plan), 1));
+            let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, version, Kind::Exec(plan), 1));
             let request =
                 Request { scope: Scope::Keys, db, version, touch: true, partitions: Vec::new(), words };
-            let deferred = self.start_part(op, 0, command, request, self.deadline());
-            if deferred && let Some(Some(connection)) = self.connections.get_mut(connection) {
+            let deferred = self.start_part(op, 0, command, request, self.env.deadline());
+            if deferred && let Some(Some(connection)) = self.clients.connections.get_mut(connection) {
                 connection.set_deferred(reply_to.slot, true);
             }
-            let nanos = self.shared.clock.mono().0 - started.0;
-            self.shared.stats.of(self.index).ran(command.index(), 1, nanos, 0);
+            let nanos = self.env.shared.clock.mono().0 - started.0;
+            self.env.shared.stats.of(self.env.index).ran(command.index(), 1, nanos, 0);
             return;
         }
-        self.deliveries.push_back((reply_to, Delivery::Bytes(plan.reply(version))));
+        self.queues.deliveries.push_back((reply_to, Delivery::Bytes(plan.reply(version))));
     }
 
     /// Runs a session command of a transaction when its turn has come.
     fn run_late(&mut self, conn_id: SlabId, command: &'static Command, words: &Argv) -> Vec<u8> {
-        let Some(mut connection) = self.connections.get_mut(conn_id).and_then(Option::take) else {
+        let Some(mut connection) = self.clients.connections.get_mut(conn_id).and_then(Option::take) else {
             return Vec::new();
         };
         let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
@@ -368,7 +334,7 @@ impl Worker {
         let mut reply = Reply::new(&mut bytes, connection.session.version);
         match command.run {
             Run::Session(run) => {
-                let mut host = self.host(Some(conn_id));
+                let mut host = self.queues.host(&self.env, Some(conn_id));
                 let mut ctx =
                     commands::session::SessionCtx { session: &mut connection.session, host: &mut host };
                 run(&mut ctx, Args::new(&list), &mut reply);
@@ -376,17 +342,58 @@ impl Worker {
             _ if command.name == "unwatch" => reply.ok(),
             _ if command.name == "monitor" => reply.error(commands::server::monitor::DENIED),
             // WAIT cannot block in a MULTI: reply with the current state.
-            _ => match self.wanted(command, Args::new(&list)) {
-                Ok((wanted, _)) => self.reply_wait(wanted, &mut reply),
+            _ => match self.env.wanted(command, Args::new(&list)) {
+                Ok((wanted, _)) => self.env.reply_wait(wanted, &mut reply),
                 Err(error) => reply.error(&error),
             },
         }
         connection.closing |= connection.session.close_after_reply;
-        self.follow_tracking(conn_id, &connection);
-        if let Some(place) = self.connections.get_mut(conn_id) {
+        self.notify.follow_tracking(&self.env, &mut self.queues, &mut self.peers, conn_id, &connection);
+        if let Some(place) = self.clients.connections.get_mut(conn_id) {
             *place = Some(connection);
         }
         bytes
+    }
+}
+
+impl Env {
+    pub(super) fn answer(
+        &self,
+        connection: &mut Connection,
+        result: Result<(), &str>,
+        mode: ReplyMode,
+    ) -> Option<bool> {
+        let mut bytes = Vec::new();
+        let mut reply = Reply::new(&mut bytes, connection.session.version);
+        match result {
+            Ok(()) => reply.ok(),
+            Err(text) => {
+                reply.error(text);
+                self.shared.stats.of(self.index).error(text.as_bytes());
+            }
+        }
+        if !connection.discards(mode) {
+            connection.reply(&bytes);
+        }
+        Some(result.is_err())
+    }
+
+    /// Feeds the commands of a transaction to MONITOR clients.
+    fn show_queue(&self, connection: &Connection, queue: &[Queued]) {
+        if !self.shared.is_monitored.load(Ordering::Acquire) {
+            return;
+        }
+        for Queued { command, db, words } in queue {
+            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
+            self.show_script(&connection.session, *db, command, Args::new(&list));
+            self.show_command(&connection.session, *db, command, Args::new(&list));
+        }
+    }
+}
+
+impl PeerLinks {
+    pub(super) fn in_flight_version(&self, env: &Env, connection: &Connection) -> u64 {
+        if connection.in_flight == 0 { self.hop_version(env) } else { connection.in_flight_version }
     }
 }
 

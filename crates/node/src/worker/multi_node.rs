@@ -3,3 +3,12 @@
 mod metadata;
 mod scan;
 pub(crate) mod scatter_gather;
+
+use self::scatter_gather::MultiNodeOp;
+use crate::base::slab::Slab;
+
+/// Commands whose parts are in flight to several nodes.
+#[derive(Default)]
+pub(crate) struct MultiNodeOps {
+    pub(super) ops: Slab<MultiNodeOp>,
+}

@@ -9,3 +9,43 @@ pub(crate) mod relay;
 pub(crate) mod requests;
 pub(crate) mod rows;
 mod waiting_clients;
+
+use self::links::Link;
+use self::missed_messages::Missed;
+use self::relay::Relay;
+use crate::base::slab::{Slab, SlabId};
+use crate::worker::Forward;
+use crate::worker::fast_path::forwarder::Peers;
+use std::collections::{BTreeMap, HashMap};
+use stdx::{Mono, NodeId};
+
+/// A worker's links to other nodes, and the requests in flight on them.
+pub(crate) struct PeerLinks {
+    pub(super) links: Slab<Link>,
+    pub(super) outbound: Peers,
+    pub(super) relays: HashMap<NodeId, Relay>,
+    hop_changes: u64,
+    pub(super) forwards: Slab<Forward>,
+    /// Per connection, the number of in-flight parts of split commands and long-running scripts.
+    pub(super) parts_sent: HashMap<SlabId, u32>,
+    /// Channels whose messages may not have reached other nodes.
+    missed: BTreeMap<NodeId, Missed>,
+    pub(super) attach_at: Mono,
+    working_at: Mono,
+}
+
+impl PeerLinks {
+    pub(super) fn new(now: Mono) -> PeerLinks {
+        PeerLinks {
+            links: Slab::new(),
+            outbound: Peers::default(),
+            relays: HashMap::new(),
+            hop_changes: 0,
+            forwards: Slab::new(),
+            parts_sent: HashMap::new(),
+            missed: BTreeMap::new(),
+            attach_at: now,
+            working_at: now,
+        }
+    }
+}

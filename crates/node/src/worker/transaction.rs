@@ -26,7 +26,7 @@ use stdx::PartitionId;
 use stdx::hash::mix64;
 
 /// The transactions of one worker.
-pub(super) struct Transactions {
+pub(crate) struct Transactions {
     /// Id of the last attempt that this worker coordinated.
     last_id: TransactionId,
     /// Those that it coordinates; `None` while one is being run.
@@ -117,22 +117,22 @@ impl Worker {
         if self.transactions.unlocked.is_empty() && !std::mem::take(&mut self.transactions.should_retry) {
             return false;
         }
-        let (me, mut followers) = (self.discarded_reply().worker, Vec::new());
+        let (me, mut followers) = (self.env.discarded_reply().worker, Vec::new());
         for partition in std::mem::take(&mut self.transactions.unlocked) {
-            if let Some(cell) = self.cells.get(partition) {
+            if let Some(cell) = self.env.cells.get(partition) {
                 cell.state.lock().branches.locks.unmark(me, |worker| followers.push((worker, partition)));
             }
         }
         self.retry_deferred();
         self.retry_steps();
-        self.wake_workers(followers);
+        self.transactions.wake_workers(&self.env, followers);
         true
     }
 
     /// Retries the steps and transactions whose wait ends without a notification.
     pub(super) fn retry_transactions(&mut self) {
         self.retry_steps();
-        self.start_overdue();
+        self.transactions.start_overdue(&self.env);
     }
 
     /// Periodic maintenance, about twenty times a second.

@@ -5,8 +5,7 @@ use super::{
     SINGLE_KEY_HEADER_BYTES, Scope, SingleKeyRequest, Status,
 };
 use crate::base::argv::ArgvIter;
-use crate::wire::changes;
-use crate::wire::memory_budget;
+use crate::wire::{changes, memory_budget};
 use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Epoch, PartitionId};

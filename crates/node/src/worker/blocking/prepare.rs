@@ -26,8 +26,8 @@ impl Blocked {
 impl Worker {
     /// Runs the next lookup, last key first; makes the first attempt when none is left.
     pub(super) fn find_out(&mut self, key: SlabId) {
-        let deadline = self.deadline();
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        let deadline = self.env.deadline();
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
         let Some((_, words)) = blocked.questions.last() else {
             blocked.take_answers();
             return self.begin_round(key);
@@ -44,9 +44,9 @@ impl Worker {
     /// Handles the result of the latest lookup of [`Worker::find_out`].
     pub(super) fn found_out(&mut self, key: SlabId, reply: Vec<u8>) {
         let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&reply) else {
-            return self.answer_blocked(key, reply);
+            return self.blocking.answer_blocked(&self.env, &mut self.queues, &mut self.clients, key, reply);
         };
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
         let Some((position, _)) = blocked.questions.pop() else { return };
         blocked.answers.push((position, id));
         self.find_out(key);

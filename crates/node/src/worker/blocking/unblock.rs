@@ -5,7 +5,11 @@ use crate::base::reply_to::{Delivery, Owner, ReplyTo, wakes};
 use crate::base::slab::SlabId;
 use crate::execute::Refusal;
 use crate::wire::frame::{Request, Scope};
+use crate::worker::blocking::BlockedCommands;
+use crate::worker::client::Clients;
+use crate::worker::env::Env;
 use crate::worker::multi_node::scatter_gather::meta_of;
+use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::{Meta, Routes};
 use crate::worker::{Forward, Worker};
 use commands::Args;
@@ -15,48 +19,9 @@ use smallvec::SmallVec;
 use std::cmp::Reverse;
 
 impl Worker {
-    /// Holds an attempt's result until the writes it saw have committed.
-    pub(crate) fn gate_blocked(&mut self, key: SlabId, reply: Vec<u8>, gates: u32) {
-        let is_last =
-            self.blocked.get(key).is_some_and(|blocked| blocked.request.scope == Scope::LastAttempt);
-        if reply.is_empty() && !is_last {
-            // An empty result is not sent to the client yet, so it need not wait.
-            let round = self.blocked.get(key).map_or(0, |blocked| blocked.round);
-            let reply_to = self.reply_to(Owner::Blocked(key), round);
-            return self.deliveries.push_back(wakes(reply_to));
-        }
-        if let Some(blocked) = self.blocked.get_mut(key) {
-            let by = match &mut blocked.state {
-                State::FindingOut => By::Question,
-                State::Attempting => By::Attempt,
-                _ => return,
-            };
-            blocked.state = State::Gated { reply, gates, by };
-        }
-    }
-
-    pub(super) fn answer_blocked(&mut self, key: SlabId, reply: Vec<u8>) {
-        let Some(blocked) = self.blocked.remove(key) else { return };
-        if let Owner::Connection(connection) = blocked.reply_to.owner {
-            self.blocked_connections.remove(&connection);
-            self.account_blocked(&blocked, connection, &reply);
-        }
-        self.note_blocked(blocked.reply_to, false);
-        self.deliveries.push_back((blocked.reply_to, Delivery::Bytes(reply)));
-    }
-
-    /// Updates statistics and the slow log when a blocking command is answered.
-    fn account_blocked(&self, blocked: &Blocked, connection: SlabId, reply: &[u8]) {
-        let nanos = match blocked.state {
-            State::Awaiting { .. } => 0,
-            _ => self.shared.clock.mono().0 - blocked.began.0,
-        };
-        self.account_late(connection, (blocked.command, &blocked.request.words), nanos, reply);
-    }
-
     /// Ends the wait: immediately, or after the attempt in flight, which may still find data.
     fn end_blocked(&mut self, key: SlabId, end: End) {
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
         match blocked.state {
             State::Awaiting { .. } => self.stop_waiting(key, end),
             State::Attempting | State::FindingOut | State::Gated { by: By::Question, .. } => {
@@ -70,8 +35,8 @@ impl Worker {
     /// may have yielded to another, or the write that emptied its keys may be unconfirmed.
     pub(super) fn stop_waiting(&mut self, key: SlabId, end: End) {
         self.cancel_awaits(key);
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
-        if end == End::TimedOut && self.shared.has_transactions() {
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
+        if end == End::TimedOut && self.env.shared.has_transactions() {
             (blocked.request.scope, blocked.end) = (Scope::LastAttempt, Some(End::Nothing));
             return self.begin_round(key);
         }
@@ -81,34 +46,34 @@ impl Worker {
             End::TimedOut | End::Nothing => (blocked.blocking.nothing)(&mut reply, true),
             End::Error => reply.error(UNBLOCKED),
         }
-        self.answer_blocked(key, out);
+        self.blocking.answer_blocked(&self.env, &mut self.queues, &mut self.clients, key, out);
     }
 
     /// Removes the client from all its wait queues.
     pub(super) fn cancel_awaits(&mut self, key: SlabId) {
-        let Some(blocked) = self.blocked.get_mut(key) else { return };
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
         let State::Awaiting { forwards, here } = &mut blocked.state else { return };
         let (forwards, here) = (std::mem::take(forwards), std::mem::take(here));
         let (command, round, parts) = (blocked.command, blocked.round, blocked.parts.clone());
         let request = blocked.request.clone();
-        let reply_to = self.reply_to(Owner::Blocked(key), round);
+        let reply_to = self.env.reply_to(Owner::Blocked(key), round);
         for words in here.into_iter().filter_map(|part| parts.get(part)) {
             let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
             let args = Args::new(&list);
-            let meta = meta_of(&request, self.now);
+            let meta = meta_of(&request, self.env.now);
             let Some(partitions) =
-                self.partitions_of(&command.awaited(), args, &Meta { scope: Scope::Keys, ..meta })
+                self.env.partitions_of(&command.awaited(), args, &Meta { scope: Scope::Keys, ..meta })
             else {
                 continue;
             };
-            let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
+            let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
             // If this is refused, the end of the primary epoch has already woken the client.
             let _: Result<(), Refusal> = self.executor(&meta, reply_to, |executor| {
                 executor.cancel_await(command, args, &routes, reply_to)
             });
         }
         for id in forwards {
-            if let Some(forward) = self.take_forward(id) {
+            if let Some(forward) = self.peers.take_forward(id) {
                 self.cancel_forward(id, &forward);
             }
         }
@@ -121,25 +86,25 @@ impl Worker {
         // The cancel is ordered with the client's other requests; its reply is discarded.
         let discarded_reply = match forward.reply_to.owner {
             Owner::Blocked(_) => ReplyTo { slot: 0, ..forward.reply_to },
-            _ => self.discarded_reply(),
+            _ => self.env.discarded_reply(),
         };
-        self.forward(forward.link, forward.routes.clone(), request, discarded_reply, self.deadline());
+        self.forward(forward.link, forward.routes.clone(), request, discarded_reply, self.env.deadline());
     }
 
     /// Unblocks the clients whose timeout has expired.
     pub(crate) fn time_out_blocked(&mut self) {
-        while let Some(&Reverse((until, index, generation))) = self.blocked_until.peek() {
-            if until > self.now {
+        while let Some(&Reverse((until, index, generation))) = self.blocking.deadlines.peek() {
+            if until > self.env.now {
                 return;
             }
-            self.blocked_until.pop();
+            self.blocking.deadlines.pop();
             self.end_blocked(SlabId { index, generation }, End::TimedOut);
         }
     }
 
     /// Unblocks a connection (CLIENT UNBLOCK).
     pub(crate) fn unblock(&mut self, connection: SlabId, how: Unblock) {
-        if let Some(key) = self.blocked_connections.get(&connection).copied() {
+        if let Some(key) = self.blocking.by_connection.get(&connection).copied() {
             self.end_blocked(
                 key,
                 match how {
@@ -148,23 +113,85 @@ impl Worker {
                 },
             );
         } else {
-            self.unblock_wait(connection, (how == Unblock::Error).then_some(UNBLOCKED));
+            self.clients.unblock_wait(
+                &self.env,
+                &mut self.queues,
+                connection,
+                (how == Unblock::Error).then_some(UNBLOCKED),
+            );
         }
+    }
+
+    /// Drops the blocking command of a closed connection.
+    pub(crate) fn forget_blocked(&mut self, connection: SlabId) {
+        if let Some(key) = self.blocking.by_connection.remove(&connection) {
+            self.cancel_awaits(key);
+            if let Some(blocked) = self.blocking.blocked.remove(key) {
+                self.clients.note_blocked(&self.env, blocked.reply_to, false);
+            }
+        }
+    }
+}
+
+impl Clients {
+    /// Updates statistics and the slow log when a blocking command is answered.
+    fn account_blocked(&self, env: &Env, blocked: &Blocked, connection: SlabId, reply: &[u8]) {
+        let nanos = match blocked.state {
+            State::Awaiting { .. } => 0,
+            _ => env.shared.clock.mono().0 - blocked.began.0,
+        };
+        self.account_late(env, connection, (blocked.command, &blocked.request.words), nanos, reply);
+    }
+}
+
+impl BlockedCommands {
+    /// Holds an attempt's result until the writes it saw have committed.
+    pub(crate) fn gate_blocked(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        key: SlabId,
+        reply: Vec<u8>,
+        gates: u32,
+    ) {
+        let is_last =
+            self.blocked.get(key).is_some_and(|blocked| blocked.request.scope == Scope::LastAttempt);
+        if reply.is_empty() && !is_last {
+            // An empty result is not sent to the client yet, so it need not wait.
+            let round = self.blocked.get(key).map_or(0, |blocked| blocked.round);
+            let reply_to = env.reply_to(Owner::Blocked(key), round);
+            return queues.deliveries.push_back(wakes(reply_to));
+        }
+        if let Some(blocked) = self.blocked.get_mut(key) {
+            let by = match &mut blocked.state {
+                State::FindingOut => By::Question,
+                State::Attempting => By::Attempt,
+                _ => return,
+            };
+            blocked.state = State::Gated { reply, gates, by };
+        }
+    }
+
+    pub(super) fn answer_blocked(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        clients: &mut Clients,
+        key: SlabId,
+        reply: Vec<u8>,
+    ) {
+        let Some(blocked) = self.blocked.remove(key) else { return };
+        if let Owner::Connection(connection) = blocked.reply_to.owner {
+            self.by_connection.remove(&connection);
+            clients.account_blocked(env, &blocked, connection, &reply);
+        }
+        clients.note_blocked(env, blocked.reply_to, false);
+        queues.deliveries.push_back((blocked.reply_to, Delivery::Bytes(reply)));
     }
 
     /// The final recipient of the reply, if `reply_to` is an attempt of a blocking command.
     pub(crate) fn client_of(&self, reply_to: ReplyTo) -> ReplyTo {
         let Owner::Blocked(key) = reply_to.owner else { return reply_to };
         self.blocked.get(key).map_or(reply_to, |blocked| blocked.reply_to)
-    }
-
-    /// Drops the blocking command of a closed connection.
-    pub(crate) fn forget_blocked(&mut self, connection: SlabId) {
-        if let Some(key) = self.blocked_connections.remove(&connection) {
-            self.cancel_awaits(key);
-            if let Some(blocked) = self.blocked.remove(key) {
-                self.note_blocked(blocked.reply_to, false);
-            }
-        }
     }
 }

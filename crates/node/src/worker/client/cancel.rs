@@ -4,7 +4,11 @@ use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
 use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::wire::frame::{RequestRef, Scope, Status};
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
 use crate::worker::peer::rows::find;
+use crate::worker::queues::Queues;
+use crate::worker::route::DeferredCommands;
 use crate::worker::{Forward, Worker};
 use commands::{Args, Run};
 use smallvec::SmallVec;
@@ -14,32 +18,53 @@ impl Worker {
     pub(crate) fn cancel_scripts_of(&mut self, connection: SlabId) {
         let is_theirs = |forward: &&Forward| {
             let is_request = !forward.request.scope.is_fleeting() && forward.request.scope != Scope::Transact;
-            is_request && self.root(forward.reply_to).owner == Owner::Connection(connection)
+            is_request && self.multi_node_ops.root(forward.reply_to).owner == Owner::Connection(connection)
         };
         let mut theirs: Vec<(u64, SlabId, bool)> = Vec::new();
-        for key in self.forwards.keys() {
-            if let Some(forward) = self.forwards.get(key).filter(is_theirs) {
-                theirs.push((self.root(forward.reply_to).slot, key, may_run_script(forward)));
+        for key in self.peers.forwards.keys() {
+            if let Some(forward) = self.peers.forwards.get(key).filter(is_theirs) {
+                theirs.push((self.multi_node_ops.root(forward.reply_to).slot, key, may_run_script(forward)));
             }
         }
         // Last first, or ending the script would let later ones run. The first release cancels only scripts.
         theirs.sort_unstable_by_key(|(slot, ..)| std::cmp::Reverse(*slot));
-        let cancels_all = self.shared.has_transactions() && theirs.iter().any(|(.., is_script)| *is_script);
+        let cancels_all =
+            self.env.shared.has_transactions() && theirs.iter().any(|(.., is_script)| *is_script);
         for (_, key, _) in theirs.into_iter().filter(|(.., is_script)| *is_script || cancels_all) {
-            if let Some(forward) = self.take_forward(key) {
+            if let Some(forward) = self.peers.take_forward(key) {
                 self.cancel_forward(key, &forward);
-                self.deliveries.push_back((forward.reply_to, Delivery::Bytes(IN_DOUBT.to_vec())));
+                self.queues.deliveries.push_back((forward.reply_to, Delivery::Bytes(IN_DOUBT.to_vec())));
             }
         }
     }
 
+    /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
+    pub(crate) fn is_killed(&self, reply_to: ReplyTo) -> bool {
+        match self.multi_node_ops.root(reply_to) {
+            ReplyTo { owner: Owner::Connection(key), .. } => self.clients.connections.get(key).is_none(),
+            ReplyTo { owner: Owner::Link(key), slot, .. } => {
+                self.peers.links.get(key).is_some_and(|link| link.waiting.is_cancelled(slot))
+            }
+            _ => false,
+        }
+    }
+}
+
+impl PeerLinks {
     /// Handles a peer's [`Scope::Cancel`]; false if the request is neither deferred nor in a transaction.
-    pub(crate) fn take_cancel(&mut self, link_id: SlabId, request: RequestRef<'_>) -> bool {
+    pub(crate) fn take_cancel(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        deferred: &mut DeferredCommands,
+        link_id: SlabId,
+        request: RequestRef<'_>,
+    ) -> bool {
         let Some(id) = request.words().last().and_then(|word| word.try_into().ok()).map(u64::from_le_bytes)
         else {
             return false;
         };
-        let reply_to = self.reply_to(Owner::Link(link_id), id);
+        let reply_to = env.reply_to(Owner::Link(link_id), id);
         let Some(link) = self.links.get_mut(link_id) else { return false };
         if link.waiting.cancel(id) {
             return true;
@@ -51,26 +76,15 @@ impl Worker {
         let is_it = |deferred: &crate::worker::Deferred| {
             deferred.reply_to == reply_to && deferred.request.scope != Scope::Await
         };
-        let Some(at) = self.deferred.iter().position(is_it) else { return false };
+        let Some(at) = deferred.commands.iter().position(is_it) else { return false };
         let client = self.client_on_link(reply_to);
-        self.deferred.remove(at);
+        deferred.commands.remove(at);
         if let Some(link) = self.links.get_mut(link_id) {
             link.deferred_routes.remove(&id);
             link.waiting.undefer(client);
         }
-        self.respond(link_id, id, Status::Done, TRY_AGAIN);
+        self.respond(env, queues, link_id, id, Status::Done, TRY_AGAIN);
         true
-    }
-
-    /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
-    pub(crate) fn is_killed(&self, reply_to: ReplyTo) -> bool {
-        match self.root(reply_to) {
-            ReplyTo { owner: Owner::Connection(key), .. } => self.connections.get(key).is_none(),
-            ReplyTo { owner: Owner::Link(key), slot, .. } => {
-                self.links.get(key).is_some_and(|link| link.waiting.is_cancelled(slot))
-            }
-            _ => false,
-        }
     }
 }
 

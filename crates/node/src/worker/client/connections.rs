@@ -11,6 +11,9 @@ use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::base::subscriptions::{Outgoing, Subscriber};
 use crate::shared::ClientRecord;
+use crate::worker::client::Clients;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::Outcome;
 use crate::worker::{Flush, Worker};
 use commands::session::{Buffers, ChannelKind, ReplyMode, Session};
@@ -31,42 +34,43 @@ impl Worker {
     /// Accepts a client, or returns the error to send before closing it.
     pub fn accept(&mut self, addr: String, laddr: String, fd: i32) -> Result<SlabId, &'static [u8]> {
         let peer = addr.parse::<SocketAddr>();
-        let mut clients = self.shared.clients.lock();
+        let mut clients = self.env.shared.clients.lock();
         let refusal = match peer {
-            Ok(peer) if self.shared.refuses(peer.ip()) => Some(PROTECTED),
-            _ if clients.len() >= self.limits.clients_max => Some(MAX_CLIENTS_REACHED),
+            Ok(peer) if self.env.shared.refuses(peer.ip()) => Some(PROTECTED),
+            _ if clients.len() >= self.env.limits.clients_max => Some(MAX_CLIENTS_REACHED),
             _ => None,
         };
         if let Some(refusal) = refusal {
             drop(clients);
-            self.stat(Counter::RejectedConnections, 1);
+            self.env.stat(Counter::RejectedConnections, 1);
             return Err(refusal);
         }
-        let id = self.shared.next_client_id();
-        let generation = self.shared.users.generation();
-        let user = Arc::clone(self.shared.users.users().default_user());
-        let mut session = Session::new(id, addr, laddr, self.now, user);
+        let id = self.env.shared.next_client_id();
+        let generation = self.env.shared.users.generation();
+        let user = Arc::clone(self.env.shared.users.users().default_user());
+        let mut session = Session::new(id, addr, laddr, self.env.now, user);
         session.users_seen = generation;
         session.fd = fd;
-        let (info, is_authenticated) = (session.describe(self.now), session.authenticated);
-        let connection = self.connections.insert(Some(Box::new(Connection::new(session))));
-        let worker = u16::try_from(self.index).expect("workers are few");
-        clients.insert(id, ClientRecord { worker, connection, is_authenticated, info, described: self.now });
+        let (info, is_authenticated) = (session.describe(self.env.now), session.authenticated);
+        let connection = self.clients.connections.insert(Some(Box::new(Connection::new(session))));
+        let worker = u16::try_from(self.env.index).expect("workers are few");
+        clients
+            .insert(id, ClientRecord { worker, connection, is_authenticated, info, described: self.env.now });
         drop(clients);
-        self.stat(Counter::Connections, 1);
+        self.env.stat(Counter::Connections, 1);
         Ok(connection)
     }
 
     /// The buffer to append a client's bytes to; `process` then parses them.
     pub fn input(&mut self, conn_id: SlabId) -> Option<&mut Vec<u8>> {
-        let connection = self.connections.get_mut(conn_id)?.as_mut()?;
+        let connection = self.clients.connections.get_mut(conn_id)?.as_mut()?;
         connection.is_streaming = !connection.is_direct();
         Some(connection.inlet())
     }
 
     /// The bytes to send to a client, none if it was killed; the driver removes what it has sent.
     pub fn output(&mut self, conn_id: SlabId) -> Option<&mut Vec<u8>> {
-        let connection = self.connections.get_mut(conn_id)?.as_mut()?;
+        let connection = self.clients.connections.get_mut(conn_id)?.as_mut()?;
         if connection.killed {
             connection.output.clear();
         }
@@ -75,171 +79,113 @@ impl Worker {
 
     /// Reports how many bytes the driver has taken from the output but could not send immediately.
     pub fn still_sends(&mut self, conn_id: SlabId, bytes: usize) {
-        if let Some(Some(connection)) = self.connections.get_mut(conn_id) {
+        if let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) {
             connection.leaving = bytes;
             connection.flow.taken_bytes = if bytes == 0 { 0 } else { bytes.max(connection.flow.taken_bytes) };
         }
-        self.note_active(conn_id);
+        self.clients.note_active(conn_id);
     }
 
     /// The driver has sent a part of a client's output.
     pub fn has_sent(&mut self, conn_id: SlabId) {
-        self.has_read(conn_id);
+        self.clients.has_read(&mut self.queues, &mut self.transactions, conn_id);
     }
 
     /// Whether the connection is to be closed once its output is sent.
     pub fn is_closing(&self, conn_id: SlabId) -> bool {
-        let Some(Some(connection)) = self.connections.get(conn_id) else { return true };
+        let Some(Some(connection)) = self.clients.connections.get(conn_id) else { return true };
         // QUIT waits for open replies (forwarded commands, commits); a killed client gets none.
         connection.killed || (connection.closing && connection.is_direct())
     }
 
     /// Whether every complete command has been answered, so that the connection may be closed after EOF.
     pub fn is_answered(&self, conn_id: SlabId) -> bool {
-        let Some(Some(connection)) = self.connections.get(conn_id) else { return true };
+        let Some(Some(connection)) = self.clients.connections.get(conn_id) else { return true };
         // A blocked client that disconnects gets all earlier replies, and any data already popped for it.
-        let has_nothing = |blocked: &SlabId| self.has_nothing(*blocked) && connection.open_replies() == 1;
-        self.blocked_connections.get(&conn_id).is_some_and(has_nothing)
-            || self.waits.iter().any(|wait| wait.connection == conn_id)
+        let has_nothing =
+            |blocked: &SlabId| self.blocking.has_nothing(*blocked) && connection.open_replies() == 1;
+        self.blocking.by_connection.get(&conn_id).is_some_and(has_nothing)
+            || self.clients.waits.iter().any(|wait| wait.connection == conn_id)
             || (!connection.stalled && connection.is_direct())
     }
 
     /// Counts the bytes that the driver has received from and sent to clients.
     pub fn count_io(&mut self, received: u64, sent: u64) {
         if received > 0 {
-            self.stat(Counter::InputBytes, received);
-            self.stat(Counter::Reads, 1);
+            self.env.stat(Counter::InputBytes, received);
+            self.env.stat(Counter::Reads, 1);
         }
         if sent > 0 {
-            self.stat(Counter::OutputBytes, sent);
-            self.stat(Counter::Writes, 1);
+            self.env.stat(Counter::OutputBytes, sent);
+            self.env.stat(Counter::Writes, 1);
         }
     }
 
     /// Call when all output has been sent: frees large buffers and resumes commands that waited for that.
     pub fn trim(&mut self, conn_id: SlabId) {
-        if let Some(Some(connection)) = self.connections.get_mut(conn_id) {
+        if let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) {
             connection.trim();
         }
-        self.has_read(conn_id);
+        self.clients.has_read(&mut self.queues, &mut self.transactions, conn_id);
     }
 
     /// Reports a closed socket. Fully received commands still run, unless the client was killed.
     pub fn closed(&mut self, conn_id: SlabId) {
         let is_over = self.is_closing(conn_id) || self.is_answered(conn_id);
-        let Some(Some(connection)) = self.connections.get_mut(conn_id).filter(|_| !is_over) else {
+        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id).filter(|_| !is_over) else {
             return self.forget_connection(conn_id);
         };
         (connection.is_gone, connection.leaving, connection.flow.taken_bytes) = (true, 0, 0);
-        self.shared.clients.lock().remove(&connection.session.id);
-        self.departed.push(conn_id);
+        self.env.shared.clients.lock().remove(&connection.session.id);
+        self.clients.departed.push(conn_id);
     }
 
     /// Discards the replies to disconnected clients, and removes those whose commands have all run.
     pub(crate) fn close_departed(&mut self) {
-        for key in std::mem::take(&mut self.departed) {
+        for key in std::mem::take(&mut self.clients.departed) {
             self.output(key).into_iter().for_each(Vec::clear);
-            self.has_read(key);
+            self.clients.has_read(&mut self.queues, &mut self.transactions, key);
             self.closed(key);
         }
     }
 
     /// Removes a connection and its subscriptions.
     fn forget_connection(&mut self, conn_id: SlabId) {
-        let Some(Some(connection)) = self.connections.remove(conn_id) else { return };
-        self.shared.clients.lock().remove(&connection.session.id);
-        let who =
-            Subscriber { worker: u16::try_from(self.index).expect("workers are few"), connection: conn_id };
+        let Some(Some(connection)) = self.clients.connections.remove(conn_id) else { return };
+        self.env.shared.clients.lock().remove(&connection.session.id);
+        let who = Subscriber {
+            worker: u16::try_from(self.env.index).expect("workers are few"),
+            connection: conn_id,
+        };
         for kind in [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard] {
             for name in connection.session.subscriptions.names(kind) {
-                self.shared.registry.unsubscribe(kind, name, who);
+                self.env.shared.registry.unsubscribe(kind, name, who);
             }
         }
-        self.end_monitoring(conn_id);
-        self.stop_tracking(conn_id);
-        self.waits.retain(|wait| wait.connection != conn_id);
-        self.shared.blocked.lock().remove(&(who.worker, conn_id));
-        if let Some(paused) = &mut *self.shared.paused.lock() {
+        self.env.end_monitoring(conn_id);
+        self.notify.stop_tracking(&self.env, &mut self.queues, &mut self.peers, conn_id);
+        self.clients.waits.retain(|wait| wait.connection != conn_id);
+        self.env.shared.blocked.lock().remove(&(who.worker, conn_id));
+        if let Some(paused) = &mut *self.env.shared.paused.lock() {
             paused.clients.remove(&(who.worker, conn_id));
         }
         self.forget_blocked(conn_id);
     }
 
     pub(crate) fn kill(&mut self, conn_id: SlabId) {
-        if let Some(Some(connection)) = self.connections.get_mut(conn_id) {
+        if let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) {
             connection.closing = true;
             connection.killed = true;
         }
         self.cancel_scripts_of(conn_id);
-        self.queue_flush(conn_id);
-    }
-
-    /// Flushes a connection at the end of the turn, or slightly later if replies of the same pipeline are
-    /// outstanding: replies from several nodes arrive one by one, and each write costs more than the command.
-    pub(crate) fn queue_flush(&mut self, conn_id: SlabId) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
-        if connection.flush_queued || connection.is_gone {
-            return;
-        }
-        // The next reply may never come.
-        let is_blocked = connection.session.blocked;
-        let waits = !connection.is_direct() && !connection.closing && !connection.killed && !is_blocked;
-        if waits
-            && connection.output.len() < CORK_BYTES_MAX
-            && !(connection.stalled && connection.is_streaming)
-        {
-            let queue = usize::from(connection.is_streaming);
-            let until = self.now + CORK_MAX[queue];
-            // With no output yet, the next reply calls this again.
-            if !connection.output.is_empty() && connection.corked.is_none_or(|corked| until < corked) {
-                connection.corked = Some(until);
-                self.corked[queue].push_back((until, conn_id));
-            }
-            return;
-        }
-        connection.corked = None;
-        connection.flush_queued = true;
-        self.flush.push(Flush::Connection(conn_id));
-    }
-
-    /// Flushes a connection at the end of the turn even if replies are outstanding, or closes it if the
-    /// client has disconnected and there is no output.
-    pub(crate) fn flush_now(&mut self, conn_id: SlabId) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
-        connection.corked = None;
-        if !connection.is_gone && !std::mem::replace(&mut connection.flush_queued, true) {
-            self.flush.push(Flush::Connection(conn_id));
-        }
-    }
-
-    /// Flushes the connections that have waited long enough for their next replies.
-    pub(crate) fn uncork(&mut self) {
-        for queue in 0..self.corked.len() {
-            while let Some(&(until, key)) = self.corked[queue].front() {
-                let connection = self.connections.get_mut(key).and_then(Option::as_mut);
-                match connection.filter(|connection| connection.corked == Some(until)) {
-                    Some(_) if until > self.now => break,
-                    Some(_) => self.flush_now(key),
-                    // Flushed or closed meanwhile.
-                    None => {}
-                }
-                self.corked[queue].pop_front();
-            }
-        }
-    }
-
-    /// Counts a reply that has come after its command was accounted for, if it is an error.
-    pub(crate) fn note_late_error(&self, reply: &[u8]) {
-        if let [b'-', text @ ..] = reply {
-            self.shared.stats.of(self.index).error(text);
-        }
+        self.clients.queue_flush(&self.env, &mut self.queues, conn_id);
     }
 
     pub(crate) fn deliver_to_connection(&mut self, conn_id: SlabId, slot: u64, delivery: Delivery) {
         if let Delivery::Bytes(bytes) = &delivery {
-            self.note_late_error(bytes);
+            self.env.note_late_error(bytes);
         }
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
         match delivery {
             Delivery::Bytes(bytes) => connection.fill(slot, PendingReply::from_vec(bytes), 0),
             Delivery::Released => connection.release(slot),
@@ -250,8 +196,8 @@ impl Worker {
 
     /// Like delivering `Delivery::Bytes`, for a reply borrowed from a link's input.
     pub(crate) fn show_reply(&mut self, conn_id: SlabId, slot: u64, reply: &[u8]) {
-        self.note_late_error(reply);
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        self.env.note_late_error(reply);
+        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
         connection.fill_from(slot, reply);
         self.after_late_reply(conn_id);
     }
@@ -259,8 +205,8 @@ impl Worker {
     /// Called once an awaited reply has been stored in its slot.
     #[inline]
     fn after_late_reply(&mut self, conn_id: SlabId) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
-        limit_output(connection, &self.limits, self.shared.stats.of(self.index));
+        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
+        limit_output(connection, &self.env.limits, self.env.shared.stats.of(self.env.index));
         let goes_on = connection.stalled;
         connection.spend_room();
         if connection.flow.is_throttled {
@@ -273,18 +219,22 @@ impl Worker {
             self.tell_due(conn_id);
         }
         // Processing ends with a flush, which may then wait for the next replies.
-        if goes_on { self.ready.push(conn_id) } else { self.queue_flush(conn_id) }
+        if goes_on {
+            self.queues.ready.push(conn_id)
+        } else {
+            self.clients.queue_flush(&self.env, &mut self.queues, conn_id)
+        }
     }
 
     /// Writes a published message to its subscriber.
     pub(crate) fn show(&mut self, message: &Outgoing) {
-        if usize::from(message.to.worker) != self.index {
+        if usize::from(message.to.worker) != self.env.index {
             let mail = crate::shared::mail::Mail::Publish(vec![message.clone()]);
-            self.shared.post(usize::from(message.to.worker), mail);
+            self.env.shared.post(usize::from(message.to.worker), mail);
             return;
         }
         let key = message.to.connection;
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        let Some(Some(connection)) = self.clients.connections.get_mut(key) else { return };
         // A client that has unsubscribed since would mistake the message for a reply.
         let name = message.pattern.as_ref().unwrap_or(&message.channel);
         if !connection.session.subscriptions.names(message.kind).contains(&name[..]) {
@@ -323,7 +273,7 @@ impl Worker {
         let is_known = matches!(outcome, Outcome::Ready | Outcome::Gated(_));
         let failed = is_known && out.get(mark) == Some(&b'-');
         if failed {
-            self.shared.stats.of(self.index).error(&out[mark + 1..]);
+            self.env.shared.stats.of(self.env.index).error(&out[mark + 1..]);
         }
         match outcome {
             Outcome::Ready => {
@@ -336,10 +286,10 @@ impl Worker {
             Outcome::Gated(gates) => connection.gate(if discard { &[] } else { &out[mark..] }, gates),
             Outcome::Elsewhere | Outcome::Deferred => {
                 if connection.in_flight == 0 {
-                    connection.in_flight_version = self.hop_version();
+                    connection.in_flight_version = self.peers.hop_version(&self.env);
                 }
                 connection.await_reply(matches!(outcome, Outcome::Deferred), discard);
-                connection.session.blocked = self.blocked_connections.contains_key(&conn_id);
+                connection.session.blocked = self.blocking.by_connection.contains_key(&conn_id);
             }
         }
         if direct {
@@ -354,39 +304,114 @@ impl Worker {
     /// Sends a push message: between replies, after those already complete. It overtakes open replies where
     /// the client cannot mistake it for one (RESP3).
     pub(crate) fn push(&mut self, conn_id: SlabId, bytes: &[u8]) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
         match connection.session.version {
             Version::Resp2 => connection.reply(bytes),
             Version::Resp3 => connection.output.extend_from_slice(bytes),
         }
         connection.is_streaming = true;
         let limit = match connection.session.subscriptions.total() {
-            0 => self.limits.output_bytes_max_normal,
-            _ => self.limits.output_bytes_max_pubsub,
+            0 => self.env.limits.output_bytes_max_normal,
+            _ => self.env.limits.output_bytes_max_pubsub,
         };
         let unsent = connection.unsent_bytes();
         if limit > 0 && unsent > limit {
             (connection.closing, connection.killed) = (true, true);
-            self.stat(Counter::OutputLimitCloses, 1);
+            self.env.stat(Counter::OutputLimitCloses, 1);
         } else if !connection.session.no_evict
             && !connection.killed
-            && self.has_too_many_messages(unsent, bytes.len())
+            && self.env.has_too_many_messages(unsent, bytes.len())
         {
             self.evict_client(conn_id, unsent);
         }
         if unsent > CORK_BYTES_MAX {
-            self.note_active(conn_id);
+            self.clients.note_active(conn_id);
         }
-        self.queue_flush(conn_id);
+        self.clients.queue_flush(&self.env, &mut self.queues, conn_id);
+    }
+}
+
+impl Env {
+    /// Counts a reply that has come after its command was accounted for, if it is an error.
+    pub(crate) fn note_late_error(&self, reply: &[u8]) {
+        if let [b'-', text @ ..] = reply {
+            self.shared.stats.of(self.index).error(text);
+        }
+    }
+
+    /// Updates one CLIENT LIST record now: the client is about to read the list, or has changed its entry.
+    pub(crate) fn refresh_record(&self, connection: &mut Connection) {
+        connection.session.buffers = buffers_of(connection);
+        if let Some(record) = self.shared.clients.lock().get_mut(&connection.session.id) {
+            record.info = connection.session.describe(self.now);
+            record.described = self.now;
+            record.is_authenticated = connection.session.authenticated;
+        }
+    }
+}
+
+impl Clients {
+    /// Flushes a connection at the end of the turn, or slightly later if replies of the same pipeline are
+    /// outstanding: replies from several nodes arrive one by one, and each write costs more than the command.
+    pub(crate) fn queue_flush(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        if connection.flush_queued || connection.is_gone {
+            return;
+        }
+        // The next reply may never come.
+        let is_blocked = connection.session.blocked;
+        let waits = !connection.is_direct() && !connection.closing && !connection.killed && !is_blocked;
+        if waits
+            && connection.output.len() < CORK_BYTES_MAX
+            && !(connection.stalled && connection.is_streaming)
+        {
+            let queue = usize::from(connection.is_streaming);
+            let until = env.now + CORK_MAX[queue];
+            // With no output yet, the next reply calls this again.
+            if !connection.output.is_empty() && connection.corked.is_none_or(|corked| until < corked) {
+                connection.corked = Some(until);
+                self.corked[queue].push_back((until, conn_id));
+            }
+            return;
+        }
+        connection.corked = None;
+        connection.flush_queued = true;
+        queues.flush.push(Flush::Connection(conn_id));
+    }
+
+    /// Flushes a connection at the end of the turn even if replies are outstanding, or closes it if the
+    /// client has disconnected and there is no output.
+    pub(crate) fn flush_now(&mut self, queues: &mut Queues, conn_id: SlabId) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        connection.corked = None;
+        if !connection.is_gone && !std::mem::replace(&mut connection.flush_queued, true) {
+            queues.flush.push(Flush::Connection(conn_id));
+        }
+    }
+
+    /// Flushes the connections that have waited long enough for their next replies.
+    pub(crate) fn uncork(&mut self, env: &mut Env, queues: &mut Queues) {
+        for queue in 0..self.corked.len() {
+            while let Some(&(until, key)) = self.corked[queue].front() {
+                let connection = self.connections.get_mut(key).and_then(Option::as_mut);
+                match connection.filter(|connection| connection.corked == Some(until)) {
+                    Some(_) if until > env.now => break,
+                    Some(_) => self.flush_now(queues, key),
+                    // Flushed or closed meanwhile.
+                    None => {}
+                }
+                self.corked[queue].pop_front();
+            }
+        }
     }
 
     /// Updates the CLIENT LIST records of the clients that have been active.
-    pub(crate) fn refresh_records(&mut self) {
+    pub(crate) fn refresh_records(&mut self, env: &Env) {
         let mut active = std::mem::take(&mut self.active);
         for key in active.drain(..) {
             if let Some(Some(mut connection)) = self.connections.get_mut(key).map(Option::take) {
                 connection.active = false;
-                self.refresh_record(&mut connection);
+                env.refresh_record(&mut connection);
                 if let Some(place) = self.connections.get_mut(key) {
                     *place = Some(connection);
                 }
@@ -404,21 +429,11 @@ impl Worker {
         }
     }
 
-    /// Updates one CLIENT LIST record now: the client is about to read the list, or has changed its entry.
-    pub(crate) fn refresh_record(&self, connection: &mut Connection) {
-        connection.session.buffers = buffers_of(connection);
-        if let Some(record) = self.shared.clients.lock().get_mut(&connection.session.id) {
-            record.info = connection.session.describe(self.now);
-            record.described = self.now;
-            record.is_authenticated = connection.session.authenticated;
-        }
-    }
-
     /// Processes every connection that stopped for something that may have changed.
-    pub(crate) fn resume_stalled(&mut self) {
+    pub(crate) fn resume_stalled(&mut self, queues: &mut Queues) {
         for key in self.connections.keys() {
             if matches!(self.connections.get(key), Some(Some(connection)) if connection.stalled) {
-                self.ready.push(key);
+                queues.ready.push(key);
             }
         }
     }

@@ -8,7 +8,10 @@
 use super::connection::{Connection, Queued};
 use crate::base::slab::SlabId;
 use crate::shared::routing::Destination;
-use crate::worker::Worker;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
+use crate::worker::transaction::Transactions;
 use commands::{Args, Command, Flags, Run};
 use smallvec::SmallVec;
 use stdx::{NodeId, PartitionId};
@@ -68,32 +71,27 @@ impl Connection {
     }
 }
 
-impl Worker {
-    /// Whether a command has to wait for what its connection has sent before.
-    pub(crate) fn would_overtake(
-        &self,
-        conn_id: SlabId,
-        connection: &Connection,
-        command: &Command,
-        args: Args<'_>,
-    ) -> bool {
-        let is_exec = command.name == "exec" && connection.transaction.is_some();
-        if connection.deferred > 0 {
-            // Deferred commands may belong to a transaction that has not started, which this one can join.
-            return !(self.may_extend_group(conn_id, connection) && may_join(connection, command, args));
-        }
-        let is_routed =
-            !matches!(command.run, Run::Session(_) | Run::Connection) && connection.transaction.is_none();
-        if connection.in_flight == 0 || !(is_exec || is_routed || command.name == "watch") {
-            return false;
-        }
-        let path = || match is_exec {
-            true => self.path_of_multi(connection),
-            false => self.path_of(command, args),
-        };
-        !connection.pending().admits(is_exec || self.is_ordered(command, args), path)
+impl Env {
+    /// Whether a command takes effect only after the earlier ones of its connection.
+    pub(crate) fn is_ordered(&self, command: &Command, args: Args<'_>) -> bool {
+        self.limits.has_strict_pipelines
+            || command.notifies()
+            || (command.flags.has(Flags::WRITE) && self.wanted_events().tells_commands())
+            || matches!(command.run, Run::Script(_))
+            || command.run.is_everywhere()
+            || command.derives_keys()
+            || command.key_positions(args).nth(1).is_some()
     }
 
+    /// The partitions of a command's keys; empty if it may access other keys.
+    pub(crate) fn partitions_named(&self, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
+        let keys =
+            command.key_positions(args).filter_map(|at| args.get(at)).filter(|_| !command.derives_keys());
+        keys.map(|key| PartitionId::of_key(key, self.routing.partitions().max(1))).collect()
+    }
+}
+
+impl Queues {
     /// Whether a command that ends subscriptions must wait for its connection's earlier publishes.
     pub(crate) fn awaits_own_messages(
         &mut self,
@@ -114,55 +112,67 @@ impl Worker {
         }
         true
     }
+}
 
-    /// Whether a command takes effect only after the earlier ones of its connection.
-    pub(crate) fn is_ordered(&self, command: &Command, args: Args<'_>) -> bool {
-        self.limits.has_strict_pipelines
-            || command.notifies()
-            || (command.flags.has(Flags::WRITE) && self.wanted_events().tells_commands())
-            || matches!(command.run, Run::Script(_))
-            || command.run.is_everywhere()
-            || command.derives_keys()
-            || command.key_positions(args).nth(1).is_some()
+impl PeerLinks {
+    /// Whether a command has to wait for what its connection has sent before.
+    pub(crate) fn would_overtake(
+        &self,
+        env: &Env,
+        transactions: &Transactions,
+        conn_id: SlabId,
+        connection: &Connection,
+        command: &Command,
+        args: Args<'_>,
+    ) -> bool {
+        let is_exec = command.name == "exec" && connection.transaction.is_some();
+        if connection.deferred > 0 {
+            // Deferred commands may belong to a transaction that has not started, which this one can join.
+            return !(transactions.may_extend_group(conn_id, connection)
+                && may_join(connection, command, args));
+        }
+        let is_routed =
+            !matches!(command.run, Run::Session(_) | Run::Connection) && connection.transaction.is_none();
+        if connection.in_flight == 0 || !(is_exec || is_routed || command.name == "watch") {
+            return false;
+        }
+        let path = || match is_exec {
+            true => self.path_of_multi(env, connection),
+            false => self.path_of(env, command, args),
+        };
+        !connection.pending().admits(is_exec || env.is_ordered(command, args), path)
     }
 
-    pub(crate) fn path_of(&self, command: &Command, args: Args<'_>) -> Path {
+    pub(crate) fn path_of(&self, env: &Env, command: &Command, args: Args<'_>) -> Path {
         match command.run {
             Run::Nodes { .. } if self.relays.is_empty() => Path::Broadcast,
             // It may be resent any number of times.
             Run::Blocking(_) => Path::Other,
-            _ => self.path_to(&self.partitions_named(command, args)),
+            _ => self.path_to(env, &env.partitions_named(command, args)),
         }
     }
 
     /// The path of a request on these partitions.
-    pub(crate) fn path_to(&self, partitions: &[PartitionId]) -> Path {
-        match self.routing.destination(partitions) {
+    pub(crate) fn path_to(&self, env: &Env, partitions: &[PartitionId]) -> Path {
+        match env.routing.destination(partitions) {
             Destination::There(node) if self.link_to(node).is_some() => Path::Link(node),
             _ => Path::Other,
         }
     }
 
-    fn path_of_multi(&self, connection: &Connection) -> Path {
-        let count = self.routing.partitions().max(1);
+    fn path_of_multi(&self, env: &Env, connection: &Connection) -> Path {
+        let count = env.routing.partitions().max(1);
         let mut partitions: Vec<_> =
             connection.watches.iter().map(|it| PartitionId::of_key(&it.key, count)).collect();
         for queued in connection.transaction.iter().flat_map(|transaction| &transaction.queue) {
             let words: SmallVec<[&[u8]; 16]> = queued.words.iter().collect();
-            let named = self.partitions_named(queued.command, Args::new(&words));
+            let named = env.partitions_named(queued.command, Args::new(&words));
             if named.is_empty() {
                 return Path::Other;
             }
             partitions.extend(named);
         }
-        self.path_to(&partitions)
-    }
-
-    /// The partitions of a command's keys; empty if it may access other keys.
-    pub(crate) fn partitions_named(&self, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
-        let keys =
-            command.key_positions(args).filter_map(|at| args.get(at)).filter(|_| !command.derives_keys());
-        keys.map(|key| PartitionId::of_key(key, self.routing.partitions().max(1))).collect()
+        self.path_to(env, &partitions)
     }
 }
 

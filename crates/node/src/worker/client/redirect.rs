@@ -6,6 +6,7 @@ use crate::base::reply_to::ReplyTo;
 use crate::shared::routing::Destination;
 use crate::wire::frame::Scope;
 use crate::worker::Worker;
+use crate::worker::env::Env;
 use crate::worker::route::dispatch::Meta;
 use crate::worker::route::stale_reads::only_reads;
 use commands::{Args, Command, Flags};
@@ -14,20 +15,6 @@ use stdx::PartitionId;
 use stdx::crc16::slot_of;
 
 impl Worker {
-    /// Whether commands on other nodes' keys may be redirected or read from a replica, not forwarded.
-    pub(crate) fn knows_cluster(&self, connection: &Connection) -> bool {
-        self.limits.redirects || connection.session.readonly
-    }
-
-    /// The partitions of a whole-keyspace command: a cluster-aware client asks each node for its own.
-    pub(crate) fn partitions_for(&self, command: &Command) -> Vec<PartitionId> {
-        let mut partitions = self.routing.all();
-        if self.limits.redirects && command.flags.has(Flags::READONLY) {
-            partitions.retain(|id| self.routing.own_primary_epoch(*id).is_some());
-        }
-        partitions
-    }
-
     /// Answers with a replica read or MOVED instead of forwarding, if the client has opted in.
     ///
     /// A running transaction or script is never redirected, nor is a command whose keys span nodes.
@@ -39,14 +26,14 @@ impl Worker {
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> bool {
-        if !self.knows_cluster(connection) || meta.scope != Scope::Keys {
+        if !self.env.knows_cluster(connection) || meta.scope != Scope::Keys {
             return false;
         }
         let first = command.key_positions(args).next().and_then(|index| args.get(index));
-        let (Some(key), Some(partitions)) = (first, self.partitions_of(command, args, meta)) else {
+        let (Some(key), Some(partitions)) = (first, self.env.partitions_of(command, args, meta)) else {
             return false;
         };
-        let destination = self.routing.destination(&partitions);
+        let destination = self.env.routing.destination(&partitions);
         // A replica may lack the client's own in-flight writes. A tracking client gets invalidations as soon
         // as the primary has a change, so it must not read an older value afterwards.
         let session = &connection.session;
@@ -61,10 +48,26 @@ impl Worker {
             return true;
         }
         let Destination::There(node) = destination else { return false };
-        let Some(member) = self.routing.map.member(node).filter(|_| self.limits.redirects) else {
+        let Some(member) = self.env.routing.map.member(node).filter(|_| self.env.limits.redirects) else {
             return false;
         };
         Reply::new(out, meta.version).error(&format!("MOVED {} {}", slot_of(key).0, member.resp));
         true
+    }
+}
+
+impl Env {
+    /// Whether commands on other nodes' keys may be redirected or read from a replica, not forwarded.
+    pub(crate) fn knows_cluster(&self, connection: &Connection) -> bool {
+        self.limits.redirects || connection.session.readonly
+    }
+
+    /// The partitions of a whole-keyspace command: a cluster-aware client asks each node for its own.
+    pub(crate) fn partitions_for(&self, command: &Command) -> Vec<PartitionId> {
+        let mut partitions = self.routing.all();
+        if self.limits.redirects && command.flags.has(Flags::READONLY) {
+            partitions.retain(|id| self.routing.own_primary_epoch(*id).is_some());
+        }
+        partitions
     }
 }

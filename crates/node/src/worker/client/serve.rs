@@ -11,8 +11,14 @@ use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::memory::LARGE_BYTES;
 use crate::wire::frame::Scope;
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
 use crate::worker::fast_path::parsed_batch::{self, ParsedBatch, Tail};
+use crate::worker::notify::Notifications;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::{Meta, Outcome};
+use crate::worker::transaction::Transactions;
 use crate::worker::{Worker, multi};
 use commands::session::{ReplyMode, SessionCtx};
 use commands::table::SessionFn;
@@ -31,19 +37,21 @@ enum Next {
 impl Worker {
     /// Runs the commands that have arrived on a connection, as far as they can be run now.
     pub fn process(&mut self, conn_id: SlabId) {
-        let Some(mut connection) = self.connections.get_mut(conn_id).and_then(Option::take) else { return };
+        let Some(mut connection) = self.clients.connections.get_mut(conn_id).and_then(Option::take) else {
+            return;
+        };
         if connection.flow.has_overflow() {
             connection.refill_input();
         }
         let mut input = std::mem::take(&mut connection.input);
-        let mut batch = self.batch.take().unwrap_or_default();
-        (connection.stalled, self.has_woken) = (false, false);
+        let mut batch = self.fast_path.batch.take().unwrap_or_default();
+        (connection.stalled, self.queues.has_woken) = (false, false);
         if !std::mem::replace(&mut connection.active, true) {
-            self.active.push(conn_id);
+            self.clients.active.push(conn_id);
         }
         let (mut at, mut missing) = (0, 0);
         while !connection.closing {
-            if self.must_wait(conn_id, &mut connection) {
+            if self.peers.must_wait(&mut self.env, &self.transactions, conn_id, &mut connection) {
                 connection.stalled = true;
                 break;
             }
@@ -51,7 +59,7 @@ impl Worker {
             let is_own = prepared.is_none();
             let client_range = match prepared {
                 Some(client_range) => client_range,
-                None => self.look_at(&mut batch, conn_id, &mut connection, &input, at),
+                None => self.env.look_at(&mut batch, conn_id, &mut connection, &input, at),
             };
             at = client_range.at;
             let complete =
@@ -65,7 +73,7 @@ impl Worker {
             }
             match client_range.tail {
                 Tail::Open if at == input.len() => break,
-                Tail::Open if self.yields(conn_id, &mut connection) => break,
+                Tail::Open if self.queues.yields(&self.env, conn_id, &mut connection) => break,
                 Tail::Open => {}
                 Tail::Incomplete { .. } if at == input.len() => break,
                 // `prepare` keeps no parser state for a partial command, so parse it again.
@@ -73,47 +81,25 @@ impl Worker {
                 Tail::Incomplete { needed } => {
                     // A large value arrives in many pieces.
                     missing = needed;
-                    connection.closing |= input.len() - at > self.limits.query_bytes_max;
+                    connection.closing |= input.len() - at > self.env.limits.query_bytes_max;
                     break;
                 }
                 Tail::Broken(error) => {
                     let mode = connection.session.reply_mode;
-                    self.answer_error(&mut connection, &format!("ERR {}", error.message()), mode);
+                    self.env.answer_error(&mut connection, &format!("ERR {}", error.message()), mode);
                     connection.closing = true;
                 }
             }
         }
-        self.batch = Some(batch);
+        self.fast_path.batch = Some(batch);
         input.drain(..at);
         connection.input = input;
-        self.settle_input(conn_id, &mut connection, at, missing);
-        limit_output(&mut connection, &self.limits, self.shared.stats.of(self.index));
-        if let Some(place) = self.connections.get_mut(conn_id) {
+        self.cron.settle_input(&self.env, &mut self.queues, conn_id, &mut connection, at, missing);
+        limit_output(&mut connection, &self.env.limits, self.env.shared.stats.of(self.env.index));
+        if let Some(place) = self.clients.connections.get_mut(conn_id) {
             *place = Some(connection);
         }
-        self.queue_flush(conn_id);
-    }
-
-    /// After `taken` bytes of input have been run, with `missing` bytes of the next command still to come.
-    #[inline]
-    fn settle_input(
-        &mut self,
-        conn_id: SlabId,
-        connection: &mut Connection,
-        taken: usize,
-        mut missing: usize,
-    ) {
-        if taken > 0 {
-            connection.spend_room();
-        } else if connection.stalled {
-            // Nothing was parsed.
-            missing = connection.flow.expected_bytes.saturating_sub(connection.input.len());
-        }
-        self.expect_input(conn_id, connection, missing);
-        if taken > LARGE_BYTES {
-            // Evict now: the next write may never come.
-            self.make_room(Duration::ZERO);
-        }
+        self.clients.queue_flush(&self.env, &mut self.queues, conn_id);
     }
 
     /// Runs commands that were parsed ahead; false if it stopped early. Advances `at` past those that ran.
@@ -128,7 +114,9 @@ impl Worker {
     ) -> bool {
         let mut next = steps.start;
         while let Some(step) = batch.step(next).filter(|_| next < steps.end && !connection.closing) {
-            if next > steps.start && self.must_wait(conn_id, connection) {
+            if next > steps.start
+                && self.peers.must_wait(&mut self.env, &self.transactions, conn_id, connection)
+            {
                 connection.stalled = true;
                 return false;
             }
@@ -136,19 +124,22 @@ impl Worker {
             if ran > 0 {
                 next += ran;
                 *at = batch.step(next - 1).map_or(*at, |step| step.span.end);
-                if next < steps.end && self.is_woken_before(batch, next) && self.yields(conn_id, connection) {
+                if next < steps.end
+                    && self.queues.is_woken_before(batch, next)
+                    && self.queues.yields(&self.env, conn_id, connection)
+                {
                     return false;
                 }
                 continue;
             }
             let mut words = parsed_batch::Argv::new();
             batch.words(next, input, &mut words);
-            let locations = self.prefetched_locations(batch, step);
+            let locations = self.env.prefetched_locations(batch, step);
             match self.handle(conn_id, connection, Args::new(&words), step.command, &locations) {
                 Next::Continue => {
                     (*at, next) = (step.span.end, next + 1);
-                    let is_over = || self.is_woken_before(batch, next) || self.is_turn_over();
-                    if next < steps.end && is_over() && self.yields(conn_id, connection) {
+                    let is_over = || self.queues.is_woken_before(batch, next) || self.env.is_turn_over();
+                    if next < steps.end && is_over() && self.queues.yields(&self.env, conn_id, connection) {
                         return false;
                     }
                 }
@@ -161,31 +152,6 @@ impl Worker {
         true
     }
 
-    /// Whether a woken client must be served before the next step. Not between XADDs: a stream reader removes
-    /// nothing, and can read several entries at once.
-    fn is_woken_before(&self, batch: &ParsedBatch, next: usize) -> bool {
-        let name = |step: usize| batch.step(step).and_then(|step| step.command).map(|command| command.name);
-        self.has_woken && (name(next), name(next - 1)) != (Some("xadd"), Some("xadd"))
-    }
-
-    /// Whether the next command has to wait for replies of earlier ones, or for its client to read them.
-    #[inline]
-    fn must_wait(&mut self, conn_id: SlabId, connection: &mut Connection) -> bool {
-        connection.flow.is_backed_up = self.is_backed_up(connection);
-        connection.flow.is_backed_up
-            || (connection.deferred > 0 && !self.may_extend_group(conn_id, connection))
-            || connection.is_saturated(self.is_pressed)
-            || (connection.in_flight > 0 && connection.in_flight_version != self.hop_version())
-    }
-
-    pub(crate) fn parse_limits(&self, connection: &Connection) -> ParseLimits {
-        if connection.session.authenticated {
-            ParseLimits { bulk_bytes_max: self.limits.bulk_bytes_max, ..ParseLimits::default() }
-        } else {
-            ParseLimits::unauthenticated()
-        }
-    }
-
     /// Runs one command of a connection, or queues it in its transaction.
     fn handle(
         &mut self,
@@ -196,7 +162,7 @@ impl Worker {
         locations: &[KeyLocation],
     ) -> Next {
         let mode = connection.session.reply_mode;
-        self.refresh_user(conn_id, connection);
+        self.blocking.refresh_user(&self.env, conn_id, connection);
         if connection.closing {
             return Next::Continue;
         }
@@ -210,7 +176,7 @@ impl Worker {
             connection.closing = true;
             return Next::Continue;
         }
-        let command = match self.admit(connection, args, command) {
+        let command = match self.cron.admit(&mut self.env, &mut self.queues, connection, args, command) {
             Ok(command) => command,
             Err(mut error) => {
                 let ends = args.is(0, "exec") && connection.transaction.is_some();
@@ -226,31 +192,31 @@ impl Worker {
                 } else if let Some(transaction) = &mut connection.transaction {
                     transaction.spoiled = true;
                 }
-                self.answer_error(connection, &error, mode);
+                self.env.answer_error(connection, &error, mode);
                 return Next::Continue;
             }
         };
-        if self.paused(command, args, Some((conn_id, connection)))
+        if self.env.paused(command, args, Some((conn_id, connection)))
             || is_hasty(command, connection)
-            || self.would_overtake(conn_id, connection, command, args)
-            || self.awaits_own_messages(conn_id, connection, command)
+            || self.peers.would_overtake(&self.env, &self.transactions, conn_id, connection, command, args)
+            || self.queues.awaits_own_messages(conn_id, connection, command)
         {
             return Next::Wait;
         }
         if connection.transaction.is_some() && !is_immediate(command) {
-            return self.queue(connection, command, args, mode);
+            return self.env.queue(connection, command, args, mode);
         }
-        self.show_script(&connection.session, connection.session.db, command, args);
-        let (started, reads) = (self.now, self.remember_reads(conn_id, connection, command, args));
+        self.env.show_script(&connection.session, connection.session.db, command, args);
+        let (started, reads) = (self.env.now, self.remember_reads(conn_id, connection, command, args));
         let ran = match command.run {
             Run::Session(run) => Some(self.run_session(conn_id, connection, command, run, args, mode)),
             Run::Connection => self.run_connection(conn_id, connection, command, args, mode),
             _ => self.run_routed(conn_id, connection, command, (args, locations), mode),
         };
         let Some(failed) = ran else { return Next::Wait };
-        self.await_reads(conn_id, connection, (command, args), reads);
-        self.show_command(&connection.session, connection.session.db, command, args);
-        self.stat(Counter::Commands, 1);
+        self.blocking.await_reads(conn_id, connection, (command, args), reads);
+        self.env.show_command(&connection.session, connection.session.db, command, args);
+        self.env.stat(Counter::Commands, 1);
         self.account(connection, command, args, started, failed);
         Next::Continue
     }
@@ -266,23 +232,27 @@ impl Worker {
         mode: ReplyMode,
     ) -> bool {
         if command.name.starts_with("client|") {
-            self.refresh_record(connection);
+            self.env.refresh_record(connection);
         }
         let mut bytes = Vec::new();
-        let reply_to = self.reply_to(Owner::Connection(conn_id), connection.next_slot());
-        let mut host = self.host_answering(Some(conn_id), Some((reply_to, connection.session.version)));
+        let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
+        let mut host = self.queues.host_answering(
+            &self.env,
+            Some(conn_id),
+            Some((reply_to, connection.session.version)),
+        );
         let mut reply = Reply::new(&mut bytes, connection.session.version);
         run(&mut SessionCtx { session: &mut connection.session, host: &mut host }, args, &mut reply);
         let is_late = host.is_late;
-        self.after_session(conn_id, connection);
+        self.peers.after_session(&self.env, &mut self.queues, &mut self.notify, conn_id, connection);
         if command.name == "config|set" {
             // This worker applies the change at once, the others on their next tick.
-            self.refresh_limits();
-            self.make_room(Duration::ZERO);
+            self.env.refresh_limits();
+            self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
         }
         let failed = bytes.first() == Some(&b'-');
         if failed {
-            self.shared.stats.of(self.index).error(&bytes[1..]);
+            self.env.shared.stats.of(self.env.index).error(&bytes[1..]);
         }
         // Confirmations of subscriptions are messages, not replies.
         let is_message = command.flags.has(Flags::PUBSUB) && command.name.ends_with("subscribe");
@@ -293,21 +263,6 @@ impl Worker {
             connection.reply(&bytes);
         }
         failed
-    }
-
-    /// Applies what a session command has changed.
-    fn after_session(&mut self, conn_id: SlabId, connection: &mut Connection) {
-        if !connection.session.monitoring {
-            self.end_monitoring(conn_id);
-        }
-        self.follow_tracking(conn_id, connection);
-        if !connection.session.in_multi {
-            connection.transaction = None;
-        }
-        if connection.session.watching == 0 {
-            connection.watches.clear();
-        }
-        connection.closing |= connection.session.close_after_reply;
     }
 
     /// Runs a command that is routed by its keys, partitions or nodes; true if it answered with an error at
@@ -321,9 +276,13 @@ impl Worker {
         mode: ReplyMode,
     ) -> Option<bool> {
         let (mut out, mark, direct) = Self::room_for_reply(connection);
-        let reply_to = self.reply_to(Owner::Connection(conn_id), connection.next_slot());
+        let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
         // What a script calls is checked where it runs.
-        let caller = if matches!(command.run, Run::Script(_)) { self.caller_of(connection) } else { None };
+        let caller = if matches!(command.run, Run::Script(_)) {
+            self.scripts.caller_of(&self.env, connection)
+        } else {
+            None
+        };
         let words: Vec<&[u8]>;
         let (scope, args) = match &caller {
             None => (Scope::Keys, args),
@@ -340,21 +299,24 @@ impl Worker {
             touch: !session.no_touch,
             partitions: &[],
             locations,
-            deadline: self.deadline(),
+            deadline: self.env.deadline(),
         };
         let outcome = match self.answer_in_place(connection, (command, args), &meta, reply_to, &mut out) {
             true => Outcome::Ready,
             false => self.submit(command, args, &meta, reply_to, &mut out),
         };
         if outcome == Outcome::Elsewhere {
-            connection.note_sent(self.path_of(command, args), matches!(command.run, Run::Script(_)));
+            connection.note_sent(
+                self.peers.path_of(&self.env, command, args),
+                matches!(command.run, Run::Script(_)),
+            );
         }
         let may_wait = matches!(outcome, Outcome::Ready | Outcome::Gated(_))
             && out.len() - mark > LARGE_BYTES
             && crate::worker::route::stale_reads::only_reads(command);
         if may_wait
             && connection.session.tracking.is_none()
-            && !self.keeps_reply(conn_id, connection, out.len() - mark)
+            && !self.env.keeps_reply(conn_id, connection, out.len() - mark)
         {
             if direct {
                 connection.output = out[..mark].to_vec();
@@ -378,10 +340,10 @@ impl Worker {
         failed: bool,
     ) {
         // Running a command on partitions has read the clock at its end, for the lease.
-        if self.now == started {
-            self.now = self.shared.clock.mono();
+        if self.env.now == started {
+            self.env.now = self.env.shared.clock.mono();
         }
-        let ended = self.now;
+        let ended = self.env.now;
         let nanos = ended.0 - started.0;
         // A blocked command, or a script that became a transaction, has not run yet; see `account_late`.
         let waits = match command.run {
@@ -390,19 +352,104 @@ impl Worker {
             _ => false,
         };
         if !waits {
-            self.shared.stats.of(self.index).ran(command.index(), 1, nanos, u64::from(failed));
+            self.env.shared.stats.of(self.env.index).ran(command.index(), 1, nanos, u64::from(failed));
         }
         connection.session.last_command = command.name;
         connection.session.last_interaction = ended;
         if command.name != "asking" {
             connection.session.asking = false;
         }
-        if self.is_slow(nanos) && !waits {
-            self.log_if_slow(connection, command, args, nanos);
+        if self.env.is_slow(nanos) && !waits {
+            self.env.log_if_slow(connection, command, args, nanos);
         }
-        self.sample_command(command, args);
+        self.sampler.sample_command(&mut self.env, command, args);
         if matches!(command.run, Run::Session(_) | Run::Connection) && changes_record(command) {
-            self.refresh_record(connection);
+            self.env.refresh_record(connection);
+        }
+    }
+}
+
+impl Env {
+    pub(crate) fn parse_limits(&self, connection: &Connection) -> ParseLimits {
+        if connection.session.authenticated {
+            ParseLimits { bulk_bytes_max: self.limits.bulk_bytes_max, ..ParseLimits::default() }
+        } else {
+            ParseLimits::unauthenticated()
+        }
+    }
+}
+
+impl Queues {
+    /// Whether a woken client must be served before the next step. Not between XADDs: a stream reader removes
+    /// nothing, and can read several entries at once.
+    fn is_woken_before(&self, batch: &ParsedBatch, next: usize) -> bool {
+        let name = |step: usize| batch.step(step).and_then(|step| step.command).map(|command| command.name);
+        self.has_woken && (name(next), name(next - 1)) != (Some("xadd"), Some("xadd"))
+    }
+}
+
+impl PeerLinks {
+    /// Whether the next command has to wait for replies of earlier ones, or for its client to read them.
+    #[inline]
+    fn must_wait(
+        &self,
+        env: &mut Env,
+        transactions: &Transactions,
+        conn_id: SlabId,
+        connection: &mut Connection,
+    ) -> bool {
+        connection.flow.is_backed_up = env.is_backed_up(connection);
+        connection.flow.is_backed_up
+            || (connection.deferred > 0 && !transactions.may_extend_group(conn_id, connection))
+            || connection.is_saturated(env.is_pressed)
+            || (connection.in_flight > 0 && connection.in_flight_version != self.hop_version(env))
+    }
+
+    /// Applies what a session command has changed.
+    fn after_session(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        notify: &mut Notifications,
+        conn_id: SlabId,
+        connection: &mut Connection,
+    ) {
+        if !connection.session.monitoring {
+            env.end_monitoring(conn_id);
+        }
+        notify.follow_tracking(env, queues, self, conn_id, connection);
+        if !connection.session.in_multi {
+            connection.transaction = None;
+        }
+        if connection.session.watching == 0 {
+            connection.watches.clear();
+        }
+        connection.closing |= connection.session.close_after_reply;
+    }
+}
+
+impl Cron {
+    /// After `taken` bytes of input have been run, with `missing` bytes of the next command still to come.
+    #[inline]
+    fn settle_input(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        conn_id: SlabId,
+        connection: &mut Connection,
+        taken: usize,
+        mut missing: usize,
+    ) {
+        if taken > 0 {
+            connection.spend_room();
+        } else if connection.stalled {
+            // Nothing was parsed.
+            missing = connection.flow.expected_bytes.saturating_sub(connection.input.len());
+        }
+        queues.expect_input(env, conn_id, connection, missing);
+        if taken > LARGE_BYTES {
+            // Evict now: the next write may never come.
+            self.make_room(env, queues, Duration::ZERO);
         }
     }
 }

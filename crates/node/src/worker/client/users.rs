@@ -8,114 +8,48 @@ use crate::base::stats::denied;
 use crate::transaction::multi::decode_transaction;
 use crate::wire::frame::{Argv, Scope};
 use crate::worker::Worker;
+use crate::worker::blocking::BlockedCommands;
+use crate::worker::client::Clients;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use commands::acl::{Denial, LogContext, Reason, Refused, User, outlives_subscriptions};
 use commands::{Args, Command};
 use std::sync::Arc;
 
 impl Worker {
-    /// Rechecks every connection after the users have changed.
-    pub(crate) fn refresh_users(&mut self) {
-        let generation = self.shared.users.generation();
-        if std::mem::replace(&mut self.users_seen, generation) == generation {
-            return;
-        }
-        for key in self.connections.keys() {
-            let Some(mut connection) = self.connections.get_mut(key).and_then(Option::take) else { continue };
-            self.refresh_user(key, &mut connection);
-            let closes = connection.closing;
-            if let Some(place) = self.connections.get_mut(key) {
-                *place = Some(connection);
-            }
-            if closes {
-                self.queue_flush(key);
-            }
-        }
+    /// NOAUTH for a command deferred before the cluster's users were known, if its client must authenticate.
+    pub(crate) fn refusal_of_stranger(&mut self, reply_to: ReplyTo) -> Option<&'static str> {
+        self.clients.refresh_users(&self.env, &mut self.queues, &self.blocking);
+        let Owner::Connection(key) = self.multi_node_ops.root(reply_to).owner else { return None };
+        let connection = self.clients.connections.get(key)?.as_deref()?;
+        (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
     }
 
-    /// Picks up changes to a connection's user. If the user was deleted, or may no longer access a subscribed
-    /// channel, the connection closes after its pending replies.
-    pub(crate) fn refresh_user(&self, conn_id: SlabId, connection: &mut Connection) {
-        let generation = self.shared.users.generation();
-        let session = &mut connection.session;
-        if session.users_seen == generation {
-            return;
-        }
-        let was_uninformed = self.shared.users.was_uninformed(session.users_seen);
-        let former = Arc::clone(&session.user);
-        session.users_seen = generation;
-        let users = self.shared.users.users();
-        let is_over = match users.get(session.user.name()) {
-            Some(user) if Arc::ptr_eq(user, &session.user) => false,
-            Some(user) => {
-                session.user = Arc::clone(user);
-                !outlives_subscriptions(user, &session.subscriptions)
-            }
-            None => {
-                (session.user, session.authenticated) = (Arc::clone(users.default_user()), false);
-                true
-            }
+    /// Logs a script's ACL denial on the node that its client is connected to.
+    #[cold]
+    pub(crate) fn note_refused_script(&mut self, reply_to: ReplyTo, refused: Refused) {
+        let asked = match reply_to.owner {
+            Owner::Link(link) => self.peers.links.get(link).map(|link| link.peer.node),
+            _ => None,
         };
-        if was_uninformed && !Arc::ptr_eq(&session.user, &former) {
-            session.authenticated = session.user.is_open();
-        }
-        if is_over {
-            connection.closing = true;
-            connection.killed |= self.blocked_connections.contains_key(&conn_id);
-        } else if Arc::ptr_eq(&session.user, users.default_user()) {
-            // The default user may have lost its password since the client connected.
-            session.authenticated |= session.user.is_open();
+        match asked.and_then(|node| self.peers.link_to(node)) {
+            Some(link) => {
+                let Refused { reason, object, user, client, .. } = &refused;
+                let words = [reason.name().as_bytes(), object, user, client.as_bytes()];
+                self.tell(link, Scope::Refused, Argv::copy_of(&words));
+            }
+            None => self.env.refused(refused),
         }
     }
+}
 
+impl Env {
     /// Logs a command that was denied to a connection's user.
     #[cold]
     pub(crate) fn note_denial(&self, connection: &Connection, denial: &Denial, context: LogContext) {
         let client = commands::client::list::line(&connection.session.describe(self.now));
         let user = connection.session.user.name();
         self.refused(Refused::command(denial, user, context, client.trim_end().to_owned()));
-    }
-
-    /// The ACL error for a blocked or deferred command that its user may no longer run.
-    pub(crate) fn refusal_of_waiting(
-        &self,
-        reply_to: ReplyTo,
-        command: &Command,
-        args: Args<'_>,
-    ) -> Option<String> {
-        let Owner::Connection(key) = reply_to.owner else { return None };
-        // A connection that is being processed was checked a moment ago.
-        let connection = self.connections.get(key)?.as_deref()?;
-        let users = self.shared.users.users();
-        let user = users.get(connection.session.user.name())?;
-        let denial = commands::acl::check_command(user, command, args).err()?;
-        self.note_denial(connection, &denial, LogContext::Toplevel);
-        Some(denial.error(user))
-    }
-
-    /// Like `refusal_of_waiting` for a deferred request, including the commands of a transaction.
-    pub(crate) fn refusal_of_deferred(
-        &self,
-        reply_to: ReplyTo,
-        scope: Scope,
-        command: &Command,
-        args: Args<'_>,
-    ) -> Option<String> {
-        if scope != Scope::Transaction {
-            return self.refusal_of_waiting(reply_to, command, args);
-        }
-        let queued = decode_transaction(args)?.commands;
-        queued.iter().find_map(|queued| {
-            let (words, _) = script_caller::split(queued.words, queued.has_caller);
-            self.refusal_of_waiting(reply_to, queued.command.as_ref().ok()?, Args::new(words))
-        })
-    }
-
-    /// NOAUTH for a command deferred before the cluster's users were known, if its client must authenticate.
-    pub(crate) fn refusal_of_stranger(&mut self, reply_to: ReplyTo) -> Option<&'static str> {
-        self.refresh_users();
-        let Owner::Connection(key) = self.root(reply_to).owner else { return None };
-        let connection = self.connections.get(key)?.as_deref()?;
-        (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
     }
 
     /// Checks whether `user` may run an in-process call; the error is the complete error reply.
@@ -132,23 +66,6 @@ impl Worker {
         })
     }
 
-    /// Logs a script's ACL denial on the node that its client is connected to.
-    #[cold]
-    pub(crate) fn note_refused_script(&mut self, reply_to: ReplyTo, refused: Refused) {
-        let asked = match reply_to.owner {
-            Owner::Link(link) => self.links.get(link).map(|link| link.peer.node),
-            _ => None,
-        };
-        match asked.and_then(|node| self.link_to(node)) {
-            Some(link) => {
-                let Refused { reason, object, user, client, .. } = &refused;
-                let words = [reason.name().as_bytes(), object, user, client.as_bytes()];
-                self.tell(link, Scope::Refused, Argv::copy_of(&words));
-            }
-            None => self.refused(refused),
-        }
-    }
-
     /// Logs an ACL denial from another node that runs a script for a client of this one.
     pub(crate) fn take_refused(&self, args: Args<'_>) {
         if let [reason, object, user, client] = args.as_slice()
@@ -163,5 +80,100 @@ impl Worker {
     pub(crate) fn refused(&self, refused: Refused) {
         self.stat(denied(refused.reason), 1);
         self.shared.users.log.lock().add(refused, self.wall, self.limits.acl_log_len_max);
+    }
+}
+
+impl Clients {
+    /// Rechecks every connection after the users have changed.
+    pub(crate) fn refresh_users(&mut self, env: &Env, queues: &mut Queues, blocking: &BlockedCommands) {
+        let generation = env.shared.users.generation();
+        if std::mem::replace(&mut self.users_seen, generation) == generation {
+            return;
+        }
+        for key in self.connections.keys() {
+            let Some(mut connection) = self.connections.get_mut(key).and_then(Option::take) else { continue };
+            blocking.refresh_user(env, key, &mut connection);
+            let closes = connection.closing;
+            if let Some(place) = self.connections.get_mut(key) {
+                *place = Some(connection);
+            }
+            if closes {
+                self.queue_flush(env, queues, key);
+            }
+        }
+    }
+
+    /// The ACL error for a blocked or deferred command that its user may no longer run.
+    pub(crate) fn refusal_of_waiting(
+        &self,
+        env: &Env,
+        reply_to: ReplyTo,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Option<String> {
+        let Owner::Connection(key) = reply_to.owner else { return None };
+        // A connection that is being processed was checked a moment ago.
+        let connection = self.connections.get(key)?.as_deref()?;
+        let users = env.shared.users.users();
+        let user = users.get(connection.session.user.name())?;
+        let denial = commands::acl::check_command(user, command, args).err()?;
+        env.note_denial(connection, &denial, LogContext::Toplevel);
+        Some(denial.error(user))
+    }
+
+    /// Like `refusal_of_waiting` for a deferred request, including the commands of a transaction.
+    pub(crate) fn refusal_of_deferred(
+        &self,
+        env: &Env,
+        reply_to: ReplyTo,
+        scope: Scope,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Option<String> {
+        if scope != Scope::Transaction {
+            return self.refusal_of_waiting(env, reply_to, command, args);
+        }
+        let queued = decode_transaction(args)?.commands;
+        queued.iter().find_map(|queued| {
+            let (words, _) = script_caller::split(queued.words, queued.has_caller);
+            self.refusal_of_waiting(env, reply_to, queued.command.as_ref().ok()?, Args::new(words))
+        })
+    }
+}
+
+impl BlockedCommands {
+    /// Picks up changes to a connection's user. If the user was deleted, or may no longer access a subscribed
+    /// channel, the connection closes after its pending replies.
+    pub(crate) fn refresh_user(&self, env: &Env, conn_id: SlabId, connection: &mut Connection) {
+        let generation = env.shared.users.generation();
+        let session = &mut connection.session;
+        if session.users_seen == generation {
+            return;
+        }
+        let was_uninformed = env.shared.users.was_uninformed(session.users_seen);
+        let former = Arc::clone(&session.user);
+        session.users_seen = generation;
+        let users = env.shared.users.users();
+        let is_over = match users.get(session.user.name()) {
+            Some(user) if Arc::ptr_eq(user, &session.user) => false,
+            Some(user) => {
+                session.user = Arc::clone(user);
+                !outlives_subscriptions(user, &session.subscriptions)
+            }
+            None => {
+                (session.user, session.authenticated) = (Arc::clone(users.default_user()), false);
+                true
+            }
+        };
+        if was_uninformed && !Arc::ptr_eq(&session.user, &former) {
+            session.authenticated = session.user.is_open();
+        }
+        if is_over {
+            connection.closing = true;
+            connection.killed |= self.by_connection.contains_key(&conn_id);
+        } else if Arc::ptr_eq(&session.user, users.default_user()) {
+            // The default user may have lost its password since the client connected.
+            session.authenticated |= session.user.is_open();
+        }
     }
 }

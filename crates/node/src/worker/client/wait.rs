@@ -4,6 +4,9 @@ use super::connection::Connection;
 use crate::base::reply_to::{Delivery, Owner};
 use crate::base::slab::SlabId;
 use crate::worker::Worker;
+use crate::worker::client::Clients;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use commands::blocking::milliseconds;
 use commands::session::ReplyMode;
 use commands::{Args, Command, transaction as texts};
@@ -39,53 +42,32 @@ impl Worker {
         args: Args<'_>,
         mode: ReplyMode,
     ) -> Option<bool> {
-        let timeout = match self.wanted(command, args) {
+        let timeout = match self.env.wanted(command, args) {
             Ok((_, timeout)) => timeout,
-            Err(error) => return self.answer(connection, Err(&error), mode),
+            Err(error) => return self.env.answer(connection, Err(&error), mode),
         };
         // Replies of earlier writes come first; once they are out, those writes are committed.
         if connection.open_replies() > 0 {
             return None;
         }
         // Only now does the log position cover all of those writes.
-        let Ok((wanted, _)) = self.wanted(command, args) else { return None };
+        let Ok((wanted, _)) = self.env.wanted(command, args) else { return None };
         let slot = connection.next_slot();
-        connection.in_flight_version = self.in_flight_version(connection);
+        connection.in_flight_version = self.peers.in_flight_version(&self.env, connection);
         let discard = connection.discards(mode);
         connection.await_reply(true, discard);
-        let deadline = (timeout > 0).then(|| self.now + Duration::from_millis(timeout));
+        let deadline = (timeout > 0).then(|| self.env.now + Duration::from_millis(timeout));
         let version = connection.session.version;
-        self.waits.push(Wait { connection: key, slot, version, wanted, deadline });
-        self.note_blocked(self.reply_to(Owner::Connection(key), slot), true);
-        self.check_waits();
+        self.clients.waits.push(Wait { connection: key, slot, version, wanted, deadline });
+        self.clients.note_blocked(&self.env, self.env.reply_to(Owner::Connection(key), slot), true);
+        self.clients.check_waits(&self.env, &mut self.queues);
         // The connection is taken out of the slab while its command runs.
-        connection.session.blocked = self.waits.iter().any(|wait| wait.connection == key);
+        connection.session.blocked = self.clients.waits.iter().any(|wait| wait.connection == key);
         Some(false)
     }
+}
 
-    /// Ends a WAIT early (CLIENT UNBLOCK), with the current counts or with an error.
-    pub(crate) fn unblock_wait(&mut self, connection: SlabId, error: Option<&str>) {
-        if let Some(at) = self.waits.iter().position(|wait| wait.connection == connection) {
-            let wait = self.waits.swap_remove(at);
-            self.end_wait(
-                &wait,
-                error.map_or_else(|| Ok(self.confirmed(wait.wanted, &OnceCell::new())), Err),
-            );
-        }
-    }
-
-    fn end_wait(&mut self, wait: &Wait, confirmed: Result<(bool, i64), &str>) {
-        let mut bytes = Vec::new();
-        let mut reply = Reply::new(&mut bytes, wait.version);
-        match confirmed {
-            Err(error) => reply.error(error),
-            Ok(confirmed) => reply_confirmed(wait.wanted, confirmed, &mut reply),
-        }
-        let reply_to = self.reply_to(Owner::Connection(wait.connection), wait.slot);
-        self.note_blocked(reply_to, false);
-        self.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
-    }
-
+impl Env {
     /// Parses the arguments of WAIT or WAITAOF: the condition, and the timeout in milliseconds.
     pub(crate) fn wanted(&self, command: &Command, args: Args<'_>) -> Result<(Wanted, u64), String> {
         let number = |at: usize| args.get(at).and_then(protocol::parse_i64).ok_or(texts::NOT_AN_INTEGER);
@@ -106,25 +88,6 @@ impl Worker {
         Ok((Wanted::Logs { own, position: position.unwrap_or(u64::MAX), replicas }, timeout))
     }
 
-    pub(crate) fn check_waits(&mut self) {
-        if self.waits.is_empty() {
-            return;
-        }
-        let (now, in_sync) = (self.now, OnceCell::new());
-        for wait in std::mem::take(&mut self.waits) {
-            let (own, replicas) = self.confirmed(wait.wanted, &in_sync);
-            let is_enough = match wait.wanted {
-                Wanted::Replicas(wanted) => replicas >= wanted,
-                Wanted::Logs { own: wanted, replicas: others, .. } => own >= wanted && replicas >= others,
-            };
-            if is_enough || wait.deadline.is_some_and(|deadline| deadline <= now) {
-                self.end_wait(&wait, Ok((own, replicas)));
-            } else {
-                self.waits.push(wait);
-            }
-        }
-    }
-
     pub(crate) fn reply_wait(&self, wanted: Wanted, reply: &mut Reply<'_>) {
         reply_confirmed(wanted, self.confirmed(wanted, &OnceCell::new()), reply);
     }
@@ -140,6 +103,64 @@ impl Worker {
                 // Only with `appendfsync always` does a replica's confirmation say that its log is on disk.
                 let confirms = self.shared.journal.read().as_ref().is_some_and(|journal| journal.confirms());
                 (position <= durable, if confirms { in_sync() } else { 0 })
+            }
+        }
+    }
+}
+
+impl Clients {
+    /// Ends a WAIT early (CLIENT UNBLOCK), with the current counts or with an error.
+    pub(crate) fn unblock_wait(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        connection: SlabId,
+        error: Option<&str>,
+    ) {
+        if let Some(at) = self.waits.iter().position(|wait| wait.connection == connection) {
+            let wait = self.waits.swap_remove(at);
+            self.end_wait(
+                env,
+                queues,
+                &wait,
+                error.map_or_else(|| Ok(env.confirmed(wait.wanted, &OnceCell::new())), Err),
+            );
+        }
+    }
+
+    fn end_wait(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        wait: &Wait,
+        confirmed: Result<(bool, i64), &str>,
+    ) {
+        let mut bytes = Vec::new();
+        let mut reply = Reply::new(&mut bytes, wait.version);
+        match confirmed {
+            Err(error) => reply.error(error),
+            Ok(confirmed) => reply_confirmed(wait.wanted, confirmed, &mut reply),
+        }
+        let reply_to = env.reply_to(Owner::Connection(wait.connection), wait.slot);
+        self.note_blocked(env, reply_to, false);
+        queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
+    }
+
+    pub(crate) fn check_waits(&mut self, env: &Env, queues: &mut Queues) {
+        if self.waits.is_empty() {
+            return;
+        }
+        let (now, in_sync) = (env.now, OnceCell::new());
+        for wait in std::mem::take(&mut self.waits) {
+            let (own, replicas) = env.confirmed(wait.wanted, &in_sync);
+            let is_enough = match wait.wanted {
+                Wanted::Replicas(wanted) => replicas >= wanted,
+                Wanted::Logs { own: wanted, replicas: others, .. } => own >= wanted && replicas >= others,
+            };
+            if is_enough || wait.deadline.is_some_and(|deadline| deadline <= now) {
+                self.end_wait(env, queues, &wait, Ok((own, replicas)));
+            } else {
+                self.waits.push(wait);
             }
         }
     }

@@ -3,7 +3,8 @@
 //! Workers do it, not a dedicated thread: allocator pages are per thread, so only their owner can fill gaps.
 
 use crate::base::stats::Counter;
-use crate::worker::Worker;
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
 use std::time::Duration;
 use stdx::PartitionId;
 use store::DefragCursor;
@@ -14,30 +15,30 @@ const LOOK_PERIOD: Duration = Duration::from_secs(1);
 const STEP_BYTES: usize = 512 * 1024;
 const STEP_PAUSE: Duration = Duration::from_millis(1);
 
-impl Worker {
+impl Cron {
     /// Runs a step of the current pass, or checks whether a pass is due.
-    pub(crate) fn defragment(&mut self) {
-        self.defrag_at = self.now + STEP_PAUSE;
-        let Some(mut defrag) = self.shared.defrag.try_lock() else { return };
-        let fragmentation = self.shared.platform.fragmentation();
+    pub(crate) fn defragment(&mut self, env: &Env) {
+        self.defrag_at = env.now + STEP_PAUSE;
+        let Some(mut defrag) = env.shared.defrag.try_lock() else { return };
+        let fragmentation = env.shared.platform.fragmentation();
         let Some((id, at)) = defrag.next.take().filter(|_| fragmentation.is_some()) else {
-            self.defrag_at = self.now + LOOK_PERIOD;
-            let has_just_ended = defrag.stubborn_bytes > 0 && self.now.since(defrag.ended) <= 2 * LOOK_PERIOD;
+            self.defrag_at = env.now + LOOK_PERIOD;
+            let has_just_ended = defrag.stubborn_bytes > 0 && env.now.since(defrag.ended) <= 2 * LOOK_PERIOD;
             fragmentation.into_iter().for_each(|fragmentation| defrag.look(fragmentation));
             drop(defrag);
             if has_just_ended {
                 // Release this thread's pages that other threads have emptied.
-                self.shared.platform.purge_memory();
+                env.shared.platform.purge_memory();
             }
             return;
         };
-        let Some(cell) = self.cells.get(id) else {
-            defrag.ended = self.now;
+        let Some(cell) = env.cells.get(id) else {
+            defrag.ended = env.now;
             return;
         };
         let (keys, next) =
             cell.state.try_lock().map_or((0, Some(at)), |mut state| state.store.defragment(at, STEP_BYTES));
         defrag.next = Some(next.map_or((PartitionId(id.0 + 1), DefragCursor::default()), |at| (id, at)));
-        self.stat(Counter::Defragmented, keys);
+        env.stat(Counter::Defragmented, keys);
     }
 }

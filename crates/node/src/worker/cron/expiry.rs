@@ -15,7 +15,10 @@ use crate::base::reply_to::wakes;
 use crate::base::stats::Counter;
 use crate::partition::State;
 use crate::partition::locks::Cell;
-use crate::worker::Worker;
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
+use crate::worker::notify::Notifications;
+use crate::worker::queues::Queues;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -78,37 +81,46 @@ impl Expiry {
     }
 }
 
-impl Worker {
+impl Cron {
     /// A round is due.
-    pub(crate) fn begin_expiry(&mut self) {
-        let is_behind = self.now.0 < self.shared.expiry_behind_until.load(Ordering::Relaxed);
-        self.expiry.begin(self.now, is_behind);
+    pub(crate) fn begin_expiry(&mut self, env: &Env) {
+        let is_behind = env.now.0 < env.shared.expiry_behind_until.load(Ordering::Relaxed);
+        self.expiry.begin(env.now, is_behind);
     }
 
     /// Runs one slice of the current round; ends the round if nothing more is due.
-    pub(crate) fn expire_slice(&mut self) {
+    pub(crate) fn expire_slice(&mut self, env: &Env, queues: &mut Queues, notify: &mut Notifications) {
         let (me, workers) =
-            if self.expiry.is_behind { (0, 1) } else { (self.index, self.shared.config.workers) };
-        let cells = Arc::clone(&self.cells);
+            if self.expiry.is_behind { (0, 1) } else { (env.index, env.shared.config.workers) };
+        let cells = Arc::clone(&env.cells);
         let mine = usize::from(cells.len()).saturating_sub(me).div_ceil(workers);
-        let mut budget = self.expiry.budget(self.now);
+        let mut budget = self.expiry.budget(env.now);
         while budget > 0 {
-            if self.expiry.clean >= mine || !self.shared.may_serve(self.now) {
+            if self.expiry.clean >= mine || !env.shared.may_serve(env.now) {
                 return self.expiry.end();
             }
             let index = self.expiry.next % mine;
             self.expiry.next = index + 1;
             let wanted = budget.min(KEYS_PER_LOCK_MAX);
             let id = u16::try_from(me + index * workers).expect("partitions are numbered by sixteen bits");
-            let removed = cells.get(PartitionId(id)).map_or(0, |cell| self.expire_in(cell, wanted));
+            let removed = cells
+                .get(PartitionId(id))
+                .map_or(0, |cell| self.expire_in(env, queues, notify, cell, wanted));
             budget -= removed;
             self.expiry.clean = if removed < wanted { self.expiry.clean + 1 } else { 0 };
         }
-        self.expiry.slice_end = self.shared.clock.mono();
+        self.expiry.slice_end = env.shared.clock.mono();
     }
 
     /// Removes up to `keys_max` expired keys and fields from one partition; returns how many.
-    fn expire_in(&mut self, cell: Cell<'_>, keys_max: usize) -> usize {
+    fn expire_in(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        notify: &mut Notifications,
+        cell: Cell<'_>,
+        keys_max: usize,
+    ) -> usize {
         let patience = if self.expiry.is_impatient { Duration::ZERO } else { LOCK_PATIENCE };
         let Some(mut state) = cell.state.try_lock_for(patience) else {
             self.expiry.is_impatient = true;
@@ -117,34 +129,34 @@ impl Worker {
         if state.primary().is_none() || state.is_handing_over {
             return 0;
         }
-        if self.routing.map.members.len() > 1 {
+        if env.routing.map.members.len() > 1 {
             // Where there are replicas, this has been done with every write.
-            state.change_times.stamp(|| self.shared.clock.mono());
+            state.change_times.stamp(|| env.shared.clock.mono());
         }
-        let mut notes = self.shared.events().is_on().then_some(&mut self.events);
-        let removed = state.expire(self.wall, self.now, keys_max, notes.as_deref_mut());
-        let fields = state.expire_fields(self.wall, self.now, keys_max - removed, notes);
+        let mut notes = env.shared.events().is_on().then_some(&mut notify.events);
+        let removed = state.expire(env.wall, env.now, keys_max, notes.as_deref_mut());
+        let fields = state.expire_fields(env.wall, env.now, keys_max - removed, notes);
         if removed + fields == 0 {
             return 0;
         }
-        let is_long_ago = |at: Wall| Duration::from_millis(self.wall.0.saturating_sub(at.0)) >= LONG_ROUND;
+        let is_long_ago = |at: Wall| Duration::from_millis(env.wall.0.saturating_sub(at.0)) >= LONG_ROUND;
         if removed == keys_max && state.store.next_deadline().is_some_and(is_long_ago) {
-            self.shared.expiry_behind_until.store((self.now + LONG_ROUND).0, Ordering::Relaxed);
+            env.shared.expiry_behind_until.store((env.now + LONG_ROUND).0, Ordering::Relaxed);
         }
         let to_replicate = state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true);
         let garbage = state.store.take_garbage();
         let mut woken = Vec::new();
         if !state.blocked.is_empty() {
             let State { blocked, store, .. } = &mut *state;
-            blocked.wake(store, self.wall, &mut woken);
+            blocked.wake(store, env.wall, &mut woken);
         }
-        self.shared.note_events(&mut self.events);
+        env.shared.note_events(&mut notify.events);
         drop(state);
-        self.deliveries.extend(woken.into_iter().map(wakes));
-        self.shared.free(garbage);
-        self.stat(Counter::Expired, removed as u64);
+        queues.deliveries.extend(woken.into_iter().map(wakes));
+        env.shared.free(garbage);
+        env.stat(Counter::Expired, removed as u64);
         if to_replicate {
-            self.to_replicate.push(cell.id);
+            queues.to_replicate.push(cell.id);
         }
         removed + fields
     }

@@ -6,7 +6,10 @@ use crate::shared::eviction::Room;
 use crate::shared::mail::Mail;
 use crate::shared::memory::LARGE_BYTES;
 use crate::wire::memory_budget::Message;
-use crate::worker::Worker;
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use commands::{Args, Command, Flags};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +21,7 @@ const EVICTING_MAX: Duration = Duration::from_millis(5);
 /// A command with a large value waits `EVICTING_MAX` for each this many bytes of it.
 const EVICTING_BYTES: u64 = 1024 * 1024;
 
-impl Worker {
+impl Env {
     /// Reads the directives that may change while the server runs.
     pub(crate) fn refresh_limits(&mut self) {
         self.limits_version = self.shared.limits_version.load(Ordering::Acquire);
@@ -34,146 +37,158 @@ impl Worker {
         self.index == 0 && self.shared.is_enrolling()
     }
 
+    fn bytes_of_key(&self, db: u8, key: &[u8]) -> u64 {
+        let Some(cell) = self.cells.get(PartitionId::of_key(key, self.cells.len().max(1))) else { return 0 };
+        let store = &cell.state.lock().store;
+        store.peek(db, key, store.hash(key), self.wall).map_or(0, |entry| entry.memory_bytes())
+    }
+}
+
+impl PeerLinks {
+    /// Asks the replicas how much memory this node may use. One worker is enough for that.
+    pub(crate) fn ask_for_memory_budget(&mut self, env: &Env, queues: &mut Queues) {
+        if env.index != 0 {
+            return;
+        }
+        let evicts = env.limits.memory_bytes_max > 0 && env.limits.eviction != Policy::NoEviction;
+        let peers: Vec<(NodeId, SlabId)> = self.outbound.iter().map(|(node, key)| (*node, *key)).collect();
+        for (node, key) in peers {
+            let Some(link) = self.links.get_mut(key) else { continue };
+            if !evicts || !env.routing.followers.contains(&node) {
+                link.allowed_bytes = u64::MAX;
+            } else if link.outbox.starved.is_empty() {
+                // On a full link it would overtake records.
+                Message::Uses(env.shared.memory_kept()).encode(&mut link.output);
+                self.queue_link_flush(queues, key);
+            }
+        }
+        self.keep_to_memory_budget(env);
+    }
+
+    /// Notifies the nodes that replicate from this one that it wants to shut down.
+    pub(crate) fn ask_for_copies(&mut self, env: &Env, queues: &mut Queues) {
+        let keys: Vec<SlabId> = env.routing.followers.iter().filter_map(|node| self.link_to(*node)).collect();
+        for key in keys {
+            if let Some(link) = self.links.get_mut(key) {
+                Message::WantsToStop.encode(&mut link.output);
+            }
+            self.queue_link_flush(queues, key);
+        }
+    }
+
+    /// Handles another node's message about memory.
+    pub(crate) fn take_memory_budget(&mut self, env: &Env, link_id: SlabId, message: Message) {
+        let Some(link) = self.links.get_mut(link_id) else { return };
+        match message {
+            Message::Uses(bytes) => {
+                if let Some(allowed) = env.shared.memory_budget(bytes, &env.limits) {
+                    Message::MayUse(allowed).encode(&mut link.output);
+                }
+            }
+            Message::WantsToStop => {
+                (0..env.shared.config.workers).for_each(|worker| env.shared.post(worker, Mail::TakeCopies));
+            }
+            Message::MayUse(bytes) => {
+                link.allowed_bytes = bytes;
+                self.keep_to_memory_budget(env);
+            }
+        }
+    }
+
+    fn keep_to_memory_budget(&self, env: &Env) {
+        let links = self.outbound.values().filter_map(|key| self.links.get(*key));
+        let allowed = match links.map(|link| link.allowed_bytes).min() {
+            Some(least) if least < env.limits.memory_bytes_max => {
+                let Some(floor) = env.shared.memory_at_reserve(&env.limits) else { return };
+                least.max(floor)
+            }
+            _ => u64::MAX,
+        };
+        env.shared.eviction.allowed_bytes.store(allowed, Ordering::Relaxed);
+    }
+}
+
+impl Cron {
     /// Whether memory is full and eviction cannot free any.
-    pub(crate) fn is_out_of_memory(&mut self) -> bool {
-        match self.make_room(EVICTING_MAX) {
+    pub(crate) fn is_out_of_memory(&mut self, env: &mut Env, queues: &mut Queues) -> bool {
+        match self.make_room(env, queues, EVICTING_MAX) {
             Room::Enough => false,
             Room::Soon => {
                 // Otherwise writes could outrun the lazy-free thread.
-                self.shared.platform.yield_to_freeing();
+                env.shared.platform.yield_to_freeing();
                 false
             }
             Room::None => {
                 // Before replying OOM, check whether CONFIG SET changed limit or policy since the last tick.
-                self.refresh_limits();
-                self.make_room(EVICTING_MAX) == Room::None
+                env.refresh_limits();
+                self.make_room(env, queues, EVICTING_MAX) == Room::None
             }
         }
     }
 
     /// Whether the next few commands may run without individual checks of data and transit memory.
     #[inline]
-    pub(crate) fn has_room(&mut self) -> bool {
-        !self.limits.has_budget()
-            || (self.make_room(EVICTING_MAX) == Room::Enough && !self.refresh_pressure())
+    pub(crate) fn has_room(&mut self, env: &mut Env, queues: &mut Queues) -> bool {
+        !env.limits.has_budget()
+            || (self.make_room(env, queues, EVICTING_MAX) == Room::Enough && !env.refresh_pressure())
     }
 
     /// Evicts for about `patience` if memory is over the limit. Any remaining excess is evicted in the next
     /// turns.
-    pub(crate) fn make_room(&mut self, patience: Duration) -> Room {
-        self.make_room_for(0, patience)
+    pub(crate) fn make_room(&mut self, env: &Env, queues: &mut Queues, patience: Duration) -> Room {
+        self.make_room_for(env, queues, 0, patience)
     }
 
     /// Evicts before a large value is stored; otherwise request and value would both exceed the limit.
     #[inline]
-    pub(crate) fn make_room_for_value(&mut self, command: &Command, args: Args<'_>, db: u8) {
-        if self.limits.memory_bytes_max == 0 || !command.flags.has(Flags::DENYOOM) {
+    pub(crate) fn make_room_for_value(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        command: &Command,
+        args: Args<'_>,
+        db: u8,
+    ) {
+        if env.limits.memory_bytes_max == 0 || !command.flags.has(Flags::DENYOOM) {
             return;
         }
         let longest = args.as_slice().iter().map(|word| word.len()).max().unwrap_or(0);
         if longest > LARGE_BYTES {
             // The value may replace what its keys hold.
             let keys = command.key_positions(args).filter_map(|index| args.get(index));
-            let replaced: u64 = keys.map(|key| self.bytes_of_key(db, key)).sum();
+            let replaced: u64 = keys.map(|key| env.bytes_of_key(db, key)).sum();
             let bytes = (longest as u64).saturating_sub(replaced);
             self.make_room_for(
+                env,
+                queues,
                 bytes,
                 EVICTING_MAX * u32::try_from(bytes.div_ceil(EVICTING_BYTES)).unwrap_or(u32::MAX),
             );
         }
     }
 
-    fn bytes_of_key(&self, db: u8, key: &[u8]) -> u64 {
-        let Some(cell) = self.cells.get(PartitionId::of_key(key, self.cells.len().max(1))) else { return 0 };
-        let store = &cell.state.lock().store;
-        store.peek(db, key, store.hash(key), self.wall).map_or(0, |entry| entry.memory_bytes())
-    }
-
-    /// Like [`Worker::make_room`], counting `bytes` that are about to be stored.
+    /// Like [`Cron::make_room`], counting `bytes` that are about to be stored.
     #[inline]
-    fn make_room_for(&mut self, bytes: u64, patience: Duration) -> Room {
+    fn make_room_for(&mut self, env: &Env, queues: &mut Queues, bytes: u64, patience: Duration) -> Room {
         self.is_evicting = false;
-        let limit = self.limits.memory_bytes_max;
+        let limit = env.limits.memory_bytes_max;
         if limit == 0 {
             return Room::Enough;
         }
-        let aim = limit.saturating_sub(bytes).min(self.shared.eviction.allowed_bytes.load(Ordering::Relaxed));
-        let used = self.shared.memory_kept();
+        let aim = limit.saturating_sub(bytes).min(env.shared.eviction.allowed_bytes.load(Ordering::Relaxed));
+        let used = env.shared.memory_kept();
         if used <= aim {
-            return self.shared.room_at_hand(limit);
+            return env.shared.room_at_hand(limit);
         }
         // A replica's memory budget causes eviction, but never delays or refuses a command.
         let patience = if used + bytes > limit { patience } else { Duration::ZERO };
-        let (mut count, to_replicate) = (0, &mut self.to_replicate);
-        let room = self.shared.make_room(aim, (self.now, patience), &mut |evicted| {
+        let (mut count, to_replicate) = (0, &mut queues.to_replicate);
+        let room = env.shared.make_room(aim, (env.now, patience), &mut |evicted| {
             count += 1;
             to_replicate.extend(evicted);
         });
-        self.stat(Counter::Evicted, count);
-        self.is_evicting = count > 0 && self.shared.memory_kept() > aim;
-        if room == Room::Enough { room } else { self.shared.room_at_hand(limit) }
-    }
-
-    /// Asks the replicas how much memory this node may use. One worker is enough for that.
-    pub(crate) fn ask_for_memory_budget(&mut self) {
-        if self.index != 0 {
-            return;
-        }
-        let evicts = self.limits.memory_bytes_max > 0 && self.limits.eviction != Policy::NoEviction;
-        let peers: Vec<(NodeId, SlabId)> = self.peers.iter().map(|(node, key)| (*node, *key)).collect();
-        for (node, key) in peers {
-            let Some(link) = self.links.get_mut(key) else { continue };
-            if !evicts || !self.routing.followers.contains(&node) {
-                link.allowed_bytes = u64::MAX;
-            } else if link.outbox.starved.is_empty() {
-                // On a full link it would overtake records.
-                Message::Uses(self.shared.memory_kept()).encode(&mut link.output);
-                self.queue_link_flush(key);
-            }
-        }
-        self.keep_to_memory_budget();
-    }
-
-    /// Notifies the nodes that replicate from this one that it wants to shut down.
-    pub(crate) fn ask_for_copies(&mut self) {
-        let keys: Vec<SlabId> =
-            self.routing.followers.iter().filter_map(|node| self.link_to(*node)).collect();
-        for key in keys {
-            if let Some(link) = self.links.get_mut(key) {
-                Message::WantsToStop.encode(&mut link.output);
-            }
-            self.queue_link_flush(key);
-        }
-    }
-
-    /// Handles another node's message about memory.
-    pub(crate) fn take_memory_budget(&mut self, link_id: SlabId, message: Message) {
-        let Some(link) = self.links.get_mut(link_id) else { return };
-        match message {
-            Message::Uses(bytes) => {
-                if let Some(allowed) = self.shared.memory_budget(bytes, &self.limits) {
-                    Message::MayUse(allowed).encode(&mut link.output);
-                }
-            }
-            Message::WantsToStop => {
-                (0..self.shared.config.workers).for_each(|worker| self.shared.post(worker, Mail::TakeCopies));
-            }
-            Message::MayUse(bytes) => {
-                link.allowed_bytes = bytes;
-                self.keep_to_memory_budget();
-            }
-        }
-    }
-
-    fn keep_to_memory_budget(&self) {
-        let links = self.peers.values().filter_map(|key| self.links.get(*key));
-        let allowed = match links.map(|link| link.allowed_bytes).min() {
-            Some(least) if least < self.limits.memory_bytes_max => {
-                let Some(floor) = self.shared.memory_at_reserve(&self.limits) else { return };
-                least.max(floor)
-            }
-            _ => u64::MAX,
-        };
-        self.shared.eviction.allowed_bytes.store(allowed, Ordering::Relaxed);
+        env.stat(Counter::Evicted, count);
+        self.is_evicting = count > 0 && env.shared.memory_kept() > aim;
+        if room == Room::Enough { room } else { env.shared.room_at_hand(limit) }
     }
 }

@@ -2,7 +2,9 @@
 
 use crate::partition::State;
 use crate::shared::eviction::Room;
-use crate::worker::Worker;
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use cluster::map::{Assignment, ClusterMap};
 use replication::Message;
 use std::time::Duration;
@@ -76,31 +78,31 @@ impl CopyRoom {
     }
 }
 
-impl Worker {
+impl Cron {
     /// `None` if there is no limit.
-    pub(crate) fn copy_room(&mut self) -> Option<CopyRoom> {
-        let limit = Some(self.limits.memory_bytes_max).filter(|limit| *limit > 0)?;
-        let has_room = self.make_room(Duration::ZERO) != Room::None;
-        let evicts = has_room && self.limits.eviction != Policy::NoEviction;
-        Some(CopyRoom { limit, evicts, awaits_member: self.awaits_member() })
+    pub(crate) fn copy_room(&mut self, env: &Env, queues: &mut Queues) -> Option<CopyRoom> {
+        let limit = Some(env.limits.memory_bytes_max).filter(|limit| *limit > 0)?;
+        let has_room = self.make_room(env, queues, Duration::ZERO) != Room::None;
+        let evicts = has_room && env.limits.eviction != Policy::NoEviction;
+        Some(CopyRoom { limit, evicts, awaits_member: self.awaits_member(env) })
     }
 
     /// Whether a member has gone down within `maxmemory-copy-delay`, and is not back.
-    fn awaits_member(&self) -> bool {
-        self.fallen.iter().any(|(_, at)| self.now.since(*at) < self.limits.copy_delay)
+    fn awaits_member(&self, env: &Env) -> bool {
+        self.fallen.iter().any(|(_, at)| env.now.since(*at) < env.limits.copy_delay)
     }
 
     /// Records which members have gone down since the map `before`, and which are back.
-    pub(crate) fn note_fallen(&mut self, before: &ClusterMap) {
-        let is_down = |node| self.routing.map.member(node).is_some_and(|member| !member.is_alive());
-        self.fallen.extend(before.partners_of(self.routing.me).map(|member| (member.node, self.now)));
+    pub(crate) fn note_fallen(&mut self, env: &Env, before: &ClusterMap) {
+        let is_down = |node| env.routing.map.member(node).is_some_and(|member| !member.is_alive());
+        self.fallen.extend(before.partners_of(env.routing.me).map(|member| (member.node, env.now)));
         self.fallen.retain(|(node, _)| is_down(*node));
     }
 
     /// Warns that a replica was declined for lack of memory, unless eviction is about to free some.
-    pub(crate) fn warn_of_declined_copies(&mut self, room: CopyRoom) {
-        if self.now >= self.warn_at && (room.awaits_member || !room.evicts) {
-            self.warn_at = self.now + WARNING_PERIOD;
+    pub(crate) fn warn_of_declined_copies(&mut self, env: &Env, room: CopyRoom) {
+        if env.now >= self.warn_at && (room.awaits_member || !room.evicts) {
+            self.warn_at = env.now + WARNING_PERIOD;
             tracing::warn!(
                 within_maxmemory_copy_delay = room.awaits_member,
                 "no memory under maxmemory for more replicas: partitions stay under-replicated"

@@ -30,6 +30,7 @@ use crate::shared::routing::Routing;
 use crate::worker::Worker;
 use crate::worker::client::connection::{Connection, RepliesToCome};
 use crate::worker::client::order::{Path, Pending};
+use crate::worker::env::Env;
 use crate::worker::peer::outbox::PIECES_MIN;
 use commands::fast_op::{self, Client, FastOp};
 use commands::{Args, Command, Placed, ReadCtx, Run, WriteCtx};
@@ -88,11 +89,11 @@ impl Worker {
         input: &[u8],
         steps: Range<usize>,
     ) -> usize {
-        let steps = self.admitted(connection, batch, input, steps);
+        let steps = self.cron.admitted(&mut self.env, &mut self.queues, connection, batch, input, steps);
         match batch.several(steps.clone()).first() {
             None => return 0,
             Some(step) if step.fast_op == FastOp::Ping => {
-                return self.run_pings(connection, batch, input, steps);
+                return self.env.run_pings(connection, batch, input, steps);
             }
             Some(_) => {}
         }
@@ -100,24 +101,143 @@ impl Worker {
         let mut out = if direct { std::mem::take(&mut connection.output) } else { Vec::new() };
         let base = out.len();
         let to_come = connection.replies_to_come();
-        let started = self.now;
-        let mut replies = std::mem::take(&mut self.replies);
+        let started = self.env.now;
+        let mut replies = std::mem::take(&mut self.fast_path.replies);
         replies.clear();
         connection.sent =
             self.run_batch(conn_id, connection, batch, (input, steps.clone()), (&mut out, &mut replies));
         let ran = replies.len;
-        if ran > 0 && !self.shared.may_still_serve(self.now) {
-            self.withhold(conn_id, to_come, base, &mut out, &mut replies);
+        if ran > 0 && !self.env.shared.may_still_serve(self.env.now) {
+            self.queues.withhold(&self.env, conn_id, to_come, base, &mut out, &mut replies);
         }
-        publish(connection, direct, out, &replies, self.hop_version());
-        self.replies = replies;
+        publish(connection, direct, out, &replies, self.peers.hop_version(&self.env));
+        self.fast_path.replies = replies;
         if ran > 0 {
-            self.account_run(connection, batch, input, steps.start + ran - 1, started);
-            self.sample_run(batch, input, steps.start, ran);
+            self.env.account_run(connection, batch, input, steps.start + ran - 1, started);
+            self.sampler.sample_run(&mut self.env, batch, input, steps.start, ran);
         }
         ran
     }
 
+    /// Runs commands until anything unusual occurs, then reads the clock. Returns what is then in flight.
+    // long function: one loop, with all that it borrows before it and what that has gathered behind it.
+    fn run_batch(
+        &mut self,
+        conn_id: SlabId,
+        connection: &Connection,
+        batch: &ParsedBatch,
+        (input, steps): (&[u8], Range<usize>),
+        (out, replies): (&mut Vec<u8>, &mut Replies),
+    ) -> Pending {
+        let stats = self.env.shared.stats.of(self.env.index);
+        let mut tally = Tally::new(stats);
+        let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
+        let knows_cluster = self.env.knows_cluster(connection);
+        let (mut pending, is_strict) = (connection.pending(), self.env.limits.has_strict_pipelines);
+        let mut forwarder = Forwarder {
+            tag: if self.peers.outbound.is_empty() {
+                0
+            } else {
+                self.multi_node_ops.tag_of(&self.env, &self.blocking, reply_to)
+            },
+            routing: &self.env.routing,
+            peers: &self.peers.outbound,
+            links: &mut self.peers.links,
+            forwards: &mut self.peers.forwards,
+            flush: &mut self.queues.flush,
+            deadline: self.env.now + self.env.shared.config.forward_timeout,
+            known: SmallVec::new(),
+            sent: 0,
+        };
+        let mut runner = BatchRunner {
+            cells: &self.env.cells,
+            lock: CachedGuard::default(),
+            client: Client {
+                db: connection.session.db,
+                touch: !connection.session.no_touch,
+                now: self.env.wall,
+            },
+            version: connection.session.version,
+            lookups: (0, 0),
+            tells_expiry: self.env.shared.events().is_on(),
+            commit: CommitContext {
+                reply_to,
+                to_come: connection.replies_to_come(),
+                to_replicate: &mut self.queues.to_replicate,
+                now: self.env.now,
+                wait_for_in_sync: self.env.shared.config.wait_for_in_sync,
+                garbage: SmallVec::new(),
+                wall: self.env.wall,
+                woken: Vec::new(),
+            },
+        };
+        let mut steps = batch.several(steps);
+        while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.is_single_key_fast) {
+            if !pending.is_empty() {
+                let is_ordered = is_strict
+                    || step.fast_op == FastOp::GetMany
+                    || step.command.is_some_and(Command::notifies);
+                if !pending.admits(is_ordered, || path_of(&self.env.routing, batch.locations(step))) {
+                    break;
+                }
+            }
+            let start = out.len();
+            if step.fast_op == FastOp::Get && replies.all_known() {
+                let ran = runner.get_run(&self.env.routing, batch, steps, input, out);
+                if ran > 0 {
+                    replies.len += ran;
+                    tally.add_several(step.command, ran as u64);
+                    steps = steps.get(ran..).unwrap_or_default();
+                    if out.len() - start > BATCHED_BYTES_MAX {
+                        break;
+                    }
+                    continue;
+                }
+            }
+            steps = rest;
+            let result = match batch.locations(step) {
+                [location]
+                    if !location.here
+                        && (knows_cluster || step.span.len() > PIECES_MIN * self.env.limits.piece_bytes) =>
+                {
+                    None
+                }
+                [location] if !location.here => {
+                    let sent = runner.forward(&mut forwarder, batch, step, location, input);
+                    sent.inspect(|_| pending.add(path_of(&self.env.routing, &[*location]), false))
+                }
+                _ => runner.step(&self.env.routing, batch, step, input, out),
+            };
+            let Some(result) = result else { break };
+            replies.push((start, out.len()), result);
+            let failed = out.get(start) == Some(&b'-');
+            if failed {
+                stats.error(out.get(start + 1..).unwrap_or_default());
+            }
+            tally.add(step.command, failed);
+            // A woken client is served first.
+            if step.span.len().max(out.len() - start) > BATCHED_BYTES_MAX || !runner.commit.woken.is_empty() {
+                break;
+            }
+        }
+        let BatchRunner { commit, lookups, lock, .. } = runner;
+        drop(lock);
+        commit.garbage.into_iter().for_each(|garbage| self.env.shared.free(garbage));
+        self.queues.has_woken |= !commit.woken.is_empty();
+        self.queues.deliveries.extend(commit.woken.into_iter().map(wakes));
+        if forwarder.sent > 0 {
+            stats.add(Counter::Forwarded, forwarder.sent);
+        }
+        if replies.len > 0 {
+            let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
+            tally.close(self.env.now.0 - started.0, lookups, Stats::ran);
+            stats.add(Counter::Commands, replies.len as u64);
+        }
+        pending
+    }
+}
+
+impl Env {
     /// Answers the leading PINGs of `steps`; returns how many.
     fn run_pings(
         &mut self,
@@ -140,118 +260,9 @@ impl Worker {
         ran
     }
 
-    /// Runs commands until anything unusual occurs, then reads the clock. Returns what is then in flight.
-    // long function: one loop, with all that it borrows before it and what that has gathered behind it.
-    fn run_batch(
-        &mut self,
-        conn_id: SlabId,
-        connection: &Connection,
-        batch: &ParsedBatch,
-        (input, steps): (&[u8], Range<usize>),
-        (out, replies): (&mut Vec<u8>, &mut Replies),
-    ) -> Pending {
-        let stats = self.shared.stats.of(self.index);
-        let mut tally = Tally::new(stats);
-        let reply_to = self.reply_to(Owner::Connection(conn_id), connection.next_slot());
-        let knows_cluster = self.knows_cluster(connection);
-        let (mut pending, is_strict) = (connection.pending(), self.limits.has_strict_pipelines);
-        let mut forwarder = Forwarder {
-            tag: if self.peers.is_empty() { 0 } else { self.tag_of(reply_to) },
-            routing: &self.routing,
-            peers: &self.peers,
-            links: &mut self.links,
-            forwards: &mut self.forwards,
-            flush: &mut self.flush,
-            deadline: self.now + self.shared.config.forward_timeout,
-            known: SmallVec::new(),
-            sent: 0,
-        };
-        let mut runner = BatchRunner {
-            cells: &self.cells,
-            lock: CachedGuard::default(),
-            client: Client { db: connection.session.db, touch: !connection.session.no_touch, now: self.wall },
-            version: connection.session.version,
-            lookups: (0, 0),
-            tells_expiry: self.shared.events().is_on(),
-            commit: CommitContext {
-                reply_to,
-                to_come: connection.replies_to_come(),
-                to_replicate: &mut self.to_replicate,
-                now: self.now,
-                wait_for_in_sync: self.shared.config.wait_for_in_sync,
-                garbage: SmallVec::new(),
-                wall: self.wall,
-                woken: Vec::new(),
-            },
-        };
-        let mut steps = batch.several(steps);
-        while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.is_single_key_fast) {
-            if !pending.is_empty() {
-                let is_ordered = is_strict
-                    || step.fast_op == FastOp::GetMany
-                    || step.command.is_some_and(Command::notifies);
-                if !pending.admits(is_ordered, || path_of(&self.routing, batch.locations(step))) {
-                    break;
-                }
-            }
-            let start = out.len();
-            if step.fast_op == FastOp::Get && replies.all_known() {
-                let ran = runner.get_run(&self.routing, batch, steps, input, out);
-                if ran > 0 {
-                    replies.len += ran;
-                    tally.add_several(step.command, ran as u64);
-                    steps = steps.get(ran..).unwrap_or_default();
-                    if out.len() - start > BATCHED_BYTES_MAX {
-                        break;
-                    }
-                    continue;
-                }
-            }
-            steps = rest;
-            let result = match batch.locations(step) {
-                [location]
-                    if !location.here
-                        && (knows_cluster || step.span.len() > PIECES_MIN * self.limits.piece_bytes) =>
-                {
-                    None
-                }
-                [location] if !location.here => {
-                    let sent = runner.forward(&mut forwarder, batch, step, location, input);
-                    sent.inspect(|_| pending.add(path_of(&self.routing, &[*location]), false))
-                }
-                _ => runner.step(&self.routing, batch, step, input, out),
-            };
-            let Some(result) = result else { break };
-            replies.push((start, out.len()), result);
-            let failed = out.get(start) == Some(&b'-');
-            if failed {
-                stats.error(out.get(start + 1..).unwrap_or_default());
-            }
-            tally.add(step.command, failed);
-            // A woken client is served first.
-            if step.span.len().max(out.len() - start) > BATCHED_BYTES_MAX || !runner.commit.woken.is_empty() {
-                break;
-            }
-        }
-        let BatchRunner { commit, lookups, lock, .. } = runner;
-        drop(lock);
-        commit.garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
-        self.has_woken |= !commit.woken.is_empty();
-        self.deliveries.extend(commit.woken.into_iter().map(wakes));
-        if forwarder.sent > 0 {
-            stats.add(Counter::Forwarded, forwarder.sent);
-        }
-        if replies.len > 0 {
-            let started = std::mem::replace(&mut self.now, self.shared.clock.mono());
-            tally.close(self.now.0 - started.0, lookups, Stats::ran);
-            stats.add(Counter::Commands, replies.len as u64);
-        }
-        pending
-    }
-
     /// Updates session, slow log and latency events for a batch that ended with step `last`.
     fn account_run(
-        &mut self,
+        &self,
         connection: &mut Connection,
         batch: &ParsedBatch,
         input: &[u8],

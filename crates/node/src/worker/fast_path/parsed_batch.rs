@@ -12,6 +12,7 @@ use crate::partition::locks::CachedGuard;
 use crate::shared::routing::Routing;
 use crate::worker::Worker;
 use crate::worker::client::connection::Connection;
+use crate::worker::env::Env;
 use commands::{Command, FastOp, Run};
 use protocol::{Args as ParsedArgs, Limits as ParseLimits, Parsed, Parser, ProtocolError, Shape, ShapedArgs};
 use smallvec::SmallVec;
@@ -402,7 +403,7 @@ impl Worker {
     /// Parses the input of as many of these connections as fit in a batch, prefetches their keys, and returns
     /// how many. Call [`Worker::process`] for each of them next, in this order.
     pub fn prepare(&mut self, keys: &[SlabId]) -> usize {
-        let mut batch = self.batch.take().unwrap_or_default();
+        let mut batch = self.fast_path.batch.take().unwrap_or_default();
         batch.clear();
         let (mut prepared, mut scratch) = (0, std::mem::take(&mut batch.scratch));
         for &key in keys {
@@ -410,11 +411,11 @@ impl Worker {
                 break;
             }
             // Use a separate parser, so that the connection is unchanged if it is not processed after all.
-            if let Some(Some(connection)) = self.connections.get(key)
+            if let Some(Some(connection)) = self.clients.connections.get(key)
                 && connection.parser.is_at_start()
             {
                 let own = (&mut Parser::new(), &mut scratch);
-                self.parse_batches(&mut batch, key, connection, own, (&connection.input, 0));
+                self.env.parse_batches(&mut batch, key, connection, own, (&connection.input, 0));
                 let is_left_out = |client_range: &ClientRange| {
                     client_range.steps.is_empty() && matches!(client_range.tail, Tail::Open)
                 };
@@ -427,11 +428,13 @@ impl Worker {
             prepared += 1;
         }
         batch.scratch = scratch;
-        self.prefetch_batch(&mut batch);
-        self.batch = Some(batch);
+        self.env.prefetch_batch(&mut batch);
+        self.fast_path.batch = Some(batch);
         prepared
     }
+}
 
+impl Env {
     /// Parses the input of one connection and prefetches its keys.
     pub(crate) fn look_at(
         &self,

@@ -30,18 +30,21 @@ impl Worker {
             return Ok(Executed::default());
         };
         // The client's node has checked only its own memory.
-        if matches!(reply_to.owner, Owner::Link(_)) && plan.needs_room() && self.is_out_of_memory() {
+        if matches!(reply_to.owner, Owner::Link(_))
+            && plan.needs_room()
+            && self.cron.is_out_of_memory(&mut self.env, &mut self.queues)
+        {
             Reply::new(out, meta.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
             return Ok(Executed::default());
         }
         // All scripts of a transaction run for the same user.
         let behind = plan.commands.iter().find(|command| command.has_caller);
         let caller =
-            behind.map(|command| self.script_callers.read(script_caller::split(command.words, true).1));
-        let count = self.cells.len();
+            behind.map(|command| self.scripts.callers.read(script_caller::split(command.words, true).1));
+        let count = self.env.cells.len();
         let has_scripts = plan.has_scripts();
-        let is_full = has_scripts && self.is_out_of_memory();
-        let is_atomic = routes.len() == 1 || !plan.writes() || !self.shared.needs_prepare();
+        let is_full = has_scripts && self.cron.is_out_of_memory(&mut self.env, &mut self.queues);
+        let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
         self.executor(meta, reply_to, |executor| {
             let _turn = has_scripts.then(|| executor.wait_for_turn());
             executor.together(routes, has_scripts, &mut |executor, reached| {

@@ -10,6 +10,7 @@ use crate::wire::frame::{Argv, Request, Route, Scope};
 use crate::worker::Worker;
 use crate::worker::client::connection::Connection;
 use crate::worker::client::order::Path;
+use crate::worker::env::Env;
 use crate::worker::multi_node::scatter_gather::{Kind, MultiNodeOp};
 use crate::worker::route::dispatch::Meta;
 use commands::Args;
@@ -28,14 +29,14 @@ impl Worker {
     ) -> Option<bool> {
         let db = connection.session.db;
         let keys: Vec<(u8, Vec<u8>)> = args.tail(1).iter().map(|word| (db, word.to_vec())).collect();
-        if let Some(tokens) = self.tokens_here(&keys) {
+        if let Some(tokens) = self.env.tokens_here(&keys) {
             let watched = keys.into_iter().zip(tokens).map(|((db, key), token)| Watched { db, key, token });
             connection.watches.extend(watched);
             connection.session.watching = connection.watches.len();
-            return self.answer(connection, Ok(()), mode);
+            return self.env.answer(connection, Ok(()), mode);
         }
-        let reply_to = self.reply_to(Owner::Connection(key), connection.next_slot());
-        connection.in_flight_version = self.in_flight_version(connection);
+        let reply_to = self.env.reply_to(Owner::Connection(key), connection.next_slot());
+        connection.in_flight_version = self.peers.in_flight_version(&self.env, connection);
         connection.watches_to_come += 1;
         let discard = connection.discards(mode);
         connection.note_sent(Path::Other, false);
@@ -44,9 +45,9 @@ impl Worker {
         let words: Vec<Argv> = keys.iter().map(|(_, name)| Argv::copy_of(&[b"watch", name])).collect();
         let kind = Kind::Watch { connection: key, keys };
         let op = MultiNodeOp::new(reply_to, connection.session.version, kind, parts);
-        let op = self.multi_node_ops.insert(op);
+        let op = self.multi_node_ops.ops.insert(op);
         let command = lookup(b"watch").expect("WATCH is in the table");
-        let deadline = self.deadline();
+        let deadline = self.env.deadline();
         for (part, words) in words.into_iter().enumerate() {
             let request = Request {
                 scope: Scope::Watch,
@@ -62,7 +63,9 @@ impl Worker {
         }
         Some(false)
     }
+}
 
+impl Env {
     /// The tokens of `keys`, if this node is the primary of all of them and may serve them now.
     fn tokens_here(&self, keys: &[(u8, Vec<u8>)]) -> Option<Vec<WatchToken>> {
         let count = self.routing.partitions();
@@ -76,7 +79,7 @@ impl Worker {
 
     /// At the primary: registers a watched key and answers with its token.
     pub(crate) fn run_watch(
-        &mut self,
+        &self,
         args: Args<'_>,
         meta: &Meta<'_>,
         routes: &[Route],

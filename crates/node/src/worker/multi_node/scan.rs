@@ -11,6 +11,7 @@ use crate::partition::locks::CachedGuard;
 use crate::shared::routing::Destination;
 use crate::wire::frame::{Route, Scope};
 use crate::worker::Worker;
+use crate::worker::env::Env;
 use crate::worker::route::dispatch::{Meta, Outcome, refuse};
 use commands::generic::scan;
 use commands::{Args, Command};
@@ -35,14 +36,14 @@ impl Worker {
             Ok(request) => request,
             Err(text) => return Some(refuse(&text, meta, out)),
         };
-        let count = self.routing.partitions();
+        let count = self.env.routing.partitions();
         if count == 0 {
             return None;
         }
         if meta.scope == Scope::Partitions && matches!(reply_to.owner, Owner::MultiNodeOp(_)) {
             // A share that returned unexecuted may span primaries by now: scan the first primary's part.
-            let primary = meta.partitions.first().and_then(|id| self.routing.primary(*id))?;
-            let is_theirs = |id: &PartitionId| self.routing.primary(*id) == Some(primary);
+            let primary = meta.partitions.first().and_then(|id| self.env.routing.primary(*id))?;
+            let is_theirs = |id: &PartitionId| self.env.routing.primary(*id) == Some(primary);
             let partitions: Vec<_> = meta.partitions.iter().copied().take_while(is_theirs).collect();
             return self.attempt_routed(
                 command,
@@ -53,16 +54,16 @@ impl Worker {
             );
         }
         let (first, _) = scan::split_cursor(request.cursor);
-        let next = self.next_partitions(first, request.count, meta.db);
+        let next = self.env.next_partitions(first, request.count, meta.db);
         if next.is_empty() {
             scan::reply_scan(0, &[], &mut Reply::new(out, meta.version));
             return Some(Outcome::Ready);
         }
         let meta = Meta { scope: Scope::Partitions, partitions: &next, ..*meta };
-        if self.routing.destination(&next) != Destination::Split {
+        if self.env.routing.destination(&next) != Destination::Split {
             return self.attempt_routed(command, args, &meta, reply_to, out);
         }
-        let shares = self.shares_of(&next)?;
+        let shares = self.env.shares_of(&next)?;
         let end = |partitions: &Vec<PartitionId>| partitions.last().copied().unwrap_or_default();
         let plan = ScanPlan {
             lasts: shares.iter().map(end).collect(),
@@ -70,34 +71,6 @@ impl Worker {
             partitions: count,
         };
         Some(self.start_shares(command, args, &meta, shares, Kind::Scan(plan), reply_to))
-    }
-
-    /// The partitions from `first` on that hold about `wanted` keys, estimated from this node's own. A
-    /// cluster-aware client asks each node for its own partitions.
-    fn next_partitions(&self, first: PartitionId, wanted: usize, db: u8) -> Vec<PartitionId> {
-        let all = (first.0..self.routing.partitions()).map(PartitionId);
-        if self.limits.redirects {
-            return all.filter(|id| self.routing.own_primary_epoch(*id).is_some()).collect();
-        }
-        let (mut lock, mut keys, mut looked_at) = (CachedGuard::default(), 0, 0);
-        let is_own = |id: &PartitionId| self.routing.own_primary_epoch(*id).is_some();
-        if is_own(&first)
-            && lock
-                .try_go(&self.cells, first)
-                .is_some_and(|state| state.store.len(db) / STEPS_ALONE_MIN >= wanted as u64)
-        {
-            return vec![first];
-        }
-        for id in (0..self.routing.partitions()).map(PartitionId).filter(is_own).take(SAMPLED_MAX) {
-            if let Some(state) = lock.try_go(&self.cells, id) {
-                (keys, looked_at) = (keys + state.store.len(db), looked_at + 1);
-            }
-        }
-        let enough = (wanted as u64 * looked_at).div_ceil(keys.max(1)).max(1);
-        let primary = self.routing.primary(first);
-        let alike = all.clone().take_while(|id| self.routing.primary(*id) == primary).count();
-        // More of the same primary cost little if they are not needed.
-        all.take(alike.max(enough as usize)).collect()
     }
 
     pub(crate) fn run_scan(
@@ -108,7 +81,7 @@ impl Worker {
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
-        let partitions = self.routing.partitions();
+        let partitions = self.env.routing.partitions();
         let request = match scan::parse_scan(args) {
             Ok(request) => request,
             Err(text) => {
@@ -141,5 +114,35 @@ impl Worker {
         }
         scan::reply_scan(cursor, &keys, &mut Reply::new(out, meta.version));
         Ok(total)
+    }
+}
+
+impl Env {
+    /// The partitions from `first` on that hold about `wanted` keys, estimated from this node's own. A
+    /// cluster-aware client asks each node for its own partitions.
+    fn next_partitions(&self, first: PartitionId, wanted: usize, db: u8) -> Vec<PartitionId> {
+        let all = (first.0..self.routing.partitions()).map(PartitionId);
+        if self.limits.redirects {
+            return all.filter(|id| self.routing.own_primary_epoch(*id).is_some()).collect();
+        }
+        let (mut lock, mut keys, mut looked_at) = (CachedGuard::default(), 0, 0);
+        let is_own = |id: &PartitionId| self.routing.own_primary_epoch(*id).is_some();
+        if is_own(&first)
+            && lock
+                .try_go(&self.cells, first)
+                .is_some_and(|state| state.store.len(db) / STEPS_ALONE_MIN >= wanted as u64)
+        {
+            return vec![first];
+        }
+        for id in (0..self.routing.partitions()).map(PartitionId).filter(is_own).take(SAMPLED_MAX) {
+            if let Some(state) = lock.try_go(&self.cells, id) {
+                (keys, looked_at) = (keys + state.store.len(db), looked_at + 1);
+            }
+        }
+        let enough = (wanted as u64 * looked_at).div_ceil(keys.max(1)).max(1);
+        let primary = self.routing.primary(first);
+        let alike = all.clone().take_while(|id| self.routing.primary(*id) == primary).count();
+        // More of the same primary cost little if they are not needed.
+        all.take(alike.max(enough as usize)).collect()
     }
 }

@@ -10,7 +10,10 @@ use crate::transaction::message::Response;
 use crate::transaction::multi::Watched;
 use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::Worker;
+use crate::worker::client::Clients;
+use crate::worker::env::Env;
 use crate::worker::multi::ExecPlan;
+use crate::worker::multi_node::MultiNodeOps;
 use crate::worker::notify::tracking;
 use crate::worker::route::dispatch::{Meta, Outcome, Routes};
 use crate::worker::transaction::Recovery;
@@ -77,11 +80,11 @@ impl Worker {
         (group, merge): (usize, Merge),
         reply_to: ReplyTo,
     ) -> Option<Outcome> {
-        let count = self.routing.partitions();
+        let count = self.env.routing.partitions();
         let mut shares: BTreeMap<NodeId, (Argv, Vec<usize>)> = BTreeMap::new();
         for (place, words) in args.tail(1).chunks(group).enumerate() {
             let key = words.first().copied().unwrap_or_default();
-            let primary = self.routing.primary(PartitionId::of_key(key, count))?;
+            let primary = self.env.routing.primary(PartitionId::of_key(key, count))?;
             let (share, places) =
                 shares.entry(primary).or_insert_with(|| (Argv::copy_of(&[args.name()]), Vec::new()));
             words.iter().for_each(|word| share.push(word));
@@ -89,7 +92,8 @@ impl Worker {
         }
         let (shares, places): (Vec<Argv>, Vec<Vec<usize>>) = shares.into_values().unzip();
         let kind = Kind::Keys { merge, places, writes: command.flags.has(Flags::WRITE) };
-        let key = self.multi_node_ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, shares.len()));
+        let key =
+            self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, shares.len()));
         let shares = shares.into_iter().map(|words| Request { words, ..meta.request(args) });
         Some(self.start_parts(key, command, shares, meta.deadline))
     }
@@ -104,24 +108,15 @@ impl Worker {
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
-        match self.routing.destination(meta.partitions) {
+        match self.env.routing.destination(meta.partitions) {
             Destination::Split => {}
             Destination::Here | Destination::There(_) | Destination::Nowhere => {
                 return self.attempt_routed(command, args, meta, reply_to, out);
             }
         }
-        let shares = self.shares_of(meta.partitions)?;
+        let shares = self.env.shares_of(meta.partitions)?;
         let kind = Kind::Partitions { merge, writes: command.flags.has(Flags::WRITE) };
         Some(self.start_shares(command, args, meta, shares, kind, reply_to))
-    }
-
-    /// Partitions by their primaries, in their order; `None` if one has none.
-    pub(crate) fn shares_of(&self, partitions: &[PartitionId]) -> Option<Vec<Vec<PartitionId>>> {
-        let mut shares: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
-        for &partition in partitions {
-            shares.entry(self.routing.primary(partition)?).or_default().push(partition);
-        }
-        Some(shares.into_values().collect())
     }
 
     /// Has each primary run a command on its share of the partitions.
@@ -134,7 +129,8 @@ impl Worker {
         kind: Kind,
         reply_to: ReplyTo,
     ) -> Outcome {
-        let key = self.multi_node_ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, shares.len()));
+        let key =
+            self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, shares.len()));
         let shares = shares.into_iter().map(|partitions| Request { partitions, ..meta.request(args) });
         self.start_parts(key, command, shares, meta.deadline)
     }
@@ -149,11 +145,11 @@ impl Worker {
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let partners = self.routing.map.partners_of(self.routing.me);
+        let partners = self.env.routing.map.partners_of(self.env.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let meta = Meta { scope: Scope::Node, ..*meta };
-        if self.routing.has_absent {
-            self.note_missed_by_absent(Scope::Node, args.as_slice());
+        if self.env.routing.has_absent {
+            self.peers.note_missed_by_absent(&self.env, Scope::Node, args.as_slice());
         }
         if others.is_empty() {
             return self.run_here(command, args, &meta, &[], reply_to, out).unwrap_or(Outcome::Ready);
@@ -166,14 +162,16 @@ impl Worker {
             },
         };
         let key =
-            self.multi_node_ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, others.len() + 1));
+            self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, others.len() + 1));
         let mut own = Vec::new();
         if self.run_here(command, args, &meta, &[], reply_to, &mut own).is_err() {
             own = TRY_AGAIN.to_vec();
         }
-        self.deliveries.push_back((self.reply_to(Owner::MultiNodeOp(key), 0), Delivery::Bytes(own)));
+        self.queues
+            .deliveries
+            .push_back((self.env.reply_to(Owner::MultiNodeOp(key), 0), Delivery::Bytes(own)));
         for (part, node) in (1..).zip(others) {
-            self.send_to_one_node(node, args, &meta, self.reply_to(Owner::MultiNodeOp(key), part));
+            self.send_to_one_node(node, args, &meta, self.env.reply_to(Owner::MultiNodeOp(key), part));
         }
         Outcome::Elsewhere
     }
@@ -186,11 +184,11 @@ impl Worker {
         meta: &Meta<'_>,
         reply_to: ReplyTo,
     ) {
-        match self.next_hop(node, reply_to).filter(|_| self.routing.map.is_alive(node)) {
+        match self.next_hop(node, reply_to).filter(|_| self.env.routing.map.is_alive(node)) {
             Some(hop) => self.forward(hop, Routes::new(), meta.request(args), reply_to, meta.deadline),
             None => {
-                self.note_missed_words(node, Scope::Node, args.as_slice());
-                self.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
+                self.peers.note_missed_words(&self.env, node, Scope::Node, args.as_slice());
+                self.queues.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
             }
         }
     }
@@ -219,30 +217,22 @@ impl Worker {
         request: Request,
         deadline: Mono,
     ) -> bool {
-        let reply_to = self.reply_to(Owner::MultiNodeOp(key), part as u64);
-        self.note_part(tracking::Part::MultiNodeOp(key), reply_to);
+        let reply_to = self.env.reply_to(Owner::MultiNodeOp(key), part as u64);
+        self.notify.note_part(&self.multi_node_ops, tracking::Part::MultiNodeOp(key), reply_to);
         let words: Vec<&[u8]> = request.words.iter().collect();
         let meta = meta_of(&request, deadline);
         let mut out = Vec::new();
         let outcome = self.submit(command, Args::new(&words), &meta, reply_to, &mut out);
         match outcome {
-            Outcome::Ready => self.deliveries.push_back((reply_to, Delivery::Bytes(out))),
-            Outcome::Gated(gates) => self.gate_part(key, reply_to.slot, out, gates),
+            Outcome::Ready => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
+            Outcome::Gated(gates) => self.multi_node_ops.gate_part(key, reply_to.slot, out, gates),
             Outcome::Elsewhere | Outcome::Deferred => {}
         }
         outcome == Outcome::Deferred
     }
 
-    pub(crate) fn gate_part(&mut self, key: SlabId, part: u64, reply: Vec<u8>, gates: u32) {
-        if let Some(op) = self.multi_node_ops.get_mut(key)
-            && let Some(place) = op.parts.get_mut(part as usize)
-        {
-            *place = Part::Gated { reply, gates };
-        }
-    }
-
     pub(crate) fn deliver_to_multi_node_op(&mut self, key: SlabId, part: u64, delivery: Delivery) {
-        let Some(op) = self.multi_node_ops.get_mut(key) else { return };
+        let Some(op) = self.multi_node_ops.ops.get_mut(key) else { return };
         let Some(place) = op.parts.get_mut(part as usize) else { return };
         let done = match (delivery, &mut *place) {
             (_, Part::Done(_)) => return,
@@ -267,7 +257,7 @@ impl Worker {
     }
 
     pub(crate) fn finish_multi_node_op(&mut self, key: SlabId) {
-        let Some(op) = self.multi_node_ops.remove(key) else { return };
+        let Some(op) = self.multi_node_ops.ops.remove(key) else { return };
         let MultiNodeOp { reply_to, version, kind, parts, .. } = op;
         let mut parts: Vec<Vec<u8>> = parts
             .into_iter()
@@ -291,18 +281,33 @@ impl Worker {
             }
             Kind::Scan(plan) => plan.merge(&parts, &mut reply),
             Kind::Followers { reply: prepared } => reply.raw(&prepared),
-            Kind::Watch { connection, keys } => self.finish_watch(connection, keys, &parts, &mut reply),
+            Kind::Watch { connection, keys } => {
+                self.clients.finish_watch(connection, keys, &parts, &mut reply)
+            }
             Kind::Round(transaction) => return self.round_ended(transaction, parts),
-            Kind::Commit(id, partitions) => return self.commit_ended(id, &partitions, &parts),
+            Kind::Commit(id, partitions) => return self.transactions.commit_ended(id, &partitions, &parts),
             Kind::Recovery(recovery) => return self.recovery_ended(&recovery, &parts),
             Kind::Exec(plan) => {
                 self.finish_exec(plan, reply_to, version, parts);
                 return;
             }
         }
-        self.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
+        self.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
     }
+}
 
+impl Env {
+    /// Partitions by their primaries, in their order; `None` if one has none.
+    pub(crate) fn shares_of(&self, partitions: &[PartitionId]) -> Option<Vec<Vec<PartitionId>>> {
+        let mut shares: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
+        for &partition in partitions {
+            shares.entry(self.routing.primary(partition)?).or_default().push(partition);
+        }
+        Some(shares.into_values().collect())
+    }
+}
+
+impl Clients {
     fn finish_watch(
         &mut self,
         connection: SlabId,
@@ -328,6 +333,16 @@ impl Worker {
             connection.session.watching = connection.watches.len();
         }
         reply.ok();
+    }
+}
+
+impl MultiNodeOps {
+    pub(crate) fn gate_part(&mut self, key: SlabId, part: u64, reply: Vec<u8>, gates: u32) {
+        if let Some(op) = self.ops.get_mut(key)
+            && let Some(place) = op.parts.get_mut(part as usize)
+        {
+            *place = Part::Gated { reply, gates };
+        }
     }
 }
 

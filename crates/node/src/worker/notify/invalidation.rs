@@ -10,6 +10,8 @@ use crate::shared::mail::Mail;
 use crate::shared::routing::Routing;
 use crate::wire::changes;
 use crate::worker::Worker;
+use crate::worker::env::Env;
+use crate::worker::notify::Notifications;
 use commands::client::tracking::{self as messages, Mode};
 use protocol::{Reply, Version};
 use std::collections::{BTreeMap, HashMap};
@@ -25,56 +27,37 @@ const FLUSH_MAX: Duration = Duration::from_millis(100);
 impl Worker {
     /// Distributes the key changes of the partitions that this worker replicates.
     pub(crate) fn spread_changes(&mut self) {
-        if !self.changes.is_empty() {
-            let changes: Arc<[Change]> = std::mem::take(&mut self.changes).into();
-            for listener in self.shared.listeners.all() {
-                if usize::from(listener.worker) == self.index {
+        if !self.notify.changes.is_empty() {
+            let changes: Arc<[Change]> = std::mem::take(&mut self.notify.changes).into();
+            for listener in self.env.shared.listeners.all() {
+                if usize::from(listener.worker) == self.env.index {
                     self.take_changes(listener.link, &changes);
                 } else {
                     let mail = Mail::Changes(listener.link, Arc::clone(&changes));
-                    self.shared.post(usize::from(listener.worker), mail);
+                    self.env.shared.post(usize::from(listener.worker), mail);
                 }
             }
         }
-        for (key, invalidated) in std::mem::take(&mut self.trackers.untold) {
+        for (key, invalidated) in std::mem::take(&mut self.notify.trackers.untold) {
             self.tell_client(key, invalidated);
         }
-    }
-
-    /// If any client is tracking, takes the changes of another worker's partition, so that the writer gets
-    /// its invalidations before it can reread the key. Returns whether replicas may still need the changes.
-    pub(crate) fn has_more_to_tell<'c>(
-        &mut self,
-        (cells, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
-        partition: PartitionId,
-    ) -> bool {
-        if !self.shared.listeners.has_any() {
-            return true;
-        }
-        let Some(state) = lock.go(cells, partition) else { return true };
-        if let Some(invalidations) = &mut state.invalidations {
-            invalidations.take(&mut self.changes);
-        }
-        let has_replicas = state.primary().is_some_and(|primary| primary.has_peers());
-        state.is_replication_queued = has_replicas;
-        has_replicas
     }
 
     /// Handles changes on this node, for the clients of this worker or of the node at `link`.
     pub(crate) fn take_changes(&mut self, link: Option<SlabId>, changes: &[Change]) {
         if let Some(key) = link {
-            let place = (u16::try_from(self.index).expect("workers are few"), key);
-            if let Some(link) = self.links.get_mut(key) {
+            let place = (u16::try_from(self.env.index).expect("workers are few"), key);
+            if let Some(link) = self.peers.links.get_mut(key) {
                 changes::encode(&mut link.output, place, changes);
-                self.queue_link_flush(key);
+                self.peers.queue_link_flush(&mut self.queues, key);
             }
             return;
         }
         let whose = |change: &Change| match change.by()? {
-            ReplyTo { worker, .. } if usize::from(worker) != self.index => None,
+            ReplyTo { worker, .. } if usize::from(worker) != self.env.index => None,
             ReplyTo { owner: Owner::Connection(key), .. } => Some(key),
             ReplyTo { owner: Owner::MultiNodeOp(key), .. } => {
-                self.trackers.own.get(&Part::MultiNodeOp(key)).copied()
+                self.notify.trackers.own.get(&Part::MultiNodeOp(key)).copied()
             }
             _ => None,
         };
@@ -85,7 +68,7 @@ impl Worker {
     /// Handles changes on another node; false if the frame is malformed.
     pub(crate) fn hear_frame(&mut self, body: &[u8]) -> bool {
         let Ok(changes) = changes::decode(body) else { return false };
-        let own = &self.trackers.own;
+        let own = &self.notify.trackers.own;
         let whose = |id: u64| own.get(&Part::Request(id)).copied();
         let changes: Vec<_> = changes.into_iter().map(|(id, key)| (whose(id), key)).collect();
         self.hear_changes(&changes);
@@ -94,20 +77,20 @@ impl Worker {
 
     /// Sends invalidations. Each change is the client that made it, if known (for NOLOOP), and the key.
     fn hear_changes(&mut self, changes: &[(Option<SlabId>, Option<&[u8]>)]) {
-        let count = self.routing.partitions().max(1);
+        let count = self.env.routing.partitions().max(1);
         for (by, key) in changes {
             let Some(key) = key else {
                 self.empty_all();
                 continue;
             };
             let partition = PartitionId::of_key(key, count);
-            let readers = self.trackers.table.forget(partition, key);
+            let readers = self.notify.trackers.table.forget(partition, key);
             let invalidated: Invalidation = (!readers.is_empty()).then(|| Arc::from([key.to_vec()]));
             for reader in readers {
-                match self.trackers.clients.get(&reader) {
+                match self.notify.trackers.clients.get(&reader) {
                     // A NOLOOP writer knows the value that it wrote, and keeps tracking the key.
                     Some(tracker) if tracker.no_loop && *by == Some(reader) => {
-                        self.trackers.table.remember(partition, key, reader);
+                        self.notify.trackers.table.remember(partition, key, reader);
                     }
                     Some(Tracker { mode: Mode::Broadcast(_), .. }) | None => {}
                     Some(_) => self.tell_client(reader, invalidated.clone()),
@@ -115,25 +98,25 @@ impl Worker {
             }
         }
         self.broadcast(changes);
-        self.note_trackers();
+        self.notify.note_trackers(&self.env);
     }
 
     /// Notifies BCAST clients: one message per prefix, with the keys sorted and deduplicated.
     fn broadcast(&mut self, changes: &[(Option<SlabId>, Option<&[u8]>)]) {
-        if self.trackers.prefixes.is_empty() {
+        if self.notify.trackers.prefixes.is_empty() {
             return;
         }
         let keys: BTreeMap<&[u8], Option<SlabId>> =
             changes.iter().filter_map(|(by, key)| key.map(|key| (key, *by))).collect();
         let mut letters: Vec<(SlabId, Invalidation)> = Vec::new();
-        for (prefix, clients) in &self.trackers.prefixes {
+        for (prefix, clients) in &self.notify.trackers.prefixes {
             let matching = || keys.range(&prefix[..]..).take_while(|(key, _)| key.starts_with(prefix));
             let all: Arc<[Vec<u8>]> = matching().map(|(key, _)| key.to_vec()).collect();
             if all.is_empty() {
                 continue;
             }
             for client in clients {
-                let no_loop = self.trackers.clients.get(client).is_some_and(|tracker| tracker.no_loop);
+                let no_loop = self.notify.trackers.clients.get(client).is_some_and(|tracker| tracker.no_loop);
                 let keys = if no_loop && matching().any(|(_, by)| *by == Some(*client)) {
                     matching().filter(|(_, by)| **by != Some(*client)).map(|(key, _)| key.to_vec()).collect()
                 } else {
@@ -149,17 +132,17 @@ impl Worker {
 
     /// Flushes the caches of all tracking clients, because any key may have changed.
     fn empty_all(&mut self) {
-        self.trackers.table = Table::default();
-        for client in self.trackers.clients.keys().copied().collect::<Vec<_>>() {
+        self.notify.trackers.table = Table::default();
+        for client in self.notify.trackers.clients.keys().copied().collect::<Vec<_>>() {
             self.empty(client);
         }
-        self.note_trackers();
+        self.notify.note_trackers(&self.env);
     }
 
     fn empty(&mut self, client: SlabId) {
-        let Some(tracker) = self.trackers.clients.get_mut(&client) else { return };
-        if tracker.emptied_at.is_none_or(|at| self.now.since(at) > FLUSH_MAX) {
-            tracker.emptied_at = Some(self.now);
+        let Some(tracker) = self.notify.trackers.clients.get_mut(&client) else { return };
+        if tracker.emptied_at.is_none_or(|at| self.env.now.since(at) > FLUSH_MAX) {
+            tracker.emptied_at = Some(self.env.now);
             self.tell_client(client, None);
         }
     }
@@ -168,31 +151,31 @@ impl Worker {
     fn distrust(&mut self, partitions: &[PartitionId]) {
         let mut by_reader: HashMap<SlabId, Vec<Vec<u8>>> = HashMap::new();
         for partition in partitions {
-            for (key, readers) in self.trackers.table.forget_all(*partition) {
+            for (key, readers) in self.notify.trackers.table.forget_all(*partition) {
                 readers.iter().for_each(|reader| by_reader.entry(*reader).or_default().push(key.to_vec()));
             }
         }
         for (reader, keys) in by_reader {
             if keys.len() > NAMED_KEYS_MAX {
                 self.empty(reader);
-            } else if self.trackers.clients.contains_key(&reader) {
+            } else if self.notify.trackers.clients.contains_key(&reader) {
                 self.tell_client(reader, Some(keys.into()));
             }
         }
-        let listeners = self.trackers.prefixes.values().flatten().copied().collect::<Vec<_>>();
+        let listeners = self.notify.trackers.prefixes.values().flatten().copied().collect::<Vec<_>>();
         if !partitions.is_empty() {
             listeners.into_iter().for_each(|client| self.empty(client));
         }
-        self.note_trackers();
+        self.notify.note_trackers(&self.env);
     }
 
     /// Invalidates a node's partitions: its link is gone, and with it any changes in flight.
     pub(crate) fn distrust_node(&mut self, node: NodeId) {
-        if self.trackers.clients.is_empty() {
+        if self.notify.trackers.clients.is_empty() {
             return;
         }
         // Even if the node is marked down by now.
-        let assignments = self.routing.map.iter();
+        let assignments = self.env.routing.map.iter();
         let partitions: Vec<PartitionId> = assignments
             .filter(|(_, assignment)| assignment.primary == Some(node))
             .map(|(id, _)| id)
@@ -202,13 +185,13 @@ impl Worker {
 
     /// Invalidates the partitions that moved since `before`: the old primary's last changes may be lost.
     pub(crate) fn distrust_moved(&mut self, before: &Routing) {
-        if self.trackers.clients.is_empty() {
+        if self.notify.trackers.clients.is_empty() {
             return;
         }
-        if before.partitions() != self.routing.partitions() {
+        if before.partitions() != self.env.routing.partitions() {
             return self.empty_all();
         }
-        let is_moved = |id: &PartitionId| before.route(*id) != self.routing.route(*id);
+        let is_moved = |id: &PartitionId| before.route(*id) != self.env.routing.route(*id);
         let partitions: Vec<_> = (0..before.partitions()).map(PartitionId).filter(is_moved).collect();
         self.distrust(&partitions);
     }
@@ -216,21 +199,21 @@ impl Worker {
     /// Flushes client caches when the lease is lost: the node may be isolated while its links still seem up.
     /// Flushes again on regaining it, since no primary will invalidate stale reads served meanwhile.
     pub(crate) fn distrust_without_lease(&mut self) {
-        if self.trackers.clients.is_empty() {
+        if self.notify.trackers.clients.is_empty() {
             return;
         }
-        let has_lease = self.shared.may_serve(self.now);
-        let had_lease = std::mem::replace(&mut self.trackers.had_lease, has_lease);
-        if had_lease != has_lease && (had_lease || self.limits.stale_reads) {
+        let has_lease = self.env.shared.may_serve(self.env.now);
+        let had_lease = std::mem::replace(&mut self.notify.trackers.had_lease, has_lease);
+        if had_lease != has_lease && (had_lease || self.env.limits.stale_reads) {
             self.empty_all();
         }
     }
 
     /// Sends a client an invalidation, after any outstanding replies that it may concern.
     pub(crate) fn tell_client(&mut self, client: SlabId, invalidated: Invalidation) {
-        match self.connections.get_mut(client) {
+        match self.clients.connections.get_mut(client) {
             None => {}
-            Some(None) => self.trackers.untold.push((client, invalidated)),
+            Some(None) => self.notify.trackers.untold.push((client, invalidated)),
             Some(Some(connection)) if connection.has_open_reads() => {
                 connection.invalidated.push((connection.reads_until, invalidated));
             }
@@ -240,23 +223,23 @@ impl Worker {
 
     /// Sends the invalidations that waited for replies which are now out.
     pub(crate) fn tell_due(&mut self, client: SlabId) {
-        let Some(Some(connection)) = self.connections.get_mut(client) else { return };
+        let Some(Some(connection)) = self.clients.connections.get_mut(client) else { return };
         for invalidated in connection.take_due() {
             self.tell_now(client, invalidated);
         }
     }
 
     fn tell_now(&mut self, client: SlabId, invalidated: Invalidation) {
-        let Some(Some(connection)) = self.connections.get_mut(client) else { return };
+        let Some(Some(connection)) = self.clients.connections.get_mut(client) else { return };
         let Some(tracking) = &mut connection.session.tracking else { return };
         let Some(id) = tracking.redirect else { return self.send_invalidation(client, &invalidated, false) };
-        let place = self.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
+        let place = self.env.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
         match place {
-            Some((worker, other)) if usize::from(worker) == self.index => {
+            Some((worker, other)) if usize::from(worker) == self.env.index => {
                 self.send_invalidation(other, &invalidated, true);
             }
             Some((worker, other)) => {
-                self.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated));
+                self.env.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated))
             }
             None => {
                 tracking.is_redirect_broken = true;
@@ -264,7 +247,7 @@ impl Worker {
                 if connection.session.version == Version::Resp3 {
                     messages::redirect_broken(&mut Reply::new(&mut bytes, connection.session.version), id);
                 }
-                self.note_active(client);
+                self.clients.note_active(client);
                 self.push(client, &bytes);
             }
         }
@@ -272,12 +255,34 @@ impl Worker {
 
     /// Writes an invalidation to a connection: for its own cache, or for a client that `redirects` to it.
     pub(crate) fn send_invalidation(&mut self, conn_id: SlabId, invalidated: &Invalidation, redirects: bool) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
         let is_subscriber = redirects && connection.session.subscriptions.total() > 0;
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, connection.session.version);
         if messages::invalidation(&mut reply, invalidated.as_deref(), is_subscriber) {
             self.push(conn_id, &bytes);
         }
+    }
+}
+
+impl Notifications {
+    /// If any client is tracking, takes the changes of another worker's partition, so that the writer gets
+    /// its invalidations before it can reread the key. Returns whether replicas may still need the changes.
+    pub(crate) fn has_more_to_tell<'c>(
+        &mut self,
+        env: &Env,
+        (cells, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
+        partition: PartitionId,
+    ) -> bool {
+        if !env.shared.listeners.has_any() {
+            return true;
+        }
+        let Some(state) = lock.go(cells, partition) else { return true };
+        if let Some(invalidations) = &mut state.invalidations {
+            invalidations.take(&mut self.changes);
+        }
+        let has_replicas = state.primary().is_some_and(|primary| primary.has_peers());
+        state.is_replication_queued = has_replicas;
+        has_replicas
     }
 }

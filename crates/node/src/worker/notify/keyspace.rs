@@ -10,6 +10,8 @@ use crate::shared::mail::Mail;
 use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::Worker;
 use crate::worker::blocking::primary::split_last;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::Routes;
 use commands::Args;
 use commands::events::Events;
@@ -27,29 +29,30 @@ const PUBLISHER: usize = 0;
 impl Worker {
     /// Publishes what has happened since the last turn.
     pub(crate) fn publish_events(&mut self) {
-        let events = self.shared.events();
-        if events.is_on() && self.index != PUBLISHER {
-            if !self.shared.happened.lock().is_empty() {
+        let events = self.env.shared.events();
+        if events.is_on() && self.env.index != PUBLISHER {
+            if !self.env.shared.happened.lock().is_empty() {
                 // The publisher checks for events at the end of its turn.
-                self.shared.post(PUBLISHER, Mail::Publish(Vec::new()));
+                self.env.shared.post(PUBLISHER, Mail::Publish(Vec::new()));
             }
         } else if events.is_on() {
-            let happened = std::mem::take(&mut *self.shared.happened.lock());
+            let happened = std::mem::take(&mut *self.env.shared.happened.lock());
             for event in happened {
                 event.messages(events, &mut |channel, message| {
-                    let receivers = self.shared.registry.receivers(ChannelKind::Channel, channel, message);
-                    self.outgoing.extend(receivers);
+                    let receivers =
+                        self.env.shared.registry.receivers(ChannelKind::Channel, channel, message);
+                    self.queues.outgoing.extend(receivers);
                     // Cluster-aware subscribers subscribe on every node.
-                    if !self.limits.redirects {
-                        self.published.add(false, channel, message);
+                    if !self.env.limits.redirects {
+                        self.notify.published.add(false, channel, message);
                     }
                 });
             }
         }
         for scope in [Scope::Event, Scope::ShardMessage] {
             let words = match scope {
-                Scope::Event => &mut self.published.channels,
-                _ => &mut self.published.shards,
+                Scope::Event => &mut self.notify.published.channels,
+                _ => &mut self.notify.published.shards,
             };
             if words.len_bytes() > 0 {
                 let words = std::mem::take(words);
@@ -58,29 +61,11 @@ impl Worker {
         }
     }
 
-    /// Handles a one-way message from another node.
-    pub(crate) fn take_message(&mut self, scope: Scope, args: Args<'_>) {
-        match scope {
-            Scope::Event => self.take_published(ChannelKind::Channel, args),
-            Scope::ShardMessage => self.take_published(ChannelKind::Shard, args),
-            Scope::Missed => self.take_missed(args),
-            Scope::Refused => self.take_refused(args),
-            _ => self.take_wanted_events(args),
-        }
-    }
-
-    /// Delivers messages published on another node; `args` alternates channels and messages.
-    fn take_published(&mut self, kind: ChannelKind, args: Args<'_>) {
-        for pair in args.as_slice().chunks_exact(2) {
-            self.outgoing.extend(self.shared.registry.receivers(kind, pair[0], pair[1]));
-        }
-    }
-
     /// Sends the event setting to all other nodes: CONFIG SET on one node applies it to the cluster.
     pub(crate) fn tell_wanted_events(&mut self) {
-        let asked_at = self.shared.events_asked_at.lock();
+        let asked_at = self.env.shared.events_asked_at.lock();
         // Read the configuration itself: another worker may just have cached the previous value.
-        let letters = self.shared.platform.limits().events.letters();
+        let letters = self.env.shared.platform.limits().events.letters();
         let words = Argv::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
         drop(asked_at);
         self.tell_nodes(Scope::Wanted, &words);
@@ -88,14 +73,41 @@ impl Worker {
 
     /// Sends the event setting to a node that may have just started and missed it.
     pub(crate) fn tell_wanted_events_to(&mut self, link: SlabId) {
-        let events = self.shared.events();
+        let events = self.env.shared.events();
         if events.is_on() {
             self.tell(link, Scope::Wanted, Argv::copy_of(&[events.letters().as_bytes(), UNLESS_SET]));
         }
     }
 
+    /// Sends a request to every other node that is alive and linked, and discards the replies.
+    fn tell_nodes(&mut self, scope: Scope, words: &Argv) {
+        let partners = self.env.routing.map.partners_of(self.env.routing.me);
+        let nodes: Vec<NodeId> = partners.map(|member| member.node).collect();
+        for node in nodes {
+            match self.peers.link_to(node) {
+                Some(link) => self.tell(link, scope, words.clone()),
+                None => {
+                    self.peers.note_missed_words(&self.env, node, scope, &words.iter().collect::<Vec<_>>())
+                }
+            }
+        }
+        if self.env.routing.has_absent {
+            self.peers.note_missed_by_absent(&self.env, scope, &words.iter().collect::<Vec<_>>());
+        }
+    }
+
+    /// Sends a request and discards the reply.
+    pub(crate) fn tell(&mut self, link: SlabId, scope: Scope, words: Argv) {
+        let (version, partitions) = (Version::Resp2, Vec::new());
+        let request = Request { scope, db: 0, version, touch: false, partitions, words };
+        let discarded_reply = self.env.discarded_reply();
+        self.forward(link, Routes::new(), request, discarded_reply, self.env.deadline());
+    }
+}
+
+impl Env {
     /// Applies another node's event setting. Of concurrent settings, the later one wins on every node.
-    fn take_wanted_events(&mut self, args: Args<'_>) {
+    fn take_wanted_events(&self, args: Args<'_>) {
         let (mut asked_at, ours) = (self.shared.events_asked_at.lock(), self.shared.platform.limits().events);
         if args.get(1) == Some(UNLESS_SET) && ours.is_on() {
             return;
@@ -112,29 +124,6 @@ impl Worker {
         self.shared.refresh_events();
     }
 
-    /// Sends a request to every other node that is alive and linked, and discards the replies.
-    fn tell_nodes(&mut self, scope: Scope, words: &Argv) {
-        let partners = self.routing.map.partners_of(self.routing.me);
-        let nodes: Vec<NodeId> = partners.map(|member| member.node).collect();
-        for node in nodes {
-            match self.link_to(node) {
-                Some(link) => self.tell(link, scope, words.clone()),
-                None => self.note_missed_words(node, scope, &words.iter().collect::<Vec<_>>()),
-            }
-        }
-        if self.routing.has_absent {
-            self.note_missed_by_absent(scope, &words.iter().collect::<Vec<_>>());
-        }
-    }
-
-    /// Sends a request and discards the reply.
-    pub(crate) fn tell(&mut self, link: SlabId, scope: Scope, words: Argv) {
-        let (version, partitions) = (Version::Resp2, Vec::new());
-        let request = Request { scope, db: 0, version, touch: false, partitions, words };
-        let discarded_reply = self.discarded_reply();
-        self.forward(link, Routes::new(), request, discarded_reply, self.deadline());
-    }
-
     /// A `ReplyTo` without a recipient.
     pub(crate) fn discarded_reply(&self) -> ReplyTo {
         self.reply_to(Owner::Call(SlabId { index: u32::MAX, generation: 0 }), 0)
@@ -143,5 +132,25 @@ impl Worker {
     /// Which events are published, if any.
     pub(crate) fn wanted_events(&self) -> Events {
         self.shared.events()
+    }
+}
+
+impl Queues {
+    /// Handles a one-way message from another node.
+    pub(crate) fn take_message(&mut self, env: &Env, scope: Scope, args: Args<'_>) {
+        match scope {
+            Scope::Event => self.take_published(env, ChannelKind::Channel, args),
+            Scope::ShardMessage => self.take_published(env, ChannelKind::Shard, args),
+            Scope::Missed => env.take_missed(args),
+            Scope::Refused => env.take_refused(args),
+            _ => env.take_wanted_events(args),
+        }
+    }
+
+    /// Delivers messages published on another node; `args` alternates channels and messages.
+    fn take_published(&mut self, env: &Env, kind: ChannelKind, args: Args<'_>) {
+        for pair in args.as_slice().chunks_exact(2) {
+            self.outgoing.extend(env.shared.registry.receivers(kind, pair[0], pair[1]));
+        }
     }
 }

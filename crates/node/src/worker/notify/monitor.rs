@@ -6,20 +6,22 @@
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::base::subscriptions::Subscriber;
-use crate::worker::Worker;
+use crate::worker::client::Clients;
 use crate::worker::client::connection::Connection;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use commands::server::monitor;
 use commands::session::Session;
 use commands::{Args, Command, Run};
 use std::sync::atomic::Ordering;
 
-impl Worker {
+impl Env {
     fn subscriber(&self, connection: SlabId) -> Subscriber {
         Subscriber { worker: u16::try_from(self.index).expect("workers are few"), connection }
     }
 
     /// Puts the connection in MONITOR mode.
-    pub(crate) fn begin_monitoring(&mut self, conn_id: SlabId, connection: &mut Connection) {
+    pub(crate) fn begin_monitoring(&self, conn_id: SlabId, connection: &mut Connection) {
         if std::mem::replace(&mut connection.session.monitoring, true) {
             return;
         }
@@ -41,30 +43,32 @@ impl Worker {
 
     /// Shows a command of this session to all MONITOR clients.
     #[inline]
-    pub(crate) fn show_command(&mut self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
+    pub(crate) fn show_command(&self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
         self.shared.show_command(self.wall, db, &session.addr, (command, args));
     }
 
     /// Shows a script before it runs, so that the commands that it calls appear after it.
     #[inline]
-    pub(crate) fn show_script(&mut self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
+    pub(crate) fn show_script(&self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
         if matches!(command.run, Run::Script(_)) && self.shared.is_monitored.load(Ordering::Acquire) {
             self.shared.show_to_all(monitor::line(self.wall, db, &session.addr, args));
         }
     }
+}
 
+impl Clients {
     /// Writes one line to a MONITOR client.
-    pub(crate) fn show_line(&mut self, conn_id: SlabId, line: &[u8]) {
+    pub(crate) fn show_line(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId, line: &[u8]) {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         if !connection.session.monitoring {
             return;
         }
         connection.reply(line);
-        let limit = self.limits.output_bytes_max_pubsub;
+        let limit = env.limits.output_bytes_max_pubsub;
         if limit > 0 && connection.unsent_bytes() > limit {
             (connection.closing, connection.killed) = (true, true);
-            self.stat(Counter::OutputLimitCloses, 1);
+            env.stat(Counter::OutputLimitCloses, 1);
         }
-        self.queue_flush(conn_id);
+        self.queue_flush(env, queues, conn_id);
     }
 }

@@ -15,7 +15,13 @@ use crate::base::slab::SlabId;
 use crate::shared::listeners::Listener;
 use crate::wire::changes;
 use crate::worker::Worker;
+use crate::worker::blocking::BlockedCommands;
 use crate::worker::client::connection::{Connection, Queued};
+use crate::worker::env::Env;
+use crate::worker::multi_node::MultiNodeOps;
+use crate::worker::notify::Notifications;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use commands::client::tracking::Mode;
 use commands::{Args, Command, Flags, Run};
 use std::collections::{BTreeMap, HashMap};
@@ -89,75 +95,6 @@ pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
 }
 
 impl Worker {
-    /// Applies a command's changes to the tracking settings of a connection.
-    pub(crate) fn follow_tracking(&mut self, conn_id: SlabId, connection: &Connection) {
-        let Some(tracking) = connection.session.tracking.as_deref() else {
-            return self.stop_tracking(conn_id);
-        };
-        let is_same = |known: &Tracker| known.mode == tracking.mode && known.no_loop == tracking.no_loop;
-        if self.trackers.clients.get(&conn_id).is_some_and(is_same) {
-            return;
-        }
-        if self.trackers.clients.is_empty() {
-            self.hear_of_changes(true);
-        }
-        self.trackers.leave(conn_id);
-        for prefix in tracking.prefixes().into_iter().flatten() {
-            self.trackers.prefixes.entry(prefix.clone()).or_default().push(conn_id);
-        }
-        let (mode, no_loop) = (tracking.mode.clone(), tracking.no_loop);
-        self.trackers.no_loops += usize::from(no_loop);
-        self.trackers
-            .clients
-            .insert(conn_id, Tracker { mode, no_loop, emptied_at: None, follows_script: false });
-        self.note_trackers();
-    }
-
-    /// Stops tracking for a connection that has closed or turned it off.
-    pub(crate) fn stop_tracking(&mut self, key: SlabId) {
-        if !self.trackers.leave(key) {
-            return;
-        }
-        if self.trackers.clients.is_empty() {
-            self.trackers = Trackers::default();
-            self.hear_of_changes(false);
-        }
-        self.note_trackers();
-    }
-
-    /// Subscribes to the key changes of all nodes, this one included, or unsubscribes.
-    fn hear_of_changes(&mut self, on: bool) {
-        self.shared.listen(self.listener(None), on);
-        for link in self.peers.values().copied().collect::<Vec<_>>() {
-            self.ask_for_changes(link, on);
-        }
-    }
-
-    /// This worker, or the peer of one of its links, as a listener for changes.
-    pub(crate) fn listener(&self, link: Option<SlabId>) -> Listener {
-        Listener { worker: u16::try_from(self.index).expect("workers are few"), link }
-    }
-
-    /// Subscribes to changes on a new link, before any read is sent over it.
-    pub(crate) fn begin_to_hear(&mut self, link: SlabId) {
-        if !self.trackers.clients.is_empty() {
-            self.ask_for_changes(link, true);
-        }
-    }
-
-    fn ask_for_changes(&mut self, link_id: SlabId, on: bool) {
-        if let Some(link) = self.links.get_mut(link_id) {
-            changes::encode_listen(&mut link.output, on);
-            self.queue_link_flush(link_id);
-        }
-    }
-
-    /// Updates the tracking metrics of INFO.
-    pub(crate) fn note_trackers(&self) {
-        let Trackers { clients, table, prefixes, .. } = &self.trackers;
-        self.shared.listeners.figures[self.index].set(clients.len(), table.len(), prefixes.len());
-    }
-
     /// Tracks the keys that a tracking client's command is about to read; returns whether there are any.
     #[inline]
     pub(crate) fn remember_reads(
@@ -178,7 +115,7 @@ impl Worker {
         args: Args<'_>,
     ) -> bool {
         let Some(tracking) = connection.session.tracking.as_deref() else { return false };
-        if let Some(tracker) = self.trackers.clients.get_mut(&conn_id) {
+        if let Some(tracker) = self.notify.trackers.clients.get_mut(&conn_id) {
             (tracker.emptied_at, tracker.follows_script) = (None, false);
         }
         let is_broadcast = tracking.prefixes().is_some();
@@ -186,7 +123,7 @@ impl Worker {
             return false;
         }
         let (mut reads, mut has_script) = (false, false);
-        let (count, table) = (self.routing.partitions().max(1), &mut self.trackers.table);
+        let (count, table) = (self.env.routing.partitions().max(1), &mut self.notify.trackers.table);
         let mut note = |command: &Command, args: Args<'_>| {
             // A script may read any of its keys.
             let is_script = matches!(command.run, Run::Script(_));
@@ -210,50 +147,70 @@ impl Worker {
             }
             _ => note(command, args),
         }
-        if let Some(tracker) = self.trackers.clients.get_mut(&conn_id) {
+        if let Some(tracker) = self.notify.trackers.clients.get_mut(&conn_id) {
             tracker.follows_script = has_script && !is_broadcast;
         }
-        self.note_trackers();
+        self.notify.note_trackers(&self.env);
         self.limit_tracked_keys();
         reads || has_script
     }
 
-    /// The connection of `reply_to`, if the reads of its script are to be tracked.
-    pub(crate) fn tracker_of_script(&self, reply_to: ReplyTo) -> Option<SlabId> {
-        if self.trackers.clients.is_empty() {
-            return None;
-        }
-        let Owner::Connection(key) = self.root(reply_to).owner else { return None };
-        self.trackers.clients.get(&key).is_some_and(|tracker| tracker.follows_script).then_some(key)
-    }
-
     /// Tracks the keys that a script is about to read, declared or not.
     pub(crate) fn remember_call(&mut self, reply_to: ReplyTo, command: &Command, args: Args<'_>) {
-        let Some(key) = self.tracker_of_script(reply_to).filter(|_| command.flags.has(Flags::READONLY))
+        let Some(key) = self
+            .notify
+            .tracker_of_script(&self.multi_node_ops, reply_to)
+            .filter(|_| command.flags.has(Flags::READONLY))
         else {
             return;
         };
-        let count = self.routing.partitions().max(1);
+        let count = self.env.routing.partitions().max(1);
         for word in command.key_positions(args).filter_map(|at| args.get(at)) {
-            self.trackers.table.remember(PartitionId::of_key(word, count), word, key);
+            self.notify.trackers.table.remember(PartitionId::of_key(word, count), word, key);
         }
-        self.note_trackers();
+        self.notify.note_trackers(&self.env);
         self.limit_tracked_keys();
     }
 
     /// Drops tracked keys above the limit, and sends invalidations to their readers.
     pub(crate) fn limit_tracked_keys(&mut self) {
-        let max = self.limits.tracked_keys_max;
+        let max = self.env.limits.tracked_keys_max;
         while max > 0
-            && self.shared.tracking_info().keys > max
-            && let Some((key, readers)) = self.trackers.table.forget_any()
+            && self.env.shared.tracking_info().keys > max
+            && let Some((key, readers)) = self.notify.trackers.table.forget_any()
         {
             let invalidated: Invalidation = Some(Arc::new([key.into_vec()]));
             readers.iter().for_each(|reader| self.tell_client(*reader, invalidated.clone()));
-            self.note_trackers();
+            self.notify.note_trackers(&self.env);
+        }
+    }
+}
+
+impl Env {
+    /// This worker, or the peer of one of its links, as a listener for changes.
+    pub(crate) fn listener(&self, link: Option<SlabId>) -> Listener {
+        Listener { worker: u16::try_from(self.index).expect("workers are few"), link }
+    }
+}
+
+impl PeerLinks {
+    /// Subscribes to the key changes of all nodes, this one included, or unsubscribes.
+    fn hear_of_changes(&mut self, env: &Env, queues: &mut Queues, on: bool) {
+        env.shared.listen(env.listener(None), on);
+        for link in self.outbound.values().copied().collect::<Vec<_>>() {
+            self.ask_for_changes(queues, link, on);
         }
     }
 
+    fn ask_for_changes(&mut self, queues: &mut Queues, link_id: SlabId, on: bool) {
+        if let Some(link) = self.links.get_mut(link_id) {
+            changes::encode_listen(&mut link.output, on);
+            self.queue_link_flush(queues, link_id);
+        }
+    }
+}
+
+impl BlockedCommands {
     /// Called once a tracking client's command has run or is in flight; `reads` says whether it reads keys.
     pub(crate) fn await_reads(
         &self,
@@ -265,7 +222,7 @@ impl Worker {
         if connection.session.tracking.is_none() {
             return;
         }
-        if reads && self.blocked_connections.contains_key(&conn_id) {
+        if reads && self.by_connection.contains_key(&conn_id) {
             // It may block for long, and other invalidations cannot wait: invalidate its keys afterwards.
             let words = command.key_positions(args).filter_map(|at| args.get(at));
             connection.invalidated.push((connection.next_slot(), Some(words.map(<[u8]>::to_vec).collect())));
@@ -276,13 +233,90 @@ impl Worker {
             connection.session.end_caching();
         }
     }
+}
+
+impl Notifications {
+    /// Applies a command's changes to the tracking settings of a connection.
+    pub(crate) fn follow_tracking(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        peers: &mut PeerLinks,
+        conn_id: SlabId,
+        connection: &Connection,
+    ) {
+        let Some(tracking) = connection.session.tracking.as_deref() else {
+            return self.stop_tracking(env, queues, peers, conn_id);
+        };
+        let is_same = |known: &Tracker| known.mode == tracking.mode && known.no_loop == tracking.no_loop;
+        if self.trackers.clients.get(&conn_id).is_some_and(is_same) {
+            return;
+        }
+        if self.trackers.clients.is_empty() {
+            peers.hear_of_changes(env, queues, true);
+        }
+        self.trackers.leave(conn_id);
+        for prefix in tracking.prefixes().into_iter().flatten() {
+            self.trackers.prefixes.entry(prefix.clone()).or_default().push(conn_id);
+        }
+        let (mode, no_loop) = (tracking.mode.clone(), tracking.no_loop);
+        self.trackers.no_loops += usize::from(no_loop);
+        self.trackers
+            .clients
+            .insert(conn_id, Tracker { mode, no_loop, emptied_at: None, follows_script: false });
+        self.note_trackers(env);
+    }
+
+    /// Stops tracking for a connection that has closed or turned it off.
+    pub(crate) fn stop_tracking(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        peers: &mut PeerLinks,
+        key: SlabId,
+    ) {
+        if !self.trackers.leave(key) {
+            return;
+        }
+        if self.trackers.clients.is_empty() {
+            self.trackers = Trackers::default();
+            peers.hear_of_changes(env, queues, false);
+        }
+        self.note_trackers(env);
+    }
+
+    /// Subscribes to changes on a new link, before any read is sent over it.
+    pub(crate) fn begin_to_hear(&mut self, queues: &mut Queues, peers: &mut PeerLinks, link: SlabId) {
+        if !self.trackers.clients.is_empty() {
+            peers.ask_for_changes(queues, link, true);
+        }
+    }
+
+    /// Updates the tracking metrics of INFO.
+    pub(crate) fn note_trackers(&self, env: &Env) {
+        let Trackers { clients, table, prefixes, .. } = &self.trackers;
+        env.shared.listeners.figures[env.index].set(clients.len(), table.len(), prefixes.len());
+    }
+
+    /// The connection of `reply_to`, if the reads of its script are to be tracked.
+    pub(crate) fn tracker_of_script(
+        &self,
+        multi_node_ops: &MultiNodeOps,
+        reply_to: ReplyTo,
+    ) -> Option<SlabId> {
+        if self.trackers.clients.is_empty() {
+            return None;
+        }
+        let Owner::Connection(key) = multi_node_ops.root(reply_to).owner else { return None };
+        self.trackers.clients.get(&key).is_some_and(|tracker| tracker.follows_script).then_some(key)
+    }
 
     /// Records that `part` belongs to the client of `reply_to`, if it has NOLOOP, to skip its own changes.
-    pub(crate) fn note_part(&mut self, part: Part, reply_to: ReplyTo) {
+    pub(crate) fn note_part(&mut self, multi_node_ops: &MultiNodeOps, part: Part, reply_to: ReplyTo) {
         if self.trackers.no_loops == 0 {
             return;
         }
-        if let Owner::Connection(client) = self.root(reply_to).owner
+        if let Owner::Connection(client) = multi_node_ops.root(reply_to).owner
             && self.trackers.clients.get(&client).is_some_and(|tracker| tracker.no_loop)
         {
             if self.trackers.own.len() >= OWN_MAX {

@@ -7,7 +7,12 @@ use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::wire::frame::{self, Request, Scope, Status};
+use crate::worker::blocking::BlockedCommands;
+use crate::worker::env::Env;
+use crate::worker::multi_node::MultiNodeOps;
 use crate::worker::notify::tracking;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::Routes;
 use crate::worker::route::scripts::may_write;
 use crate::worker::{Deferred, Forward, Worker};
@@ -49,84 +54,67 @@ impl Worker {
             NextHop::Link(link) => (link, None),
             NextHop::Relay(link, node) => (link, Some(node)),
         };
-        let part_of = match (reply_to.owner, self.root(reply_to).owner) {
+        let part_of = match (reply_to.owner, self.multi_node_ops.root(reply_to).owner) {
             _ if request.scope == Scope::Transact => None,
             (Owner::MultiNodeOp(_), Owner::Connection(connection)) => Some(connection),
             (Owner::Connection(connection), _) if request.scope.is_long_running() => Some(connection),
             _ => None,
         };
         if let Some(connection) = part_of {
-            *self.parts_sent.entry(connection).or_insert(0) += 1;
+            *self.peers.parts_sent.entry(connection).or_insert(0) += 1;
         }
-        let key = self.forwards.insert(Forward { request, routes, reply_to, link, deadline, part_of, relay });
+        let key =
+            self.peers.forwards.insert(Forward { request, routes, reply_to, link, deadline, part_of, relay });
         let id = u64::from(key.index) << 32 | u64::from(key.generation);
-        self.note_part(tracking::Part::Request(id), reply_to);
-        let tag = self.tag_of(reply_to);
-        self.send_request(key, tag);
-        self.stat(Counter::Forwarded, 1);
-        self.queue_link_flush(link);
-    }
-
-    /// The tag that identifies a request's client to another node; 0 while some node does not support tags.
-    #[inline]
-    pub(crate) fn tag_of(&self, reply_to: ReplyTo) -> u64 {
-        if !self.shared.has_transactions() {
-            return 0;
-        }
-        frame::tag_of(match self.root(self.client_of(self.root(reply_to))).owner {
-            Owner::Connection(key) => key.index % (OF_CALL - 1) + 1,
-            Owner::Link(key) => OF_LINK | (key.index % (1 << 22)),
-            Owner::Call(key) | Owner::MultiNodeOp(key) | Owner::Blocked(key) => {
-                OF_CALL | (key.index % (1 << 22))
-            }
-        })
-    }
-
-    /// Extends a request's deadline: the receiver is still working on it, or has reserved memory for it.
-    fn extend_forward(&mut self, key: SlabId, has_room: bool) {
-        let deadline = self.deadline();
-        let Some(forward) = self.forwards.get_mut(key) else { return };
-        forward.deadline = deadline;
-        let (link, reply_to) = (forward.link, forward.reply_to);
-        self.hear_of_room(link, key, has_room);
-        if let ReplyTo { owner: Owner::Link(link), slot, .. } = reply_to {
-            self.respond(link, slot, Status::Working, &[]);
-        }
+        self.notify.note_part(&self.multi_node_ops, tracking::Part::Request(id), reply_to);
+        let tag = self.multi_node_ops.tag_of(&self.env, &self.blocking, reply_to);
+        self.peers.send_request(&self.env, key, tag);
+        self.env.stat(Counter::Forwarded, 1);
+        self.peers.queue_link_flush(&mut self.queues, link);
     }
 
     /// The response to a forwarded command.
     pub(crate) fn forwarded(&mut self, id: u64, status: Status, reply: &[u8]) {
         let key = SlabId { index: (id >> 32) as u32, generation: id as u32 };
         if matches!(status, Status::Working | Status::Proceed) {
-            return self.extend_forward(key, status == Status::Proceed);
+            return self.peers.extend_forward(&self.env, &mut self.queues, key, status == Status::Proceed);
         }
-        let Some(forward) = self.take_forward(key) else { return };
+        let Some(forward) = self.peers.take_forward(key) else { return };
         match status {
             Status::Done | Status::Working | Status::Proceed => {
-                self.deliveries.push_back((forward.reply_to, Delivery::Bytes(reply.to_vec())));
+                self.queues.deliveries.push_back((forward.reply_to, Delivery::Bytes(reply.to_vec())));
             }
             Status::Stale => {
                 if let Some(node) = forward.relay {
-                    self.change_relay(node);
+                    self.peers.change_relay(&self.env, node);
                 }
                 if forward.request.scope.is_message()
-                    && let Some(link) = self.links.get(forward.link)
+                    && let Some(link) = self.peers.links.get(forward.link)
                 {
-                    self.note_missed(forward.relay.unwrap_or(link.peer.node), &forward.request);
+                    self.peers.note_missed(
+                        &self.env,
+                        forward.relay.unwrap_or(link.peer.node),
+                        &forward.request,
+                    );
                 }
                 self.come_back(forward);
             }
             Status::Throttled => {
-                self.note_throttled(
-                    self.root(forward.reply_to),
+                self.clients.note_throttled(
+                    &self.env,
+                    &mut self.transactions,
+                    self.multi_node_ops.root(forward.reply_to),
                     reply.try_into().ok().map(u64::from_le_bytes),
                 );
-                let deadline = self.deadline();
+                let deadline = self.env.deadline();
                 self.come_back(Forward { deadline, ..forward });
             }
             Status::Elsewhere => match forward.reply_to {
-                ReplyTo { owner: Owner::Link(link), slot, .. } => self.respond(link, slot, status, &[]),
+                ReplyTo { owner: Owner::Link(link), slot, .. } => {
+                    self.peers.respond(&self.env, &mut self.queues, link, slot, status, &[])
+                }
                 reply_to => self
+                    .queues
                     .deliveries
                     .push_back((reply_to, Delivery::Bytes(crate::base::errors::UPGRADING.to_vec()))),
             },
@@ -138,66 +126,59 @@ impl Worker {
     /// its client has nothing else in flight, so that nothing can overtake it.
     fn resend_as_long_running(&mut self, mut forward: Forward) {
         if let Owner::Link(link) = forward.reply_to.owner {
-            return self.refuse_long_script(link, forward.reply_to.slot);
+            return self.peers.refuse_long_script(&self.env, &mut self.queues, link, forward.reply_to.slot);
         }
         forward.request.scope = forward.request.scope.long_running();
         self.come_back(forward);
-    }
-
-    /// Removes a forwarded command from those in flight.
-    pub(crate) fn take_forward(&mut self, key: SlabId) -> Option<Forward> {
-        let forward = self.forwards.remove(key)?;
-        if let Some(connection) = forward.part_of
-            && let Some(count) = self.parts_sent.get_mut(&connection)
-        {
-            *count -= 1;
-            if *count == 0 {
-                self.parts_sent.remove(&connection);
-            }
-        }
-        Some(forward)
     }
 
     /// Defers a forwarded command that was not executed, to route it again.
     pub(crate) fn come_back(&mut self, forward: Forward) {
         let Forward { request, routes, reply_to, mut deadline, .. } = forward;
         if request.scope.is_fleeting() {
-            return self.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
+            return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
         }
         if let Owner::Link(link) = reply_to.owner {
-            return self.refuse_for_link(link, reply_to.slot, &routes, Status::Stale);
+            return self.peers.refuse_for_link(
+                &self.env,
+                &mut self.queues,
+                link,
+                reply_to.slot,
+                &routes,
+                Status::Stale,
+            );
         }
         if request.scope == Scope::Transact {
             // Its coordinator starts again.
-            return self.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
+            return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
         }
         if request.scope.is_long_running() {
             // How long it has run does not count.
-            deadline = self.deadline();
+            deadline = self.env.deadline();
         }
-        if self.is_hopeless(&request) {
-            self.note_missed_part(reply_to, &request);
-            return self.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
+        if self.env.is_hopeless(&request) {
+            self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &request);
+            return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
         }
-        let root = self.root(reply_to);
+        let root = self.multi_node_ops.root(reply_to);
         if let Owner::Connection(key) = root.owner
-            && let Some(Some(connection)) = self.connections.get_mut(key)
+            && let Some(Some(connection)) = self.clients.connections.get_mut(key)
         {
             connection.set_deferred(root.slot, true);
-            self.has_come_back = true;
+            self.deferred.has_come_back = true;
         }
-        self.stat(Counter::HeldBack, 1);
-        self.deferred.push_back(Deferred { request, reply_to, deadline, blocker: None });
+        self.env.stat(Counter::HeldBack, 1);
+        self.deferred.commands.push_back(Deferred { request, reply_to, deadline, blocker: None });
     }
 
     /// Handles a broken link: it is unknown which of its in-flight commands were executed.
     ///
     /// A read is retried, unless its client sent a later write, which it might then see.
     pub(crate) fn lose_all(&mut self, link: SlabId, peer: NodeId) {
-        let mut keys = self.forwards.keys();
-        keys.retain(|key| self.forwards.get(*key).is_some_and(|forward| forward.link == link));
-        let lost: Vec<Forward> = keys.into_iter().filter_map(|key| self.take_forward(key)).collect();
-        let place = |worker: &Worker, forward: &Forward| match worker.root(forward.reply_to) {
+        let mut keys = self.peers.forwards.keys();
+        keys.retain(|key| self.peers.forwards.get(*key).is_some_and(|forward| forward.link == link));
+        let lost: Vec<Forward> = keys.into_iter().filter_map(|key| self.peers.take_forward(key)).collect();
+        let place = |worker: &Worker, forward: &Forward| match worker.multi_node_ops.root(forward.reply_to) {
             ReplyTo { owner: Owner::Connection(connection), slot, .. } => Some((connection, slot)),
             _ => None,
         };
@@ -212,7 +193,7 @@ impl Worker {
             let is_overtaken = place(self, &forward).is_some_and(|(connection, slot)| {
                 last_writes.get(&connection).is_some_and(|last| slot < *last)
             });
-            self.note_missed(forward.relay.unwrap_or(peer), &forward.request);
+            self.peers.note_missed(&self.env, forward.relay.unwrap_or(peer), &forward.request);
             self.lost(forward, is_overtaken);
         }
     }
@@ -229,43 +210,91 @@ impl Worker {
         } else if request.scope == Scope::Node || planted("deny-what-is-in-doubt") {
             TRY_AGAIN
         } else if writes(request) && !planted("retry-what-is-in-doubt") {
-            self.stat(Counter::InDoubt, 1);
+            self.env.stat(Counter::InDoubt, 1);
             IN_DOUBT
-        } else if is_overtaken || self.now >= *deadline || matches!(reply_to.owner, Owner::Link(_)) {
+        } else if is_overtaken || self.env.now >= *deadline || matches!(reply_to.owner, Owner::Link(_)) {
             TRY_AGAIN
         } else {
             return self.come_back(forward);
         };
-        self.deliveries.push_back((*reply_to, Delivery::Bytes(reply.to_vec())));
+        self.queues.deliveries.push_back((*reply_to, Delivery::Bytes(reply.to_vec())));
     }
 
     /// Fails the requests that have timed out.
     pub(crate) fn time_out_forwards(&mut self) {
-        for key in self.forwards.keys() {
-            let Some(forward) = self.forwards.get(key).filter(|forward| forward.deadline <= self.now) else {
+        for key in self.peers.forwards.keys() {
+            let Some(forward) =
+                self.peers.forwards.get(key).filter(|forward| forward.deadline <= self.env.now)
+            else {
                 continue;
             };
-            let link = self.links.get(forward.link).map(|link| (link.peer.node, link.outbox.progress_at));
+            let link =
+                self.peers.links.get(forward.link).map(|link| (link.peer.node, link.outbox.progress_at));
             if !forward.is_over(
-                self.now,
+                self.env.now,
                 link.map_or(Mono(0), |(_, at)| at),
-                self.shared.config.forward_timeout,
+                self.env.shared.config.forward_timeout,
             ) {
                 continue;
             }
 
-            let Some(forward) = self.take_forward(key) else { continue };
+            let Some(forward) = self.peers.take_forward(key) else { continue };
             // Frames queued behind it may be able to go now.
-            self.refill_link(forward.link);
-            self.queue_link_flush(forward.link);
+            self.peers.refill_link(&self.env, &mut self.queues, forward.link);
+            self.peers.queue_link_flush(&mut self.queues, forward.link);
             if forward.request.scope == Scope::Await {
                 self.cancel_forward(key, &forward);
             }
             if let Some(node) = forward.relay.or(link.map(|(peer, _)| peer)) {
-                self.note_missed(node, &forward.request);
+                self.peers.note_missed(&self.env, node, &forward.request);
             }
             self.lost(forward, false);
         }
+    }
+}
+
+impl PeerLinks {
+    /// Extends a request's deadline: the receiver is still working on it, or has reserved memory for it.
+    fn extend_forward(&mut self, env: &Env, queues: &mut Queues, key: SlabId, has_room: bool) {
+        let deadline = env.deadline();
+        let Some(forward) = self.forwards.get_mut(key) else { return };
+        forward.deadline = deadline;
+        let (link, reply_to) = (forward.link, forward.reply_to);
+        self.hear_of_room(env, queues, link, key, has_room);
+        if let ReplyTo { owner: Owner::Link(link), slot, .. } = reply_to {
+            self.respond(env, queues, link, slot, Status::Working, &[]);
+        }
+    }
+
+    /// Removes a forwarded command from those in flight.
+    pub(crate) fn take_forward(&mut self, key: SlabId) -> Option<Forward> {
+        let forward = self.forwards.remove(key)?;
+        if let Some(connection) = forward.part_of
+            && let Some(count) = self.parts_sent.get_mut(&connection)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.parts_sent.remove(&connection);
+            }
+        }
+        Some(forward)
+    }
+}
+
+impl MultiNodeOps {
+    /// The tag that identifies a request's client to another node; 0 while some node does not support tags.
+    #[inline]
+    pub(crate) fn tag_of(&self, env: &Env, blocking: &BlockedCommands, reply_to: ReplyTo) -> u64 {
+        if !env.shared.has_transactions() {
+            return 0;
+        }
+        frame::tag_of(match self.root(blocking.client_of(self.root(reply_to))).owner {
+            Owner::Connection(key) => key.index % (OF_CALL - 1) + 1,
+            Owner::Link(key) => OF_LINK | (key.index % (1 << 22)),
+            Owner::Call(key) | Owner::MultiNodeOp(key) | Owner::Blocked(key) => {
+                OF_CALL | (key.index % (1 << 22))
+            }
+        })
     }
 }
 

@@ -10,7 +10,10 @@ use crate::shared::mail::Mail;
 use crate::shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
 use crate::wire::frame::{self, Frame, RESPONSE_HEADER_BYTES, Status, WITHDRAWN};
 use crate::worker::Worker;
+use crate::worker::env::Env;
 use crate::worker::fast_path::peer_batch::FrameRun;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use stdx::{Mono, planted};
 
 /// A request is in its frame and in the record for replicas, and then in that and in the log.
@@ -67,8 +70,8 @@ impl Worker {
         (left, bytes): (u32, &[u8]),
         released: &mut Vec<ReplyTo>,
     ) -> bool {
-        let Some(link) = self.links.get_mut(link_id) else { return true };
-        link.outbox.progress_at = self.now;
+        let Some(link) = self.peers.links.get_mut(link_id) else { return true };
+        link.outbox.progress_at = self.env.now;
         let inbox = &mut link.inbox;
         if left == WITHDRAWN {
             (inbox.pieces, inbox.admission) = (Vec::new(), None);
@@ -79,14 +82,16 @@ impl Worker {
         inbox.pieces.reserve_exact(bytes.len() + if request.is_some() { 0 } else { left as usize });
         inbox.pieces.extend_from_slice(bytes);
         if left > 0 {
-            request.into_iter().for_each(|id| self.ask_for_room(link_id, id, left));
+            request
+                .into_iter()
+                .for_each(|id| self.peers.ask_for_room(&self.env, &mut self.queues, link_id, id, left));
             return true;
         }
         let (mut whole, admission) = (std::mem::take(&mut inbox.pieces), inbox.admission.take());
         match frame::decode(&whole) {
             Ok(Some((Frame::Response { id, status: Status::Done, .. }, len))) if len == whole.len() => {
                 if let Some(forward) =
-                    self.take_forward(SlabId { index: (id >> 32) as u32, generation: id as u32 })
+                    self.peers.take_forward(SlabId { index: (id >> 32) as u32, generation: id as u32 })
                 {
                     whole.drain(..RESPONSE_HEADER_BYTES);
                     self.deliver(forward.reply_to, Delivery::Bytes(whole));
@@ -96,7 +101,7 @@ impl Worker {
                 self.handle_frame(link_id, peer, frame, &mut FrameRun::default(), released);
                 drop(whole);
                 if let (Some(link), Some(Admission { id, reservation, .. })) =
-                    (self.links.get_mut(link_id), admission)
+                    (self.peers.links.get_mut(link_id), admission)
                     && link.gated.contains_key(&id)
                 {
                     link.inbox.unconfirmed.push((id, reservation));
@@ -106,37 +111,39 @@ impl Worker {
         }
         true
     }
+}
 
+impl PeerLinks {
     /// Reserves memory for a request of which `bytes` are still to come.
-    fn ask_for_room(&mut self, link_id: SlabId, id: u64, bytes: u32) {
-        let waker = || self.waker(move || Mail::Admit(link_id));
+    fn ask_for_room(&mut self, env: &Env, queues: &mut Queues, link_id: SlabId, id: u64, bytes: u32) {
+        let waker = || env.waker(move || Mail::Admit(link_id));
         let is_large = bytes as usize > LARGE_BYTES && !planted("admit-without-room");
         let reservation =
-            is_large.then(|| self.shared.reserve_for_peer(u64::from(bytes) * REQUEST_COPIES, waker));
+            is_large.then(|| env.shared.reserve_for_peer(u64::from(bytes) * REQUEST_COPIES, waker));
         match (reservation.flatten(), self.links.get_mut(link_id)) {
             (Some(reservation), Some(link)) => {
                 link.inbox.admission = Some(Admission { id, reservation, granted_at: None });
-                self.admit_request(link_id);
+                self.admit_request(env, queues, link_id);
             }
-            _ => self.respond(link_id, id, Status::Proceed, &[]),
+            _ => self.respond(env, queues, link_id, id, Status::Proceed, &[]),
         }
     }
 
     /// Tells the sender of a long request to proceed, if its reservation has been granted.
-    pub(crate) fn admit_request(&mut self, link_id: SlabId) {
+    pub(crate) fn admit_request(&mut self, env: &Env, queues: &mut Queues, link_id: SlabId) {
         let admission = self.links.get_mut(link_id).and_then(|link| link.inbox.admission.as_mut());
         if let Some(admission) = admission.filter(|it| it.granted_at.is_none() && it.reservation.is_granted())
         {
-            admission.granted_at = Some(self.now);
+            admission.granted_at = Some(env.now);
             let id = admission.id;
-            self.respond(link_id, id, Status::Proceed, &[]);
+            self.respond(env, queues, link_id, id, Status::Proceed, &[]);
         }
     }
 
     /// Releases the reservation of a sender that has stalled mid-request, so that others need not wait.
-    pub(crate) fn release_stalled_request(&mut self, link_id: SlabId) {
+    pub(crate) fn release_stalled_request(&mut self, env: &Env, link_id: SlabId) {
         let Some(link) = self.links.get_mut(link_id) else { return };
-        let is_stalled = |at: Mono| self.now.since(at.max(link.outbox.progress_at)) > STALL_MAX;
+        let is_stalled = |at: Mono| env.now.since(at.max(link.outbox.progress_at)) > STALL_MAX;
         link.inbox.admission.take_if(|it| it.granted_at.is_some_and(is_stalled));
     }
 }

@@ -16,7 +16,11 @@ use crate::wire::changes;
 use crate::wire::frame::{self, Frame, Status};
 use crate::worker::client::connection::{BUFFER_KEEP_BYTES, CHOKE_BYTES};
 use crate::worker::client::connections::TURN_TIME;
+use crate::worker::env::Env;
 use crate::worker::fast_path::peer_batch::FrameRun;
+use crate::worker::notify::Notifications;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use crate::worker::{Flush, Worker};
 use replication::Message;
 use smallvec::SmallVec;
@@ -87,15 +91,15 @@ impl Worker {
     /// second link may be requested before the first arrives, and closing the first would lose its frames.
     pub fn link_opened(&mut self, peer: LinkPeer) -> Option<SlabId> {
         self.begin_turn();
-        let known = self.routing.map.member(peer.node);
+        let known = self.env.routing.map.member(peer.node);
         if peer.outbound && known.is_none_or(|member| member.incarnation != peer.incarnation) {
             return None;
         }
-        let present = self.peers.get(&peer.node).and_then(|key| self.links.get(*key));
+        let present = self.peers.outbound.get(&peer.node).and_then(|key| self.peers.links.get(*key));
         if peer.outbound && present.is_some_and(|link| link.peer == peer && !link.closing) {
             return None;
         }
-        let key = self.links.insert(Link {
+        let key = self.peers.links.insert(Link {
             peer,
             input: Vec::new(),
             output: Vec::new(),
@@ -115,16 +119,16 @@ impl Worker {
         });
         if peer.outbound {
             // Closed while it still is the peer's link, so that what it lost is known to be lost.
-            if let Some(old) = self.peers.get(&peer.node).copied() {
+            if let Some(old) = self.peers.outbound.get(&peer.node).copied() {
                 self.link_closed(old);
             }
-            self.peers.insert(peer.node, key);
-            self.end_relay(peer.node);
-            self.begin_to_hear(key);
+            self.peers.outbound.insert(peer.node, key);
+            self.peers.end_relay(peer.node);
+            self.notify.begin_to_hear(&mut self.queues, &mut self.peers, key);
             self.tell_wanted_events_to(key);
             self.tell_scripts_to(key);
             self.tell_missed();
-            self.attach_peers();
+            self.peers.attach_peers(&self.env, &mut self.queues, &mut self.notify);
             self.retry_deferred();
             self.end_turn();
         }
@@ -133,38 +137,38 @@ impl Worker {
 
     /// Links this worker wants and does not have.
     pub fn wanted_links(&self) -> Vec<WantedLink> {
-        let partners = self.routing.map.partners_of(self.routing.me);
+        let partners = self.env.routing.map.partners_of(self.env.routing.me);
         partners
-            .filter(|member| !self.peers.contains_key(&member.node))
+            .filter(|member| !self.peers.outbound.contains_key(&member.node))
             .map(|m| WantedLink { node: m.node, incarnation: m.incarnation, http: m.http })
             .collect()
     }
 
     /// The buffer to append a link's bytes to; `process_link` then parses them.
     pub fn link_input(&mut self, link_id: SlabId) -> Option<&mut Vec<u8>> {
-        Some(&mut self.links.get_mut(link_id)?.input)
+        Some(&mut self.peers.links.get_mut(link_id)?.input)
     }
 
     /// The bytes to send on a link; the driver removes what it has sent.
     pub fn link_output(&mut self, link_id: SlabId) -> Option<&mut Vec<u8>> {
-        Some(&mut self.links.get_mut(link_id)?.output)
+        Some(&mut self.peers.links.get_mut(link_id)?.output)
     }
 
     /// Whether a link is to be closed.
     pub fn is_link_closing(&self, link_id: SlabId) -> bool {
-        self.links.get(link_id).is_none_or(|link| link.closing)
+        self.peers.links.get(link_id).is_none_or(|link| link.closing)
     }
 
     /// Counts the bytes that the driver has received and sent on links.
     pub fn count_link_io(&mut self, received: u64, sent: u64) {
-        self.stat(Counter::LinkInputBytes, received);
-        self.stat(Counter::LinkOutputBytes, sent);
+        self.env.stat(Counter::LinkInputBytes, received);
+        self.env.stat(Counter::LinkOutputBytes, sent);
     }
 
     /// Call after each write to a link: frees large empty buffers, and resumes what waited for space.
     pub fn trim_link(&mut self, link_id: SlabId) {
-        self.link_has_sent(link_id);
-        if let Some(link) = self.links.get_mut(link_id) {
+        self.peers.link_has_sent(&self.env, &mut self.queues, link_id);
+        if let Some(link) = self.peers.links.get_mut(link_id) {
             for buffer in [&mut link.input, &mut link.output] {
                 if buffer.is_empty() && buffer.capacity() > 4 * BUFFER_KEEP_BYTES {
                     *buffer = Vec::new();
@@ -175,18 +179,18 @@ impl Worker {
 
     /// Handles the frames that have arrived on a link.
     pub fn process_link(&mut self, link_id: SlabId) {
-        let Some(link) = self.links.get_mut(link_id) else { return };
+        let Some(link) = self.peers.links.get_mut(link_id) else { return };
         let peer = link.peer;
         let input = std::mem::take(&mut link.input);
-        let mut released = std::mem::take(&mut self.released);
-        let (mut run, mut at, began) = (FrameRun::default(), 0, self.shared.clock.mono());
-        self.now = began;
+        let mut released = std::mem::take(&mut self.queues.released);
+        let (mut run, mut at, began) = (FrameRun::default(), 0, self.env.shared.clock.mono());
+        self.env.now = began;
         while let Some(bytes) = input.get(at..) {
             if let Some((request, len)) = frame::decode_single_key(bytes) {
                 if !run.takes_request(&request) {
                     self.handle_run(link_id, peer, &mut run, &mut released);
-                    if self.shared.clock.mono().since(began) > TURN_TIME {
-                        self.go_on_next_turn(Flush::Link(link_id));
+                    if self.env.shared.clock.mono().since(began) > TURN_TIME {
+                        self.queues.go_on_next_turn(Flush::Link(link_id));
                         break;
                     }
                     run.takes_request(&request);
@@ -198,53 +202,46 @@ impl Worker {
                 Ok(Some((frame, len))) => {
                     self.handle_frame(link_id, peer, frame, &mut run, &mut released);
                     at += len;
-                    if at < input.len() && self.shared.clock.mono().since(began) > TURN_TIME {
-                        self.go_on_next_turn(Flush::Link(link_id));
+                    if at < input.len() && self.env.shared.clock.mono().since(began) > TURN_TIME {
+                        self.queues.go_on_next_turn(Flush::Link(link_id));
                         break;
                     }
                 }
                 Ok(None) => break,
                 Err(frame::Malformed) => {
-                    self.refuse(link_id, peer);
+                    self.peers.refuse(link_id, peer);
                     break;
                 }
             }
         }
         self.handle_run(link_id, peer, &mut run, &mut released);
         self.release_all(&mut released);
-        self.released = released;
-        if let Some(link) = self.links.get_mut(link_id) {
+        self.queues.released = released;
+        if let Some(link) = self.peers.links.get_mut(link_id) {
             link.input = input;
             link.input.drain(..at);
         }
-        self.refill_link(link_id);
-        self.queue_link_flush(link_id);
+        self.peers.refill_link(&self.env, &mut self.queues, link_id);
+        self.peers.queue_link_flush(&mut self.queues, link_id);
     }
 
     /// Whether the driver should stop reading from this link for now: more has arrived than can be run.
     pub fn is_link_choked(&self, link_id: SlabId) -> bool {
         let place = Flush::Link(link_id);
-        (self.unfinished.contains(&place) || self.overdue.contains(&place))
-            && self.links.get(link_id).is_some_and(|link| link.input.len() > CHOKE_BYTES)
-    }
-
-    fn refuse(&mut self, link_id: SlabId, peer: LinkPeer) {
-        tracing::error!(peer = %peer.node, "malformed frame, closing the link");
-        if let Some(link) = self.links.get_mut(link_id) {
-            link.closing = true;
-        }
+        (self.queues.unfinished.contains(&place) || self.queues.overdue.contains(&place))
+            && self.peers.links.get(link_id).is_some_and(|link| link.input.len() > CHOKE_BYTES)
     }
 
     /// Whether this worker is linked to other nodes.
     pub fn has_links(&self) -> bool {
-        !self.links.is_empty()
+        !self.peers.links.is_empty()
     }
 
     /// Releases the replies whose commits are done, with one message for each other worker.
     fn release_all(&mut self, released: &mut Vec<ReplyTo>) {
         let mut elsewhere: SmallVec<[(u16, Letter); 4]> = SmallVec::new();
         for reply_to in released.drain(..) {
-            if usize::from(reply_to.worker) == self.index {
+            if usize::from(reply_to.worker) == self.env.index {
                 self.deliver(reply_to, Delivery::Released);
                 continue;
             }
@@ -255,83 +252,181 @@ impl Worker {
             }
         }
         for (worker, deliveries) in elsewhere {
-            self.shared.post(usize::from(worker), Mail::Deliver(deliveries));
+            self.env.shared.post(usize::from(worker), Mail::Deliver(deliveries));
         }
     }
 
     /// Handles a closed link: its unanswered requests fail or are retried.
     pub fn link_closed(&mut self, link_id: SlabId) {
-        self.now = self.shared.clock.mono();
-        let Some(link) = self.links.remove(link_id) else { return };
-        self.shared.listen(self.listener(Some(link_id)), false);
-        self.lose_coordinators(link_id);
-        if link.peer.outbound && self.peers.get(&link.peer.node) == Some(&link_id) {
-            self.peers.remove(&link.peer.node);
-            self.miss_link(link.peer.node);
+        self.env.now = self.env.shared.clock.mono();
+        let Some(link) = self.peers.links.remove(link_id) else { return };
+        self.env.shared.listen(self.env.listener(Some(link_id)), false);
+        self.transactions.lose_coordinators(&self.env, &mut self.queues, link_id);
+        if link.peer.outbound && self.peers.outbound.get(&link.peer.node) == Some(&link_id) {
+            self.peers.outbound.remove(&link.peer.node);
+            self.peers.miss_link(&self.env, link.peer.node);
             self.distrust_node(link.peer.node);
-            let (me, workers) = (self.index, self.shared.config.workers);
-            for cell in self.cells.iter().skip(me).step_by(workers) {
+            let (me, workers) = (self.env.index, self.env.shared.config.workers);
+            for cell in self.env.cells.iter().skip(me).step_by(workers) {
                 if let Some(primary) = cell.state.lock().primary() {
-                    primary.detach(link.peer.node, self.now);
+                    primary.detach(link.peer.node, self.env.now);
                 }
             }
         }
-        if self.shared.has_blocked.load(Ordering::Relaxed) {
-            let worker = u16::try_from(self.index).expect("workers are few");
-            self.cells.iter().for_each(|cell| cell.state.lock().blocked.forget_link(worker, link_id));
+        if self.env.shared.has_blocked.load(Ordering::Relaxed) {
+            let worker = u16::try_from(self.env.index).expect("workers are few");
+            self.env.cells.iter().for_each(|cell| cell.state.lock().blocked.forget_link(worker, link_id));
         }
         self.lose_all(link_id, link.peer.node);
         self.settle();
     }
 
-    pub(crate) fn drop_links_to(&mut self, node: NodeId) {
+    pub(crate) fn handle_frame<'a>(
+        &mut self,
+        link_id: SlabId,
+        peer: LinkPeer,
+        frame: Frame<'a>,
+        run: &mut FrameRun<'a>,
+        released: &mut Vec<ReplyTo>,
+    ) {
+        match frame {
+            Frame::Request { id, era, routes, request } => {
+                self.handle_run(link_id, peer, run, released);
+                self.serve_request(link_id, id, DeferredRoutes::new(era, routes), request);
+            }
+            Frame::Response { id, status, reply } => {
+                if !run.is_empty() {
+                    self.handle_run(link_id, peer, run, released);
+                }
+                if status.is_refusal()
+                    && let Some(link) = self.peers.links.get_mut(link_id)
+                {
+                    link.era += 1;
+                }
+                self.response(id, status, reply);
+            }
+            Frame::Replication { partition, message } => {
+                if let Err(message) = run.take_message(partition, message) {
+                    self.handle_run(link_id, peer, run, released);
+                    let taken = run.take_message(partition, message);
+                    debug_assert!(taken.is_ok(), "an empty run takes anything");
+                }
+            }
+            Frame::Piece { left, bytes } => {
+                self.handle_run(link_id, peer, run, released);
+                if !self.take_piece(link_id, peer, (left, bytes), released) {
+                    self.peers.refuse(link_id, peer);
+                }
+            }
+            Frame::MemoryBudget(message) => {
+                self.handle_run(link_id, peer, run, released);
+                self.peers.take_memory_budget(&self.env, link_id, message);
+            }
+            Frame::Changes(changes::Message::Listen(on)) => {
+                self.env.shared.listen(self.env.listener(Some(link_id)), on)
+            }
+            Frame::Changes(changes::Message::Happened(body)) => {
+                if !self.hear_frame(body) {
+                    self.peers.refuse(link_id, peer);
+                }
+            }
+        }
+    }
+
+    /// Handles the response to a forwarded command: nearly always a reply for a client of this worker.
+    fn response(&mut self, id: u64, status: Status, reply: &[u8]) {
+        let forward = SlabId { index: (id >> 32) as u32, generation: id as u32 };
+        match self.peers.forwards.get(forward).map(|forward| forward.reply_to.owner) {
+            Some(Owner::Connection(connection)) if status == Status::Done => {
+                if let Some(forward) = self.peers.take_forward(forward) {
+                    self.show_reply(connection, forward.reply_to.slot, reply);
+                }
+            }
+            _ => self.forwarded(id, status, reply),
+        }
+    }
+}
+
+impl Env {
+    fn count_syncs(&self, syncs: replication::Syncs) {
+        if syncs == replication::Syncs::default() {
+            return;
+        }
+        let replication::Syncs { by_backlog, by_difference, whole, bytes_sent, bytes_spared } = syncs;
+        for (counter, by) in [
+            (Counter::BacklogSyncs, by_backlog),
+            (Counter::DifferenceSyncs, by_difference),
+            (Counter::FullSyncs, whole),
+            (Counter::SyncBytes, bytes_sent),
+            (Counter::SyncBytesSpared, bytes_spared),
+        ] {
+            self.stat(counter, by);
+        }
+    }
+}
+
+impl PeerLinks {
+    fn refuse(&mut self, link_id: SlabId, peer: LinkPeer) {
+        tracing::error!(peer = %peer.node, "malformed frame, closing the link");
+        if let Some(link) = self.links.get_mut(link_id) {
+            link.closing = true;
+        }
+    }
+
+    pub(crate) fn drop_links_to(&mut self, queues: &mut Queues, node: NodeId) {
         for key in self.links.keys() {
             if self.links.get(key).is_some_and(|link| link.peer.node == node) {
                 if let Some(link) = self.links.get_mut(key) {
                     link.closing = true;
                 }
-                self.queue_link_flush(key);
+                self.queue_link_flush(queues, key);
             }
         }
     }
 
     /// The link to a node, if it is up.
     pub(crate) fn link_to(&self, node: NodeId) -> Option<SlabId> {
-        let key = *self.peers.get(&node)?;
+        let key = *self.outbound.get(&node)?;
         self.links.get(key).filter(|link| !link.closing).map(|_| key)
     }
 
-    pub(crate) fn queue_link_flush(&mut self, link_id: SlabId) {
+    pub(crate) fn queue_link_flush(&mut self, queues: &mut Queues, link_id: SlabId) {
         if let Some(link) = self.links.get_mut(link_id)
             && !std::mem::replace(&mut link.flush_queued, true)
         {
-            self.flush.push(Flush::Link(link_id));
+            queues.flush.push(Flush::Link(link_id));
         }
     }
 
     /// Sends what the replicas of dirty partitions can take.
-    pub(crate) fn replicate(&mut self, attach: bool) {
-        if self.to_replicate.is_empty() {
+    pub(crate) fn replicate(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        notify: &mut Notifications,
+        attach: bool,
+    ) {
+        if queues.to_replicate.is_empty() {
             return;
         }
-        let mut dirty = std::mem::take(&mut self.to_replicate);
-        let cells = Arc::clone(&self.cells);
+        let mut dirty = std::mem::take(&mut queues.to_replicate);
+        let cells = Arc::clone(&env.cells);
         let mut lock = CachedGuard::default();
         for partition in dirty.drain(..) {
-            let owner = self.shared.owner_of(partition);
-            if owner == self.index {
-                self.replicate_partition((&cells, &mut lock), partition, attach);
-            } else if self.has_more_to_tell((&cells, &mut lock), partition) {
+            let owner = env.shared.owner_of(partition);
+            if owner == env.index {
+                self.replicate_partition(env, queues, notify, (&cells, &mut lock), partition, attach);
+            } else if notify.has_more_to_tell(env, (&cells, &mut lock), partition) {
                 lock = CachedGuard::default();
-                self.shared.post(owner, Mail::Replicate(partition));
+                env.shared.post(owner, Mail::Replicate(partition));
             }
         }
-        self.to_replicate = dirty;
+        queues.to_replicate = dirty;
     }
 
-    pub(crate) fn attach_peers(&mut self) {
-        let (me, workers) = (self.index, self.shared.config.workers);
-        let cells = Arc::clone(&self.cells);
+    pub(crate) fn attach_peers(&mut self, env: &Env, queues: &mut Queues, notify: &mut Notifications) {
+        let (me, workers) = (env.index, env.shared.config.workers);
+        let cells = Arc::clone(&env.cells);
         for cell in cells.iter().skip(me).step_by(workers) {
             let wants = |peer: &replication::Peer, last, committed| match peer.stage {
                 // Its link was full, or it keeps records until it gets a commit notice.
@@ -345,7 +440,14 @@ impl Worker {
                 })
             });
             if is_lagging {
-                self.replicate_partition((&cells, &mut CachedGuard::default()), cell.id, true);
+                self.replicate_partition(
+                    env,
+                    queues,
+                    notify,
+                    (&cells, &mut CachedGuard::default()),
+                    cell.id,
+                    true,
+                );
             }
         }
     }
@@ -353,6 +455,9 @@ impl Worker {
     /// Sends what the peers of one partition can take. `lock` may still hold another partition.
     pub(crate) fn replicate_partition<'c>(
         &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        notify: &mut Notifications,
         (cells, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
         partition: PartitionId,
         attach: bool,
@@ -362,13 +467,13 @@ impl Worker {
         // A worker reads the clock after every command, but does not know when others have.
         state
             .change_times
-            .stamp(|| if self.shared.config.workers == 1 { self.now } else { self.shared.clock.mono() });
+            .stamp(|| if env.shared.config.workers == 1 { env.now } else { env.shared.clock.mono() });
         if let Some(invalidations) = &mut state.invalidations {
-            invalidations.take(&mut self.changes);
+            invalidations.take(&mut notify.changes);
         }
-        let (links, peers, flush) = (&mut self.links, &self.peers, &mut self.flush);
-        let (piece_bytes, mut has_sent_parts) = (self.limits.piece_bytes, false);
-        if let Some(primary) = state.primary().filter(|_| self.shared.has_flow_control()) {
+        let (links, peers, flush) = (&mut self.links, &self.outbound, &mut queues.flush);
+        let (piece_bytes, mut has_sent_parts) = (env.limits.piece_bytes, false);
+        if let Some(primary) = state.primary().filter(|_| env.shared.has_flow_control()) {
             primary.send_in_parts(piece_bytes);
         }
         let mut unreachable: SmallVec<[NodeId; 4]> = SmallVec::new();
@@ -391,100 +496,25 @@ impl Worker {
         });
         let mut syncs = replication::Syncs::default();
         if let Some(primary) = state.primary() {
-            unreachable.iter().for_each(|node| primary.detach(*node, self.now));
+            unreachable.iter().for_each(|node| primary.detach(*node, env.now));
             syncs = primary.take_syncs();
         }
         if has_sent_parts {
-            self.shared.part_sent_at.store(self.now.0, Ordering::Relaxed);
+            env.shared.part_sent_at.store(env.now.0, Ordering::Relaxed);
         }
-        self.count_syncs(syncs);
+        env.count_syncs(syncs);
     }
 
-    fn count_syncs(&mut self, syncs: replication::Syncs) {
-        if syncs == replication::Syncs::default() {
-            return;
-        }
-        let replication::Syncs { by_backlog, by_difference, whole, bytes_sent, bytes_spared } = syncs;
-        for (counter, by) in [
-            (Counter::BacklogSyncs, by_backlog),
-            (Counter::DifferenceSyncs, by_difference),
-            (Counter::FullSyncs, whole),
-            (Counter::SyncBytes, bytes_sent),
-            (Counter::SyncBytesSpared, bytes_spared),
-        ] {
-            self.stat(counter, by);
-        }
-    }
-
-    pub(crate) fn handle_frame<'a>(
+    pub(crate) fn answer_primary(
         &mut self,
+        queues: &mut Queues,
         link_id: SlabId,
-        peer: LinkPeer,
-        frame: Frame<'a>,
-        run: &mut FrameRun<'a>,
-        released: &mut Vec<ReplyTo>,
+        partition: PartitionId,
+        answer: &Message<'_>,
     ) {
-        match frame {
-            Frame::Request { id, era, routes, request } => {
-                self.handle_run(link_id, peer, run, released);
-                self.serve_request(link_id, id, DeferredRoutes::new(era, routes), request);
-            }
-            Frame::Response { id, status, reply } => {
-                if !run.is_empty() {
-                    self.handle_run(link_id, peer, run, released);
-                }
-                if status.is_refusal()
-                    && let Some(link) = self.links.get_mut(link_id)
-                {
-                    link.era += 1;
-                }
-                self.response(id, status, reply);
-            }
-            Frame::Replication { partition, message } => {
-                if let Err(message) = run.take_message(partition, message) {
-                    self.handle_run(link_id, peer, run, released);
-                    let taken = run.take_message(partition, message);
-                    debug_assert!(taken.is_ok(), "an empty run takes anything");
-                }
-            }
-            Frame::Piece { left, bytes } => {
-                self.handle_run(link_id, peer, run, released);
-                if !self.take_piece(link_id, peer, (left, bytes), released) {
-                    self.refuse(link_id, peer);
-                }
-            }
-            Frame::MemoryBudget(message) => {
-                self.handle_run(link_id, peer, run, released);
-                self.take_memory_budget(link_id, message);
-            }
-            Frame::Changes(changes::Message::Listen(on)) => {
-                self.shared.listen(self.listener(Some(link_id)), on);
-            }
-            Frame::Changes(changes::Message::Happened(body)) => {
-                if !self.hear_frame(body) {
-                    self.refuse(link_id, peer);
-                }
-            }
-        }
-    }
-
-    /// Handles the response to a forwarded command: nearly always a reply for a client of this worker.
-    fn response(&mut self, id: u64, status: Status, reply: &[u8]) {
-        let forward = SlabId { index: (id >> 32) as u32, generation: id as u32 };
-        match self.forwards.get(forward).map(|forward| forward.reply_to.owner) {
-            Some(Owner::Connection(connection)) if status == Status::Done => {
-                if let Some(forward) = self.take_forward(forward) {
-                    self.show_reply(connection, forward.reply_to.slot, reply);
-                }
-            }
-            _ => self.forwarded(id, status, reply),
-        }
-    }
-
-    pub(crate) fn answer_primary(&mut self, link_id: SlabId, partition: PartitionId, answer: &Message<'_>) {
         if let Some(link) = self.links.get_mut(link_id) {
             frame::encode_replication(&mut link.output, partition, answer);
-            self.queue_link_flush(link_id);
+            self.queue_link_flush(queues, link_id);
         }
     }
 }

@@ -7,7 +7,10 @@ use crate::base::reply_to::{Owner, ReplyTo};
 use crate::shared::mail::Mail;
 use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::Worker;
+use crate::worker::env::Env;
+use crate::worker::multi_node::MultiNodeOps;
 use crate::worker::multi_node::scatter_gather::Kind;
+use crate::worker::peer::PeerLinks;
 use crate::worker::route::dispatch::Routes;
 use commands::Args;
 use commands::session::ChannelKind;
@@ -40,78 +43,29 @@ impl Missed {
 }
 
 impl Worker {
-    /// Records the channels of a request that may not reach `node`, if it carries messages.
-    pub(crate) fn note_missed(&mut self, node: NodeId, request: &Request) {
-        self.note_missed_words(node, request.scope, &request.words.iter().collect::<Vec<_>>());
-    }
-
-    /// Like `note_missed`, given the request's scope and arguments.
-    pub(crate) fn note_missed_words(&mut self, node: NodeId, scope: Scope, words: &[&[u8]]) {
-        let is_publish =
-            |name: &[u8]| name.eq_ignore_ascii_case(b"publish") || name.eq_ignore_ascii_case(b"spublish");
-        let (channels, step) = match (scope, words) {
-            (Scope::Node, [name, rest @ ..]) if is_publish(name) => (rest, 2),
-            (Scope::Event | Scope::ShardMessage, _) => (words, 2),
-            (Scope::Missed, [_, rest @ ..]) => (rest, 1),
-            _ => return,
-        };
-        let Some(member) = self.routing.map.member(node).filter(|_| self.shared.has_flow_control()) else {
-            return;
-        };
-        let missed = self.missed.entry(node).or_default();
-        if missed.incarnation != member.incarnation {
-            *missed = Missed { incarnation: member.incarnation, ..Missed::default() };
-        }
-        channels.iter().step_by(step).for_each(|channel| missed.add(channel));
-        if channels.is_empty() {
-            missed.names_bytes = usize::MAX;
-        }
-    }
-
-    /// Records missed messages for all members that are down.
-    pub(crate) fn note_missed_by_absent(&mut self, scope: Scope, words: &[&[u8]]) {
-        let members = self.routing.map.members.values();
-        let absent: Vec<NodeId> = members
-            .filter(|it| !it.is_alive() && !it.is_witness() && it.node != self.routing.me)
-            .map(|it| it.node)
-            .collect();
-        absent.into_iter().for_each(|node| self.note_missed_words(node, scope, words));
-    }
-
-    /// The node that this part of a command over all nodes is for.
-    pub(crate) fn node_of_part(&self, reply_to: ReplyTo) -> Option<NodeId> {
-        let Owner::MultiNodeOp(key) = reply_to.owner else { return None };
-        let Kind::Nodes { others, .. } = &self.multi_node_ops.get(key)?.kind else { return None };
-        others.get(usize::try_from(reply_to.slot).ok()?.checked_sub(1)?).copied()
-    }
-
-    /// Records missed messages for an abandoned part of a command over all nodes.
-    pub(crate) fn note_missed_part(&mut self, reply_to: ReplyTo, request: &Request) {
-        if let Some(node) = self.node_of_part(reply_to) {
-            self.note_missed(node, request);
-        }
-    }
-
     /// Notifies the nodes that are reachable again. A process that has ended has no subscribers left.
     pub(crate) fn tell_missed(&mut self) {
-        for (node, missed) in std::mem::take(&mut self.missed) {
+        for (node, missed) in std::mem::take(&mut self.peers.missed) {
             let member =
-                self.routing.map.member(node).filter(|member| member.incarnation == missed.incarnation);
+                self.env.routing.map.member(node).filter(|member| member.incarnation == missed.incarnation);
             let Some(is_alive) = member.map(cluster::Member::is_alive) else { continue };
-            let Some(hop) = is_alive.then(|| self.next_hop(node, self.discarded_reply())).flatten() else {
-                self.missed.insert(node, missed);
+            let Some(hop) = is_alive.then(|| self.next_hop(node, self.env.discarded_reply())).flatten()
+            else {
+                self.peers.missed.insert(node, missed);
                 continue;
             };
             let mut words = Argv::copy_of(&[&missed.incarnation.to_le_bytes()]);
             missed.channels.iter().filter(|_| !missed.is_all()).for_each(|channel| words.push(channel));
             let (version, partitions) = (Version::Resp2, Vec::new());
             let request = Request { scope: Scope::Missed, db: 0, version, touch: false, partitions, words };
-            self.forward(hop, Routes::new(), request, self.discarded_reply(), self.deadline());
+            self.forward(hop, Routes::new(), request, self.env.discarded_reply(), self.env.deadline());
         }
     }
+}
 
+impl Env {
     /// Disconnects the subscribers that, according to another node, may have missed messages.
-    pub(crate) fn take_missed(&mut self, args: Args<'_>) {
+    pub(crate) fn take_missed(&self, args: Args<'_>) {
         let own = self.routing.map.member(self.routing.me).map(|member| member.incarnation.to_le_bytes());
         if own.is_none_or(|own| own != args.name()) || planted("keep-who-has-missed-messages") {
             return;
@@ -137,5 +91,67 @@ impl Worker {
         subscribers
             .into_iter()
             .for_each(|it| self.shared.post(usize::from(it.worker), Mail::Kill(it.connection)));
+    }
+}
+
+impl PeerLinks {
+    /// Records the channels of a request that may not reach `node`, if it carries messages.
+    pub(crate) fn note_missed(&mut self, env: &Env, node: NodeId, request: &Request) {
+        self.note_missed_words(env, node, request.scope, &request.words.iter().collect::<Vec<_>>());
+    }
+
+    /// Like `note_missed`, given the request's scope and arguments.
+    pub(crate) fn note_missed_words(&mut self, env: &Env, node: NodeId, scope: Scope, words: &[&[u8]]) {
+        let is_publish =
+            |name: &[u8]| name.eq_ignore_ascii_case(b"publish") || name.eq_ignore_ascii_case(b"spublish");
+        let (channels, step) = match (scope, words) {
+            (Scope::Node, [name, rest @ ..]) if is_publish(name) => (rest, 2),
+            (Scope::Event | Scope::ShardMessage, _) => (words, 2),
+            (Scope::Missed, [_, rest @ ..]) => (rest, 1),
+            _ => return,
+        };
+        let Some(member) = env.routing.map.member(node).filter(|_| env.shared.has_flow_control()) else {
+            return;
+        };
+        let missed = self.missed.entry(node).or_default();
+        if missed.incarnation != member.incarnation {
+            *missed = Missed { incarnation: member.incarnation, ..Missed::default() };
+        }
+        channels.iter().step_by(step).for_each(|channel| missed.add(channel));
+        if channels.is_empty() {
+            missed.names_bytes = usize::MAX;
+        }
+    }
+
+    /// Records missed messages for all members that are down.
+    pub(crate) fn note_missed_by_absent(&mut self, env: &Env, scope: Scope, words: &[&[u8]]) {
+        let members = env.routing.map.members.values();
+        let absent: Vec<NodeId> = members
+            .filter(|it| !it.is_alive() && !it.is_witness() && it.node != env.routing.me)
+            .map(|it| it.node)
+            .collect();
+        absent.into_iter().for_each(|node| self.note_missed_words(env, node, scope, words));
+    }
+
+    /// Records missed messages for an abandoned part of a command over all nodes.
+    pub(crate) fn note_missed_part(
+        &mut self,
+        env: &Env,
+        multi_node_ops: &MultiNodeOps,
+        reply_to: ReplyTo,
+        request: &Request,
+    ) {
+        if let Some(node) = multi_node_ops.node_of_part(reply_to) {
+            self.note_missed(env, node, request);
+        }
+    }
+}
+
+impl MultiNodeOps {
+    /// The node that this part of a command over all nodes is for.
+    pub(crate) fn node_of_part(&self, reply_to: ReplyTo) -> Option<NodeId> {
+        let Owner::MultiNodeOp(key) = reply_to.owner else { return None };
+        let Kind::Nodes { others, .. } = &self.ops.get(key)?.kind else { return None };
+        others.get(usize::try_from(reply_to.slot).ok()?.checked_sub(1)?).copied()
     }
 }

@@ -12,6 +12,9 @@ use super::links::Link;
 use crate::base::slab::{Slab, SlabId};
 use crate::shared::memory::LARGE_BYTES;
 use crate::wire::frame::{self, FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Status, WITHDRAWN};
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use crate::worker::{Flush, Forward, Worker};
 use std::collections::{HashMap, HashSet, VecDeque};
 use stdx::{Mono, PartitionId, planted};
@@ -159,15 +162,31 @@ impl Link {
 }
 
 impl Worker {
+    /// Reports how many bytes the driver has taken from a link's output but could not send immediately.
+    pub fn link_still_sends(&mut self, link_id: SlabId, bytes: usize) {
+        if let Some(link) = self.peers.links.get_mut(link_id) {
+            link.outbox.leaving = bytes;
+        }
+    }
+}
+
+impl Env {
     /// Longest request or reply that goes on a link in one frame.
     #[inline]
     pub(crate) fn whole_bytes_max(&self) -> usize {
         if self.shared.has_flow_control() { PIECES_MIN * self.limits.piece_bytes } else { usize::MAX }
     }
 
+    /// Whether the replies to `client`, as its node numbers it, are now limited to a share of the link.
+    fn limits_replies(&self, link: &Link, client: u32) -> bool {
+        client != 0 && self.shared.has_flow_control() && (self.is_pressed || link.is_congested())
+    }
+}
+
+impl PeerLinks {
     /// Puts the request of a forward on its link.
-    pub(crate) fn send_request(&mut self, key: SlabId, tag: u64) {
-        let whole_bytes_max = self.whole_bytes_max();
+    pub(crate) fn send_request(&mut self, env: &Env, key: SlabId, tag: u64) {
+        let whole_bytes_max = env.whole_bytes_max();
         let Some(Forward { request, routes, link, relay, .. }) = self.forwards.get(key) else { return };
         let Some(link) = self.links.get_mut(*link) else { return };
         let (id, era) = (u64::from(key.index) << 32 | u64::from(key.generation), link.era | tag);
@@ -199,13 +218,20 @@ impl Worker {
             sent: None,
             awaits_room: is_long,
         });
-        link.feed(&self.forwards, self.limits.piece_bytes, self.now);
+        link.feed(&self.forwards, env.limits.piece_bytes, env.now);
     }
 
     /// Answers a request with a reply that may be long.
-    pub(crate) fn send_reply(&mut self, link_id: SlabId, id: u64, reply: Vec<u8>) {
+    pub(crate) fn send_reply(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        link_id: SlabId,
+        id: u64,
+        reply: Vec<u8>,
+    ) {
         let is_long =
-            reply.len() > self.whole_bytes_max() && reply.len() <= FRAME_BYTES_MAX - RESPONSE_HEADER_BYTES;
+            reply.len() > env.whole_bytes_max() && reply.len() <= FRAME_BYTES_MAX - RESPONSE_HEADER_BYTES;
         let Some(link) = self.links.get_mut(link_id) else { return };
         if is_long {
             let head = frame::response_head(id, Status::Done, reply.len()).to_vec();
@@ -215,69 +241,64 @@ impl Worker {
                 sent: None,
                 awaits_room: false,
             });
-            link.feed(&self.forwards, self.limits.piece_bytes, self.now);
+            link.feed(&self.forwards, env.limits.piece_bytes, env.now);
         } else {
             frame::encode_response(&mut link.output, id, Status::Done, &reply);
         }
-        self.queue_link_flush(link_id);
-    }
-
-    /// Reports how many bytes the driver has taken from a link's output but could not send immediately.
-    pub fn link_still_sends(&mut self, link_id: SlabId, bytes: usize) {
-        if let Some(link) = self.links.get_mut(link_id) {
-            link.outbox.leaving = bytes;
-        }
+        self.queue_link_flush(queues, link_id);
     }
 
     /// The driver has sent something of a link's output.
-    pub(crate) fn link_has_sent(&mut self, link_id: SlabId) {
+    pub(crate) fn link_has_sent(&mut self, env: &Env, queues: &mut Queues, link_id: SlabId) {
         let Some(link) = self.links.get_mut(link_id) else { return };
         if link.outbox.is_empty() && link.unsent_bytes() == 0 && !link.outbox.replied.is_empty() {
             link.outbox.replied.clear();
         }
-        if link.outbox.waits() && link.unsent_bytes() < PIECES_UNSENT_MAX * self.limits.piece_bytes {
-            self.go_on_next_turn(Flush::Link(link_id));
+        if link.outbox.waits() && link.unsent_bytes() < PIECES_UNSENT_MAX * env.limits.piece_bytes {
+            queues.go_on_next_turn(Flush::Link(link_id));
         }
     }
 
     /// Resumes what has waited for space on a link.
     #[inline]
-    pub(crate) fn refill_link(&mut self, link_id: SlabId) {
+    pub(crate) fn refill_link(&mut self, env: &Env, queues: &mut Queues, link_id: SlabId) {
         let Some(link) = self.links.get_mut(link_id) else { return };
         if !link.outbox.starved.is_empty() {
-            self.to_replicate.extend(link.outbox.starved.drain(..));
+            queues.to_replicate.extend(link.outbox.starved.drain(..));
         }
         if !link.outbox.is_empty() {
-            link.feed(&self.forwards, self.limits.piece_bytes, self.now);
+            link.feed(&self.forwards, env.limits.piece_bytes, env.now);
         }
     }
 
     /// Handles the receiver's status for a long request: memory is reserved for the rest, or still awaited.
-    pub(crate) fn hear_of_room(&mut self, link_id: SlabId, request: SlabId, has_room: bool) {
+    pub(crate) fn hear_of_room(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        link_id: SlabId,
+        request: SlabId,
+        has_room: bool,
+    ) {
         let Some(link) = self.links.get_mut(link_id) else { return };
         if let Some(Queued { body: Body::Request(first, _), awaits_room, .. }) =
             link.outbox.frames.front_mut()
             && *first == request
         {
             *awaits_room &= !has_room;
-            link.outbox.progress_at = self.now;
-            link.feed(&self.forwards, self.limits.piece_bytes, self.now);
-            self.queue_link_flush(link_id);
+            link.outbox.progress_at = env.now;
+            link.feed(&self.forwards, env.limits.piece_bytes, env.now);
+            self.queue_link_flush(queues, link_id);
         }
-    }
-
-    /// Whether the replies to `client`, as its node numbers it, are now limited to a share of the link.
-    fn limits_replies(&self, link: &Link, client: u32) -> bool {
-        client != 0 && self.shared.has_flow_control() && (self.is_pressed || link.is_congested())
     }
 
     /// Whether to refuse a client's next request: it has too many reply bytes in flight, or its reply is
     /// known to be large and the link has too many such replies queued.
-    pub(crate) fn throttles(&mut self, link_id: SlabId, client: u32) -> bool {
-        let bytes_max = if self.is_pressed { PRESSED_CLIENT_BYTES_MAX } else { CLIENT_BYTES_MAX };
+    pub(crate) fn throttles(&mut self, env: &Env, link_id: SlabId, client: u32) -> bool {
+        let bytes_max = if env.is_pressed { PRESSED_CLIENT_BYTES_MAX } else { CLIENT_BYTES_MAX };
         let Some(link) = self.links.get_mut(link_id) else { return false };
         if link.outbox.announced.contains(&client)
-            && link.outbox.reply_bytes() as u64 > self.shared.transit_budget() / LINK_SHARE
+            && link.outbox.reply_bytes() as u64 > env.shared.transit_budget() / LINK_SHARE
         {
             return true;
         }
@@ -288,12 +309,13 @@ impl Worker {
     /// Whether to send a reply now. A large one that `may_wait` is announced first, to get memory reserved.
     pub(crate) fn admits_reply(
         &mut self,
+        env: &Env,
         link_id: SlabId,
         client: u32,
         bytes: usize,
         may_wait: bool,
     ) -> bool {
-        let is_limited = self.links.get(link_id).is_some_and(|link| self.limits_replies(link, client));
+        let is_limited = self.links.get(link_id).is_some_and(|link| env.limits_replies(link, client));
         let Some(link) = self.links.get_mut(link_id) else { return true };
         let is_announced = link.outbox.end_announcement(client);
         if !is_limited {

@@ -6,7 +6,7 @@
 //! lease, wherever a request came from.
 //!
 //! Order: one connection's commands on one key must not overtake each other, so all take the same path. When
-//! the path changes, so does [`Worker::hop_version`], and a connection first waits for its in-flight
+//! the path changes, so does [`PeerLinks::hop_version`], and a connection first waits for its in-flight
 //! commands, as after a map change. A request that cannot be relayed, or is returned, is refused and recorded
 //! like any other (`peer::requests`).
 //!
@@ -17,6 +17,8 @@ use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::wire::frame::{self, Argv, Frame, Request, RequestRef, Scope, Status};
 use crate::worker::Worker;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
 use protocol::Version;
 use std::time::Duration;
 use stdx::{Mono, NodeId};
@@ -48,65 +50,24 @@ pub(crate) struct Relay {
 }
 
 impl Worker {
-    /// A version that changes whenever the paths of forwarded commands do.
-    pub(crate) fn hop_version(&self) -> u64 {
-        // Neither term ever decreases.
-        self.routing.version().0 + self.hop_changes
-    }
-
     /// The next hop to a node for a request of `reply_to`; `None` if there is none now.
     pub(crate) fn next_hop(&mut self, node: NodeId, reply_to: ReplyTo) -> Option<NextHop> {
-        if let Some(link) = self.link_to(node) {
+        if let Some(link) = self.peers.link_to(node) {
             return Some(NextHop::Link(link));
         }
         let Relay { missed, over } =
-            *self.relays.entry(node).or_insert(Relay { missed: self.now, over: None });
-        if self.now.since(missed) < PATIENCE {
+            *self.peers.relays.entry(node).or_insert(Relay { missed: self.env.now, over: None });
+        if self.env.now.since(missed) < PATIENCE {
             return None;
         }
-        if let Owner::Connection(client) = self.root(reply_to).owner
-            && self.trackers.clients.contains_key(&client)
+        if let Owner::Connection(client) = self.multi_node_ops.root(reply_to).owner
+            && self.notify.trackers.clients.contains_key(&client)
         {
             return None;
         }
-        let link = over.and_then(|over| self.link_to(over));
-        let link = link.or_else(|| self.begin_relay(node, over))?;
+        let link = over.and_then(|over| self.peers.link_to(over));
+        let link = link.or_else(|| self.peers.begin_relay(&self.env, node, over))?;
         Some(NextHop::Relay(link, node))
-    }
-
-    /// Chooses the next relay node, round-robin after `last`.
-    fn begin_relay(&mut self, node: NodeId, last: Option<NodeId>) -> Option<SlabId> {
-        let partners = self.routing.map.partners_of(self.routing.me);
-        let others: Vec<NodeId> = partners.map(|member| member.node).filter(|other| *other != node).collect();
-        let (before, after): (Vec<NodeId>, Vec<NodeId>) =
-            others.into_iter().partition(|other| last.is_some_and(|last| *other <= last));
-        let (over, link) =
-            after.into_iter().chain(before).find_map(|other| Some((other, self.link_to(other)?)))?;
-        if self.relays.get_mut(&node)?.over.replace(over) != Some(over) {
-            tracing::debug!(to = %node, %over, "no link: requests go by another node");
-            self.hop_changes += 1;
-        }
-        Some(link)
-    }
-
-    /// The link to a node is gone: the wait for it begins now, not with the first request of each worker.
-    pub(crate) fn miss_link(&mut self, node: NodeId) {
-        self.relays.entry(node).or_insert(Relay { missed: self.now, over: None });
-    }
-
-    /// The node is linked again.
-    pub(crate) fn end_relay(&mut self, node: NodeId) {
-        if self.relays.remove(&node).is_some_and(|relay| relay.over.is_some()) {
-            self.hop_changes += 1;
-        }
-    }
-
-    /// Tries another relay node after a request was returned.
-    pub(crate) fn change_relay(&mut self, node: NodeId) {
-        let over = self.relays.get(&node).and_then(|relay| relay.over);
-        if over.is_some() {
-            self.begin_relay(node, over);
-        }
     }
 
     /// Relays a request to its destination; refuses it if there is no link to that node.
@@ -121,17 +82,75 @@ impl Worker {
         let node =
             words.next().and_then(|node| node.try_into().ok()).map(|node| NodeId(u64::from_le_bytes(node)));
         let inner = words.next().and_then(|frame| frame::decode(frame).ok().flatten());
-        let link = node.filter(|_| !self.overtakes(from, &routes)).and_then(|node| self.link_to(node));
+        let link =
+            node.filter(|_| !self.peers.overtakes(from, &routes)).and_then(|node| self.peers.link_to(node));
         match (link, inner) {
             (_, Some((Frame::Request { request, .. }, _))) if request.scope == Scope::Retired => {
-                self.respond(from, id, Status::Done, crate::base::errors::UPGRADING);
+                self.peers.respond(
+                    &self.env,
+                    &mut self.queues,
+                    from,
+                    id,
+                    Status::Done,
+                    crate::base::errors::UPGRADING,
+                );
             }
             (Some(link), Some((Frame::Request { request, .. }, _))) => {
                 let request = request.to_request(&routes.routes);
-                let reply_to = self.reply_to(Owner::Link(from), id);
-                self.forward(link, routes.routes, request, reply_to, self.deadline());
+                let reply_to = self.env.reply_to(Owner::Link(from), id);
+                self.forward(link, routes.routes, request, reply_to, self.env.deadline());
             }
-            _ => self.refuse_for_link(from, id, &routes.routes, Status::Stale),
+            _ => self.peers.refuse_for_link(
+                &self.env,
+                &mut self.queues,
+                from,
+                id,
+                &routes.routes,
+                Status::Stale,
+            ),
+        }
+    }
+}
+
+impl PeerLinks {
+    /// A version that changes whenever the paths of forwarded commands do.
+    pub(crate) fn hop_version(&self, env: &Env) -> u64 {
+        // Neither term ever decreases.
+        env.routing.version().0 + self.hop_changes
+    }
+
+    /// Chooses the next relay node, round-robin after `last`.
+    fn begin_relay(&mut self, env: &Env, node: NodeId, last: Option<NodeId>) -> Option<SlabId> {
+        let partners = env.routing.map.partners_of(env.routing.me);
+        let others: Vec<NodeId> = partners.map(|member| member.node).filter(|other| *other != node).collect();
+        let (before, after): (Vec<NodeId>, Vec<NodeId>) =
+            others.into_iter().partition(|other| last.is_some_and(|last| *other <= last));
+        let (over, link) =
+            after.into_iter().chain(before).find_map(|other| Some((other, self.link_to(other)?)))?;
+        if self.relays.get_mut(&node)?.over.replace(over) != Some(over) {
+            tracing::debug!(to = %node, %over, "no link: requests go by another node");
+            self.hop_changes += 1;
+        }
+        Some(link)
+    }
+
+    /// The link to a node is gone: the wait for it begins now, not with the first request of each worker.
+    pub(crate) fn miss_link(&mut self, env: &Env, node: NodeId) {
+        self.relays.entry(node).or_insert(Relay { missed: env.now, over: None });
+    }
+
+    /// The node is linked again.
+    pub(crate) fn end_relay(&mut self, node: NodeId) {
+        if self.relays.remove(&node).is_some_and(|relay| relay.over.is_some()) {
+            self.hop_changes += 1;
+        }
+    }
+
+    /// Tries another relay node after a request was returned.
+    pub(crate) fn change_relay(&mut self, env: &Env, node: NodeId) {
+        let over = self.relays.get(&node).and_then(|relay| relay.over);
+        if over.is_some() {
+            self.begin_relay(env, node, over);
         }
     }
 }

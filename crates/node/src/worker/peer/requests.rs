@@ -7,9 +7,14 @@ use crate::base::slab::{IdHasher, SlabId};
 use crate::execute::Refusal;
 use crate::wire::frame::{self, RequestRef, Route, Scope, Status};
 use crate::worker::client::connection::PendingReply;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
+use crate::worker::route::DeferredCommands;
 use crate::worker::route::dispatch::{Meta, Outcome};
+use crate::worker::transaction::Transactions;
 use crate::worker::{Deferred, Worker};
-use commands::{Args, Flags};
+use commands::{Args, Command, Flags};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::collections::hash_map::Entry;
@@ -52,19 +57,36 @@ impl Worker {
         routes: DeferredRoutes,
         request: RequestRef<'_>,
     ) {
-        let reply_to = self.reply_to(Owner::Link(link_id), id);
+        let reply_to = self.env.reply_to(Owner::Link(link_id), id);
         match request.scope {
             Scope::Relay => return self.relay_request(link_id, id, routes, request),
             Scope::Transact => {
                 return self.take_remote_message(request.encoded_words(), routes.routes, reply_to);
             }
-            Scope::Cancel if self.take_cancel(link_id, request) => {
-                return self.respond(link_id, id, Status::Done, &[]);
+            Scope::Cancel
+                if self.peers.take_cancel(
+                    &self.env,
+                    &mut self.queues,
+                    &mut self.deferred,
+                    link_id,
+                    request,
+                ) =>
+            {
+                return self.peers.respond(&self.env, &mut self.queues, link_id, id, Status::Done, &[]);
             }
-            Scope::Retired => return self.respond(link_id, id, Status::Done, crate::base::errors::UPGRADING),
+            Scope::Retired => {
+                return self.peers.respond(
+                    &self.env,
+                    &mut self.queues,
+                    link_id,
+                    id,
+                    Status::Done,
+                    crate::base::errors::UPGRADING,
+                );
+            }
             _ => {}
         }
-        let is_behind = self.links.get(link_id).is_some_and(|link| link.waiting.has(routes.client));
+        let is_behind = self.peers.links.get(link_id).is_some_and(|link| link.waiting.has(routes.client));
         if (request.scope == Scope::Copy || !is_behind)
             && self.try_for_link(link_id, &routes, request, reply_to)
         {
@@ -75,18 +97,142 @@ impl Worker {
             self.transactions.take_blocker();
         }
         let request = request.to_request(&routes.routes);
-        if let Some(link) = self.links.get_mut(link_id) {
+        if let Some(link) = self.peers.links.get_mut(link_id) {
             link.waiting.defer(routes.client);
             link.deferred_routes.insert(id, routes);
         }
-        self.defer(request, reply_to, self.deadline_for_link());
+        self.deferred.defer(
+            &self.env,
+            &mut self.transactions,
+            request,
+            reply_to,
+            self.env.deadline_for_link(),
+        );
     }
 
+    /// One attempt at a request of a peer; false if it cannot run now.
+    fn try_for_link(
+        &mut self,
+        link_id: SlabId,
+        routes: &DeferredRoutes,
+        request: RequestRef<'_>,
+        reply_to: ReplyTo,
+    ) -> bool {
+        let words: SmallVec<[&[u8]; 16]> = request.words().collect();
+        let (args, place) = (Args::new(&words), (link_id, reply_to.slot));
+        let link = self.peers.links.get_mut(link_id);
+        let mut out = link.map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
+        let command = find(request.scope, args);
+        let is_plain = matches!(request.scope, Scope::Keys | Scope::Limited | Scope::Transaction);
+        // The client of a long-running script has nothing else in flight.
+        let result = if !request.scope.is_long_running() && self.peers.overtakes(link_id, routes) {
+            Err(Refusal::Stale)
+        } else if is_plain && self.peers.throttles(&self.env, link_id, routes.client) {
+            return self.peers.throttle(&self.env, &mut self.queues, place, routes, &[]);
+        } else {
+            self.run_for_peer((command, args), request, &routes.routes, reply_to, &mut out)
+        };
+
+        let may_wait = is_plain
+            && matches!(result, Ok(Outcome::Ready | Outcome::Gated(_)))
+            && command.is_some_and(crate::worker::route::stale_reads::only_reads);
+        if result.is_ok() && !self.peers.admits_reply(&self.env, link_id, routes.client, out.len(), may_wait)
+        {
+            let size = (out.len() as u64).to_le_bytes();
+            return self.peers.throttle(&self.env, &mut self.queues, place, routes, &size);
+        }
+        let result = match result {
+            // An attempt's empty result is not sent to the client yet, so it need not wait.
+            Ok(Outcome::Gated(_)) if out.is_empty() && request.scope != Scope::LastAttempt => {
+                Ok(Outcome::Ready)
+            }
+            other => other,
+        };
+        let is_taken = self.peers.answer_link(&self.env, &mut self.queues, place, routes, result, &mut out);
+        self.peers.give_scratch_back(link_id, out);
+        is_taken
+    }
+
+    /// Runs a peer's request, and counts it in the statistics.
+    fn run_for_peer(
+        &mut self,
+        (command, args): (Option<&'static Command>, Args<'_>),
+        request: RequestRef<'_>,
+        routes: &[Route],
+        reply_to: ReplyTo,
+        out: &mut Vec<u8>,
+    ) -> Result<Outcome, Refusal> {
+        let RequestRef { scope, db, version, touch, .. } = request;
+        let started = self.env.now;
+        // The client's node has checked only its own memory.
+        if command.is_some_and(|command| command.flags.has(Flags::DENYOOM))
+            && self.cron.is_out_of_memory(&mut self.env, &mut self.queues)
+        {
+            Reply::new(out, version).error(OUT_OF_MEMORY);
+            return Ok(Outcome::Ready);
+        }
+        let Some(command) = command.filter(|_| scope.is_for_node() || !routes.is_empty()) else {
+            out.extend_from_slice(b"-ERR a node sent a command that this version does not know\r\n");
+            return Ok(Outcome::Ready);
+        };
+        let meta = Meta { scope, db, version, touch, partitions: &[], locations: &[], deadline: started };
+        let outcome = self.run_here(command, args, &meta, routes, reply_to, out)?;
+        // Running a command on partitions has read the clock at its end, for the lease.
+        if self.env.now == started {
+            self.env.now = self.env.shared.clock.mono();
+        }
+        let (nanos, failed) = (self.env.now.0 - started.0, has_failed(scope, out));
+        self.env.shared.stats.of(self.env.index).ran_for_peer(command.index(), 1, nanos, u64::from(failed));
+        Ok(outcome)
+    }
+
+    /// Retries a peer's deferred request.
+    pub(crate) fn retry_for_link(&mut self, link_id: SlabId, mut deferred: Deferred) -> Option<Deferred> {
+        let (id, timeout) = (deferred.reply_to.slot, self.env.shared.config.forward_timeout);
+        let routes = self.peers.links.get_mut(link_id)?.deferred_routes.remove(&id)?;
+        // It waits for a lock as long as a local client would; the sender gets `Status::Working` meanwhile.
+        let is_over =
+            self.env.now >= deferred.deadline + deferred.blocker.map_or(Duration::ZERO, |_| timeout / 2);
+        match deferred.blocker {
+            Some(blocker) if is_over => self.peers.respond(
+                &self.env,
+                &mut self.queues,
+                link_id,
+                id,
+                Status::Done,
+                crate::partition::key_locks::locked_out(blocker),
+            ),
+            _ if is_over || self.env.shared.is_cut_off() => {
+                self.peers.refuse_client(link_id, routes.client);
+                self.peers.refuse_for_link(
+                    &self.env,
+                    &mut self.queues,
+                    link_id,
+                    id,
+                    &routes.routes,
+                    Status::Stale,
+                );
+            }
+            _ if self.try_for_link(link_id, &routes, deferred.request.as_ref(), deferred.reply_to) => {}
+            _ => {
+                deferred.blocker = self.transactions.take_blocker();
+                self.peers.links.get_mut(link_id)?.deferred_routes.insert(id, routes);
+                return Some(deferred);
+            }
+        }
+        self.peers.links.get_mut(link_id)?.waiting.undefer(routes.client);
+        None
+    }
+}
+
+impl Env {
     /// When a peer's request is returned: well before the sender times out, so it learns that nothing ran.
     pub(crate) fn deadline_for_link(&self) -> Mono {
         self.now + self.shared.config.forward_timeout / 2
     }
+}
 
+impl PeerLinks {
     /// The client number of this deferred request; 0 unless it came over a link.
     pub(crate) fn client_on_link(&self, reply_to: ReplyTo) -> u32 {
         let Owner::Link(link) = reply_to.owner else { return 0 };
@@ -97,15 +243,15 @@ impl Worker {
     }
 
     /// Tells peers which of their requests wait here for transactions or memory, so they do not time out.
-    pub(crate) fn tell_working(&mut self) {
-        if self.now < self.working_at {
+    pub(crate) fn tell_working(&mut self, env: &Env, queues: &mut Queues, deferred: &mut DeferredCommands) {
+        if env.now < self.working_at {
             return;
         }
-        self.working_at = self.now + self.shared.config.forward_timeout / WORKING_SHARE;
-        let part_sent_at = Mono(self.shared.part_sent_at.load(std::sync::atomic::Ordering::Relaxed));
+        self.working_at = env.now + env.shared.config.forward_timeout / WORKING_SHARE;
+        let part_sent_at = Mono(env.shared.part_sent_at.load(std::sync::atomic::Ordering::Relaxed));
         let is_replicating = part_sent_at.0 > 0
-            && self.now.since(part_sent_at) < self.shared.config.forward_timeout / WORKING_SHARE;
-        let blocked = self.deferred.iter().filter(|deferred| deferred.blocker.is_some());
+            && env.now.since(part_sent_at) < env.shared.config.forward_timeout / WORKING_SHARE;
+        let blocked = deferred.commands.iter().filter(|deferred| deferred.blocker.is_some());
         let blocked: HashSet<(Owner, u32)> = blocked
             .map(|deferred| (deferred.reply_to.owner, self.client_on_link(deferred.reply_to)))
             .collect();
@@ -127,101 +273,39 @@ impl Worker {
             }
             ids.extend(link.inbox.waiting());
             ids.sort_unstable();
-            ids.into_iter().for_each(|id| self.respond(key, id, Status::Working, &[]));
+            ids.into_iter().for_each(|id| self.respond(env, queues, key, id, Status::Working, &[]));
         }
-    }
-
-    /// One attempt at a request of a peer; false if it cannot run now.
-    fn try_for_link(
-        &mut self,
-        link_id: SlabId,
-        routes: &DeferredRoutes,
-        request: RequestRef<'_>,
-        reply_to: ReplyTo,
-    ) -> bool {
-        let words: SmallVec<[&[u8]; 16]> = request.words().collect();
-        let args = Args::new(&words);
-        let meta = Meta {
-            scope: request.scope,
-            db: request.db,
-            version: request.version,
-            touch: request.touch,
-            partitions: &[],
-            locations: &[],
-            deadline: self.now,
-        };
-        let mut out =
-            self.links.get_mut(link_id).map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
-        let started = self.now;
-        let command = find(request.scope, args);
-        let is_plain = matches!(request.scope, Scope::Keys | Scope::Limited | Scope::Transaction);
-        let result = match command {
-            // The client of a long-running script has nothing else in flight.
-            _ if !request.scope.is_long_running() && self.overtakes(link_id, routes) => Err(Refusal::Stale),
-            _ if is_plain && self.throttles(link_id, routes.client) => {
-                return self.throttle((link_id, reply_to.slot), routes, &[]);
-            }
-            // The client's node has checked only its own memory.
-            Some(command) if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() => {
-                Reply::new(&mut out, request.version).error(OUT_OF_MEMORY);
-                Ok(Outcome::Ready)
-            }
-            Some(command) if request.scope.is_for_node() || !routes.routes.is_empty() => {
-                let result = self.run_here(command, args, &meta, &routes.routes, reply_to, &mut out);
-                if result.is_ok() {
-                    // Running a command on partitions has read the clock at its end, for the lease.
-                    if self.now == started {
-                        self.now = self.shared.clock.mono();
-                    }
-                    let (nanos, failed) = (self.now.0 - started.0, has_failed(request.scope, &out));
-                    let stats = self.shared.stats.of(self.index);
-                    stats.ran_for_peer(command.index(), 1, nanos, u64::from(failed));
-                }
-                result
-            }
-            _ => {
-                out.extend_from_slice(b"-ERR a node sent a command that this version does not know\r\n");
-                Ok(Outcome::Ready)
-            }
-        };
-        let may_wait = is_plain
-            && matches!(result, Ok(Outcome::Ready | Outcome::Gated(_)))
-            && command.is_some_and(crate::worker::route::stale_reads::only_reads);
-        if result.is_ok() && !self.admits_reply(link_id, routes.client, out.len(), may_wait) {
-            return self.throttle((link_id, reply_to.slot), routes, &(out.len() as u64).to_le_bytes());
-        }
-        let result = match result {
-            // An attempt's empty result is not sent to the client yet, so it need not wait.
-            Ok(Outcome::Gated(_)) if out.is_empty() && request.scope != Scope::LastAttempt => {
-                Ok(Outcome::Ready)
-            }
-            other => other,
-        };
-        let is_taken = self.answer_link((link_id, reply_to.slot), routes, result, &mut out);
-        self.give_scratch_back(link_id, out);
-        is_taken
     }
 
     /// Refuses a request, and its client's later ones, until they are resent. Returns true: it is answered.
-    fn throttle(&mut self, (key, id): (SlabId, u64), routes: &DeferredRoutes, body: &[u8]) -> bool {
+    fn throttle(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        (key, id): (SlabId, u64),
+        routes: &DeferredRoutes,
+        body: &[u8],
+    ) -> bool {
         self.refuse_client(key, routes.client);
-        self.respond(key, id, Status::Throttled, body);
+        self.respond(env, queues, key, id, Status::Throttled, body);
         true
     }
 
     /// Answers an attempted request, now or after its commits; false if it could not run now.
     fn answer_link(
         &mut self,
+        env: &Env,
+        queues: &mut Queues,
         (key, id): (SlabId, u64),
         routes: &DeferredRoutes,
         result: Result<Outcome, Refusal>,
         out: &mut Vec<u8>,
     ) -> bool {
         match result {
-            Ok(Outcome::Ready) if out.len() > self.whole_bytes_max() => {
-                self.send_reply(key, id, std::mem::take(out));
+            Ok(Outcome::Ready) if out.len() > env.whole_bytes_max() => {
+                self.send_reply(env, queues, key, id, std::mem::take(out));
             }
-            Ok(Outcome::Ready) => self.respond(key, id, Status::Done, out),
+            Ok(Outcome::Ready) => self.respond(env, queues, key, id, Status::Done, out),
 
             Ok(Outcome::Gated(gates)) => {
                 if let Some(link) = self.links.get_mut(key) {
@@ -239,7 +323,7 @@ impl Worker {
                     self.remember_refusal(key, &routes.routes);
                 }
                 self.refuse_client(key, routes.client);
-                self.respond(key, id, Status::Stale, &[]);
+                self.respond(env, queues, key, id, Status::Stale, &[]);
             }
             Err(Refusal::Behind | Refusal::NotNow | Refusal::Locked(_) | Refusal::NeedsTransaction) => {
                 return false;
@@ -254,32 +338,6 @@ impl Worker {
             out.shrink_to(SCRATCH_KEEP_BYTES);
             link.scratch = out;
         }
-    }
-
-    /// Retries a peer's deferred request.
-    pub(crate) fn retry_for_link(&mut self, link_id: SlabId, mut deferred: Deferred) -> Option<Deferred> {
-        let (id, timeout) = (deferred.reply_to.slot, self.shared.config.forward_timeout);
-        let routes = self.links.get_mut(link_id)?.deferred_routes.remove(&id)?;
-        // It waits for a lock as long as a local client would; the sender gets `Status::Working` meanwhile.
-        let is_over =
-            self.now >= deferred.deadline + deferred.blocker.map_or(Duration::ZERO, |_| timeout / 2);
-        match deferred.blocker {
-            Some(blocker) if is_over => {
-                self.respond(link_id, id, Status::Done, crate::partition::key_locks::locked_out(blocker));
-            }
-            _ if is_over || self.shared.is_cut_off() => {
-                self.refuse_client(link_id, routes.client);
-                self.refuse_for_link(link_id, id, &routes.routes, Status::Stale);
-            }
-            _ if self.try_for_link(link_id, &routes, deferred.request.as_ref(), deferred.reply_to) => {}
-            _ => {
-                deferred.blocker = self.transactions.take_blocker();
-                self.links.get_mut(link_id)?.deferred_routes.insert(id, routes);
-                return Some(deferred);
-            }
-        }
-        self.links.get_mut(link_id)?.waiting.undefer(routes.client);
-        None
     }
 
     /// Call before refusing a request: its client's later ones are refused too, until the sender knows.
@@ -311,33 +369,57 @@ impl Worker {
     }
 
     /// Refuses a request, and all later ones on these partitions until the sender knows.
-    pub(crate) fn refuse_for_link(&mut self, link: SlabId, id: u64, routes: &[Route], status: Status) {
+    pub(crate) fn refuse_for_link(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        link: SlabId,
+        id: u64,
+        routes: &[Route],
+        status: Status,
+    ) {
         self.remember_refusal(link, routes);
-        self.respond(link, id, status, &[]);
+        self.respond(env, queues, link, id, status, &[]);
     }
 
     /// Like `refuse_for_link` for a long-running script, which may need any partition.
-    pub(crate) fn refuse_long_script(&mut self, link: SlabId, id: u64) {
-        let routes: Vec<Route> = self.routing.all().into_iter().map(|id| self.routing.route(id)).collect();
-        self.refuse_for_link(link, id, &routes, Status::TakesLong);
+    pub(crate) fn refuse_long_script(&mut self, env: &Env, queues: &mut Queues, link: SlabId, id: u64) {
+        let routes: Vec<Route> = env.routing.all().into_iter().map(|id| env.routing.route(id)).collect();
+        self.refuse_for_link(env, queues, link, id, &routes, Status::TakesLong);
     }
 
-    pub(crate) fn respond(&mut self, link_id: SlabId, id: u64, status: Status, reply: &[u8]) {
-        if status == Status::Done && reply.len() > self.whole_bytes_max() {
-            return self.send_reply(link_id, id, reply.to_vec());
+    pub(crate) fn respond(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        link_id: SlabId,
+        id: u64,
+        status: Status,
+        reply: &[u8],
+    ) {
+        if status == Status::Done && reply.len() > env.whole_bytes_max() {
+            return self.send_reply(env, queues, link_id, id, reply.to_vec());
         }
         if let Some(link) = self.links.get_mut(link_id) {
             link.refusals += u64::from(status.is_refusal());
             frame::encode_response(&mut link.output, id, status, reply);
         }
-        self.queue_link_flush(link_id);
+        self.queue_link_flush(queues, link_id);
     }
 
-    pub(crate) fn deliver_to_link(&mut self, link_id: SlabId, id: u64, delivery: Delivery) {
+    pub(crate) fn deliver_to_link(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        transactions: &mut Transactions,
+        link_id: SlabId,
+        id: u64,
+        delivery: Delivery,
+    ) {
         let reply = match delivery {
             Delivery::Bytes(bytes) => {
                 if self.links.get_mut(link_id).is_some_and(|link| link.waiting.answered(id)) {
-                    self.transactions.retry_soon();
+                    transactions.retry_soon();
                 }
                 PendingReply::from_vec(bytes)
             }
@@ -359,12 +441,12 @@ impl Worker {
                 link.inbox.answered(id);
                 if !reply.spilled() {
                     frame::encode_response(&mut link.output, id, Status::Done, &reply);
-                    return self.queue_link_flush(link_id);
+                    return self.queue_link_flush(queues, link_id);
                 }
                 reply
             }
         };
-        self.send_reply(link_id, id, reply.into_vec());
+        self.send_reply(env, queues, link_id, id, reply.into_vec());
     }
 }
 

@@ -6,21 +6,22 @@ use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::mail::Mail;
 use crate::worker::Worker;
+use crate::worker::client::Clients;
 use crate::worker::client::connection::PendingReply;
 
 impl Worker {
     /// Processes deliveries and ready connections until none is left.
     pub(crate) fn settle(&mut self) {
         loop {
-            if let Some((reply_to, delivery)) = self.deliveries.pop_front() {
+            if let Some((reply_to, delivery)) = self.queues.deliveries.pop_front() {
                 self.deliver(reply_to, delivery);
-            } else if !self.outgoing.is_empty() {
-                for message in std::mem::take(&mut self.outgoing) {
+            } else if !self.queues.outgoing.is_empty() {
+                for message in std::mem::take(&mut self.queues.outgoing) {
                     self.show(&message);
                 }
             } else if self.retry_unlocked() {
                 // This runs before connections resume and take the same locks again.
-            } else if let Some(key) = self.ready.pop() {
+            } else if let Some(key) = self.queues.ready.pop() {
                 self.process(key);
             } else if !self.start_ready() {
                 return;
@@ -30,18 +31,25 @@ impl Worker {
 
     /// Hands a delivery to its owner.
     pub(crate) fn deliver(&mut self, reply_to: ReplyTo, delivery: Delivery) {
-        if usize::from(reply_to.worker) != self.index {
-            self.shared.post(usize::from(reply_to.worker), Mail::Deliver(vec![(reply_to, delivery)]));
+        if usize::from(reply_to.worker) != self.env.index {
+            self.env.shared.post(usize::from(reply_to.worker), Mail::Deliver(vec![(reply_to, delivery)]));
             return;
         }
         if matches!(delivery, Delivery::Unconfirmed { wrote: true }) {
-            self.stat(Counter::InDoubt, 1);
+            self.env.stat(Counter::InDoubt, 1);
         }
         match reply_to.owner {
             Owner::Connection(key) => self.deliver_to_connection(key, reply_to.slot, delivery),
-            Owner::Link(key) => self.deliver_to_link(key, reply_to.slot, delivery),
+            Owner::Link(key) => self.peers.deliver_to_link(
+                &self.env,
+                &mut self.queues,
+                &mut self.transactions,
+                key,
+                reply_to.slot,
+                delivery,
+            ),
             Owner::MultiNodeOp(key) => self.deliver_to_multi_node_op(key, reply_to.slot, delivery),
-            Owner::Call(key) => self.deliver_to_caller(key, delivery),
+            Owner::Call(key) => self.clients.deliver_to_caller(key, delivery),
             Owner::Blocked(key) => self.deliver_to_blocked(key, reply_to.slot, delivery),
         }
     }
@@ -50,25 +58,27 @@ impl Worker {
     pub(crate) fn deliver_gated(&mut self, reply_to: ReplyTo, reply: Vec<u8>, gates: u32) {
         match reply_to.owner {
             Owner::Connection(key) => {
-                if let Some(Some(connection)) = self.connections.get_mut(key) {
+                if let Some(Some(connection)) = self.clients.connections.get_mut(key) {
                     connection.fill(reply_to.slot, PendingReply::from_vec(reply), gates);
                 }
             }
             Owner::Link(key) => {
-                if let Some(link) = self.links.get_mut(key) {
+                if let Some(link) = self.peers.links.get_mut(key) {
                     link.gated.insert(reply_to.slot, (PendingReply::from_vec(reply), gates));
                 }
             }
-            Owner::MultiNodeOp(key) => self.gate_part(key, reply_to.slot, reply, gates),
-            Owner::Blocked(key) => self.gate_blocked(key, reply, gates),
+            Owner::MultiNodeOp(key) => self.multi_node_ops.gate_part(key, reply_to.slot, reply, gates),
+            Owner::Blocked(key) => self.blocking.gate_blocked(&self.env, &mut self.queues, key, reply, gates),
             Owner::Call(key) => {
-                if let Some(caller) = self.callers.get_mut(key) {
+                if let Some(caller) = self.clients.callers.get_mut(key) {
                     (caller.reply, caller.gates) = (reply, gates);
                 }
             }
         }
     }
+}
 
+impl Clients {
     pub(crate) fn deliver_to_caller(&mut self, key: SlabId, delivery: Delivery) {
         let reply = match delivery {
             Delivery::Bytes(bytes) => bytes,

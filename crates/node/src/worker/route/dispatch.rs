@@ -12,7 +12,9 @@ use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::stats::Counter;
 use crate::shared::routing::Destination;
 use crate::wire::frame::{Argv, Request, Route, Scope};
-use crate::worker::transaction::Hints;
+use crate::worker::env::Env;
+use crate::worker::route::DeferredCommands;
+use crate::worker::transaction::{Hints, Transactions};
 use crate::worker::{Deferred, Worker};
 use commands::generic::sort;
 use commands::{Args, Command, Gather, Merge, Run};
@@ -81,41 +83,16 @@ impl Worker {
             return outcome;
         }
         out.truncate(mark);
-        if self.deferred.len() >= DEFERRED_MAX {
+        if self.deferred.commands.len() >= DEFERRED_MAX {
             out.extend_from_slice(CLUSTER_DOWN);
             return Outcome::Ready;
         }
-        if self.shared.is_cut_off() {
+        if self.env.shared.is_cut_off() {
             out.extend_from_slice(NO_QUORUM);
             return Outcome::Ready;
         }
-        self.defer(meta.request(args), reply_to, meta.deadline);
+        self.deferred.defer(&self.env, &mut self.transactions, meta.request(args), reply_to, meta.deadline);
         Outcome::Deferred
-    }
-
-    /// The `Meta` of a keyed command that starts now.
-    pub(crate) fn new_meta(&self, db: u8, version: Version) -> Meta<'static> {
-        Meta {
-            scope: Scope::Keys,
-            db,
-            version,
-            touch: true,
-            partitions: &[],
-            locations: &[],
-            deadline: self.deadline(),
-        }
-    }
-
-    /// When a command that arrives now times out.
-    pub(crate) fn deadline(&self) -> Mono {
-        self.now + self.shared.config.forward_timeout
-    }
-
-    pub(crate) fn defer(&mut self, request: Request, reply_to: ReplyTo, deadline: Mono) {
-        self.stat(Counter::HeldBack, 1);
-        let blocker = self.transactions.take_blocker();
-        self.stat(Counter::TransactionWaits, u64::from(blocker.is_some()));
-        self.deferred.push_back(Deferred { request, reply_to, deadline, blocker });
     }
 
     /// One attempt; `None` if the command cannot run now and nothing has happened.
@@ -128,7 +105,7 @@ impl Worker {
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
-        if self.shared.is_cut_off()
+        if self.env.shared.is_cut_off()
             && let Some(outcome) = self.attempt_copies(command, args, meta, reply_to, out)
         {
             return Some(outcome);
@@ -136,13 +113,13 @@ impl Worker {
         match (meta.scope, command.run) {
             (Scope::Keys, Run::Partitions { merge, validate, .. }) => match validate(args) {
                 Ok(()) => {
-                    let partitions = self.partitions_for(command);
-                    if partitions.is_empty() && self.routing.partitions() > 0 {
-                        let nothing = Gather::new(Random::seeded(self.random.next_u64()));
+                    let partitions = self.env.partitions_for(command);
+                    if partitions.is_empty() && self.env.routing.partitions() > 0 {
+                        let nothing = Gather::new(Random::seeded(self.env.random.next_u64()));
                         nothing.finish(merge, &mut Reply::new(out, meta.version));
                         return Some(Outcome::Ready);
                     }
-                    if self.needs_transaction(&partitions, merge) {
+                    if self.env.needs_transaction(&partitions, merge) {
                         return Some(self.begin_transaction(
                             (command, args),
                             meta,
@@ -172,14 +149,16 @@ impl Worker {
             ) => self.attempt_script(command, scripted, args, meta, reply_to, out),
             // A cluster-aware client asks every node itself.
             (Scope::Keys, Run::Nodes { .. })
-                if self.limits.redirects && command.name.starts_with("pubsub|") =>
+                if self.env.limits.redirects && command.name.starts_with("pubsub|") =>
             {
                 self.run_here(command, args, &Meta { scope: Scope::Node, ..*meta }, &[], reply_to, out).ok()
             }
             (Scope::Keys, Run::Nodes { merge, .. }) => {
                 Some(self.scatter_nodes(command, args, meta, merge, reply_to, out))
             }
-            (Scope::Keys, Run::Agree(plan)) => Some(self.attempt_agreed(plan, args, meta, reply_to, out)),
+            (Scope::Keys, Run::Agree(plan)) => {
+                Some(self.queues.attempt_agreed(&self.env, plan, args, meta, reply_to, out))
+            }
             (
                 Scope::Keys
                 | Scope::Limited
@@ -195,7 +174,8 @@ impl Worker {
                 _,
             ) => self.attempt_routed(command, args, meta, reply_to, out),
             (Scope::Node | Scope::Follow, _) => {
-                match self.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home")) {
+                match self.multi_node_ops.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home"))
+                {
                     // Another node returned its part unexecuted; this node has already run its own.
                     Some(node) => {
                         self.send_to_one_node(node, args, meta, reply_to);
@@ -224,6 +204,68 @@ impl Worker {
         }
     }
 
+    pub(crate) fn attempt_routed(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        reply_to: ReplyTo,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        let mut partitions = self.env.partitions_of(command, args, meta)?;
+        let derives_keys = meta.scope == Scope::Keys && command.derives_keys() && sort::derives_keys(args);
+        if derives_keys {
+            partitions = SmallVec::from_vec(self.env.routing.all());
+        }
+        let destination = match (reply_to.owner, self.env.routing.destination(&partitions)) {
+            (Owner::Connection(key), _) if self.transactions.has_open_group(key) => Destination::Split,
+            _ if self.notify.tracker_of_script(&self.multi_node_ops, reply_to).is_some()
+                && self.env.shared.has_transactions() =>
+            {
+                Destination::Split
+            }
+            (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
+            (_, destination) => destination,
+        };
+        let routes =
+            |worker: &Worker| partitions.iter().map(|id| worker.env.routing.route(*id)).collect::<Routes>();
+        match (destination, command.run) {
+            (Destination::Here, _) => self.run_here(command, args, meta, &routes(self), reply_to, out).ok(),
+            (Destination::There(node), _) => {
+                let hop = self.next_hop(node, reply_to)?;
+                self.forward(hop, routes(self), meta.request(args), reply_to, meta.deadline);
+                Some(Outcome::Elsewhere)
+            }
+            (Destination::Nowhere, _) => None,
+            (Destination::Split, Run::Fanout { group, merge, .. }) if !self.env.shared.has_transactions() => {
+                self.scatter_keys(command, args, meta, (usize::from(group), merge), reply_to)
+            }
+            (Destination::Split, _) => {
+                Some(self.begin_transaction((command, args), meta, Hints::default(), reply_to, out))
+            }
+        }
+    }
+}
+
+impl Env {
+    /// The `Meta` of a keyed command that starts now.
+    pub(crate) fn new_meta(&self, db: u8, version: Version) -> Meta<'static> {
+        Meta {
+            scope: Scope::Keys,
+            db,
+            version,
+            touch: true,
+            partitions: &[],
+            locations: &[],
+            deadline: self.deadline(),
+        }
+    }
+
+    /// When a command that arrives now times out.
+    pub(crate) fn deadline(&self) -> Mono {
+        self.now + self.shared.config.forward_timeout
+    }
+
     /// Whether a command over these partitions needs a transaction. Not if it only counts and one node has
     /// them all, nor if a cluster-aware client asks each node for its own.
     fn needs_transaction(&self, partitions: &[PartitionId], merge: Merge) -> bool {
@@ -233,46 +275,6 @@ impl Worker {
             _ if partitions.is_empty() || partitions.len() < usize::from(self.routing.partitions()) => false,
             Destination::Here => !is_count,
             _ => self.shared.has_transactions(),
-        }
-    }
-
-    pub(crate) fn attempt_routed(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
-        let mut partitions = self.partitions_of(command, args, meta)?;
-        let derives_keys = meta.scope == Scope::Keys && command.derives_keys() && sort::derives_keys(args);
-        if derives_keys {
-            partitions = SmallVec::from_vec(self.routing.all());
-        }
-        let destination = match (reply_to.owner, self.routing.destination(&partitions)) {
-            (Owner::Connection(key), _) if self.has_open_group(key) => Destination::Split,
-            _ if self.tracker_of_script(reply_to).is_some() && self.shared.has_transactions() => {
-                Destination::Split
-            }
-            (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
-            (_, destination) => destination,
-        };
-        let routes =
-            |worker: &Worker| partitions.iter().map(|id| worker.routing.route(*id)).collect::<Routes>();
-        match (destination, command.run) {
-            (Destination::Here, _) => self.run_here(command, args, meta, &routes(self), reply_to, out).ok(),
-            (Destination::There(node), _) => {
-                let hop = self.next_hop(node, reply_to)?;
-                self.forward(hop, routes(self), meta.request(args), reply_to, meta.deadline);
-                Some(Outcome::Elsewhere)
-            }
-            (Destination::Nowhere, _) => None,
-            (Destination::Split, Run::Fanout { group, merge, .. }) if !self.shared.has_transactions() => {
-                self.scatter_keys(command, args, meta, (usize::from(group), merge), reply_to)
-            }
-            (Destination::Split, _) => {
-                Some(self.begin_transaction((command, args), meta, Hints::default(), reply_to, out))
-            }
         }
     }
 
@@ -311,6 +313,22 @@ impl Worker {
             partitions.push(self.any_partition());
         }
         Some(partitions)
+    }
+}
+
+impl DeferredCommands {
+    pub(crate) fn defer(
+        &mut self,
+        env: &Env,
+        transactions: &mut Transactions,
+        request: Request,
+        reply_to: ReplyTo,
+        deadline: Mono,
+    ) {
+        env.stat(Counter::HeldBack, 1);
+        let blocker = transactions.take_blocker();
+        env.stat(Counter::TransactionWaits, u64::from(blocker.is_some()));
+        self.commands.push_back(Deferred { request, reply_to, deadline, blocker });
     }
 }
 

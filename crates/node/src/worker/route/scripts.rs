@@ -2,17 +2,19 @@
 
 use super::dispatch::{Meta, Outcome};
 use crate::base::reply_to::ReplyTo;
-use crate::base::script_caller;
+use crate::base::script_caller::{self, Callers};
 use crate::base::slab::SlabId;
 use crate::execute::host::NodeHost;
-use crate::execute::script::ScriptCall;
+use crate::execute::script::{Runner, ScriptCall};
 use crate::execute::{Executed, Refusal};
 use crate::shared::libraries;
 use crate::shared::script_cache::DIGEST_CHARS;
 use crate::wire::frame::{Argv, Route, Scope};
 use crate::worker::Worker;
 use crate::worker::client::connection::{Connection, Queued};
+use crate::worker::env::Env;
 use crate::worker::multi::Entry;
+use crate::worker::queues::Queues;
 use ::scripting::{Flags, Libraries, Refusal as Refused, Script};
 use commands::acl::User;
 use commands::agree::Plan;
@@ -25,14 +27,22 @@ use stdx::PartitionId;
 /// Replaces the digest of an unknown script; it matches no script on any node.
 const NO_DIGEST: &[u8] = &[b'-'; DIGEST_CHARS];
 
+/// What runs the scripts of a worker.
+#[derive(Default)]
+pub(crate) struct ScriptRuns {
+    /// The script engine, and the users that scripts run as.
+    pub(super) engine: Option<Box<Runner>>,
+    pub(crate) callers: Callers,
+}
+
 impl Worker {
     /// Sends the scripts loaded cluster-wide to a node that may have just started.
     pub(crate) fn tell_scripts_to(&mut self, link: SlabId) {
         // One of the workers is enough.
-        if self.index != 0 {
+        if self.env.index != 0 {
             return;
         }
-        let loaded = self.shared.scripts.lock().loaded();
+        let loaded = self.env.shared.scripts.lock().loaded();
         for script in loaded {
             self.tell(link, Scope::Node, Argv::copy_of(&[&b"SCRIPT"[..], b"LOAD", script.body()]));
         }
@@ -49,9 +59,9 @@ impl Worker {
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         let (own, _) = script_caller::split(args.as_slice(), meta.scope.has_caller());
-        if let Err(text) = self.check_script(scripted, Args::new(own)) {
+        if let Err(text) = self.env.check_script(scripted, Args::new(own)) {
             // Without a lease this node may lack the newest libraries, as when it has just started.
-            if text == Refused::NoFunction.text() && !self.shared.may_serve(self.now) {
+            if text == Refused::NoFunction.text() && !self.env.shared.may_serve(self.env.now) {
                 return None;
             }
             Reply::new(out, meta.version).error(&text);
@@ -60,7 +70,7 @@ impl Worker {
         if !scripted.is_by_digest() {
             return self.send_script(command, args, meta, reply_to, out);
         }
-        let Some(script) = self.shared.scripts.lock().get(args.at(1)).cloned() else {
+        let Some(script) = self.env.shared.scripts.lock().get(args.at(1)).cloned() else {
             Reply::new(out, meta.version).error(Refused::NoScript.text());
             return Some(Outcome::Ready);
         };
@@ -85,37 +95,44 @@ impl Worker {
         }
     }
 
+    /// Runs a script on partitions of this node, beginning with those of its keys.
+    pub(crate) fn run_script(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        reply_to: ReplyTo,
+        out: &mut Vec<u8>,
+    ) -> Result<Executed, Refusal> {
+        let is_limited = meta.scope.has_caller();
+        let (words, behind) = script_caller::split(args.as_slice(), is_limited);
+        let caller = is_limited.then(|| self.scripts.callers.read(behind));
+        let writes_several = routes.len() > 1 && may_write(command) && self.env.shared.needs_prepare();
+        if writes_several || self.env.shared.scripts.lock().is_transactional(args.at(1)) {
+            self.executor(meta, reply_to, |executor| executor.check(routes))?;
+            return Err(Refusal::NeedsTransaction);
+        }
+        let call = ScriptCall {
+            command,
+            words,
+            caller: caller.as_ref(),
+            is_full: self.cron.is_out_of_memory(&mut self.env, &mut self.queues),
+        };
+        // Without keys it was sent to any partition, which it may not need.
+        let has_keys = command.key_positions(Args::new(words)).next().is_some();
+        let routes = if has_keys { routes } else { &[] };
+        let mut reply = Reply::new(out, meta.version);
+        self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))
+    }
+}
+
+impl Env {
     /// Where a command without keys runs: on the client's node, if that has a partition. On another node, a
     /// script's key accesses could overtake its client's earlier commands.
     pub(crate) fn any_partition(&self) -> PartitionId {
         let mut all = (0..self.routing.partitions()).map(PartitionId);
         all.find(|id| self.routing.own_primary_epoch(*id).is_some()).unwrap_or(PartitionId(0))
-    }
-
-    /// The libraries as each command of a MULTI will see them, if it changes any and then calls a function.
-    pub(crate) fn libraries_of(&mut self, entries: &[Entry]) -> Vec<Option<Arc<Libraries>>> {
-        let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
-        for entry in entries {
-            match entry {
-                Entry::Keyed { is_function } => all.push(changed.clone().filter(|_| *is_function)),
-                Entry::Here {
-                    command: Command { run: Run::Agree(plan), group: Group::Scripting, .. },
-                    words,
-                    ..
-                } => {
-                    let words: Vec<&[u8]> = words.iter().collect();
-                    let before = changed.clone().unwrap_or_else(|| self.shared.libraries.current());
-                    let host = NodeHost { libraries: Some(Arc::clone(&before)), ..self.host(None) };
-                    // Any error is reported when the command runs.
-                    if let Ok(Plan { change, .. }) = plan(&host, Args::new(&words)) {
-                        changed =
-                            Some(Arc::new(libraries::changed(&before, change.replaces, change.entries)));
-                    }
-                }
-                Entry::Here { .. } | Entry::Refused(_) => {}
-            }
-        }
-        if all.iter().any(Option::is_some) { all } else { Vec::new() }
     }
 
     /// Whether the script or function of a command has the `no-writes` flag.
@@ -158,25 +175,60 @@ impl Worker {
         }
         Ok(())
     }
+}
 
+impl Queues {
+    /// The libraries as each command of a MULTI will see them, if it changes any and then calls a function.
+    pub(crate) fn libraries_of(&mut self, env: &Env, entries: &[Entry]) -> Vec<Option<Arc<Libraries>>> {
+        let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
+        for entry in entries {
+            match entry {
+                Entry::Keyed { is_function } => all.push(changed.clone().filter(|_| *is_function)),
+                Entry::Here {
+                    command: Command { run: Run::Agree(plan), group: Group::Scripting, .. },
+                    words,
+                    ..
+                } => {
+                    let words: Vec<&[u8]> = words.iter().collect();
+                    let before = changed.clone().unwrap_or_else(|| env.shared.libraries.current());
+                    let host = NodeHost { libraries: Some(Arc::clone(&before)), ..self.host(env, None) };
+                    // Any error is reported when the command runs.
+                    if let Ok(Plan { change, .. }) = plan(&host, Args::new(&words)) {
+                        changed =
+                            Some(Arc::new(libraries::changed(&before, change.replaces, change.entries)));
+                    }
+                }
+                Entry::Here { .. } | Entry::Refused(_) => {}
+            }
+        }
+        if all.iter().any(Option::is_some) { all } else { Vec::new() }
+    }
+}
+
+impl ScriptRuns {
     /// The arguments appended to a script that runs for a user with limited permissions.
     pub(crate) fn caller_words(&mut self, user: &Arc<User>, client: &str) -> Argv {
-        Argv::copy_of(&[user.name(), self.script_callers.describe(user), client.as_bytes()])
+        Argv::copy_of(&[user.name(), self.callers.describe(user), client.as_bytes()])
     }
 
     /// `caller_words` for a connection's user; `None` if that user is unrestricted.
-    pub(crate) fn caller_of(&mut self, connection: &Connection) -> Option<Argv> {
+    pub(crate) fn caller_of(&mut self, env: &Env, connection: &Connection) -> Option<Argv> {
         let user = &connection.session.user;
         if user.is_unrestricted() {
             return None;
         }
-        let client = commands::client::list::line(&connection.session.describe(self.now));
+        let client = commands::client::list::line(&connection.session.describe(env.now));
         Some(self.caller_words(user, client.trim_end()))
     }
 
     /// Gives the scripts of a transaction what their primary needs: the body instead of the digest, and the
     /// caller. Returns whether the caller has limited permissions.
-    pub(crate) fn complete_scripts(&mut self, connection: &Connection, queue: &mut [Queued]) -> bool {
+    pub(crate) fn complete_scripts(
+        &mut self,
+        env: &Env,
+        connection: &Connection,
+        queue: &mut [Queued],
+    ) -> bool {
         let (mut caller, mut loaded, mut is_flushed) = (None, Vec::<Script>::new(), false);
         for queued in queue {
             // These run after the keyed commands, which must nevertheless see their effects.
@@ -191,11 +243,11 @@ impl Worker {
                 _ => {}
             }
             let Run::Script(scripted) = queued.command.run else { continue };
-            let caller = caller.get_or_insert_with(|| self.caller_of(connection));
+            let caller = caller.get_or_insert_with(|| self.caller_of(env, connection));
             let mut words: Vec<&[u8]> = queued.words.iter().collect();
             // Any error is reported by the node that runs the script.
-            let is_sound = self.check_script(scripted, Args::new(&words)).is_ok();
-            let known = || self.shared.scripts.lock().get(words[1]).cloned().filter(|_| !is_flushed);
+            let is_sound = env.check_script(scripted, Args::new(&words)).is_ok();
+            let known = || env.shared.scripts.lock().get(words[1]).cloned().filter(|_| !is_flushed);
             let queued_before =
                 || loaded.iter().find(|script| script.sha().eq_ignore_ascii_case(words[1])).cloned();
             let script =
@@ -210,32 +262,6 @@ impl Worker {
             queued.words = words;
         }
         caller.flatten().is_some()
-    }
-
-    /// Runs a script on partitions of this node, beginning with those of its keys.
-    pub(crate) fn run_script(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        routes: &[Route],
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Result<Executed, Refusal> {
-        let is_limited = meta.scope.has_caller();
-        let (words, behind) = script_caller::split(args.as_slice(), is_limited);
-        let caller = is_limited.then(|| self.script_callers.read(behind));
-        let writes_several = routes.len() > 1 && may_write(command) && self.shared.needs_prepare();
-        if writes_several || self.shared.scripts.lock().is_transactional(args.at(1)) {
-            self.executor(meta, reply_to, |executor| executor.check(routes))?;
-            return Err(Refusal::NeedsTransaction);
-        }
-        let call = ScriptCall { command, words, caller: caller.as_ref(), is_full: self.is_out_of_memory() };
-        // Without keys it was sent to any partition, which it may not need.
-        let has_keys = command.key_positions(Args::new(words)).next().is_some();
-        let routes = if has_keys { routes } else { &[] };
-        let mut reply = Reply::new(out, meta.version);
-        self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))
     }
 }
 

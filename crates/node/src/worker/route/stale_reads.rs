@@ -14,6 +14,8 @@ use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::wire::frame::{Request, Scope};
 use crate::worker::Worker;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
 use crate::worker::peer::rows::find;
 use commands::{Args, Command, Run};
 use protocol::Reply;
@@ -35,16 +37,16 @@ impl Worker {
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
-        let is_wanted = self.limits.stale_reads && meta.scope == Scope::Keys;
+        let is_wanted = self.env.limits.stale_reads && meta.scope == Scope::Keys;
         if !is_wanted || !only_reads(command) {
             return None;
         }
-        let partitions = self.partitions_of(command, args, meta)?;
+        let partitions = self.env.partitions_of(command, args, meta)?;
         if self.read_copies(command, args, meta, &partitions, reply_to, out) {
-            self.stat(Counter::StaleReads, 1);
+            self.env.stat(Counter::StaleReads, 1);
             return Some(Outcome::Ready);
         }
-        let link = self.link_to_copies(&partitions)?;
+        let link = self.peers.link_to_copies(&self.env, &partitions)?;
         let request = Request { scope: Scope::Copy, ..meta.request(args) };
         self.forward(link, Routes::new(), request, reply_to, meta.deadline);
         Some(Outcome::Elsewhere)
@@ -60,10 +62,10 @@ impl Worker {
         out: &mut Vec<u8>,
     ) {
         let keys = Meta { scope: Scope::Keys, ..*meta };
-        let partitions = self.partitions_of(command, args, &keys).unwrap_or_default();
+        let partitions = self.env.partitions_of(command, args, &keys).unwrap_or_default();
         let is_read = only_reads(command) && !partitions.is_empty();
         if is_read && self.read_copies(command, args, meta, &partitions, reply_to, out) {
-            self.stat(Counter::StaleReads, 1);
+            self.env.stat(Counter::StaleReads, 1);
         } else {
             out.extend_from_slice(CLUSTER_DOWN);
         }
@@ -79,22 +81,14 @@ impl Worker {
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> bool {
-        let routes: Routes = partitions.iter().map(|id| self.routing.route(*id)).collect();
+        let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
         self.executor(meta, reply_to, |executor| {
             executor.copies(command, args, &routes, &mut Reply::new(out, meta.version))
         })
     }
+}
 
-    /// The link to a node that holds all these partitions, according to the last map.
-    fn link_to_copies(&self, partitions: &[PartitionId]) -> Option<SlabId> {
-        let in_sync =
-            |id: &PartitionId| self.routing.map.assignment(*id).map(|deferred| &deferred.in_sync[..]);
-        let has_all = |node: &&NodeId| {
-            partitions.iter().all(|id| in_sync(id).is_some_and(|in_sync| in_sync.contains(node)))
-        };
-        in_sync(partitions.first()?)?.iter().filter(has_all).find_map(|node| self.link_to(*node))
-    }
-
+impl Env {
     /// Whether to fail a returned request at once: without a quorum only stale reads can succeed.
     pub(crate) fn is_hopeless(&self, request: &Request) -> bool {
         if !self.shared.is_cut_off() {
@@ -103,5 +97,17 @@ impl Worker {
         let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
         let is_read = find(request.scope, Args::new(&words)).is_some_and(only_reads);
         !(is_read && self.limits.stale_reads)
+    }
+}
+
+impl PeerLinks {
+    /// The link to a node that holds all these partitions, according to the last map.
+    fn link_to_copies(&self, env: &Env, partitions: &[PartitionId]) -> Option<SlabId> {
+        let in_sync =
+            |id: &PartitionId| env.routing.map.assignment(*id).map(|deferred| &deferred.in_sync[..]);
+        let has_all = |node: &&NodeId| {
+            partitions.iter().all(|id| in_sync(id).is_some_and(|in_sync| in_sync.contains(node)))
+        };
+        in_sync(partitions.first()?)?.iter().filter(has_all).find_map(|node| self.link_to(*node))
     }
 }

@@ -1,6 +1,6 @@
 //! Samples client commands at a fixed rate, whatever the load, to find hot keys.
 
-use crate::worker::Worker;
+use crate::worker::env::Env;
 use crate::worker::fast_path::parsed_batch::{Argv, ParsedBatch};
 use commands::{Args, Command};
 use std::time::Duration;
@@ -53,31 +53,38 @@ impl Sampler {
     }
 }
 
-impl Worker {
+impl Sampler {
     /// Samples a finished batch of `ran` commands from step `start` on.
     #[inline]
-    pub(crate) fn sample_run(&mut self, batch: &ParsedBatch, input: &[u8], start: usize, ran: usize) {
-        if let Some(at) = self.sampler.pass(ran) {
+    pub(crate) fn sample_run(
+        &mut self,
+        env: &mut Env,
+        batch: &ParsedBatch,
+        input: &[u8],
+        start: usize,
+        ran: usize,
+    ) {
+        if let Some(at) = self.pass(ran) {
             let Some(command) = batch.step(start + at).and_then(|step| step.command) else { return };
             let mut words = Argv::new();
             batch.words(start + at, input, &mut words);
-            self.take_sample(command, Args::new(&words));
+            self.take_sample(env, command, Args::new(&words));
         }
     }
 
     /// Samples a finished command that was not part of a batch.
     #[inline]
-    pub(crate) fn sample_command(&mut self, command: &Command, args: Args<'_>) {
-        if self.sampler.pass(1).is_some() {
-            self.take_sample(command, args);
+    pub(crate) fn sample_command(&mut self, env: &mut Env, command: &Command, args: Args<'_>) {
+        if self.pass(1).is_some() {
+            self.take_sample(env, command, args);
         }
     }
 
     #[cold]
-    fn take_sample(&mut self, command: &Command, args: Args<'_>) {
-        let stands_for = self.sampler.advance(self.now, &mut self.random);
+    fn take_sample(&mut self, env: &mut Env, command: &Command, args: Args<'_>) {
+        let stands_for = self.advance(env.now, &mut env.random);
         if let Some(key) = command.key_positions(args).next().and_then(|index| args.get(index)) {
-            self.shared.hot_keys[self.index].lock().add(key, stands_for as f64, self.now);
+            env.shared.hot_keys[env.index].lock().add(key, stands_for as f64, env.now);
         }
     }
 }

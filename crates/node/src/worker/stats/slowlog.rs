@@ -2,8 +2,9 @@
 
 use crate::base::slab::SlabId;
 use crate::wire::frame::Argv;
-use crate::worker::Worker;
+use crate::worker::client::Clients;
 use crate::worker::client::connection::Connection;
+use crate::worker::env::Env;
 use commands::host::LatencyEvent;
 use commands::{Args, Command, Flags};
 use smallvec::SmallVec;
@@ -11,7 +12,7 @@ use smallvec::SmallVec;
 /// Samples of one latency event, as Redis keeps them.
 const LATENCY_SAMPLES_MAX: usize = 160;
 
-impl Worker {
+impl Env {
     /// Whether this duration reaches the slow log or latency threshold.
     #[inline]
     pub(crate) fn is_slow(&self, nanos: u64) -> bool {
@@ -35,24 +36,6 @@ impl Worker {
         }
     }
 
-    /// Updates statistics and the slow log for a command that ran late: in a transaction, or after blocking.
-    pub(crate) fn account_late(
-        &self,
-        connection: SlabId,
-        (command, words): (&Command, &Argv),
-        nanos: u64,
-        reply: &[u8],
-    ) {
-        let failed = u64::from(reply.starts_with(b"-"));
-        self.shared.stats.of(self.index).ran(command.index(), 1, nanos, failed);
-        if self.is_slow(nanos)
-            && let Some(Some(connection)) = self.connections.get(connection)
-        {
-            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
-            self.log_if_slow(connection, command, Args::new(&list), nanos);
-        }
-    }
-
     fn log_latency(&self, command: &Command, ms: u64) {
         let name = if command.flags.has(Flags::FAST) { "fast-command" } else { "command" };
         let mut events = self.shared.latency_events.lock();
@@ -65,6 +48,27 @@ impl Worker {
         event.samples.push((self.wall, ms));
         if event.samples.len() > LATENCY_SAMPLES_MAX {
             event.samples.remove(0);
+        }
+    }
+}
+
+impl Clients {
+    /// Updates statistics and the slow log for a command that ran late: in a transaction, or after blocking.
+    pub(crate) fn account_late(
+        &self,
+        env: &Env,
+        connection: SlabId,
+        (command, words): (&Command, &Argv),
+        nanos: u64,
+        reply: &[u8],
+    ) {
+        let failed = u64::from(reply.starts_with(b"-"));
+        env.shared.stats.of(env.index).ran(command.index(), 1, nanos, failed);
+        if env.is_slow(nanos)
+            && let Some(Some(connection)) = self.connections.get(connection)
+        {
+            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
+            env.log_if_slow(connection, command, Args::new(&list), nanos);
         }
     }
 }

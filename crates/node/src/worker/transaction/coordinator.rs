@@ -14,8 +14,12 @@ use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::transaction::round::Rounds;
 use crate::wire::frame::{Argv, Request, Route, Scope};
 use crate::worker::Worker;
+use crate::worker::client::Clients;
+use crate::worker::env::Env;
 use crate::worker::multi_node::scatter_gather::{self, MultiNodeOp};
 use crate::worker::notify::tracking::Part;
+use crate::worker::queues::Queues;
+use crate::worker::transaction::Transactions;
 use commands::error::TOO_MUCH;
 use protocol::Version;
 use smallvec::SmallVec;
@@ -47,29 +51,25 @@ enum Turn {
 
 impl Worker {
     pub(super) fn start(&mut self, key: SlabId) {
-        let Some(mut group) = self.take_group(key) else { return };
-        self.close_group(key, &group);
-        let turn = self.begin_attempt(&mut group);
-        self.drive(key, group, turn, self.now + SLICE);
+        let Some(mut group) = self.transactions.take_group(key) else { return };
+        self.transactions.close_group(key, &group);
+        let turn = self.transactions.begin_attempt(&self.env, &mut group);
+        self.drive(key, group, turn, self.env.now + SLICE);
     }
 
     /// Continues a transaction after its round has finished, or one participant has refused it.
     pub(crate) fn round_ended(&mut self, key: SlabId, responses: Vec<Vec<u8>>) {
-        let Some(group) = self.take_group(key) else { return };
+        let Some(group) = self.transactions.take_group(key) else { return };
         let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
-        self.now = self.shared.clock.mono();
-        self.drive(key, group, Turn::Responses(end, responses), self.now + SLICE);
+        self.env.now = self.env.shared.clock.mono();
+        self.drive(key, group, Turn::Responses(end, responses), self.env.now + SLICE);
     }
 
     /// Lets a script that has yielded run until `until`.
     pub(super) fn resume(&mut self, key: SlabId, until: Mono) {
-        if let Some(group) = self.take_group(key) {
+        if let Some(group) = self.transactions.take_group(key) {
             self.drive(key, group, Turn::Plan, until);
         }
-    }
-
-    fn take_group(&mut self, key: SlabId) -> Option<Box<Group>> {
-        self.transactions.groups.get_mut(key)?.take()
     }
 
     fn drive(&mut self, key: SlabId, mut group: Box<Group>, mut turn: Turn, until: Mono) {
@@ -80,9 +80,9 @@ impl Worker {
                 Turn::Retry(refused) => self.retry_group(&mut group, refused),
                 Turn::Fail(reply) => {
                     self.abort(&mut group, Kind::Abort);
-                    self.answer_all(&mut group, &reply)
+                    self.clients.answer_all(&self.env, &mut self.queues, &mut group, &reply)
                 }
-                Turn::Ended => return self.remove_group(key, &group),
+                Turn::Ended => return self.transactions.remove_group(key, &group),
                 Turn::Wait(phase) => {
                     if phase == Phase::Yielded {
                         self.transactions.yielded.push_back(key);
@@ -95,32 +95,10 @@ impl Worker {
         }
     }
 
-    fn begin_attempt(&mut self, group: &mut Group) -> Turn {
-        self.transactions.last_id.sequence += 1;
-        group.attempt = Attempt {
-            id: self.transactions.last_id,
-            began_at: self.now,
-            began_us: self.shared.clock.wall_us(),
-            heartbeat_at: self.now + HEARTBEAT_PERIOD,
-            is_unlocked: !group.needs_locks && group.members.iter().all(Member::may_go_unlocked),
-            ..Attempt::default()
-        };
-        if self.shared.is_cut_off() {
-            return Turn::Fail(NO_QUORUM.to_vec());
-        }
-        if group.members.iter().any(Member::has_scripts) && !self.transactions.interpreters.has_room() {
-            if self.now < group.members[0].deadline {
-                return Turn::Wait(Phase::BackingOff);
-            }
-            return Turn::Fail(locked_out(crate::partition::key_locks::Blocker::Running).to_vec());
-        }
-        Turn::Plan
-    }
-
     fn plan(&mut self, key: SlabId, group: &mut Group, until: Mono) -> Turn {
         let planned = self.plan_group(group, until);
         let Attempt { rounds, is_unlocked, script_time, began_at, .. } = &group.attempt;
-        let is_slow = !script_time.is_zero() && self.now.since(*began_at) > SHARED_PATIENCE;
+        let is_slow = !script_time.is_zero() && self.env.now.since(*began_at) > SHARED_PATIENCE;
         let end = match planned {
             Err(_) if is_slow && group.client().is_none() => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Failed(_)) if group.client().is_none() => return Turn::Retry(Refused::Unavailable),
@@ -149,15 +127,15 @@ impl Worker {
     }
 
     fn send_round(&mut self, key: SlabId, group: &mut Group, end: End) -> Turn {
-        let (me, client) = (self.routing.me, group.client());
+        let (me, client) = (self.env.routing.me, group.client());
         let rounds = &group.attempt.rounds;
-        if !self.shared.has_transactions() && rounds.participants.iter().any(|it| it.node != me) {
+        if !self.env.shared.has_transactions() && rounds.participants.iter().any(|it| it.node != me) {
             return Turn::Fail(UPGRADING.to_vec());
         }
         // This node first: if it refuses, the others need not be asked.
         let mut addressed = rounds.addressed(end);
         addressed.sort_by_key(|at| rounds.participants[*at].node != me);
-        let asker = client.unwrap_or_else(|| self.discarded_reply());
+        let asker = client.unwrap_or_else(|| self.env.discarded_reply());
         let mut nodes = addressed.iter().map(|at| rounds.participants[*at].node);
         if rounds.is_unavailable || !nodes.all(|node| node == me || self.next_hop(node, asker).is_some()) {
             return Turn::Retry(Refused::Unavailable);
@@ -166,15 +144,15 @@ impl Worker {
             age_us: group.age_us,
             holds_locks: rounds.sent > 0 || addressed.len() > 1,
             has_all_locks: !rounds.takes_locks || end == End::Decide,
-            elapsed: self.now.since(group.attempt.began_at),
+            elapsed: self.env.now.since(group.attempt.began_at),
             patience: if client.is_some() {
-                self.shared.config.forward_timeout * 3 / 4
+                self.env.shared.config.forward_timeout * 3 / 4
             } else {
                 SHARED_PATIENCE
             },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
-        let op = self.multi_node_ops.insert(MultiNodeOp::new(
+        let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(
             asker,
             Version::Resp2,
             scatter_gather::Kind::Round(key),
@@ -186,24 +164,24 @@ impl Worker {
             let words = group.attempt.rounds.step(at, header);
             let participant = &group.attempt.rounds.participants[at];
             let (node, routes) = (participant.node, participant.routes.clone());
-            let reply_to = self.reply_to(Owner::MultiNodeOp(op), part as u64);
+            let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part as u64);
             if node != me {
                 self.send_message(node, routes, words, reply_to);
                 continue;
             }
-            self.note_part(Part::MultiNodeOp(op), reply_to);
+            self.notify.note_part(&self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
             let clients = group.members.iter().map(|member| member.reply_to).collect();
             match self.take_local_message(&words, routes, clients, reply_to) {
                 Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
-                    self.multi_node_ops.remove(op);
+                    self.multi_node_ops.ops.remove(op);
                     group.attempt.rounds.round_sent();
                     return Turn::Responses(end, vec![response]);
                 }
-                Some(response) => self.deliveries.push_back((reply_to, Delivery::Bytes(response))),
+                Some(response) => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(response))),
                 None => {}
             }
         }
-        self.stat(Counter::TransactionRounds, 1);
+        self.env.stat(Counter::TransactionRounds, 1);
         group.attempt.rounds.round_sent();
         Turn::Wait(Phase::Round(end))
     }
@@ -221,12 +199,12 @@ impl Worker {
                 Response::Unknown | Response::Votes(_) => is_unknown = true,
             }
         }
-        let round_trip = self.now.since(attempt.began_at);
+        let round_trip = self.env.now.since(attempt.began_at);
         match end {
             End::Prepare | End::Decide if is_unknown && !planted("abort-what-is-in-doubt") => {
-                self.stat(Counter::InDoubt, group.members.len() as u64);
+                self.env.stat(Counter::InDoubt, group.members.len() as u64);
                 self.abort(group, Kind::Abandon);
-                self.answer_all(group, IN_DOUBT)
+                self.clients.answer_all(&self.env, &mut self.queues, group, IN_DOUBT)
             }
             _ if is_unknown => Turn::Retry(Refused::Unavailable),
             End::Unlocked
@@ -246,16 +224,16 @@ impl Worker {
         if is_prepared {
             self.send_commit(group);
         }
-        self.outgoing.append(&mut group.attempt.outgoing);
-        self.published.append(&group.attempt.published);
+        self.queues.outgoing.append(&mut group.attempt.outgoing);
+        self.notify.published.append(&group.attempt.published);
         for member in &mut group.members {
-            let stats = self.shared.stats.of(self.index);
+            let stats = self.env.shared.stats.of(self.env.index);
             let reply = member.reply(&mut group.attempt.rounds, |statement, reply| {
                 stats.ran(statement.command.index(), 1, 0, u64::from(reply.starts_with(b"-")));
                 reply.strip_prefix(b"-").into_iter().for_each(|error| stats.error(error));
             });
-            self.note_script_outcome(member, &group.attempt, is_prepared);
-            self.answer_member(member, reply);
+            self.env.note_script_outcome(member, &group.attempt, is_prepared);
+            self.clients.answer_member(&self.env, &mut self.queues, member, reply);
         }
         Turn::Ended
     }
@@ -263,8 +241,8 @@ impl Worker {
     fn send_commit(&mut self, group: &Group) {
         let Attempt { id, rounds, .. } = &group.attempt;
         let kind = scatter_gather::Kind::Commit(*id, rounds.partitions().collect());
-        let asker = group.client().unwrap_or_else(|| self.discarded_reply());
-        let op = self.multi_node_ops.insert(MultiNodeOp::new(
+        let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
+        let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(
             asker,
             Version::Resp2,
             kind,
@@ -272,29 +250,18 @@ impl Worker {
         ));
         for (part, participant) in (0..).zip(&rounds.participants) {
             let (words, reply_to) =
-                (Header::of(Kind::Commit, *id).message(), self.reply_to(Owner::MultiNodeOp(op), part));
-            self.note_part(Part::MultiNodeOp(op), reply_to);
+                (Header::of(Kind::Commit, *id).message(), self.env.reply_to(Owner::MultiNodeOp(op), part));
+            self.notify.note_part(&self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
             self.send_message(participant.node, participant.routes.clone(), words, reply_to);
         }
     }
 
-    /// Handles the responses to a commit. If all participants replicated it, none will ask for the outcome.
-    pub(crate) fn commit_ended(
-        &mut self,
-        id: TransactionId,
-        partitions: &[PartitionId],
-        responses: &[Vec<u8>],
-    ) {
-        if responses.iter().all(|bytes| matches!(Response::decode(bytes), Response::Done { .. })) {
-            self.transactions.forgettable.extend(partitions.iter().map(|partition| (*partition, id)));
-        }
-    }
-
     fn retry_group(&mut self, group: &mut Group, refused: Refused) -> Turn {
-        let has_run_long = self.now.since(group.attempt.began_at) >= self.shared.config.forward_timeout / 2
+        let has_run_long = self.env.now.since(group.attempt.began_at)
+            >= self.env.shared.config.forward_timeout / 2
             && !group.attempt.script_time.is_zero();
         self.abort(group, Kind::Abort);
-        self.stat(Counter::TransactionRetries, 1);
+        self.env.stat(Counter::TransactionRetries, 1);
         group.needs_locks |= refused == Refused::NeedsLocks;
         match refused {
             Refused::Conflict(conflict) => group.note_conflict(conflict),
@@ -313,29 +280,48 @@ impl Worker {
                 } else {
                     ""
                 };
-                return self.answer_all(group, format!("-{prefix}{NO_REPLICAS}\r\n").as_bytes());
+                return self.clients.answer_all(
+                    &self.env,
+                    &mut self.queues,
+                    group,
+                    format!("-{prefix}{NO_REPLICAS}\r\n").as_bytes(),
+                );
             }
-            Refused::TooLarge => return self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes()),
-            Refused::TimedOut(blocker) => return self.answer_all(group, locked_out(blocker)),
+            Refused::TooLarge => {
+                return self.clients.answer_all(
+                    &self.env,
+                    &mut self.queues,
+                    group,
+                    format!("-{TOO_MUCH}\r\n").as_bytes(),
+                );
+            }
+            Refused::TimedOut(blocker) => {
+                return self.clients.answer_all(&self.env, &mut self.queues, group, locked_out(blocker));
+            }
             Refused::Unavailable if has_run_long && group.extensions < EXTENSIONS_MAX => {
-                (group.members[0].deadline, group.extensions) = (self.deadline(), group.extensions + 1);
+                (group.members[0].deadline, group.extensions) = (self.env.deadline(), group.extensions + 1);
                 return Turn::Wait(Phase::BackingOff);
             }
-            Refused::Unavailable if self.now < group.members[0].deadline => {
+            Refused::Unavailable if self.env.now < group.members[0].deadline => {
                 return Turn::Wait(Phase::BackingOff);
             }
             Refused::Unavailable => {
-                return self.answer_all(group, if self.shared.is_fenced() { FENCED } else { CLUSTER_DOWN });
+                return self.clients.answer_all(
+                    &self.env,
+                    &mut self.queues,
+                    group,
+                    if self.env.shared.is_fenced() { FENCED } else { CLUSTER_DOWN },
+                );
             }
         }
-        self.begin_attempt(group)
+        self.transactions.begin_attempt(&self.env, group)
     }
 
     /// Ends an attempt that has not committed, or may not have.
     fn abort(&mut self, group: &mut Group, kind: Kind) {
         for member in &mut group.members {
             if let Some(script) = std::mem::take(&mut member.progress).script {
-                self.abandon_script(*script);
+                self.transactions.abandon_script(&self.env, *script);
             }
         }
         let rounds = std::mem::take(&mut group.attempt.rounds);
@@ -344,29 +330,13 @@ impl Worker {
         }
     }
 
-    fn answer_all(&mut self, group: &mut Group, reply: &[u8]) -> Turn {
-        group.members.iter().for_each(|member| self.answer_member(member, reply.to_vec()));
-        Turn::Ended
-    }
-
-    fn answer_member(&mut self, member: &Member, reply: Vec<u8>) {
-        if let (Owner::Connection(connection), [script]) = (member.reply_to.owner, &member.statements[..])
-            && script.is_script()
-            && member.scope != Scope::Transaction
-        {
-            let (words, nanos) = (Argv::copy_of(&script.arguments()), self.now.0 - member.arrived_at.0);
-            self.account_late(connection, (script.command, &words), nanos, &reply);
-        }
-        self.deliveries.push_back((member.reply_to, Delivery::Bytes(reply)));
-    }
-
     /// Sends heartbeats, so that the participants of a long transaction do not presume its coordinator dead.
     pub(super) fn send_heartbeats(&mut self) {
         for key in self.transactions.groups.keys() {
-            let Some(mut group) = self.take_group(key) else { continue };
+            let Some(mut group) = self.transactions.take_group(key) else { continue };
             let attempt = &mut group.attempt;
-            if attempt.rounds.sent > 0 && !attempt.is_unlocked && self.now >= attempt.heartbeat_at {
-                attempt.heartbeat_at = self.now + HEARTBEAT_PERIOD;
+            if attempt.rounds.sent > 0 && !attempt.is_unlocked && self.env.now >= attempt.heartbeat_at {
+                attempt.heartbeat_at = self.env.now + HEARTBEAT_PERIOD;
                 self.tell_participants(&attempt.rounds, Header::of(Kind::Heartbeat, attempt.id));
             }
             *self.transactions.groups.get_mut(key).expect("it was there a moment ago") = Some(group);
@@ -376,12 +346,12 @@ impl Worker {
     /// Sends a message whose reply is of no interest: participants recover from its loss.
     fn tell_participants(&mut self, rounds: &Rounds, header: Header) {
         for participant in &rounds.participants {
-            if participant.node == self.routing.me || self.shared.has_transactions() {
+            if participant.node == self.env.routing.me || self.env.shared.has_transactions() {
                 self.send_message(
                     participant.node,
                     participant.routes.clone(),
                     header.message(),
-                    self.discarded_reply(),
+                    self.env.discarded_reply(),
                 );
             }
         }
@@ -395,17 +365,75 @@ impl Worker {
         words: Argv,
         reply_to: ReplyTo,
     ) {
-        let response = if node == self.routing.me {
+        let response = if node == self.env.routing.me {
             self.take_local_message(&words, routes, SmallVec::new(), reply_to)
         } else if let Some(hop) = self.next_hop(node, reply_to) {
             let (version, partitions) = (Version::Resp2, Vec::new());
             let request = Request { scope: Scope::Transact, db: 0, version, touch: false, partitions, words };
-            self.forward(hop, routes, request, reply_to, self.deadline());
+            self.forward(hop, routes, request, reply_to, self.env.deadline());
             None
         } else {
             Some(TRY_AGAIN.to_vec())
         };
-        self.deliveries.extend(response.map(|response| (reply_to, Delivery::Bytes(response))));
+        self.queues.deliveries.extend(response.map(|response| (reply_to, Delivery::Bytes(response))));
+    }
+}
+
+impl Clients {
+    fn answer_all(&self, env: &Env, queues: &mut Queues, group: &mut Group, reply: &[u8]) -> Turn {
+        group.members.iter().for_each(|member| self.answer_member(env, queues, member, reply.to_vec()));
+        Turn::Ended
+    }
+
+    fn answer_member(&self, env: &Env, queues: &mut Queues, member: &Member, reply: Vec<u8>) {
+        if let (Owner::Connection(connection), [script]) = (member.reply_to.owner, &member.statements[..])
+            && script.is_script()
+            && member.scope != Scope::Transaction
+        {
+            let (words, nanos) = (Argv::copy_of(&script.arguments()), env.now.0 - member.arrived_at.0);
+            self.account_late(env, connection, (script.command, &words), nanos, &reply);
+        }
+        queues.deliveries.push_back((member.reply_to, Delivery::Bytes(reply)));
+    }
+}
+
+impl Transactions {
+    fn take_group(&mut self, key: SlabId) -> Option<Box<Group>> {
+        self.groups.get_mut(key)?.take()
+    }
+
+    fn begin_attempt(&mut self, env: &Env, group: &mut Group) -> Turn {
+        self.last_id.sequence += 1;
+        group.attempt = Attempt {
+            id: self.last_id,
+            began_at: env.now,
+            began_us: env.shared.clock.wall_us(),
+            heartbeat_at: env.now + HEARTBEAT_PERIOD,
+            is_unlocked: !group.needs_locks && group.members.iter().all(Member::may_go_unlocked),
+            ..Attempt::default()
+        };
+        if env.shared.is_cut_off() {
+            return Turn::Fail(NO_QUORUM.to_vec());
+        }
+        if group.members.iter().any(Member::has_scripts) && !self.interpreters.has_room() {
+            if env.now < group.members[0].deadline {
+                return Turn::Wait(Phase::BackingOff);
+            }
+            return Turn::Fail(locked_out(crate::partition::key_locks::Blocker::Running).to_vec());
+        }
+        Turn::Plan
+    }
+
+    /// Handles the responses to a commit. If all participants replicated it, none will ask for the outcome.
+    pub(crate) fn commit_ended(
+        &mut self,
+        id: TransactionId,
+        partitions: &[PartitionId],
+        responses: &[Vec<u8>],
+    ) {
+        if responses.iter().all(|bytes| matches!(Response::decode(bytes), Response::Done { .. })) {
+            self.forgettable.extend(partitions.iter().map(|partition| (*partition, id)));
+        }
     }
 }
 

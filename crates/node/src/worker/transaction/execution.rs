@@ -11,6 +11,7 @@ use crate::transaction::plan::{Next, Planner};
 use crate::transaction::round::Rounds;
 use crate::wire::frame::Scope;
 use crate::worker::Worker;
+use crate::worker::env::Env;
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command};
 use protocol::Reply;
@@ -48,7 +49,7 @@ impl Worker {
         let times = (Wall(attempt.began_us / 1_000), until);
         if let Some(conflict) = group.conflict.take() {
             let operation = context_of(&members[0], 0, Mode::exclusive_if(group.writes), times).operation;
-            let participant = attempt.rounds.include(&self.routing, conflict.partition);
+            let participant = attempt.rounds.include(&self.env.routing, conflict.partition);
             let lock = Operation { action: Action::Lock, ..operation };
             attempt.rounds.push_blind(participant, lock, &[&conflict.to_bytes()]);
             return Err(Pause::Round);
@@ -76,7 +77,7 @@ impl Worker {
         context: Context,
     ) -> Result<(), Pause> {
         if !std::mem::replace(&mut member.progress.has_begun, true) {
-            self.begin_member(member, &mut attempt.rounds, context)?;
+            self.env.begin_member(member, &mut attempt.rounds, context)?;
         }
         let progress = &mut member.progress;
         if progress.comparisons.drain(..).any(|slot| attempt.rounds.take(slot).is_empty()) {
@@ -94,7 +95,7 @@ impl Worker {
             }
             let words = statement.arguments();
             let mut planner =
-                self.planner(&mut attempt.rounds, statement.command, Args::new(&words), context);
+                self.env.planner(&mut attempt.rounds, statement.command, Args::new(&words), context);
             match progress.plan.take().map(|plan| planner.resume(plan)).unwrap_or_else(|| planner.begin()) {
                 Next::Done(answer) => progress.answers.push(answer),
                 Next::Wait(plan) => {
@@ -105,7 +106,9 @@ impl Worker {
         }
         Ok(())
     }
+}
 
+impl Env {
     /// Checks memory, and queues the comparison of the watched keys.
     fn begin_member(&self, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
         if member.needs_room() && member.is_full {

@@ -9,7 +9,10 @@ use crate::shared::mail::Mail;
 use crate::transaction::message::{Header, Kind, Refused, Response, decode_outcome};
 use crate::wire::frame::Argv;
 use crate::worker::Worker;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::Routes;
+use crate::worker::transaction::Transactions;
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -32,7 +35,14 @@ impl Worker {
     pub(crate) fn take_remote_message(&mut self, words: &[u8], routes: Routes, reply_to: ReplyTo) {
         let taken = self.take_transaction_message(words, routes, SmallVec::new(), reply_to);
         if let (Some(response), Owner::Link(link)) = (self.gate_response(taken, reply_to), reply_to.owner) {
-            self.respond(link, reply_to.slot, crate::wire::frame::Status::Done, &response);
+            self.peers.respond(
+                &self.env,
+                &mut self.queues,
+                link,
+                reply_to.slot,
+                crate::wire::frame::Status::Done,
+                &response,
+            );
         }
     }
 
@@ -68,19 +78,21 @@ impl Worker {
         let mut body = ArgvIter { bytes: words };
         let unavailable = || (Response::refusal(Refused::Unavailable), 0);
         let Some(header) = body.next().and_then(Header::decode) else { return Some(unavailable()) };
-        let (id, meta) = (header.id, self.new_meta(0, Version::Resp2));
+        let (id, meta) = (header.id, self.env.new_meta(0, Version::Resp2));
         match header.kind {
-            Kind::Step(_) if header.needs_room && self.is_out_of_memory() => {
+            Kind::Step(_)
+                if header.needs_room && self.cron.is_out_of_memory(&mut self.env, &mut self.queues) =>
+            {
                 return Some((Response::refusal(Refused::Full), 0));
             }
             Kind::Step(_) => {
                 let link =
                     if let Owner::Link(link) = reply_to.owner { Some((reply_to.worker, link)) } else { None };
                 let (mut step, until) =
-                    (Step::new(header, routes, link, clients), self.now + header.patience);
+                    (Step::new(header, routes, link, clients), self.env.now + header.patience);
                 let taken = self.run_step(&mut step, body.bytes, reply_to, until);
                 if taken.is_none() {
-                    self.stat(Counter::TransactionWaits, 1);
+                    self.env.stat(Counter::TransactionWaits, 1);
                     self.transactions.waiting.push(WaitingStep {
                         step,
                         body: body.bytes.to_vec(),
@@ -103,7 +115,7 @@ impl Worker {
                 );
             }
             Kind::Abort => {
-                self.refuse_steps(|waiting| waiting.step.header.id == id);
+                self.transactions.refuse_steps(&mut self.queues, |waiting| waiting.step.header.id == id);
                 self.executor(&meta, reply_to, |executor| executor.abort(id, &routes, false));
             }
             Kind::Abandon | Kind::Heartbeat => {
@@ -126,12 +138,14 @@ impl Worker {
 
     /// `None` if the step must wait and has not timed out.
     fn run_step(&mut self, step: &mut Step, body: &[u8], reply_to: ReplyTo, until: Mono) -> Option<Taken> {
-        let meta = self.new_meta(0, Version::Resp2);
+        let meta = self.env.new_meta(0, Version::Resp2);
         let refused = match self.executor(&meta, reply_to, |executor| executor.step(step, body)) {
             Ok(gates) => return Some((std::mem::take(&mut step.out), gates)),
             Err(Stop::Refused(refused)) => refused,
-            Err(Stop::Wait(None)) if self.shared.is_cut_off() || self.now >= until => Refused::Unavailable,
-            Err(Stop::Wait(Some(blocker))) if self.now >= until => Refused::TimedOut(blocker),
+            Err(Stop::Wait(None)) if self.env.shared.is_cut_off() || self.env.now >= until => {
+                Refused::Unavailable
+            }
+            Err(Stop::Wait(Some(blocker))) if self.env.now >= until => Refused::TimedOut(blocker),
             Err(Stop::Wait(_)) => return None,
         };
         Some((Response::refusal(refused), 0))
@@ -147,24 +161,29 @@ impl Worker {
                 None => self.transactions.waiting.push(waiting),
                 taken => {
                     let response = self.gate_response(taken, *reply_to);
-                    self.deliveries.extend(response.map(|response| (*reply_to, Delivery::Bytes(response))));
+                    self.queues
+                        .deliveries
+                        .extend(response.map(|response| (*reply_to, Delivery::Bytes(response))));
                 }
             }
         }
     }
+}
 
-    fn refuse_steps(&mut self, is_over: impl Fn(&WaitingStep) -> bool) {
-        for waiting in self.transactions.waiting.extract_if(.., |waiting| is_over(waiting)) {
-            self.deliveries
+impl Transactions {
+    fn refuse_steps(&mut self, queues: &mut Queues, is_over: impl Fn(&WaitingStep) -> bool) {
+        for waiting in self.waiting.extract_if(.., |waiting| is_over(waiting)) {
+            queues
+                .deliveries
                 .push_back((waiting.reply_to, Delivery::Bytes(Response::refusal(Refused::Unavailable))));
         }
     }
 
     /// Handles a closed link: the coordinators at its other end consider their transactions failed.
-    pub(crate) fn lose_coordinators(&mut self, link: SlabId) {
-        let place = Some((self.discarded_reply().worker, link));
-        self.refuse_steps(|waiting| waiting.step.link == place);
-        for cell in self.shared.partitions_with_transactions().filter_map(|id| self.cells.get(id)) {
+    pub(crate) fn lose_coordinators(&mut self, env: &Env, queues: &mut Queues, link: SlabId) {
+        let place = Some((env.discarded_reply().worker, link));
+        self.refuse_steps(queues, |waiting| waiting.step.link == place);
+        for cell in env.shared.partitions_with_transactions().filter_map(|id| env.cells.get(id)) {
             let mut state = cell.state.lock();
             state
                 .branches
@@ -176,13 +195,13 @@ impl Worker {
     }
 
     /// Tells workers that locks which they wait for were released.
-    pub(crate) fn wake_workers(&mut self, mut workers: Vec<(u16, PartitionId)>) {
+    pub(crate) fn wake_workers(&mut self, env: &Env, mut workers: Vec<(u16, PartitionId)>) {
         workers.sort_unstable();
         workers.dedup();
         for (worker, partition) in workers {
             match usize::from(worker) {
-                worker if worker == self.index => self.transactions.note_unlocked(partition),
-                worker => self.shared.post(worker, Mail::Unlocked(partition)),
+                worker if worker == env.index => self.note_unlocked(partition),
+                worker => env.shared.post(worker, Mail::Unlocked(partition)),
             }
         }
     }

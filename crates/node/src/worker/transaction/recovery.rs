@@ -20,8 +20,10 @@ use crate::partition::branch::{Vote, Votes};
 use crate::transaction::message::{Header, Kind, Response, encode_outcome};
 use crate::wire::frame::Route;
 use crate::worker::Worker;
+use crate::worker::env::Env;
 use crate::worker::multi_node::scatter_gather::{self, MultiNodeOp};
 use crate::worker::route::dispatch::Routes;
+use crate::worker::transaction::Transactions;
 use protocol::Version;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,71 +58,42 @@ impl Worker {
     /// Finds orphaned branches and outcome records in the partitions that this worker replicates.
     pub(super) fn sweep_branches(&mut self) {
         let (shared, cells, mut found) =
-            (Arc::clone(&self.shared), Arc::clone(&self.cells), Found::default());
-        for id in shared.partitions_with_transactions().filter(|id| shared.owner_of(*id) == self.index) {
+            (Arc::clone(&self.env.shared), Arc::clone(&self.env.cells), Found::default());
+        for id in shared.partitions_with_transactions().filter(|id| shared.owner_of(*id) == self.env.index) {
             let Some(mut state) = cells.get(id).and_then(|cell| cell.state.try_lock()) else { continue };
-            self.sweep(&mut state, id, &mut found);
+            self.transactions.sweep(&self.env, &mut state, id, &mut found);
             if state.branches.open.is_empty() && state.branches.outcomes.is_empty() {
                 state.branches.outcomes.shrink_to_fit();
                 shared.note_no_transactions(id);
             }
         }
-        let (meta, discarded_reply) = (self.new_meta(0, Version::Resp2), self.discarded_reply());
+        let (meta, discarded_reply) = (self.env.new_meta(0, Version::Resp2), self.env.discarded_reply());
         for (id, route) in found.silent {
-            self.stat(Counter::TransactionRecoveries, 1);
+            self.env.stat(Counter::TransactionRecoveries, 1);
             self.executor(&meta, discarded_reply, |executor| executor.abort(id, &[route], true));
         }
         found.recoveries.into_values().for_each(|recovery| self.ask_participants(recovery));
     }
 
-    fn sweep(&self, state: &mut State, partition: PartitionId, found: &mut Found) {
-        let State { branches, store, .. } = state;
-        branches.outcomes.retain(|(id, _)| store.transaction(id.to_bytes()).is_some());
-        let (route, recovering) =
-            (Route { partition, primary_epoch: state.primary_epoch }, &self.transactions.recovering);
-        let mut ask = |id: TransactionId, is_undecided: bool| {
-            let has_room = is_undecided || recovering.len() + found.recoveries.len() < OUTCOMES_ASKED_MAX;
-            if let Some(participants) =
-                state.participants_of(id).filter(|_| has_room && !recovering.contains(&id))
-            {
-                let new = || Recovery { id, routes: Routes::new(), is_undecided, participants };
-                let recovery = found.recoveries.entry(id).or_insert_with(new);
-                recovery.routes.push(route);
-                recovery.is_undecided |= is_undecided;
-            }
-        };
-        for branch in &state.branches.open {
-            let silence = branch.heard_at.map_or(Duration::MAX, |at| self.now.since(at));
-            match branch.is_prepared {
-                true if silence < PREPARED_SILENCE_MAX => {}
-                true if !planted("abort-a-prepare-alone") => ask(branch.id, true),
-                false if silence < RUNNING_SILENCE_MAX => {}
-                _ => found.silent.push((branch.id, route)),
-            }
-        }
-        let old = state.branches.outcomes.iter().take_while(|(_, at)| self.now.since(*at) >= OUTCOME_AGE_MAX);
-        old.for_each(|(id, _)| ask(*id, false));
-    }
-
     fn ask_participants(&mut self, mut recovery: Recovery) {
         recovery.participants.sort_unstable();
-        let (id, shares) = (recovery.id, self.routes_by_primary(recovery.participants.iter().copied()));
+        let (id, shares) = (recovery.id, self.env.routes_by_primary(recovery.participants.iter().copied()));
         // Partitions without a primary form one more part, which gives no vote.
         let kind = scatter_gather::Kind::Recovery(Box::new(recovery));
-        let op = self.multi_node_ops.insert(MultiNodeOp::new(
-            self.discarded_reply(),
+        let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(
+            self.env.discarded_reply(),
             Version::Resp2,
             kind,
             shares.len(),
         ));
         self.transactions.recovering.insert(id);
         for (part, (node, routes)) in (0..).zip(shares) {
-            let reply_to = self.reply_to(Owner::MultiNodeOp(op), part);
+            let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part);
             match node {
                 Some(node) => {
                     self.send_message(node, routes, Header::of(Kind::Query, id).message(), reply_to);
                 }
-                None => self.deliveries.push_back(crate::base::reply_to::wakes(reply_to)),
+                None => self.queues.deliveries.push_back(crate::base::reply_to::wakes(reply_to)),
             }
         }
     }
@@ -136,17 +109,17 @@ impl Worker {
                 _ => is_complete &= planted("commit-without-all-votes"),
             }
         }
-        let (meta, discarded_reply) = (self.new_meta(0, Version::Resp2), self.discarded_reply());
+        let (meta, discarded_reply) = (self.env.new_meta(0, Version::Resp2), self.env.discarded_reply());
         if !is_undecided {
             if is_complete && !votes.has(Vote::Prepared) {
                 self.transactions.forgettable.extend(routes.iter().map(|route| (route.partition, *id)));
             }
         } else if votes.has(Vote::Committed) || (is_complete && !votes.has(Vote::Absent)) {
-            self.stat(Counter::TransactionRecoveries, 1);
+            self.env.stat(Counter::TransactionRecoveries, 1);
             // A partition that has a new primary by now is recovered by that primary.
             self.executor(&meta, discarded_reply, |executor| executor.commit(*id, routes));
         } else if votes.has(Vote::Absent) {
-            self.stat(Counter::TransactionRecoveries, 1);
+            self.env.stat(Counter::TransactionRecoveries, 1);
             self.executor(&meta, discarded_reply, |executor| executor.abort(*id, routes, false));
         }
     }
@@ -156,16 +129,18 @@ impl Worker {
         let mut outcomes = std::mem::take(&mut self.transactions.forgettable);
         outcomes.sort_unstable();
         let partitions = outcomes.chunk_by(|a, b| a.0 == b.0).map(|of_one| of_one[0].0);
-        for (node, routes) in self.routes_by_primary(partitions) {
+        for (node, routes) in self.env.routes_by_primary(partitions) {
             let Some(node) = node else { continue };
             let mut words = Header::of(Kind::Forget, TransactionId::default()).message();
             let theirs =
-                outcomes.iter().filter(|(partition, _)| self.routing.primary(*partition) == Some(node));
+                outcomes.iter().filter(|(partition, _)| self.env.routing.primary(*partition) == Some(node));
             theirs.for_each(|(partition, id)| words.push(&encode_outcome(*partition, *id)));
-            self.send_message(node, routes, words, self.discarded_reply());
+            self.send_message(node, routes, words, self.env.discarded_reply());
         }
     }
+}
 
+impl Env {
     /// `partitions` must be in ascending order.
     fn routes_by_primary(
         &self,
@@ -176,5 +151,35 @@ impl Worker {
             shares.entry(self.routing.primary(partition)).or_default().push(self.routing.route(partition));
         }
         shares
+    }
+}
+
+impl Transactions {
+    fn sweep(&self, env: &Env, state: &mut State, partition: PartitionId, found: &mut Found) {
+        let State { branches, store, .. } = state;
+        branches.outcomes.retain(|(id, _)| store.transaction(id.to_bytes()).is_some());
+        let (route, recovering) = (Route { partition, primary_epoch: state.primary_epoch }, &self.recovering);
+        let mut ask = |id: TransactionId, is_undecided: bool| {
+            let has_room = is_undecided || recovering.len() + found.recoveries.len() < OUTCOMES_ASKED_MAX;
+            if let Some(participants) =
+                state.participants_of(id).filter(|_| has_room && !recovering.contains(&id))
+            {
+                let new = || Recovery { id, routes: Routes::new(), is_undecided, participants };
+                let recovery = found.recoveries.entry(id).or_insert_with(new);
+                recovery.routes.push(route);
+                recovery.is_undecided |= is_undecided;
+            }
+        };
+        for branch in &state.branches.open {
+            let silence = branch.heard_at.map_or(Duration::MAX, |at| env.now.since(at));
+            match branch.is_prepared {
+                true if silence < PREPARED_SILENCE_MAX => {}
+                true if !planted("abort-a-prepare-alone") => ask(branch.id, true),
+                false if silence < RUNNING_SILENCE_MAX => {}
+                _ => found.silent.push((branch.id, route)),
+            }
+        }
+        let old = state.branches.outcomes.iter().take_while(|(_, at)| env.now.since(*at) >= OUTCOME_AGE_MAX);
+        old.for_each(|(id, _)| ask(*id, false));
     }
 }

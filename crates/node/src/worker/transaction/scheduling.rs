@@ -8,7 +8,9 @@ use crate::base::stats::Counter;
 use crate::execute::Refusal;
 use crate::worker::Worker;
 use crate::worker::client::connection::Connection;
+use crate::worker::env::Env;
 use crate::worker::route::dispatch::{Meta, Outcome, refuse};
+use crate::worker::transaction::Transactions;
 use commands::{Args, Command};
 use scripting::Libraries;
 use smallvec::SmallVec;
@@ -51,9 +53,13 @@ impl Worker {
         statements.iter_mut().zip(hints.libraries).for_each(|(it, libraries)| it.libraries = libraries);
         let mut member = Member {
             reply_to,
-            arrived_at: self.now,
+            arrived_at: self.env.now,
             // A peer's request carries no deadline.
-            deadline: if matches!(reply_to.owner, Owner::Link(_)) { self.deadline() } else { meta.deadline },
+            deadline: if matches!(reply_to.owner, Owner::Link(_)) {
+                self.env.deadline()
+            } else {
+                meta.deadline
+            },
             scope: meta.scope,
             version: meta.version,
             touch: meta.touch,
@@ -62,13 +68,41 @@ impl Worker {
             is_full: false,
             progress: Progress::default(),
         };
-        member.is_full = member.has_scripts() && self.is_out_of_memory();
-        self.stat(Counter::Transactions, 1);
-        self.enqueue(member, hints.refusal.is_some());
+        member.is_full = member.has_scripts() && self.cron.is_out_of_memory(&mut self.env, &mut self.queues);
+        self.env.stat(Counter::Transactions, 1);
+        self.transactions.enqueue(&self.env, member, hints.refusal.is_some());
         // Later commands of the connection must see its effects.
         Outcome::Deferred
     }
 
+    /// Starts a transaction whose turn it is; false if there is none.
+    pub(crate) fn start_ready(&mut self) -> bool {
+        let Some(key) = self.transactions.ready.pop_front() else { return false };
+        if self
+            .transactions
+            .group(key)
+            .is_some_and(|group| matches!(group.phase, Phase::Collecting | Phase::BackingOff))
+        {
+            self.start(key);
+        }
+        true
+    }
+}
+
+impl Env {
+    fn keys_of(&self, member: &Member) -> SmallVec<[u64; KEYS_MAX]> {
+        let mut keys: SmallVec<[u64; KEYS_MAX]> = SmallVec::new();
+        keys.extend(member.watches.iter().take(KEYS_MAX).map(|watched| self.shared.hash(&watched.key)));
+        for statement in member.statements.iter().take(KEYS_MAX) {
+            let words = statement.arguments();
+            let named = statement.command.key_positions(Args::new(&words)).filter_map(|at| words.get(at));
+            keys.extend(named.take(KEYS_MAX - keys.len()).map(|key| self.shared.hash(key)));
+        }
+        keys
+    }
+}
+
+impl Transactions {
     /// Whether the next request of a connection may join the transaction of those before it.
     pub(crate) fn has_open_group(&self, connection: SlabId) -> bool {
         self.open_group_of(connection).is_some()
@@ -76,28 +110,28 @@ impl Worker {
 
     /// Like `has_open_group`, and all deferred commands of the connection are in that transaction.
     pub(crate) fn may_extend_group(&self, conn_id: SlabId, connection: &Connection) -> bool {
-        let joined = self.transactions.by_connection.get(&conn_id).map(|(_, joined)| *joined);
+        let joined = self.by_connection.get(&conn_id).map(|(_, joined)| *joined);
         joined == Some(connection.deferred) && self.has_open_group(conn_id)
     }
 
     fn open_group_of(&self, connection: SlabId) -> Option<SlabId> {
-        let (key, _) = *self.transactions.by_connection.get(&connection)?;
+        let (key, _) = *self.by_connection.get(&connection)?;
         self.group(key).is_some_and(Group::is_open).then_some(key)
     }
 
     pub(super) fn group(&self, key: SlabId) -> Option<&Group> {
-        self.transactions.groups.get(key)?.as_deref()
+        self.groups.get(key)?.as_deref()
     }
 
     fn group_mut(&mut self, key: SlabId) -> Option<&mut Group> {
-        self.transactions.groups.get_mut(key)?.as_deref_mut()
+        self.groups.get_mut(key)?.as_deref_mut()
     }
 
-    fn enqueue(&mut self, member: Member, needs_locks: bool) {
-        let keys = self.keys_of(&member);
+    fn enqueue(&mut self, env: &Env, member: Member, needs_locks: bool) {
+        let keys = env.keys_of(&member);
         let connection = if let Owner::Connection(key) = member.reply_to.owner { Some(key) } else { None };
-        let leads_pipeline = !member.has_scripts() && self.shared.has_transactions();
-        let others = || keys.iter().filter_map(|key| self.transactions.by_key.get(key).copied());
+        let leads_pipeline = !member.has_scripts() && env.shared.has_transactions();
+        let others = || keys.iter().filter_map(|key| self.by_key.get(key).copied());
         let shared = others().find(|key| member.may_share() && self.group(*key).is_some_and(Group::is_open));
         let predecessor = others().find(|key| self.group(*key).is_some_and(|group| group.writes));
         let joined = connection.and_then(|connection| self.open_group_of(connection)).or(shared);
@@ -107,16 +141,16 @@ impl Worker {
                 key
             }
             None => {
-                let group = Group::new(member, self.shared.clock.wall_us());
-                let key = self.transactions.groups.insert(Some(Box::new(group)));
+                let group = Group::new(member, env.shared.clock.wall_us());
+                let key = self.groups.insert(Some(Box::new(group)));
                 match predecessor.and_then(|predecessor| self.group_mut(predecessor)) {
                     Some(predecessor) => predecessor.successors.push(key),
-                    None => self.transactions.ready.push_back(key),
+                    None => self.ready.push_back(key),
                 }
                 key
             }
         };
-        let transactions = &mut self.transactions;
+        let transactions = &mut *self;
         if let Some(Some(group)) = transactions.groups.get_mut(key) {
             group.needs_locks |= needs_locks;
             group
@@ -130,36 +164,16 @@ impl Worker {
         }
     }
 
-    fn keys_of(&self, member: &Member) -> SmallVec<[u64; KEYS_MAX]> {
-        let mut keys: SmallVec<[u64; KEYS_MAX]> = SmallVec::new();
-        keys.extend(member.watches.iter().take(KEYS_MAX).map(|watched| self.shared.hash(&watched.key)));
-        for statement in member.statements.iter().take(KEYS_MAX) {
-            let words = statement.arguments();
-            let named = statement.command.key_positions(Args::new(&words)).filter_map(|at| words.get(at));
-            keys.extend(named.take(KEYS_MAX - keys.len()).map(|key| self.shared.hash(key)));
-        }
-        keys
-    }
-
-    /// Starts a transaction whose turn it is; false if there is none.
-    pub(crate) fn start_ready(&mut self) -> bool {
-        let Some(key) = self.transactions.ready.pop_front() else { return false };
-        if self.group(key).is_some_and(|group| matches!(group.phase, Phase::Collecting | Phase::BackingOff)) {
-            self.start(key);
-        }
-        true
-    }
-
     /// Schedules the transactions that have backed off, or have waited long enough for their predecessors.
-    pub(super) fn start_overdue(&mut self) {
-        for key in self.transactions.groups.keys() {
+    pub(super) fn start_overdue(&mut self, env: &Env) {
+        for key in self.groups.keys() {
             let is_due = |group: &Group| match group.phase {
                 Phase::BackingOff => true,
-                Phase::Collecting => self.now.since(group.members[0].arrived_at) >= QUEUE_TIME_MAX,
+                Phase::Collecting => env.now.since(group.members[0].arrived_at) >= QUEUE_TIME_MAX,
                 Phase::Round(_) | Phase::Yielded => false,
             };
             if self.group(key).is_some_and(is_due) {
-                self.transactions.ready.push_back(key);
+                self.ready.push_back(key);
             }
         }
     }
@@ -168,16 +182,16 @@ impl Worker {
     pub(super) fn close_group(&mut self, key: SlabId, group: &Group) {
         for member in &group.members {
             if let Owner::Connection(connection) = member.reply_to.owner
-                && self.transactions.by_connection.get(&connection).is_some_and(|(other, _)| *other == key)
+                && self.by_connection.get(&connection).is_some_and(|(other, _)| *other == key)
             {
-                self.transactions.by_connection.remove(&connection);
+                self.by_connection.remove(&connection);
             }
         }
     }
 
     /// A transaction has ended: its successors start.
     pub(super) fn remove_group(&mut self, key: SlabId, group: &Group) {
-        let transactions = &mut self.transactions;
+        let transactions = &mut *self;
         transactions.groups.remove(key);
         for key in &group.successors {
             if let Some(Some(successor)) = transactions.groups.get_mut(*key) {

@@ -6,6 +6,9 @@ use crate::base::script_caller;
 use crate::execute::host::NodeHost;
 use crate::execute::script::{Called, INLINE_MAX, Question, Rules, Step, Suspended, Verdict, prepare};
 use crate::wire::frame::Scope;
+use crate::worker::env::Env;
+use crate::worker::route::scripts::ScriptRuns;
+use crate::worker::transaction::Transactions;
 
 use super::group::Attempt;
 use super::member::{Member, Statement};
@@ -38,9 +41,12 @@ impl Worker {
     /// Gives one long-running script its next time slice.
     pub fn run_background_script(&mut self) {
         let Some(key) = self.transactions.yielded.pop_front() else { return };
-        let last_turn_began = self.turn_began;
+        let last_turn_began = self.env.turn_began;
         self.begin_turn();
-        self.resume(key, self.now + (self.now.since(last_turn_began) / 2).clamp(SLICE_MIN, SLICE_MAX));
+        self.resume(
+            key,
+            self.env.now + (self.env.now.since(last_turn_began) / 2).clamp(SLICE_MIN, SLICE_MAX),
+        );
         self.end_turn();
     }
 
@@ -54,7 +60,13 @@ impl Worker {
     ) -> Result<Answer, Pause> {
         let mut script = match place.take() {
             Some(script) => script,
-            None => match self.begin_script(statement, attempt, context) {
+            None => match self.transactions.begin_script(
+                &self.env,
+                &mut self.scripts,
+                statement,
+                attempt,
+                context,
+            ) {
                 Ok(script) => Box::new(script),
                 Err(text) => {
                     let mut bytes = Vec::new();
@@ -63,13 +75,13 @@ impl Worker {
                 }
             },
         };
-        let began = self.now;
+        let began = self.env.now;
         let ran = self.run_slice(&mut script, statement, attempt, context);
-        self.now = self.shared.clock.mono();
-        attempt.script_time += self.now.since(began).max(Duration::from_nanos(1));
+        self.env.now = self.env.shared.clock.mono();
+        attempt.script_time += self.env.now.since(began).max(Duration::from_nanos(1));
         match ran {
             Ok(reply) if script.verdict == Verdict::Continue => {
-                self.abandon_script(*script);
+                self.transactions.abandon_script(&self.env, *script);
                 Ok(Answer::Known(reply))
             }
             ran => {
@@ -77,28 +89,6 @@ impl Worker {
                 Err(ran.map_or_else(|pause| pause, Pause::Failed))
             }
         }
-    }
-
-    fn begin_script(
-        &mut self,
-        statement: &Statement,
-        attempt: &mut Attempt,
-        context: Context,
-    ) -> Result<Suspended, String> {
-        let Run::Script(scripted) = statement.command.run else { unreachable!("it was looked at") };
-        let words: SmallVec<[&[u8]; 16]> = statement.words.iter().collect();
-        let (own, behind) = script_caller::split(&words, statement.has_caller);
-        let libraries = statement.libraries.clone().unwrap_or_else(|| self.shared.libraries.current());
-        let prepared = prepare(&self.shared, &libraries, scripted, Args::new(own), context.is_full)?;
-        attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
-        let rules = Rules::new(
-            &prepared,
-            statement.has_caller.then(|| self.script_callers.read(behind)),
-            context.is_full,
-        );
-        let at = (statement.db, context.operation.version, self.now);
-        let begun = Suspended::new(prepared, libraries, rules, at, &mut self.transactions.interpreters);
-        begun.map_err(|error| format!("ERR no memory for the script's stack: {error}"))
     }
 
     /// Gives the script's reply once it has ended.
@@ -109,23 +99,23 @@ impl Worker {
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<Vec<u8>, Pause> {
-        let began = self.now;
+        let began = self.env.now;
         loop {
-            self.go_on_with_call(script, attempt, context)?;
+            self.env.go_on_with_call(script, attempt, context)?;
             let question = match script.resume(&mut self.transactions.interpreters) {
                 Step::Ended(reply) => return Ok(reply),
                 Step::Asks(question) => question,
             };
-            self.now = self.shared.clock.mono();
+            self.env.now = self.env.shared.clock.mono();
             let is_tick = matches!(question, Question::Tick);
             if script.verdict == Verdict::Continue
-                && (is_tick || self.now.since(script.began_at) > INLINE_MAX)
+                && (is_tick || self.env.now.since(script.began_at) > INLINE_MAX)
             {
-                if script.show(&self.shared.script_turn, &statement.arguments())
+                if script.show(&self.env.shared.script_turn, &statement.arguments())
                     || self.is_killed(context.reply_to)
                 {
                     script.verdict = Verdict::Kill;
-                } else if is_tick && attempt.script_time + self.now.since(began) > RUN_MAX {
+                } else if is_tick && attempt.script_time + self.env.now.since(began) > RUN_MAX {
                     script.verdict = Verdict::TimeOut;
                 }
             }
@@ -134,7 +124,7 @@ impl Worker {
                 Question::Call(_) if script.verdict == Verdict::Kill => return Ok(KILLED.to_vec()),
                 Question::Call(called) => self.begin_call(script, called, attempt, context)?,
             }
-            if self.now >= context.until {
+            if self.env.now >= context.until {
                 return Err(Pause::Yield);
             }
         }
@@ -163,13 +153,21 @@ impl Worker {
         attempt.rounds.needs_room |= script.rules.needs_room(command) && !context.is_full;
         self.remember_call(context.reply_to, command, args);
         script.rules.has_written |= command.flags.has(Flags::WRITE);
-        self.shared.show_command(self.wall, script.db, monitor::SCRIPT, (command, args));
+        self.env.shared.show_command(self.env.wall, script.db, monitor::SCRIPT, (command, args));
         let first_slot = attempt.rounds.next_slot();
         let context = context_of_call(context, script, &called);
         let next = if !command.run.is_keyed() {
             let mut host = NodeHost {
-                script_time_us: Some(crate::execute::script::time_us(attempt.began_us, &self.shared.clock)),
-                ..NodeHost::new(&self.shared, context.reply_to.worker, &mut attempt.outgoing, self.now)
+                script_time_us: Some(crate::execute::script::time_us(
+                    attempt.began_us,
+                    &self.env.shared.clock,
+                )),
+                ..NodeHost::new(
+                    &self.env.shared,
+                    context.reply_to.worker,
+                    &mut attempt.outgoing,
+                    self.env.now,
+                )
             };
             script.rules.ask_node(
                 &mut host,
@@ -180,19 +178,21 @@ impl Worker {
             );
             Next::Done(Answer::Known(bytes))
         } else if command.fast_op(args.len()) == FastOp::Set {
-            self.planner(&mut attempt.rounds, command, args, context).write_blindly();
+            self.env.planner(&mut attempt.rounds, command, args, context).write_blindly();
             reply.ok();
             Next::Done(Answer::Known(bytes))
         } else {
-            self.planner(&mut attempt.rounds, command, args, context).begin()
+            self.env.planner(&mut attempt.rounds, command, args, context).begin()
         };
         drop(words);
-        self.take_next(script, attempt, (command, called, first_slot), next)
+        self.env.take_next(script, attempt, (command, called, first_slot), next)
     }
+}
 
+impl Env {
     /// Continues a call whose round has finished.
     fn go_on_with_call(
-        &mut self,
+        &self,
         script: &mut Suspended,
         attempt: &mut Attempt,
         context: Context,
@@ -213,7 +213,7 @@ impl Worker {
 
     /// Answers a call if its reply is known.
     fn take_next(
-        &mut self,
+        &self,
         script: &mut Suspended,
         attempt: &mut Attempt,
         call: (&'static Command, Called, usize),
@@ -229,11 +229,6 @@ impl Worker {
         if attempt.rounds.queued_bytes() > BLIND_BYTES_MAX { Err(Pause::Round) } else { Ok(()) }
     }
 
-    /// Ends a script, however far it has come.
-    pub(super) fn abandon_script(&mut self, script: Suspended) {
-        script.end(&self.shared.script_turn, &mut self.transactions.interpreters);
-    }
-
     /// Records whether a script needed a transaction, so its next run can skip a futile one-step attempt.
     pub(super) fn note_script_outcome(&self, member: &Member, attempt: &Attempt, was_prepared: bool) {
         if let ([statement], false) = (&member.statements[..], member.scope == Scope::Transaction)
@@ -243,6 +238,37 @@ impl Worker {
             let was_needed = was_prepared || is_remote || attempt.script_time > INLINE_MAX;
             self.shared.scripts.lock().note_transactional(word, was_needed);
         }
+    }
+}
+
+impl Transactions {
+    fn begin_script(
+        &mut self,
+        env: &Env,
+        scripts: &mut ScriptRuns,
+        statement: &Statement,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<Suspended, String> {
+        let Run::Script(scripted) = statement.command.run else { unreachable!("it was looked at") };
+        let words: SmallVec<[&[u8]; 16]> = statement.words.iter().collect();
+        let (own, behind) = script_caller::split(&words, statement.has_caller);
+        let libraries = statement.libraries.clone().unwrap_or_else(|| env.shared.libraries.current());
+        let prepared = prepare(&env.shared, &libraries, scripted, Args::new(own), context.is_full)?;
+        attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
+        let rules = Rules::new(
+            &prepared,
+            statement.has_caller.then(|| scripts.callers.read(behind)),
+            context.is_full,
+        );
+        let at = (statement.db, context.operation.version, env.now);
+        let begun = Suspended::new(prepared, libraries, rules, at, &mut self.interpreters);
+        begun.map_err(|error| format!("ERR no memory for the script's stack: {error}"))
+    }
+
+    /// Ends a script, however far it has come.
+    pub(super) fn abandon_script(&mut self, env: &Env, script: Suspended) {
+        script.end(&env.shared.script_turn, &mut self.interpreters);
     }
 }
 

@@ -13,7 +13,11 @@ use crate::base::stats::Counter;
 use crate::shared::Waker;
 use crate::shared::mail::Mail;
 use crate::shared::memory::{LARGE_BYTES, LONG_TRANSACTION, Reservation, STALL_MAX};
+use crate::worker::client::Clients;
 use crate::worker::client::connection::{CHOKE_BYTES, Connection, PRESSED_BYTES};
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
+use crate::worker::transaction::Transactions;
 use crate::worker::{Flush, Worker};
 use std::sync::Arc;
 
@@ -31,6 +35,135 @@ const BLAMED_SHARE: u64 = 16;
 const MESSAGE_COPIES: u64 = 5;
 
 impl Worker {
+    /// Whether the driver should stop reading from this client for now: it has sent far more than can be run.
+    pub fn is_choked(&self, conn_id: SlabId) -> bool {
+        let Some(Some(connection)) = self.clients.connections.get(conn_id) else { return false };
+        let (flow, unparsed) = (&connection.flow, connection.input.len());
+        if flow.reads_on || (connection.session.blocked && unparsed > PRESSED_BYTES) {
+            return connection.unparsed_bytes() > self.env.limits.query_bytes_max
+                || (self.env.limits.has_budget() && !self.env.shared.has_room_for_input());
+        }
+        let has_enough =
+            flow.has_overflow() || (unparsed > self.env.input_bytes_max && unparsed >= flow.expected_bytes);
+        let is_in_line = flow.awaits_room() || (flow.is_spent && flow.expected_bytes > LARGE_BYTES);
+        is_in_line || (has_enough && (connection.stalled || self.env.limits.has_budget()))
+    }
+
+    /// Whether work waits for the driver to send this output, so that the next turn must follow at once.
+    #[inline]
+    pub fn awaits_send(&self, place: Flush) -> bool {
+        match place {
+            Flush::Connection(key) => {
+                let Some(Some(Connection { flow, .. })) =
+                    self.clients.connections.get(key).map(Option::as_deref)
+                else {
+                    return false;
+                };
+                flow.is_backed_up || flow.is_throttled || flow.is_spent
+            }
+            Flush::Link(key) => self.peers.links.get(key).is_some_and(|link| link.outbox.waits()),
+        }
+    }
+
+    /// Disconnects a client that holds `bytes` of memory and cannot be made to wait.
+    pub(super) fn evict_client(&mut self, conn_id: SlabId, bytes: usize) {
+        let Some(Some(connection)) = self.clients.connections.get(conn_id) else { return };
+        tracing::warn!(
+            client = connection.session.addr,
+            bytes,
+            "a client holds memory that is short and does not give it back: disconnected"
+        );
+        self.env.stat(Counter::EvictedClients, 1);
+        self.kill(conn_id);
+    }
+
+    /// Sums this worker's transit memory and handles stalled clients. Runs about twenty times a second.
+    pub(crate) fn survey_buffers(&mut self) {
+        self.env.refresh_pressure();
+        let has_plenty = self.env.shared.transit_bytes() < self.env.shared.transit_budget() / 2;
+        let mut bytes = 0;
+        for key in self.clients.connections.keys() {
+            bytes += self.survey_connection(key, has_plenty);
+        }
+        for key in self.peers.links.keys() {
+            bytes += self.peers.links.get(key).map_or(0, |link| link.buffered_bytes());
+            self.peers.link_has_sent(&self.env, &mut self.queues, key);
+            self.peers.release_stalled_request(&self.env, key);
+        }
+        let forwards = self.peers.forwards.keys();
+        let requests =
+            forwards.iter().filter_map(|key| self.peers.forwards.get(*key)).map(|forward| &forward.request);
+        bytes += requests
+            .chain(self.deferred.commands.iter().map(|deferred| &deferred.request))
+            .map(|request| request.words.len_bytes())
+            .sum::<usize>();
+        bytes += self.clients.paused_calls.iter().map(|call| call.words.len_bytes()).sum::<usize>();
+        let is_unknown = self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
+        self.env
+            .shared
+            .memory
+            .note_buffered(self.env.index, if is_unknown { u64::MAX } else { bytes as u64 });
+    }
+
+    /// Checks a connection for progress; returns its transit memory.
+    fn survey_connection(&mut self, conn_id: SlabId, has_plenty: bool) -> usize {
+        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return 0 };
+        let (bytes, is_unread) = (connection.buffered_bytes(), connection.unread_bytes() > PRESSED_BYTES);
+        if connection.session.blocked && !is_unread {
+            self.survey_blocked(conn_id, bytes);
+            return bytes;
+        }
+        let owes_input =
+            (connection.flow.expected_bytes > 0 || connection.transaction.is_some()) && !connection.stalled;
+        let (may_stay, flow) = (connection.session.no_evict, &mut connection.flow);
+        if std::mem::take(&mut flow.has_progressed) || !(is_unread || owes_input) {
+            flow.stalled_since = None;
+            if flow.is_backed_up && !is_unread {
+                self.clients.has_read(&mut self.queues, &mut self.transactions, conn_id);
+            }
+            return bytes;
+        }
+        let stalled_for = self.env.now.since(*flow.stalled_since.get_or_insert(self.env.now));
+        let is_in_the_way =
+            self.env.is_pressed || flow.reservation.as_ref().is_some_and(Reservation::is_contended);
+        if stalled_for > STALL_MAX && is_in_the_way && bytes > 2 * PRESSED_BYTES && !may_stay {
+            self.evict_client(conn_id, bytes);
+        } else if is_unread && (flow.is_backed_up || flow.is_throttled) {
+            // The client is not reading.
+            flow.reads_on = !has_plenty;
+            if has_plenty {
+                flow.unsent_max = flow.unsent_max.saturating_mul(2);
+            }
+            if connection.unparsed_bytes() > self.env.limits.query_bytes_max {
+                self.kill(conn_id);
+            }
+            self.queues.ready.push(conn_id);
+            self.clients.flush_now(&mut self.queues, conn_id);
+        }
+        bytes
+    }
+
+    /// Checks a blocked client, which may have pipelined any amount of input after the blocking command.
+    fn survey_blocked(&mut self, conn_id: SlabId, bytes: usize) {
+        let is_choked = self.is_choked(conn_id);
+        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
+        (connection.flow.reservation, connection.flow.is_spent) = (None, false);
+        let was_choked = connection.flow.stalled_since.take();
+        if connection.unparsed_bytes() > self.env.limits.query_bytes_max {
+            self.kill(conn_id);
+        } else if is_choked {
+            let since = *connection.flow.stalled_since.insert(was_choked.unwrap_or(self.env.now));
+            if self.env.now.since(since) > STALL_MAX && bytes > LARGE_BYTES && !connection.session.no_evict {
+                self.evict_client(conn_id, bytes);
+            }
+        } else if connection.input.len() > PRESSED_BYTES {
+            // Make the driver resume reading.
+            self.clients.flush_now(&mut self.queues, conn_id);
+        }
+    }
+}
+
+impl Env {
     /// Checks whether transit memory is over budget.
     pub(crate) fn refresh_pressure(&mut self) -> bool {
         let budget = self.shared.transit_budget();
@@ -54,93 +187,6 @@ impl Worker {
         self.refresh_pressure() || (connection.unsent_bytes() > connection.flow.unsent_max && !gets_messages)
     }
 
-    /// Whether the driver should stop reading from this client for now: it has sent far more than can be run.
-    pub fn is_choked(&self, conn_id: SlabId) -> bool {
-        let Some(Some(connection)) = self.connections.get(conn_id) else { return false };
-        let (flow, unparsed) = (&connection.flow, connection.input.len());
-        if flow.reads_on || (connection.session.blocked && unparsed > PRESSED_BYTES) {
-            return connection.unparsed_bytes() > self.limits.query_bytes_max
-                || (self.limits.has_budget() && !self.shared.has_room_for_input());
-        }
-        let has_enough =
-            flow.has_overflow() || (unparsed > self.input_bytes_max && unparsed >= flow.expected_bytes);
-        let is_in_line = flow.awaits_room() || (flow.is_spent && flow.expected_bytes > LARGE_BYTES);
-        is_in_line || (has_enough && (connection.stalled || self.limits.has_budget()))
-    }
-
-    /// Whether work waits for the driver to send this output, so that the next turn must follow at once.
-    #[inline]
-    pub fn awaits_send(&self, place: Flush) -> bool {
-        match place {
-            Flush::Connection(key) => {
-                let Some(Some(Connection { flow, .. })) = self.connections.get(key).map(Option::as_deref)
-                else {
-                    return false;
-                };
-                flow.is_backed_up || flow.is_throttled || flow.is_spent
-            }
-            Flush::Link(key) => self.links.get(key).is_some_and(|link| link.outbox.waits()),
-        }
-    }
-
-    /// Reserves memory for the `missing` bytes of a partial command, after the complete ones have run.
-    #[inline]
-    pub(crate) fn expect_input(&mut self, conn_id: SlabId, connection: &mut Connection, missing: usize) {
-        let expected = if missing == 0 { 0 } else { connection.input.len() + missing };
-        let is_large = expected > LARGE_BYTES || connection.input.capacity() > CHOKE_BYTES;
-        if is_large
-            || self.is_pressed
-            || connection.flow.reservation.is_some()
-            || connection.flow.has_overflow()
-        {
-            self.expect_large(conn_id, connection, (expected, missing));
-        } else {
-            connection.input.reserve(missing);
-        }
-        connection.flow.expected_bytes = expected;
-    }
-
-    #[inline(never)]
-    fn expect_large(
-        &mut self,
-        conn_id: SlabId,
-        connection: &mut Connection,
-        (expected, missing): (usize, usize),
-    ) {
-        if connection.session.blocked {
-            // A blocked client must not keep others waiting for memory.
-            (connection.flow.reservation, connection.flow.is_spent) = (None, false);
-            return;
-        }
-        connection.flow.has_progressed |= connection.unread_bytes() <= PRESSED_BYTES;
-        let queued = connection.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
-        let wanted = expected.max(if self.is_pressed { queued } else { 0 });
-        connection.release_room();
-        if wanted > LARGE_BYTES && connection.flow.is_spent {
-            // It queues for memory again once its last request has been answered.
-            (connection.stalled, connection.flow.is_backed_up) = (true, true);
-            return;
-        }
-        if wanted > LARGE_BYTES && connection.flow.reservation.is_none() {
-            connection.flow.reservation =
-                self.reserve(move || Mail::Resume(conn_id), wanted as u64 * REQUEST_COPIES);
-        }
-        let input = &mut connection.input;
-        if connection.flow.awaits_room() {
-            connection.stalled = true;
-        } else if missing > LARGE_BYTES && input.capacity() < expected {
-            let trusted =
-                if input.len() >= RESERVED_BYTES_MAX { missing } else { missing.min(RESERVED_BYTES_MAX) };
-            input.reserve_exact(trusted + SLACK_BYTES.min(trusted / 4));
-        } else if input.capacity() > CHOKE_BYTES && input.capacity() / 4 > expected.max(input.len()) {
-            input.shrink_to(expected);
-        }
-        if connection.flow.has_overflow() && !connection.stalled {
-            connection.stalled = true;
-            self.go_on_next_turn(Flush::Connection(conn_id));
-        }
-    }
-
     fn reserve(&self, mail: impl Fn() -> Mail + Send + Sync + 'static, bytes: u64) -> Option<Reservation> {
         self.shared.reserve(bytes, || self.waker(mail))
     }
@@ -159,8 +205,91 @@ impl Worker {
         !connection.flow.awaits_room()
     }
 
+    /// Whether to disconnect a client with `unsent` bytes of messages, including the `latest` one.
+    pub(super) fn has_too_many_messages(&self, unsent: usize, latest: usize) -> bool {
+        unsent > LARGE_BYTES
+            && self.limits.has_budget()
+            && unsent as u64 > self.shared.transit_ceiling() / BLAMED_SHARE
+            && self.shared.bytes_above_ceiling() > latest as u64 * MESSAGE_COPIES
+    }
+}
+
+impl Queues {
+    /// Reserves memory for the `missing` bytes of a partial command, after the complete ones have run.
+    #[inline]
+    pub(crate) fn expect_input(
+        &mut self,
+        env: &Env,
+        conn_id: SlabId,
+        connection: &mut Connection,
+        missing: usize,
+    ) {
+        let expected = if missing == 0 { 0 } else { connection.input.len() + missing };
+        let is_large = expected > LARGE_BYTES || connection.input.capacity() > CHOKE_BYTES;
+        if is_large
+            || env.is_pressed
+            || connection.flow.reservation.is_some()
+            || connection.flow.has_overflow()
+        {
+            self.expect_large(env, conn_id, connection, (expected, missing));
+        } else {
+            connection.input.reserve(missing);
+        }
+        connection.flow.expected_bytes = expected;
+    }
+
+    #[inline(never)]
+    fn expect_large(
+        &mut self,
+        env: &Env,
+        conn_id: SlabId,
+        connection: &mut Connection,
+        (expected, missing): (usize, usize),
+    ) {
+        if connection.session.blocked {
+            // A blocked client must not keep others waiting for memory.
+            (connection.flow.reservation, connection.flow.is_spent) = (None, false);
+            return;
+        }
+        connection.flow.has_progressed |= connection.unread_bytes() <= PRESSED_BYTES;
+        let queued = connection.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
+        let wanted = expected.max(if env.is_pressed { queued } else { 0 });
+        connection.release_room();
+        if wanted > LARGE_BYTES && connection.flow.is_spent {
+            // It queues for memory again once its last request has been answered.
+            (connection.stalled, connection.flow.is_backed_up) = (true, true);
+            return;
+        }
+        if wanted > LARGE_BYTES && connection.flow.reservation.is_none() {
+            connection.flow.reservation =
+                env.reserve(move || Mail::Resume(conn_id), wanted as u64 * REQUEST_COPIES);
+        }
+        let input = &mut connection.input;
+        if connection.flow.awaits_room() {
+            connection.stalled = true;
+        } else if missing > LARGE_BYTES && input.capacity() < expected {
+            let trusted =
+                if input.len() >= RESERVED_BYTES_MAX { missing } else { missing.min(RESERVED_BYTES_MAX) };
+            input.reserve_exact(trusted + SLACK_BYTES.min(trusted / 4));
+        } else if input.capacity() > CHOKE_BYTES && input.capacity() / 4 > expected.max(input.len()) {
+            input.shrink_to(expected);
+        }
+        if connection.flow.has_overflow() && !connection.stalled {
+            connection.stalled = true;
+            self.go_on_next_turn(Flush::Connection(conn_id));
+        }
+    }
+}
+
+impl Clients {
     /// Records that another node throttled this client; `reply_bytes` is the reply's size, if known.
-    pub(crate) fn note_throttled(&mut self, root: ReplyTo, reply_bytes: Option<u64>) {
+    pub(crate) fn note_throttled(
+        &mut self,
+        env: &Env,
+        transactions: &mut Transactions,
+        root: ReplyTo,
+        reply_bytes: Option<u64>,
+    ) {
         let needs_room = match root.owner {
             Owner::Connection(key) => {
                 matches!(self.connections.get(key), Some(Some(it)) if it.flow.reservation.is_none())
@@ -171,7 +300,7 @@ impl Worker {
             _ => false,
         };
         let reservation =
-            reply_bytes.filter(|_| needs_room).and_then(|bytes| self.reserve(|| Mail::RetryDeferred, bytes));
+            reply_bytes.filter(|_| needs_room).and_then(|bytes| env.reserve(|| Mail::RetryDeferred, bytes));
         match root.owner {
             Owner::Connection(key) => {
                 let Some(Some(connection)) = self.connections.get_mut(key) else { return };
@@ -186,7 +315,7 @@ impl Worker {
                 .for_each(|(caller, it)| caller.reservation = Some(it)),
             _ => {}
         }
-        self.transactions.retry_soon();
+        transactions.retry_soon();
     }
 
     /// Whether this client's requests are deferred because of its replies.
@@ -201,15 +330,15 @@ impl Worker {
     }
 
     /// Whether a throttled client's requests must keep waiting.
-    pub(crate) fn awaits_room(&self, root: ReplyTo) -> bool {
+    pub(crate) fn awaits_room(&self, env: &Env, root: ReplyTo) -> bool {
         match root.owner {
             Owner::Connection(key) => {
                 let Some(Some(it)) = self.connections.get(key) else { return false };
-                let unread_max = if self.is_pressed { PRESSED_BYTES } else { it.flow.unsent_max };
+                let unread_max = if env.is_pressed { PRESSED_BYTES } else { it.flow.unsent_max };
                 it.flow.is_throttled
                     && (it.flow.awaits_room()
                         || it.unread_bytes() > unread_max
-                        || it.expects_much(self.is_pressed))
+                        || it.expects_much(env.is_pressed))
             }
             Owner::Call(key) => self
                 .callers
@@ -231,7 +360,7 @@ impl Worker {
 
     /// Resumes a connection, if possible, after its client has read output.
     #[inline]
-    pub(crate) fn has_read(&mut self, conn_id: SlabId) {
+    pub(crate) fn has_read(&mut self, queues: &mut Queues, transactions: &mut Transactions, conn_id: SlabId) {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         connection.flow.has_progressed = true;
         if connection.unread_bytes() > PRESSED_BYTES {
@@ -240,110 +369,8 @@ impl Worker {
         connection.flow.drained();
         connection.release_room();
         if std::mem::take(&mut connection.flow.is_backed_up) || connection.flow.is_throttled {
-            self.transactions.retry_soon();
-            self.go_on_next_turn(Flush::Connection(conn_id));
-        }
-    }
-
-    /// Whether to disconnect a client with `unsent` bytes of messages, including the `latest` one.
-    pub(super) fn has_too_many_messages(&self, unsent: usize, latest: usize) -> bool {
-        unsent > LARGE_BYTES
-            && self.limits.has_budget()
-            && unsent as u64 > self.shared.transit_ceiling() / BLAMED_SHARE
-            && self.shared.bytes_above_ceiling() > latest as u64 * MESSAGE_COPIES
-    }
-
-    /// Disconnects a client that holds `bytes` of memory and cannot be made to wait.
-    pub(super) fn evict_client(&mut self, conn_id: SlabId, bytes: usize) {
-        let Some(Some(connection)) = self.connections.get(conn_id) else { return };
-        tracing::warn!(
-            client = connection.session.addr,
-            bytes,
-            "a client holds memory that is short and does not give it back: disconnected"
-        );
-        self.stat(Counter::EvictedClients, 1);
-        self.kill(conn_id);
-    }
-
-    /// Sums this worker's transit memory and handles stalled clients. Runs about twenty times a second.
-    pub(crate) fn survey_buffers(&mut self) {
-        self.refresh_pressure();
-        let has_plenty = self.shared.transit_bytes() < self.shared.transit_budget() / 2;
-        let mut bytes = 0;
-        for key in self.connections.keys() {
-            bytes += self.survey_connection(key, has_plenty);
-        }
-        for key in self.links.keys() {
-            bytes += self.links.get(key).map_or(0, |link| link.buffered_bytes());
-            self.link_has_sent(key);
-            self.release_stalled_request(key);
-        }
-        let forwards = self.forwards.keys();
-        let requests =
-            forwards.iter().filter_map(|key| self.forwards.get(*key)).map(|forward| &forward.request);
-        bytes += requests
-            .chain(self.deferred.iter().map(|deferred| &deferred.request))
-            .map(|request| request.words.len_bytes())
-            .sum::<usize>();
-        bytes += self.paused_calls.iter().map(|call| call.words.len_bytes()).sum::<usize>();
-        let is_unknown = self.transactions.has_any_since(self.now - LONG_TRANSACTION);
-        self.shared.memory.note_buffered(self.index, if is_unknown { u64::MAX } else { bytes as u64 });
-    }
-
-    /// Checks a connection for progress; returns its transit memory.
-    fn survey_connection(&mut self, conn_id: SlabId, has_plenty: bool) -> usize {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return 0 };
-        let (bytes, is_unread) = (connection.buffered_bytes(), connection.unread_bytes() > PRESSED_BYTES);
-        if connection.session.blocked && !is_unread {
-            self.survey_blocked(conn_id, bytes);
-            return bytes;
-        }
-        let owes_input =
-            (connection.flow.expected_bytes > 0 || connection.transaction.is_some()) && !connection.stalled;
-        let (may_stay, flow) = (connection.session.no_evict, &mut connection.flow);
-        if std::mem::take(&mut flow.has_progressed) || !(is_unread || owes_input) {
-            flow.stalled_since = None;
-            if flow.is_backed_up && !is_unread {
-                self.has_read(conn_id);
-            }
-            return bytes;
-        }
-        let stalled_for = self.now.since(*flow.stalled_since.get_or_insert(self.now));
-        let is_in_the_way =
-            self.is_pressed || flow.reservation.as_ref().is_some_and(Reservation::is_contended);
-        if stalled_for > STALL_MAX && is_in_the_way && bytes > 2 * PRESSED_BYTES && !may_stay {
-            self.evict_client(conn_id, bytes);
-        } else if is_unread && (flow.is_backed_up || flow.is_throttled) {
-            // The client is not reading.
-            flow.reads_on = !has_plenty;
-            if has_plenty {
-                flow.unsent_max = flow.unsent_max.saturating_mul(2);
-            }
-            if connection.unparsed_bytes() > self.limits.query_bytes_max {
-                self.kill(conn_id);
-            }
-            self.ready.push(conn_id);
-            self.flush_now(conn_id);
-        }
-        bytes
-    }
-
-    /// Checks a blocked client, which may have pipelined any amount of input after the blocking command.
-    fn survey_blocked(&mut self, conn_id: SlabId, bytes: usize) {
-        let is_choked = self.is_choked(conn_id);
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
-        (connection.flow.reservation, connection.flow.is_spent) = (None, false);
-        let was_choked = connection.flow.stalled_since.take();
-        if connection.unparsed_bytes() > self.limits.query_bytes_max {
-            self.kill(conn_id);
-        } else if is_choked {
-            let since = *connection.flow.stalled_since.insert(was_choked.unwrap_or(self.now));
-            if self.now.since(since) > STALL_MAX && bytes > LARGE_BYTES && !connection.session.no_evict {
-                self.evict_client(conn_id, bytes);
-            }
-        } else if connection.input.len() > PRESSED_BYTES {
-            // Make the driver resume reading.
-            self.flush_now(conn_id);
+            transactions.retry_soon();
+            queues.go_on_next_turn(Flush::Connection(conn_id));
         }
     }
 }

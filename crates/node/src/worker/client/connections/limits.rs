@@ -5,18 +5,62 @@ use crate::base::platform::Limits;
 use crate::base::slab::SlabId;
 use crate::base::stats::{Counter, Stats};
 use crate::worker::client::connection::Connection;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use crate::worker::{Flush, Worker};
 
 impl Worker {
+    /// Closes clients that have read too slowly for too long.
+    pub(crate) fn close_slow(&mut self) {
+        for key in self.clients.connections.keys() {
+            let Some(Some(connection)) = self.clients.connections.get_mut(key) else { continue };
+            let limit = match connection.session.subscriptions.total() {
+                0 => self.env.limits.output_soft_normal,
+                _ => self.env.limits.output_soft_pubsub,
+            };
+            if limit.bytes == 0 || connection.unsent_bytes() <= limit.bytes {
+                connection.slow_since = None;
+                continue;
+            }
+            let since = *connection.slow_since.get_or_insert(self.env.now);
+            if self.env.now.since(since).as_secs() >= limit.seconds {
+                self.kill(key);
+                self.env.stat(Counter::OutputLimitCloses, 1);
+            }
+        }
+    }
+
+    /// Closes clients that were idle too long.
+    pub(crate) fn close_idle(&mut self) {
+        let (now, idle_max) = (self.env.now, self.env.limits.idle_seconds_max);
+        if idle_max == 0 {
+            return;
+        }
+        for key in self.clients.connections.keys() {
+            let Some(Some(connection)) = self.clients.connections.get(key) else { continue };
+            let session = &connection.session;
+            let quiet = now.since(session.last_interaction).as_secs();
+            let waits =
+                session.blocked || session.monitoring || connection.deferred > 0 || connection.stalled;
+            if quiet > idle_max && session.subscriptions.total() == 0 && !waits {
+                self.kill(key);
+            }
+        }
+    }
+}
+
+impl Env {
     /// Whether this turn has taken so long that other connections must be served first.
     pub(crate) fn is_turn_over(&self) -> bool {
         self.shared.clock.mono().since(self.turn_began) > TURN_TIME
     }
+}
 
+impl Queues {
     /// Whether this connection must yield before its next command; if so, schedules it to resume.
-    pub(crate) fn yields(&mut self, conn_id: SlabId, connection: &mut Connection) -> bool {
+    pub(crate) fn yields(&mut self, env: &Env, conn_id: SlabId, connection: &mut Connection) -> bool {
         let has_woken = std::mem::take(&mut self.has_woken);
-        if self.is_turn_over() {
+        if env.is_turn_over() {
             self.go_on_next_turn(Flush::Connection(conn_id));
         } else if has_woken {
             // Pending deliveries run first.
@@ -32,44 +76,6 @@ impl Worker {
     pub(crate) fn go_on_next_turn(&mut self, place: Flush) {
         if !self.unfinished.contains(&place) {
             self.unfinished.push(place);
-        }
-    }
-
-    /// Closes clients that have read too slowly for too long.
-    pub(crate) fn close_slow(&mut self) {
-        for key in self.connections.keys() {
-            let Some(Some(connection)) = self.connections.get_mut(key) else { continue };
-            let limit = match connection.session.subscriptions.total() {
-                0 => self.limits.output_soft_normal,
-                _ => self.limits.output_soft_pubsub,
-            };
-            if limit.bytes == 0 || connection.unsent_bytes() <= limit.bytes {
-                connection.slow_since = None;
-                continue;
-            }
-            let since = *connection.slow_since.get_or_insert(self.now);
-            if self.now.since(since).as_secs() >= limit.seconds {
-                self.kill(key);
-                self.stat(Counter::OutputLimitCloses, 1);
-            }
-        }
-    }
-
-    /// Closes clients that were idle too long.
-    pub(crate) fn close_idle(&mut self) {
-        let (now, idle_max) = (self.now, self.limits.idle_seconds_max);
-        if idle_max == 0 {
-            return;
-        }
-        for key in self.connections.keys() {
-            let Some(Some(connection)) = self.connections.get(key) else { continue };
-            let session = &connection.session;
-            let quiet = now.since(session.last_interaction).as_secs();
-            let waits =
-                session.blocked || session.monitoring || connection.deferred > 0 || connection.stalled;
-            if quiet > idle_max && session.subscriptions.total() == 0 && !waits {
-                self.kill(key);
-            }
         }
     }
 }

@@ -5,8 +5,10 @@ use crate::base::errors::OUT_OF_MEMORY;
 use crate::base::slab::SlabId;
 use crate::partition::min_replicas::NO_REPLICAS;
 use crate::wire::frame::Argv;
-use crate::worker::Worker;
 use crate::worker::client::connection::{Connection, Queued};
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use crate::worker::route::scripts::may_write;
 use commands::acl::{LogContext, check_command};
 use commands::host::Pause;
@@ -16,67 +18,7 @@ use commands::table::lookup;
 use commands::{Args, Command, FindError, Flags, Run, pubsub, transaction as texts};
 use protocol::Reply;
 
-impl Worker {
-    /// Finds the command and checks whether this session may run it now.
-    pub(super) fn admit(
-        &mut self,
-        connection: &mut Connection,
-        args: Args<'_>,
-        command: Option<&'static Command>,
-    ) -> Result<&'static Command, String> {
-        let command = match command {
-            Some(command) => command,
-            None => match commands::find(args) {
-                Ok(command) => command,
-                Err(FindError::Uneven(name)) if connection.transaction.is_some() => {
-                    lookup(name.as_bytes()).expect("it has just been found")
-                }
-                Err(error) => {
-                    if let FindError::Arity(name) | FindError::Uneven(name) = error {
-                        let command = lookup(name.as_bytes()).expect("it has just been found");
-                        self.shared.stats.of(self.index).rejected(command.index());
-                    }
-                    return Err(error.to_string());
-                }
-            },
-        };
-        connection.session.last_command = command.name;
-        let session = &connection.session;
-        let refusal = if !session.authenticated && !command.flags.has(Flags::NO_AUTH) {
-            Some("NOAUTH Authentication required.".to_owned())
-        } else if connection.transaction.is_some() && command.flags.has(Flags::NO_MULTI) {
-            Some(texts::NOT_IN_TRANSACTION.to_owned())
-        } else if let Err(denial) = check_command(&session.user, command, args) {
-            let in_multi = connection.transaction.is_some();
-            let context = if in_multi { LogContext::Multi } else { LogContext::Toplevel };
-            self.note_denial(connection, &denial, context);
-            Some(denial.error(&session.user))
-        } else if session.restricted_by_subscription() && !pubsub::allowed_while_subscribed(command) {
-            Some(pubsub::refused_while_subscribed(command.name))
-        } else if session.monitoring && !monitor::allows(command) {
-            Some(monitor::NO_KEYS.to_owned())
-        } else if self.shared.is_loading.load(std::sync::atomic::Ordering::Acquire)
-            && !command.flags.has(Flags::LOADING)
-        {
-            Some("LOADING Redis is loading the dataset in memory".to_owned())
-        } else if connection.needs_room(command) && self.is_out_of_memory() {
-            Some(OUT_OF_MEMORY.to_owned())
-        } else if self.is_short_of_replicas(command, args) {
-            Some(NO_REPLICAS.to_owned())
-        } else if command.flags.has(Flags::ADMIN) && !debug::is_allowed(command, self.limits.debug, session) {
-            Some(debug::NOT_ALLOWED.to_owned())
-        } else {
-            None
-        };
-        match refusal {
-            Some(text) => {
-                self.shared.stats.of(self.index).rejected(command.index());
-                Err(text)
-            }
-            None => Ok(command),
-        }
-    }
-
+impl Env {
     /// Notes whether some partition may be short of `min-replicas-to-write`.
     pub(crate) fn note_missing_replicas(&mut self) {
         let is_short =
@@ -98,7 +40,7 @@ impl Worker {
         assignments.any(|assignment| assignment.replicas().count() < self.limits.replicas_min)
     }
 
-    pub(super) fn answer_error(&mut self, connection: &mut Connection, text: &str, mode: ReplyMode) {
+    pub(super) fn answer_error(&self, connection: &mut Connection, text: &str, mode: ReplyMode) {
         self.shared.stats.of(self.index).error(text.as_bytes());
         connection.session.end_caching();
         if connection.discards(mode) {
@@ -139,7 +81,7 @@ impl Worker {
     }
 
     pub(super) fn queue(
-        &mut self,
+        &self,
         connection: &mut Connection,
         command: &'static Command,
         args: Args<'_>,
@@ -168,5 +110,69 @@ impl Worker {
             connection.reply(protocol::reply::QUEUED);
         }
         Next::Continue
+    }
+}
+
+impl Cron {
+    /// Finds the command and checks whether this session may run it now.
+    pub(super) fn admit(
+        &mut self,
+        env: &mut Env,
+        queues: &mut Queues,
+        connection: &mut Connection,
+        args: Args<'_>,
+        command: Option<&'static Command>,
+    ) -> Result<&'static Command, String> {
+        let command = match command {
+            Some(command) => command,
+            None => match commands::find(args) {
+                Ok(command) => command,
+                Err(FindError::Uneven(name)) if connection.transaction.is_some() => {
+                    lookup(name.as_bytes()).expect("it has just been found")
+                }
+                Err(error) => {
+                    if let FindError::Arity(name) | FindError::Uneven(name) = error {
+                        let command = lookup(name.as_bytes()).expect("it has just been found");
+                        env.shared.stats.of(env.index).rejected(command.index());
+                    }
+                    return Err(error.to_string());
+                }
+            },
+        };
+        connection.session.last_command = command.name;
+        let session = &connection.session;
+        let refusal = if !session.authenticated && !command.flags.has(Flags::NO_AUTH) {
+            Some("NOAUTH Authentication required.".to_owned())
+        } else if connection.transaction.is_some() && command.flags.has(Flags::NO_MULTI) {
+            Some(texts::NOT_IN_TRANSACTION.to_owned())
+        } else if let Err(denial) = check_command(&session.user, command, args) {
+            let in_multi = connection.transaction.is_some();
+            let context = if in_multi { LogContext::Multi } else { LogContext::Toplevel };
+            env.note_denial(connection, &denial, context);
+            Some(denial.error(&session.user))
+        } else if session.restricted_by_subscription() && !pubsub::allowed_while_subscribed(command) {
+            Some(pubsub::refused_while_subscribed(command.name))
+        } else if session.monitoring && !monitor::allows(command) {
+            Some(monitor::NO_KEYS.to_owned())
+        } else if env.shared.is_loading.load(std::sync::atomic::Ordering::Acquire)
+            && !command.flags.has(Flags::LOADING)
+        {
+            Some("LOADING Redis is loading the dataset in memory".to_owned())
+        } else if connection.needs_room(command) && self.is_out_of_memory(env, queues) {
+            Some(OUT_OF_MEMORY.to_owned())
+        } else if env.is_short_of_replicas(command, args) {
+            Some(NO_REPLICAS.to_owned())
+        } else if command.flags.has(Flags::ADMIN) && !debug::is_allowed(command, env.limits.debug, session) {
+            Some(debug::NOT_ALLOWED.to_owned())
+        } else {
+            None
+        };
+        match refusal {
+            Some(text) => {
+                env.shared.stats.of(env.index).rejected(command.index());
+                Err(text)
+            }
+            None => Ok(command),
+        }
     }
 }

@@ -6,6 +6,7 @@ use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::memory::LARGE_BYTES;
 use crate::wire::frame::Request;
+use crate::worker::env::Env;
 use crate::worker::route::dispatch::Outcome;
 use crate::worker::route::stale_reads::only_reads;
 use crate::worker::{Caller, Worker};
@@ -17,7 +18,7 @@ impl Worker {
     pub(crate) fn run_call(&mut self, call: crate::base::local_call::Call) {
         let words: Vec<&[u8]> = call.words.iter().collect();
         let args = Args::new(&words);
-        let command = match self.admit_call(&call, args) {
+        let command = match self.env.admit_call(&call, args) {
             Ok(command) => command,
             Err(text) => {
                 let mut bytes = Vec::new();
@@ -26,11 +27,11 @@ impl Worker {
             }
         };
 
-        if self.paused(command, args, None) {
-            self.paused_calls.push(call);
+        if self.env.paused(command, args, None) {
+            self.clients.paused_calls.push(call);
             return;
         }
-        self.sample_command(command, args);
+        self.sampler.sample_command(&mut self.env, command, args);
         let caller = Caller {
             reply: Vec::new(),
             gates: 0,
@@ -38,32 +39,36 @@ impl Worker {
             has_room: call.has_room,
             reservation: None,
         };
-        let key = self.callers.insert(caller);
-        let reply_to = self.reply_to(Owner::Call(key), 0);
-        let meta = self.new_meta(call.db, call.version);
+        let key = self.clients.callers.insert(caller);
+        let reply_to = self.env.reply_to(Owner::Call(key), 0);
+        let meta = self.env.new_meta(call.db, call.version);
         let mut out = Vec::new();
-        let started = self.now;
-        let outcome = if command.flags.has(Flags::DENYOOM) && self.is_out_of_memory() {
+        let started = self.env.now;
+        let outcome = if command.flags.has(Flags::DENYOOM)
+            && self.cron.is_out_of_memory(&mut self.env, &mut self.queues)
+        {
             Reply::new(&mut out, call.version).error(OUT_OF_MEMORY);
             Outcome::Ready
-        } else if self.is_short_of_replicas(command, args) {
+        } else if self.env.is_short_of_replicas(command, args) {
             Reply::new(&mut out, call.version).error(crate::partition::min_replicas::NO_REPLICAS);
             Outcome::Ready
         } else {
             self.submit(command, args, &meta, reply_to, &mut out)
         };
-        self.stat(Counter::Commands, 1);
-        self.now = self.shared.clock.mono();
+        self.env.stat(Counter::Commands, 1);
+        self.env.now = self.env.shared.clock.mono();
         let failed = matches!(outcome, Outcome::Ready) && out.first() == Some(&b'-');
-        let nanos = self.now.0 - started.0;
-        self.shared.stats.of(self.index).ran(command.index(), 1, nanos, u64::from(failed));
+        let nanos = self.env.now.0 - started.0;
+        self.env.shared.stats.of(self.env.index).ran(command.index(), 1, nanos, u64::from(failed));
         match outcome {
-            Outcome::Ready => self.deliver_to_caller(key, crate::base::reply_to::Delivery::Bytes(out)),
+            Outcome::Ready => {
+                self.clients.deliver_to_caller(key, crate::base::reply_to::Delivery::Bytes(out))
+            }
             Outcome::Gated(_)
                 if out.len() > LARGE_BYTES
                     && only_reads(command)
                     && !call.has_room
-                    && self.refresh_pressure() =>
+                    && self.env.refresh_pressure() =>
             {
                 self.read_again_with_room(key, meta.request(args), out.len());
             }
@@ -72,9 +77,21 @@ impl Worker {
         }
     }
 
+    /// Defers a read until memory is reserved for its reply, rather than keep the reply until a commit.
+    fn read_again_with_room(&mut self, key: SlabId, request: Request, reply_bytes: usize) {
+        // Use a new id: the commit notification will arrive for the old one.
+        let Some(caller) = self.clients.callers.remove(key) else { return };
+        let key = self.clients.callers.insert(caller);
+        let reply_to = self.env.reply_to(Owner::Call(key), 0);
+        self.clients.note_throttled(&self.env, &mut self.transactions, reply_to, Some(reply_bytes as u64));
+        self.deferred.defer(&self.env, &mut self.transactions, request, reply_to, self.env.deadline());
+    }
+}
+
+impl Env {
     /// Finds the command, and checks whether this caller may run it.
     fn admit_call(
-        &mut self,
+        &self,
         call: &crate::base::local_call::Call,
         args: Args<'_>,
     ) -> Result<&'static Command, String> {
@@ -89,15 +106,5 @@ impl Worker {
             return Err("ERR this command needs a connection of its own".to_owned());
         }
         Ok(command)
-    }
-
-    /// Defers a read until memory is reserved for its reply, rather than keep the reply until a commit.
-    fn read_again_with_room(&mut self, key: SlabId, request: Request, reply_bytes: usize) {
-        // Use a new id: the commit notification will arrive for the old one.
-        let Some(caller) = self.callers.remove(key) else { return };
-        let key = self.callers.insert(caller);
-        let reply_to = self.reply_to(Owner::Call(key), 0);
-        self.note_throttled(reply_to, Some(reply_bytes as u64));
-        self.defer(request, reply_to, self.deadline());
     }
 }

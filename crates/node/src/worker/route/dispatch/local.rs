@@ -8,6 +8,7 @@ use crate::base::transaction_id::Mode;
 use crate::execute::{Executed, Executor, Refusal};
 use crate::wire::frame::{Route, Scope};
 use crate::worker::Worker;
+use crate::worker::queues::Queues;
 use crate::worker::transaction::Hints;
 use commands::table::Blocking;
 use commands::{Args, Command, Gather, Merge, Run};
@@ -26,7 +27,7 @@ impl Worker {
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
         let mark = out.len();
-        self.make_room_for_value(command, args, meta.db);
+        self.cron.make_room_for_value(&self.env, &mut self.queues, command, args, meta.db);
         let has_several_keys = || {
             matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
                 && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
@@ -60,11 +61,11 @@ impl Worker {
         let mark = out.len();
         let executed = match (meta.scope, command.run) {
             (Scope::Node, Run::Nodes { local, .. }) => {
-                let mut host = self.host(None);
+                let mut host = self.queues.host(&self.env, None);
                 local(&mut host, args, &mut Reply::new(out, meta.version));
                 return Ok(Outcome::Ready);
             }
-            (Scope::Follow, _) if self.follows(args) => {
+            (Scope::Follow, _) if self.env.follows(args) => {
                 Reply::new(out, meta.version).ok();
                 return Ok(Outcome::Ready);
             }
@@ -74,7 +75,7 @@ impl Worker {
                 return Ok(Outcome::Ready);
             }
             (scope, _) if scope.is_message() => {
-                self.take_message(scope, args);
+                self.queues.take_message(&self.env, scope, args);
                 return Ok(Outcome::Ready);
             }
             // Each partition yields only a number or a key, so lock them once for all.
@@ -82,7 +83,7 @@ impl Worker {
                 Scope::Partitions,
                 Run::Partitions { local, merge: merge @ (Merge::Sum | Merge::AnyOne), .. },
             ) => {
-                let mut gather = Gather::new(Random::seeded(self.random.next_u64()));
+                let mut gather = Gather::new(Random::seeded(self.env.random.next_u64()));
                 let executed = self.executor(meta, reply_to, |executor| {
                     executor.partitions(local, args, routes, &mut gather)
                 })?;
@@ -91,7 +92,7 @@ impl Worker {
             }
             (Scope::Partitions, Run::Partitions { local, merge, .. }) => {
                 self.executor(meta, reply_to, |executor| executor.check(routes))?;
-                let mut gather = Gather::new(Random::seeded(self.random.next_u64()));
+                let mut gather = Gather::new(Random::seeded(self.env.random.next_u64()));
                 let mut total = Executed::default();
                 for route in routes {
                     let done = match self.executor(meta, reply_to, |executor| {
@@ -114,7 +115,7 @@ impl Worker {
             }
             (Scope::Partitions, Run::Scan) => self.run_scan(args, meta, routes, reply_to, out)?,
             (Scope::Transaction, _) => self.run_transaction(args, meta, routes, reply_to, out)?,
-            (Scope::Watch, _) => self.run_watch(args, meta, routes, out)?,
+            (Scope::Watch, _) => self.env.run_watch(args, meta, routes, out)?,
             (Scope::Await, Run::Blocking(blocking)) => {
                 return self.run_await(command, blocking, args, meta, routes, reply_to);
             }
@@ -137,9 +138,67 @@ impl Worker {
             }
             _ => return Ok(refuse("ERR this command cannot be sent to another node", meta, out)),
         };
-        Ok(self.judge(executed, reply_to, mark, out))
+        Ok(self.queues.judge(executed, reply_to, mark, out))
     }
 
+    /// Calls `run` with an executor, then handles its wake-ups, ACL denials and statistics.
+    pub(crate) fn executor<T>(
+        &mut self,
+        meta: &Meta<'_>,
+        reply_to: ReplyTo,
+        run: impl FnOnce(&mut Executor<'_>) -> T,
+    ) -> T {
+        let (mut lookups, mut woken, mut refused) = ((0, 0), Vec::new(), Vec::new());
+        let (mut unlocked, notes_events) = (Vec::new(), self.env.shared.events().is_on());
+        let mut executor = Executor {
+            shared: &self.env.shared,
+            cells: &self.env.cells,
+            db: meta.db,
+            touch: meta.touch,
+            policy: self.env.limits.eviction,
+            scope: meta.scope,
+            now: self.env.now,
+            wall: self.env.wall,
+            reply_to,
+            to_replicate: &mut self.queues.to_replicate,
+            defers_replication: false,
+            // With `acks primary` nothing else would slow writers down to what replicas take.
+            waits_for_replicas: self.env.shared.config.wait_for_in_sync || self.env.is_pressed,
+            notes_events,
+            encodes: notes_events,
+            origin: None,
+            unlocked: &mut unlocked,
+            events: &mut self.notify.events,
+            engine: &mut self.scripts.engine,
+            outgoing: &mut self.queues.outgoing,
+            published: &mut self.notify.published,
+            refused: &mut refused,
+            woken: &mut woken,
+            lookups: &mut lookups,
+            counts_lookups: true,
+            limits: &self.env.limits,
+            stats: self.env.shared.stats.of(self.env.index),
+        };
+        let result = run(&mut executor);
+        let now = executor.now;
+        self.env.now = now;
+        if !unlocked.is_empty() {
+            self.transactions.wake_workers(&self.env, unlocked);
+        }
+        self.queues.has_woken |= !woken.is_empty();
+        self.queues.deliveries.extend(woken.into_iter().map(wakes));
+        refused.into_iter().for_each(|refused| self.note_refused_script(reply_to, refused));
+        if lookups.0 > 0 {
+            self.env.stat(Counter::Hits, lookups.0);
+        }
+        if lookups.1 > 0 {
+            self.env.stat(Counter::Misses, lookups.1);
+        }
+        result
+    }
+}
+
+impl Queues {
     /// Turns the result of an execution into what happens to its reply.
     fn judge(&mut self, executed: Executed, reply_to: ReplyTo, mark: usize, out: &mut Vec<u8>) -> Outcome {
         if executed.lease_lost {
@@ -154,61 +213,5 @@ impl Worker {
             0 => Outcome::Ready,
             gates => Outcome::Gated(gates),
         }
-    }
-
-    /// Calls `run` with an executor, then handles its wake-ups, ACL denials and statistics.
-    pub(crate) fn executor<T>(
-        &mut self,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        run: impl FnOnce(&mut Executor<'_>) -> T,
-    ) -> T {
-        let (mut lookups, mut woken, mut refused) = ((0, 0), Vec::new(), Vec::new());
-        let (mut unlocked, notes_events) = (Vec::new(), self.shared.events().is_on());
-        let mut executor = Executor {
-            shared: &self.shared,
-            cells: &self.cells,
-            db: meta.db,
-            touch: meta.touch,
-            policy: self.limits.eviction,
-            scope: meta.scope,
-            now: self.now,
-            wall: self.wall,
-            reply_to,
-            to_replicate: &mut self.to_replicate,
-            defers_replication: false,
-            // With `acks primary` nothing else would slow writers down to what replicas take.
-            waits_for_replicas: self.shared.config.wait_for_in_sync || self.is_pressed,
-            notes_events,
-            encodes: notes_events,
-            origin: None,
-            unlocked: &mut unlocked,
-            events: &mut self.events,
-            engine: &mut self.engine,
-            outgoing: &mut self.outgoing,
-            published: &mut self.published,
-            refused: &mut refused,
-            woken: &mut woken,
-            lookups: &mut lookups,
-            counts_lookups: true,
-            limits: &self.limits,
-            stats: self.shared.stats.of(self.index),
-        };
-        let result = run(&mut executor);
-        let now = executor.now;
-        self.now = now;
-        if !unlocked.is_empty() {
-            self.wake_workers(unlocked);
-        }
-        self.has_woken |= !woken.is_empty();
-        self.deliveries.extend(woken.into_iter().map(wakes));
-        refused.into_iter().for_each(|refused| self.note_refused_script(reply_to, refused));
-        if lookups.0 > 0 {
-            self.stat(Counter::Hits, lookups.0);
-        }
-        if lookups.1 > 0 {
-            self.stat(Counter::Misses, lookups.1);
-        }
-        result
     }
 }

@@ -1,0 +1,50 @@
+//! The context of a worker, which its parts take as their first parameter.
+
+use crate::base::platform::Limits;
+use crate::partition::locks::PartitionLocks;
+use crate::shared::Shared;
+use crate::shared::routing::Routing;
+use crate::worker::client::connection::CHOKE_BYTES;
+use std::sync::Arc;
+use stdx::{Mono, Random, Wall};
+
+/// What every part of a worker reads: the node, its configuration and routing, and the time of this turn.
+pub(crate) struct Env {
+    pub(super) index: usize,
+    pub(super) shared: Arc<Shared>,
+    pub(super) cells: Arc<PartitionLocks>,
+    pub(super) routing: Arc<Routing>,
+    pub(super) limits: Limits,
+    /// The configuration version that `limits` was read from.
+    pub(super) limits_version: u64,
+    pub(super) now: Mono,
+    pub(super) wall: Wall,
+    pub(super) random: Random,
+    /// When this turn began; `now` advances during the turn.
+    pub(super) turn_began: Mono,
+    /// Whether transit memory was over budget at the last check; a connection's limit on unparsed input.
+    pub(super) is_pressed: bool,
+    pub(super) input_bytes_max: usize,
+    /// Some partition may be short of `min-replicas-to-write`.
+    pub(super) may_lack_replicas: bool,
+}
+
+impl Env {
+    pub(super) fn new(index: usize, shared: Arc<Shared>, now: Mono) -> Env {
+        Env {
+            index,
+            cells: shared.cells(),
+            routing: shared.routing(),
+            limits: shared.platform.limits(),
+            limits_version: 0,
+            now,
+            wall: shared.clock.wall(),
+            random: Random::system(),
+            turn_began: now,
+            is_pressed: false,
+            input_bytes_max: CHOKE_BYTES,
+            may_lack_replicas: false,
+            shared,
+        }
+    }
+}
