@@ -1,6 +1,6 @@
 //! CONFIG REWRITE: writes the changes made by CONFIG SET to the configuration file, keeping all other lines.
 //!
-//! The new text is loaded before it replaces the file, so that a mistake cannot cost a node its configuration.
+//! The new text is loaded before it replaces the file, so a mistake cannot cost a node its configuration.
 
 use super::source::{Place, Settings};
 use super::table::DIRECTIVES;
