@@ -13,12 +13,6 @@ impl Default for Histogram {
     }
 }
 
-impl Default for Histogram {
-    fn default() -> Histogram {
-        Histogram::new()
-    }
-}
-
 impl Histogram {
     /// Counts one duration.
     pub fn record(&mut self, took: Duration) {
