@@ -32,7 +32,7 @@ mod tests;
 mod version;
 
 use cluster::FeatureLevel;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
 use sha2::Sha256;
 use std::collections::BTreeSet;

@@ -116,15 +116,10 @@ mod tests {
         let live = ask(address, "/livez");
         assert!(live.starts_with("HTTP/1.1 200 OK\r\n"), "{live}");
         assert!(
-            live.ends_with(
-                r#"{"alive":true,"node":"n\"1","loading":"this node is loading: 3 of 9 bytes"}"#
-            )
+            live.ends_with(r#"{"alive":true,"node":"n\"1","loading":"this node is loading: 3 of 9 bytes"}"#)
         );
         for (path, body) in [
-            (
-                "/health",
-                r#"{"healthy":false,"node":"n\"1","reason":"this node is loading: 3 of 9 bytes"}"#,
-            ),
+            ("/health", r#"{"healthy":false,"node":"n\"1","reason":"this node is loading: 3 of 9 bytes"}"#),
             ("/readyz", r#"{"ready":false,"node":"n\"1","reason":"this node is loading: 3 of 9 bytes"}"#),
             (
                 "/api/cache/k",

@@ -98,7 +98,7 @@ impl Sealer {
         }
         let sealed = lock
             .cipher
-            .encrypt(Nonce::from_slice(&nonce), Payload { msg: payload, aad: &out })
+            .encrypt(&Nonce::from(nonce), Payload { msg: payload, aad: &out })
             .expect("a message of a datagram is far below the cipher's limit of 256 GiB");
         out.extend_from_slice(&nonce);
         out.extend_from_slice(&sealed);
@@ -145,7 +145,8 @@ impl Lock {
         Hkdf::<Sha256>::new(Some(b"hypercache"), secret)
             .expand(b"gossip v1", &mut okm)
             .expect("33 bytes are few");
-        Lock { cipher: ChaCha20Poly1305::new(Key::from_slice(&okm[..32])), key_id: okm[32] }
+        let [key @ .., key_id] = okm;
+        Lock { cipher: ChaCha20Poly1305::new(&Key::from(key)), key_id }
     }
 
     fn open(&self, key_id: u8, header: &[u8], body: &[u8]) -> Result<Vec<u8>, ReceiveError> {
@@ -155,7 +156,10 @@ impl Lock {
             return Err(ReceiveError::Authentication);
         }
         self.cipher
-            .decrypt(Nonce::from_slice(nonce), Payload { msg: sealed, aad: header })
+            .decrypt(
+                &Nonce::try_from(nonce).expect("it was cut to this length"),
+                Payload { msg: sealed, aad: header },
+            )
             .map_err(|_| ReceiveError::Authentication)
     }
 }

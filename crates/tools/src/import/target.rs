@@ -31,10 +31,7 @@ const UNABLE: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "INDOUBT", "LOADING", "NORE
 /// Errors that every further command would get as well, and advice for each.
 const HOPELESS: &[(&str, &str)] = &[
     ("OOM", "it has too little memory: raise its maxmemory"),
-    (
-        "MOVED",
-        "it redirects clients to other nodes: set its `redirect` directive to `no` during the import",
-    ),
+    ("MOVED", "it redirects clients to other nodes: set its `redirect` directive to `no` during the import"),
     ("NOAUTH", "it requires a password: use --requirepass"),
     ("NOPERM", "this user lacks the ACL permission"),
     ("READONLY", "it is a replica"),
