@@ -300,7 +300,7 @@ impl Worker {
         for mail in self.env.shared.take_mail(self.env.index) {
             match mail {
                 Mail::Deliver(deliveries) => self.queues.deliveries.extend(deliveries),
-                Mail::Unlocked(partition) => self.transactions.note_unlocked(partition),
+                Mail::Unlocked(partition) => self.queues.unlocked.push(partition),
                 Mail::Replicate(partition) => self.queues.to_replicate.push(partition),
                 Mail::Changed => {
                     self.refresh_routing();
@@ -318,7 +318,7 @@ impl Worker {
                 Mail::Invalidation(key, invalidated) => self.send_invalidation(key, &invalidated, true),
                 Mail::Resume(key) => self.queues.ready.push(key),
                 Mail::Admit(key) => self.peers.admit_request(&self.env, &mut self.queues, key),
-                Mail::RetryDeferred => self.transactions.retry_soon(),
+                Mail::RetryDeferred => self.queues.should_retry = true,
                 Mail::Kill(key) => self.kill(key),
                 Mail::Unblock(key, how) => self.unblock(key, how),
                 Mail::WantEvents => self.tell_wanted_events(),

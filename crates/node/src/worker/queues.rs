@@ -1,9 +1,13 @@
 //! The queues of a worker's turn.
 
-use crate::base::reply_to::{Delivery, ReplyTo};
+use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::base::subscriptions::Outgoing;
+use crate::partition::key_locks::Blocker;
+use crate::shared::mail::Mail;
 use crate::worker::Flush;
+use crate::worker::env::Env;
+use commands::acl::Refused;
 use std::collections::VecDeque;
 use stdx::PartitionId;
 
@@ -24,4 +28,37 @@ pub(crate) struct Queues {
     pub(super) ready: Vec<SlabId>,
     /// Messages for subscribers on this node.
     pub(super) outgoing: Vec<Outgoing>,
+    /// Partitions in which locks that this worker waits for were released.
+    pub(super) unlocked: Vec<PartitionId>,
+    /// Deferred requests are retried before the turn ends.
+    pub(super) should_retry: bool,
+    /// The lock that blocked the last request tried, if any.
+    pub(super) blocker: Option<Blocker>,
+    /// Killed connections, whose scripts on other nodes are still to be cancelled.
+    pub(super) killed: Vec<SlabId>,
+    /// ACL denials in scripts, for the nodes at the other end of these links to log.
+    pub(super) denials: Vec<(SlabId, Refused)>,
+}
+
+impl Queues {
+    /// Tells workers that locks which they wait for were released.
+    pub(crate) fn wake_workers(&mut self, env: &Env, mut workers: Vec<(u16, PartitionId)>) {
+        workers.sort_unstable();
+        workers.dedup();
+        for (worker, partition) in workers {
+            match usize::from(worker) {
+                worker if worker == env.index => self.unlocked.push(partition),
+                worker => env.shared.post(worker, Mail::Unlocked(partition)),
+            }
+        }
+    }
+
+    /// Logs a script's ACL denial on the node that its client is connected to.
+    #[cold]
+    pub(super) fn note_denial(&mut self, env: &Env, reply_to: ReplyTo, refused: Refused) {
+        match reply_to.owner {
+            Owner::Link(link) => self.denials.push((link, refused)),
+            _ => env.refused(refused),
+        }
+    }
 }

@@ -18,7 +18,6 @@ use super::Worker;
 use crate::base::slab::{IdHasher, Slab, SlabId};
 use crate::base::transaction_id::TransactionId;
 use crate::execute::script::Interpreters;
-use crate::partition::key_locks::Blocker;
 use crate::shared::Shared;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
@@ -46,12 +45,6 @@ pub(crate) struct Transactions {
     waiting: Vec<WaitingStep>,
     /// Those whose participants are being asked.
     recovering: BTreeSet<TransactionId>,
-    /// Partitions in which locks that this worker waits for were released.
-    unlocked: Vec<PartitionId>,
-    /// Deferred requests may be able to proceed.
-    should_retry: bool,
-    /// The lock that blocked the last request tried, if any.
-    blocker: Option<Blocker>,
 }
 
 impl Transactions {
@@ -69,9 +62,6 @@ impl Transactions {
             forgettable: Vec::new(),
             waiting: Vec::new(),
             recovering: BTreeSet::new(),
-            unlocked: Vec::new(),
-            should_retry: false,
-            blocker: None,
         }
     }
 
@@ -90,42 +80,23 @@ impl Transactions {
     pub(super) fn has_yielded(&self) -> bool {
         !self.yielded.is_empty()
     }
-
-    /// Locks that this worker waits for were released in a partition.
-    pub(super) fn note_unlocked(&mut self, partition: PartitionId) {
-        self.unlocked.push(partition);
-    }
-
-    /// Schedules a retry of deferred requests before the turn ends.
-    pub(super) fn retry_soon(&mut self) {
-        self.should_retry = true;
-    }
-
-    pub(super) fn note_blocker(&mut self, blocker: Blocker) {
-        self.blocker = Some(blocker);
-    }
-
-    /// Takes the lock that blocked the last request tried, if any.
-    pub(super) fn take_blocker(&mut self) -> Option<Blocker> {
-        self.blocker.take()
-    }
 }
 
 impl Worker {
     /// Retries what has waited for locks that are free now; false if there is nothing.
     pub(super) fn retry_unlocked(&mut self) -> bool {
-        if self.transactions.unlocked.is_empty() && !std::mem::take(&mut self.transactions.should_retry) {
+        if self.queues.unlocked.is_empty() && !std::mem::take(&mut self.queues.should_retry) {
             return false;
         }
         let (me, mut followers) = (self.env.discarded_reply().worker, Vec::new());
-        for partition in std::mem::take(&mut self.transactions.unlocked) {
+        for partition in std::mem::take(&mut self.queues.unlocked) {
             if let Some(cell) = self.env.cells.get(partition) {
                 cell.state.lock().branches.locks.unmark(me, |worker| followers.push((worker, partition)));
             }
         }
         self.retry_deferred();
         self.retry_steps();
-        self.transactions.wake_workers(&self.env, followers);
+        self.queues.wake_workers(&self.env, followers);
         true
     }
 

@@ -88,7 +88,7 @@ impl Worker {
 
     /// The driver has sent a part of a client's output.
     pub fn has_sent(&mut self, conn_id: SlabId) {
-        self.clients.has_read(&mut self.queues, &mut self.transactions, conn_id);
+        self.clients.has_read(&mut self.queues, conn_id);
     }
 
     /// Whether the connection is to be closed once its output is sent.
@@ -126,7 +126,7 @@ impl Worker {
         if let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) {
             connection.trim();
         }
-        self.clients.has_read(&mut self.queues, &mut self.transactions, conn_id);
+        self.clients.has_read(&mut self.queues, conn_id);
     }
 
     /// Reports a closed socket. Fully received commands still run, unless the client was killed.
@@ -144,7 +144,7 @@ impl Worker {
     pub(crate) fn close_departed(&mut self) {
         for key in std::mem::take(&mut self.clients.departed) {
             self.output(key).into_iter().for_each(Vec::clear);
-            self.clients.has_read(&mut self.queues, &mut self.transactions, key);
+            self.clients.has_read(&mut self.queues, key);
             self.closed(key);
         }
     }
@@ -177,7 +177,7 @@ impl Worker {
             connection.closing = true;
             connection.killed = true;
         }
-        self.cancel_scripts_of(conn_id);
+        self.queues.killed.push(conn_id);
         self.clients.queue_flush(&self.env, &mut self.queues, conn_id);
     }
 
@@ -212,7 +212,7 @@ impl Worker {
         if connection.flow.is_throttled {
             connection.flow.is_throttled = connection.deferred > 0 || connection.in_flight > 0;
             if connection.in_flight == 0 {
-                self.transactions.retry_soon();
+                self.queues.should_retry = true;
             }
         }
         if !connection.invalidated.is_empty() {

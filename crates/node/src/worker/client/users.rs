@@ -6,7 +6,7 @@ use crate::base::script_caller;
 use crate::base::slab::SlabId;
 use crate::base::stats::denied;
 use crate::transaction::multi::decode_transaction;
-use crate::wire::frame::{Argv, Scope};
+use crate::wire::frame::Scope;
 use crate::worker::Worker;
 use crate::worker::blocking::BlockedCommands;
 use crate::worker::client::Clients;
@@ -23,23 +23,6 @@ impl Worker {
         let Owner::Connection(key) = self.multi_node_ops.root(reply_to).owner else { return None };
         let connection = self.clients.connections.get(key)?.as_deref()?;
         (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
-    }
-
-    /// Logs a script's ACL denial on the node that its client is connected to.
-    #[cold]
-    pub(crate) fn note_refused_script(&mut self, reply_to: ReplyTo, refused: Refused) {
-        let asked = match reply_to.owner {
-            Owner::Link(link) => self.peers.links.get(link).map(|link| link.peer.node),
-            _ => None,
-        };
-        match asked.and_then(|node| self.peers.link_to(node)) {
-            Some(link) => {
-                let Refused { reason, object, user, client, .. } = &refused;
-                let words = [reason.name().as_bytes(), object, user, client.as_bytes()];
-                self.tell(link, Scope::Refused, Argv::copy_of(&words));
-            }
-            None => self.env.refused(refused),
-        }
     }
 }
 

@@ -28,7 +28,7 @@ impl Worker {
         match outcome {
             ProposalOutcome::Agreed => self.await_followers(agreed, reply_to, reply),
             ProposalOutcome::Stale => {
-                self.deferred.defer(&self.env, &mut self.transactions, request, reply_to, deadline)
+                self.deferred.defer(&self.env, &mut self.queues, request, reply_to, deadline)
             }
             ProposalOutcome::Failed(reason) => {
                 let mut bytes = Vec::new();

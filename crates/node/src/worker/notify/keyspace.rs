@@ -14,6 +14,7 @@ use crate::worker::env::Env;
 use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::Routes;
 use commands::Args;
+use commands::acl::Refused;
 use commands::events::Events;
 use commands::session::ChannelKind;
 use protocol::Version;
@@ -102,6 +103,18 @@ impl Worker {
         let request = Request { scope, db: 0, version, touch: false, partitions, words };
         let discarded_reply = self.env.discarded_reply();
         self.forward(link, Routes::new(), request, discarded_reply, self.env.deadline());
+    }
+
+    /// Reports an ACL denial in a script to the node at the other end of `link`, whose client ran it.
+    pub(crate) fn report_denial(&mut self, link: SlabId, refused: Refused) {
+        match self.peers.links.get(link).and_then(|link| self.peers.link_to(link.peer.node)) {
+            Some(link) => {
+                let Refused { reason, object, user, client, .. } = &refused;
+                let words = [reason.name().as_bytes(), object, user, client.as_bytes()];
+                self.tell(link, Scope::Refused, Argv::copy_of(&words));
+            }
+            None => self.env.refused(refused),
+        }
     }
 }
 

@@ -102,7 +102,7 @@ impl Worker {
             Status::Throttled => {
                 self.clients.note_throttled(
                     &self.env,
-                    &mut self.transactions,
+                    &mut self.queues,
                     self.multi_node_ops.root(forward.reply_to),
                     reply.try_into().ok().map(u64::from_le_bytes),
                 );

@@ -12,7 +12,6 @@ use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use crate::worker::route::DeferredCommands;
 use crate::worker::route::dispatch::{Meta, Outcome};
-use crate::worker::transaction::Transactions;
 use crate::worker::{Deferred, Worker};
 use commands::{Args, Command, Flags};
 use protocol::Reply;
@@ -94,20 +93,14 @@ impl Worker {
         }
         if is_behind {
             // This request was not tried, so the recorded blocker is another request's.
-            self.transactions.take_blocker();
+            self.queues.blocker.take();
         }
         let request = request.to_request(&routes.routes);
         if let Some(link) = self.peers.links.get_mut(link_id) {
             link.waiting.defer(routes.client);
             link.deferred_routes.insert(id, routes);
         }
-        self.deferred.defer(
-            &self.env,
-            &mut self.transactions,
-            request,
-            reply_to,
-            self.env.deadline_for_link(),
-        );
+        self.deferred.defer(&self.env, &mut self.queues, request, reply_to, self.env.deadline_for_link());
     }
 
     /// One attempt at a request of a peer; false if it cannot run now.
@@ -215,7 +208,7 @@ impl Worker {
             }
             _ if self.try_for_link(link_id, &routes, deferred.request.as_ref(), deferred.reply_to) => {}
             _ => {
-                deferred.blocker = self.transactions.take_blocker();
+                deferred.blocker = self.queues.blocker.take();
                 self.peers.links.get_mut(link_id)?.deferred_routes.insert(id, routes);
                 return Some(deferred);
             }
@@ -411,7 +404,6 @@ impl PeerLinks {
         &mut self,
         env: &Env,
         queues: &mut Queues,
-        transactions: &mut Transactions,
         link_id: SlabId,
         id: u64,
         delivery: Delivery,
@@ -419,7 +411,7 @@ impl PeerLinks {
         let reply = match delivery {
             Delivery::Bytes(bytes) => {
                 if self.links.get_mut(link_id).is_some_and(|link| link.waiting.answered(id)) {
-                    transactions.retry_soon();
+                    queues.should_retry = true;
                 }
                 PendingReply::from_vec(bytes)
             }

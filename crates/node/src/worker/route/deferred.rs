@@ -108,7 +108,7 @@ impl Worker {
             }
             None => {
                 drop(words);
-                let blocker = self.transactions.take_blocker();
+                let blocker = self.queues.blocker.take();
                 return Some(Deferred { request, reply_to, deadline, blocker });
             }
             Some(Outcome::Ready) => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),

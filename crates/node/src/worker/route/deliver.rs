@@ -19,6 +19,12 @@ impl Worker {
                 for message in std::mem::take(&mut self.queues.outgoing) {
                     self.show(&message);
                 }
+            } else if let Some(key) = self.queues.killed.pop() {
+                self.cancel_scripts_of(key);
+            } else if !self.queues.denials.is_empty() {
+                for (link, refused) in std::mem::take(&mut self.queues.denials) {
+                    self.report_denial(link, refused);
+                }
             } else if self.retry_unlocked() {
                 // This runs before connections resume and take the same locks again.
             } else if let Some(key) = self.queues.ready.pop() {
@@ -40,14 +46,9 @@ impl Worker {
         }
         match reply_to.owner {
             Owner::Connection(key) => self.deliver_to_connection(key, reply_to.slot, delivery),
-            Owner::Link(key) => self.peers.deliver_to_link(
-                &self.env,
-                &mut self.queues,
-                &mut self.transactions,
-                key,
-                reply_to.slot,
-                delivery,
-            ),
+            Owner::Link(key) => {
+                self.peers.deliver_to_link(&self.env, &mut self.queues, key, reply_to.slot, delivery)
+            }
             Owner::MultiNodeOp(key) => self.deliver_to_multi_node_op(key, reply_to.slot, delivery),
             Owner::Call(key) => self.clients.deliver_to_caller(key, delivery),
             Owner::Blocked(key) => self.deliver_to_blocked(key, reply_to.slot, delivery),

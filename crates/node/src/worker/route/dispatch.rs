@@ -13,8 +13,9 @@ use crate::base::stats::Counter;
 use crate::shared::routing::Destination;
 use crate::wire::frame::{Argv, Request, Route, Scope};
 use crate::worker::env::Env;
+use crate::worker::queues::Queues;
 use crate::worker::route::DeferredCommands;
-use crate::worker::transaction::{Hints, Transactions};
+use crate::worker::transaction::Hints;
 use crate::worker::{Deferred, Worker};
 use commands::generic::sort;
 use commands::{Args, Command, Gather, Merge, Run};
@@ -91,7 +92,7 @@ impl Worker {
             out.extend_from_slice(NO_QUORUM);
             return Outcome::Ready;
         }
-        self.deferred.defer(&self.env, &mut self.transactions, meta.request(args), reply_to, meta.deadline);
+        self.deferred.defer(&self.env, &mut self.queues, meta.request(args), reply_to, meta.deadline);
         Outcome::Deferred
     }
 
@@ -320,13 +321,13 @@ impl DeferredCommands {
     pub(crate) fn defer(
         &mut self,
         env: &Env,
-        transactions: &mut Transactions,
+        queues: &mut Queues,
         request: Request,
         reply_to: ReplyTo,
         deadline: Mono,
     ) {
         env.stat(Counter::HeldBack, 1);
-        let blocker = transactions.take_blocker();
+        let blocker = queues.blocker.take();
         env.stat(Counter::TransactionWaits, u64::from(blocker.is_some()));
         self.commands.push_back(Deferred { request, reply_to, deadline, blocker });
     }

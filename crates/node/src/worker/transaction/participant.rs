@@ -5,7 +5,6 @@ use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::execute::participant::{Step, Stop};
-use crate::shared::mail::Mail;
 use crate::transaction::message::{Header, Kind, Refused, Response, decode_outcome};
 use crate::wire::frame::Argv;
 use crate::worker::Worker;
@@ -16,7 +15,7 @@ use crate::worker::transaction::Transactions;
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;
-use stdx::{Mono, PartitionId};
+use stdx::Mono;
 
 /// A step that waits for a lock, a lease, a map or the end of a hand-over.
 pub(super) struct WaitingStep {
@@ -191,18 +190,6 @@ impl Transactions {
                 .iter_mut()
                 .filter(|branch| branch.link == place)
                 .for_each(|branch| branch.heard_at = None);
-        }
-    }
-
-    /// Tells workers that locks which they wait for were released.
-    pub(crate) fn wake_workers(&mut self, env: &Env, mut workers: Vec<(u16, PartitionId)>) {
-        workers.sort_unstable();
-        workers.dedup();
-        for (worker, partition) in workers {
-            match usize::from(worker) {
-                worker if worker == env.index => self.note_unlocked(partition),
-                worker => env.shared.post(worker, Mail::Unlocked(partition)),
-            }
         }
     }
 }

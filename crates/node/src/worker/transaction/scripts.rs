@@ -141,7 +141,7 @@ impl Worker {
         let (args, mut bytes, mut refused) = (Args::new(&words), Vec::new(), Vec::new());
         let mut reply = Reply::new(&mut bytes, called.version);
         let found = script.rules.find(args, &mut refused);
-        refused.into_iter().for_each(|refused| self.note_refused_script(context.reply_to, refused));
+        refused.into_iter().for_each(|refused| self.queues.note_denial(&self.env, context.reply_to, refused));
         let command = match found {
             Ok(command) => command,
             Err(text) => {

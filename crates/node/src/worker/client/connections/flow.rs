@@ -17,7 +17,6 @@ use crate::worker::client::Clients;
 use crate::worker::client::connection::{CHOKE_BYTES, Connection, PRESSED_BYTES};
 use crate::worker::env::Env;
 use crate::worker::queues::Queues;
-use crate::worker::transaction::Transactions;
 use crate::worker::{Flush, Worker};
 use std::sync::Arc;
 
@@ -119,7 +118,7 @@ impl Worker {
         if std::mem::take(&mut flow.has_progressed) || !(is_unread || owes_input) {
             flow.stalled_since = None;
             if flow.is_backed_up && !is_unread {
-                self.clients.has_read(&mut self.queues, &mut self.transactions, conn_id);
+                self.clients.has_read(&mut self.queues, conn_id);
             }
             return bytes;
         }
@@ -286,7 +285,7 @@ impl Clients {
     pub(crate) fn note_throttled(
         &mut self,
         env: &Env,
-        transactions: &mut Transactions,
+        queues: &mut Queues,
         root: ReplyTo,
         reply_bytes: Option<u64>,
     ) {
@@ -315,7 +314,7 @@ impl Clients {
                 .for_each(|(caller, it)| caller.reservation = Some(it)),
             _ => {}
         }
-        transactions.retry_soon();
+        queues.should_retry = true;
     }
 
     /// Whether this client's requests are deferred because of its replies.
@@ -360,7 +359,7 @@ impl Clients {
 
     /// Resumes a connection, if possible, after its client has read output.
     #[inline]
-    pub(crate) fn has_read(&mut self, queues: &mut Queues, transactions: &mut Transactions, conn_id: SlabId) {
+    pub(crate) fn has_read(&mut self, queues: &mut Queues, conn_id: SlabId) {
         let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         connection.flow.has_progressed = true;
         if connection.unread_bytes() > PRESSED_BYTES {
@@ -369,7 +368,7 @@ impl Clients {
         connection.flow.drained();
         connection.release_room();
         if std::mem::take(&mut connection.flow.is_backed_up) || connection.flow.is_throttled {
-            transactions.retry_soon();
+            queues.should_retry = true;
             queues.go_on_next_turn(Flush::Connection(conn_id));
         }
     }

@@ -83,8 +83,8 @@ impl Worker {
         let Some(caller) = self.clients.callers.remove(key) else { return };
         let key = self.clients.callers.insert(caller);
         let reply_to = self.env.reply_to(Owner::Call(key), 0);
-        self.clients.note_throttled(&self.env, &mut self.transactions, reply_to, Some(reply_bytes as u64));
-        self.deferred.defer(&self.env, &mut self.transactions, request, reply_to, self.env.deadline());
+        self.clients.note_throttled(&self.env, &mut self.queues, reply_to, Some(reply_bytes as u64));
+        self.deferred.defer(&self.env, &mut self.queues, request, reply_to, self.env.deadline());
     }
 }
 

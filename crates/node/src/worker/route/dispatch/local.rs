@@ -35,7 +35,7 @@ impl Worker {
         match self.run_one_step(command, args, meta, routes, reply_to, out) {
             // One key is unlocked sooner or later; several might never be unlocked at the same time.
             Err(Refusal::Locked(blocker)) if !has_several_keys() => {
-                self.transactions.note_blocker(blocker);
+                self.queues.blocker = Some(blocker);
                 Err(Refusal::Locked(blocker))
             }
             Err(refusal @ (Refusal::Locked(_) | Refusal::NeedsTransaction)) => {
@@ -183,11 +183,11 @@ impl Worker {
         let now = executor.now;
         self.env.now = now;
         if !unlocked.is_empty() {
-            self.transactions.wake_workers(&self.env, unlocked);
+            self.queues.wake_workers(&self.env, unlocked);
         }
         self.queues.has_woken |= !woken.is_empty();
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
-        refused.into_iter().for_each(|refused| self.note_refused_script(reply_to, refused));
+        refused.into_iter().for_each(|refused| self.queues.note_denial(&self.env, reply_to, refused));
         if lookups.0 > 0 {
             self.env.stat(Counter::Hits, lookups.0);
         }
