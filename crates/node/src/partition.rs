@@ -16,7 +16,7 @@ pub(crate) mod min_replicas;
 pub(crate) mod pending_invalidations;
 mod replica_data;
 mod role;
-mod watched_keys;
+pub(super) mod watched_keys;
 
 use self::blocked_clients::BlockedClients;
 use self::branch::Branches;

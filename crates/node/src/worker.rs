@@ -47,7 +47,14 @@ use crate::execute::host::NodeHost;
 use crate::partition::key_locks::Blocker;
 use crate::shared::Shared;
 use crate::shared::mail::Mail;
+use crate::shared::memory::LONG_TRANSACTION;
 use crate::wire::frame::{Request, Route};
+use crate::worker::fast_path::BatchBuffers;
+use crate::worker::notify::Notifier;
+use crate::worker::peer::Sender;
+use crate::worker::route::LocalRunner;
+use crate::worker::transaction::TransactionRunner;
+use crate::worker::transaction::scripts::{SLICE_MAX, SLICE_MIN};
 use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -114,7 +121,7 @@ pub struct Worker {
     env: Env,
     queues: Queues,
     clients: Clients,
-    fast_path: FastPath,
+    buffers: BatchBuffers,
     peers: PeerLinks,
     deferred: DeferredCommands,
     multi_node_ops: MultiNodeOps,
@@ -134,7 +141,7 @@ impl Worker {
         Worker {
             queues: Queues::default(),
             clients: Clients::new(now),
-            fast_path: FastPath::default(),
+            buffers: BatchBuffers::default(),
             peers: PeerLinks::new(now),
             deferred: DeferredCommands::new(now),
             multi_node_ops: MultiNodeOps::default(),
@@ -172,13 +179,13 @@ impl Worker {
                 Flush::Link(key) => self.process_link(key),
             }
         }
-        self.publish_events();
+        self.sender().publish_events();
         self.settle();
         // Deliveries and resumed connections may have raised more events.
-        self.publish_events();
+        self.sender().publish_events();
         self.settle();
         self.peers.replicate(&self.env, &mut self.queues, &mut self.notify, false);
-        self.spread_changes();
+        self.notifier().spread_changes();
         self.clients.uncork(&mut self.env, &mut self.queues);
         self.close_departed();
     }
@@ -241,7 +248,7 @@ impl Worker {
             self.deferred.retry_at = self.env.now + RETRY_PERIOD;
             self.clients.check_waits(&self.env, &mut self.queues);
             self.retry_deferred();
-            self.retry_transactions();
+            self.transaction_runner().retry_transactions();
             self.blocking.retry_blocked(&mut self.queues);
         }
         if self.env.now >= self.cron.timeout_at {
@@ -259,20 +266,20 @@ impl Worker {
                 // Transactions wait for the first map, but not for ever.
                 self.clients.resume_stalled(&mut self.queues);
             }
-            self.distrust_without_lease();
-            self.limit_tracked_keys();
-            self.maintain_transactions();
+            self.notifier().distrust_without_lease();
+            self.notifier().limit_tracked_keys();
+            self.transaction_runner().maintain_transactions();
             self.peers.tell_working(&self.env, &mut self.queues, &mut self.deferred);
-            self.tell_missed();
-            self.queues.sweep_blocked(&self.env);
+            self.sender().tell_missed();
+            self.local().sweep_blocked();
             self.cron.begin_expiry(&self.env);
             self.clients.refresh_records(&self.env);
             self.env.shared.end_pause(self.env.now);
         }
         if self.env.now >= self.clients.idle_at {
             self.clients.idle_at = self.env.now + IDLE_PERIOD;
-            self.close_idle();
-            self.close_slow();
+            self.clients.close_idle(&self.env, &mut self.queues);
+            self.clients.close_slow(&self.env, &mut self.queues);
         }
         self.time_out_blocked();
         if self.env.now >= self.peers.attach_at {
@@ -306,22 +313,26 @@ impl Worker {
                     self.refresh_routing();
                     self.clients.refresh_users(&self.env, &mut self.queues, &self.blocking);
                     self.retry_deferred();
-                    self.retry_transactions();
+                    self.transaction_runner().retry_transactions();
                     self.clients.resume_stalled(&mut self.queues);
                     std::mem::take(&mut self.clients.paused_calls)
                         .into_iter()
                         .for_each(|call| self.run_call(call));
                 }
                 Mail::Monitor(key, line) => self.clients.show_line(&self.env, &mut self.queues, key, &line),
-                Mail::Publish(outgoing) => outgoing.iter().for_each(|message| self.show(message)),
-                Mail::Changes(link, changes) => self.take_changes(link, &changes),
-                Mail::Invalidation(key, invalidated) => self.send_invalidation(key, &invalidated, true),
+                Mail::Publish(outgoing) => outgoing
+                    .iter()
+                    .for_each(|message| self.clients.show(&self.env, &mut self.queues, message)),
+                Mail::Changes(link, changes) => self.notifier().take_changes(link, &changes),
+                Mail::Invalidation(key, invalidated) => {
+                    self.clients.send_invalidation(&self.env, &mut self.queues, key, &invalidated, true)
+                }
                 Mail::Resume(key) => self.queues.ready.push(key),
                 Mail::Admit(key) => self.peers.admit_request(&self.env, &mut self.queues, key),
                 Mail::RetryDeferred => self.queues.should_retry = true,
-                Mail::Kill(key) => self.kill(key),
+                Mail::Kill(key) => self.clients.kill(&self.env, &mut self.queues, key),
                 Mail::Unblock(key, how) => self.unblock(key, how),
-                Mail::WantEvents => self.tell_wanted_events(),
+                Mail::WantEvents => self.sender().tell_wanted_events(),
                 Mail::AskForCopies => self.peers.ask_for_copies(&self.env, &mut self.queues),
                 Mail::TakeCopies => self.cron.fallen.clear(),
                 Mail::Call(call) => self.run_call(call),
@@ -339,10 +350,106 @@ impl Worker {
         if self.env.shared.routing_version() != self.env.routing.version().0 {
             let before = std::mem::replace(&mut self.env.routing, self.env.shared.routing());
             self.env.cells = self.env.shared.cells();
-            self.distrust_moved(&before);
+            self.notifier().distrust_moved(&before);
             self.cron.note_fallen(&self.env, &before.map);
             self.env.note_missing_replicas();
         }
+    }
+
+    /// Whether a script waits for its next time slice.
+    pub fn has_background_scripts(&self) -> bool {
+        self.transactions.has_yielded()
+    }
+
+    /// Gives one long-running script its next time slice.
+    pub fn run_background_script(&mut self) {
+        let Some(key) = self.transactions.yielded.pop_front() else { return };
+        let last_turn_began = self.env.turn_began;
+        self.begin_turn();
+        let until = self.env.now + (self.env.now.since(last_turn_began) / 2).clamp(SLICE_MIN, SLICE_MAX);
+        self.transaction_runner().resume(key, until);
+        self.end_turn();
+    }
+
+    /// Sums this worker's transit memory and handles stalled clients. Runs about twenty times a second.
+    pub(crate) fn survey_buffers(&mut self) {
+        self.env.refresh_pressure();
+        let has_plenty = self.env.shared.transit_bytes() < self.env.shared.transit_budget() / 2;
+        let mut bytes = 0;
+        for key in self.clients.connections.keys() {
+            bytes += self.clients.survey_connection(&self.env, &mut self.queues, key, has_plenty);
+        }
+        for key in self.peers.links.keys() {
+            bytes += self.peers.links.get(key).map_or(0, |link| link.buffered_bytes());
+            self.peers.link_has_sent(&self.env, &mut self.queues, key);
+            self.peers.release_stalled_request(&self.env, key);
+        }
+        let forwards = self.peers.forwards.keys();
+        let requests =
+            forwards.iter().filter_map(|key| self.peers.forwards.get(*key)).map(|forward| &forward.request);
+        bytes += requests
+            .chain(self.deferred.commands.iter().map(|deferred| &deferred.request))
+            .map(|request| request.words.len_bytes())
+            .sum::<usize>();
+        bytes += self.clients.paused_calls.iter().map(|call| call.words.len_bytes()).sum::<usize>();
+        let is_unknown = self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
+        self.env
+            .shared
+            .memory
+            .note_buffered(self.env.index, if is_unknown { u64::MAX } else { bytes as u64 });
+    }
+
+    #[inline(always)]
+    fn notifier(&mut self) -> Notifier<'_> {
+        let Self { notify, env, queues, clients, peers, multi_node_ops, .. } = self;
+        Notifier { notify, env, queues, clients, peers, multi_node_ops }
+    }
+
+    #[inline(always)]
+    fn sender(&mut self) -> Sender<'_> {
+        let Self { peers, env, queues, notify, multi_node_ops, blocking, .. } = self;
+        Sender { peers, env, queues, notify, multi_node_ops, blocking }
+    }
+
+    #[inline(always)]
+    fn local(&mut self) -> LocalRunner<'_> {
+        let Self { env, queues, notify, scripts, cron, .. } = self;
+        LocalRunner { env, queues, notify, scripts, cron }
+    }
+
+    #[inline(always)]
+    fn transaction_runner(&mut self) -> TransactionRunner<'_> {
+        let Self {
+            transactions,
+            env,
+            queues,
+            clients,
+            peers,
+            multi_node_ops,
+            blocking,
+            notify,
+            scripts,
+            cron,
+            ..
+        } = self;
+        TransactionRunner {
+            transactions,
+            env,
+            queues,
+            clients,
+            peers,
+            multi_node_ops,
+            blocking,
+            notify,
+            scripts,
+            cron,
+        }
+    }
+
+    #[inline(always)]
+    fn fast_path(&mut self) -> FastPath<'_> {
+        let Self { buffers, env, queues, peers, cron, sampler, .. } = self;
+        FastPath { buffers, env, queues, peers, cron, sampler }
     }
 }
 

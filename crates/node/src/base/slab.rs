@@ -11,6 +11,19 @@ pub struct SlabId {
     pub generation: u32,
 }
 
+impl SlabId {
+    /// The id as a number, which names a request on a link.
+    #[inline]
+    pub(crate) fn to_bits(self) -> u64 {
+        u64::from(self.index) << 32 | u64::from(self.generation)
+    }
+
+    #[inline]
+    pub(crate) fn from_bits(bits: u64) -> SlabId {
+        SlabId { index: (bits >> 32) as u32, generation: bits as u32 }
+    }
+}
+
 /// A cheap hasher for keys that are request ids, node ids or already hashes.
 #[derive(Default)]
 pub(crate) struct IdHasher(u64);

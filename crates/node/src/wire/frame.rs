@@ -166,6 +166,11 @@ impl<'a> RequestRef<'a> {
 }
 
 impl Request {
+    /// A request of this node itself, to which no client's settings apply.
+    pub(crate) fn internal(scope: Scope, words: Argv) -> Request {
+        Request { scope, db: 0, version: Version::Resp2, touch: false, partitions: Vec::new(), words }
+    }
+
     /// Borrows it as a [`RequestRef`].
     pub(crate) fn as_ref(&self) -> RequestRef<'_> {
         RequestRef {

@@ -33,7 +33,7 @@ use crate::worker::env::Env;
 use crate::worker::queues::Queues;
 use commands::table::{Blocking, Wait};
 use commands::{Args, Command};
-use protocol::Reply;
+use protocol::{Reply, Value};
 use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -140,7 +140,7 @@ impl Worker {
                 let mark = out.len();
                 let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
                 let meta = Meta { scope: Scope::Attempt, ..*meta };
-                match self.run_one_step(command, args, &meta, &routes, reply_to, out) {
+                match self.local().run_one_step(command, args, &meta, &routes, reply_to, out) {
                     Ok(outcome) if out.len() > mark => return Some(outcome),
                     Ok(_) | Err(Refusal::Locked(_) | Refusal::NeedsTransaction) => {}
                     Err(_) => return None,
@@ -201,7 +201,7 @@ impl Worker {
         if let Some(error) = self.clients.refusal_of_waiting(&self.env, blocked_for, command, args) {
             let mut out = Vec::new();
             Reply::new(&mut out, request.version).error(&error);
-            return self.blocking.answer_blocked(&self.env, &mut self.queues, &mut self.clients, key, out);
+            return self.answer_blocked(key, out);
         }
         let parts = match blocking.on_some {
             Some(on_some) => parts_by_primary(&self.env.routing, command, args, on_some),
@@ -264,7 +264,7 @@ impl Worker {
                 Destination::Here => {
                     let args = Args::new(&list);
                     let client = Client::new(blocking, args, since, reply_to);
-                    let awaited = self.executor(&meta, reply_to, |executor| {
+                    let awaited = self.local().executor(&meta, reply_to, |executor| {
                         executor.await_data(command, blocking, args, &routes, &client)
                     });
                     if awaited != Ok(false) {
@@ -283,7 +283,8 @@ impl Worker {
                     drop(list);
                     request.words.push(&since.to_le_bytes());
                     let forward = self.peers.forwards.next_key();
-                    self.forward(link, routes, request, reply_to, self.env.now + AWAIT_MAX);
+                    let deadline = self.env.now + AWAIT_MAX;
+                    self.sender().forward(link, routes, request, reply_to, deadline);
                     if let Some(State::Awaiting { forwards, .. }) =
                         self.blocking.blocked.get_mut(key).map(|it| &mut it.state)
                     {
@@ -302,9 +303,7 @@ impl Worker {
         }
         match (&mut blocked.state, delivery) {
             (State::Attempting, Delivery::Bytes(reply)) if reply.is_empty() => self.await_data(key),
-            (State::Attempting, Delivery::Bytes(reply)) => {
-                self.blocking.answer_blocked(&self.env, &mut self.queues, &mut self.clients, key, reply)
-            }
+            (State::Attempting, Delivery::Bytes(reply)) => self.answer_blocked(key, reply),
             (State::FindingOut, Delivery::Bytes(reply)) => self.found_out(key, reply),
             (State::Awaiting { .. }, Delivery::Bytes(_)) => {
                 self.cancel_awaits(key);
@@ -322,27 +321,43 @@ impl Worker {
                         self.found_out(key, reply);
                     }
                     By::Attempt if reply.is_empty() => self.await_data(key),
-                    By::Attempt => self.blocking.answer_blocked(
-                        &self.env,
-                        &mut self.queues,
-                        &mut self.clients,
-                        key,
-                        reply,
-                    ),
+                    By::Attempt => self.answer_blocked(key, reply),
                 }
             }
             (State::Gated { .. }, Delivery::Unconfirmed { wrote }) => {
-                self.blocking.answer_blocked(
-                    &self.env,
-                    &mut self.queues,
-                    &mut self.clients,
-                    key,
-                    unconfirmed(wrote).to_vec(),
-                );
+                self.answer_blocked(key, unconfirmed(wrote).to_vec());
             }
             // Left over from an attempt that found nothing.
             (_, Delivery::Bytes(_) | Delivery::Released | Delivery::Unconfirmed { .. }) => {}
         }
+    }
+
+    /// Runs the next lookup, last key first; makes the first attempt when none is left.
+    pub(super) fn find_out(&mut self, key: SlabId) {
+        let deadline = self.env.deadline();
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
+        let Some((_, words)) = blocked.questions.last() else {
+            blocked.take_answers();
+            return self.begin_round(key);
+        };
+        blocked.state = State::FindingOut;
+        let Request { db, version, touch, .. } = blocked.request;
+        let (scope, words) = (Scope::Beforehand, words.clone());
+        let partitions = blocked.request.partitions.clone();
+        let request = Request { scope, db, version, touch, partitions, words };
+        let round = blocked.round;
+        self.send_part(key, round, &request, deadline);
+    }
+
+    /// Handles the result of the latest lookup of [`Worker::find_out`].
+    pub(super) fn found_out(&mut self, key: SlabId, reply: Vec<u8>) {
+        let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&reply) else {
+            return self.answer_blocked(key, reply);
+        };
+        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
+        let Some((position, _)) = blocked.questions.pop() else { return };
+        blocked.answers.push((position, id));
+        self.find_out(key);
     }
 }
 

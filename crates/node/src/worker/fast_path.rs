@@ -8,12 +8,27 @@ mod reads;
 
 use self::batch::Replies;
 use self::parsed_batch::ParsedBatch;
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
+use crate::worker::stats::hot_key_sampling::Sampler;
 
 /// Buffers that every batch reuses.
 #[derive(Default)]
-pub(crate) struct FastPath {
+pub(crate) struct BatchBuffers {
     /// Buffer for commands parsed ahead, reused for every connection.
     pub(super) batch: Option<Box<ParsedBatch>>,
     /// Reused buffer for the replies of a batch.
     replies: Replies,
+}
+
+/// Runs the batches of clients and of links.
+pub(crate) struct FastPath<'w> {
+    pub(super) buffers: &'w mut BatchBuffers,
+    pub(super) env: &'w mut Env,
+    pub(super) queues: &'w mut Queues,
+    pub(super) peers: &'w mut PeerLinks,
+    pub(super) cron: &'w mut Cron,
+    pub(super) sampler: &'w mut Sampler,
 }

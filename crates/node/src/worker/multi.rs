@@ -19,7 +19,7 @@ use super::route::dispatch::{Meta, Outcome};
 use super::transaction::Hints;
 use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::slab::SlabId;
-use crate::transaction::multi::{command_header, encode_watches, split_array};
+use crate::transaction::multi::{Watched, command_header, encode_watches, split_array};
 use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
@@ -132,7 +132,10 @@ impl Worker {
             }
             "watch" => self.watch(conn_id, connection, args, mode),
             "exec" => self.exec(conn_id, connection, mode),
-            "wait" | "waitaof" => self.wait(conn_id, connection, command, args, mode),
+            "wait" | "waitaof" => {
+                connection.in_flight_version = self.peers.in_flight_version(&self.env, connection);
+                self.clients.wait(&self.env, &mut self.queues, conn_id, connection, (command, args), mode)
+            }
             // A second MONITOR gets no reply.
             "monitor" if connection.session.monitoring => Some(false),
             "monitor" => {
@@ -243,7 +246,7 @@ impl Worker {
         let has_rest = entries.iter().any(|entry| matches!(entry, Entry::Here { .. }));
         connection.note_sent(Path::Other, true);
         connection.await_reply(has_rest, discard);
-        let libraries = self.queues.libraries_of(&self.env, &entries);
+        let libraries = self.local().libraries_of(&entries);
         let version = connection.session.version;
         let plan = ExecPlan { connection: key, entries, keyed: None, rest: Vec::new(), looked_at: 0 };
         let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, version, Kind::Exec(plan), 1));
@@ -266,8 +269,13 @@ impl Worker {
                 (self.env.reply_to(Owner::MultiNodeOp(op), 0), request.words.iter().collect::<Vec<_>>());
             let (meta, hints, mut out) =
                 (meta_of(&request, self.env.deadline()), Hints { libraries, refusal: None }, Vec::new());
-            if self.begin_transaction((command, Args::new(&words)), &meta, hints, part, &mut out)
-                == Outcome::Ready
+            if self.transaction_runner().begin_transaction(
+                (command, Args::new(&words)),
+                &meta,
+                hints,
+                part,
+                &mut out,
+            ) == Outcome::Ready
             {
                 self.queues.deliveries.push_back((part, Delivery::Bytes(out)));
             }
@@ -353,6 +361,50 @@ impl Worker {
             *place = Some(connection);
         }
         bytes
+    }
+
+    pub(super) fn watch(
+        &mut self,
+        key: SlabId,
+        connection: &mut Connection,
+        args: Args<'_>,
+        mode: ReplyMode,
+    ) -> Option<bool> {
+        let db = connection.session.db;
+        let keys: Vec<(u8, Vec<u8>)> = args.tail(1).iter().map(|word| (db, word.to_vec())).collect();
+        if let Some(tokens) = self.env.tokens_here(&keys) {
+            let watched = keys.into_iter().zip(tokens).map(|((db, key), token)| Watched { db, key, token });
+            connection.watches.extend(watched);
+            connection.session.watching = connection.watches.len();
+            return self.env.answer(connection, Ok(()), mode);
+        }
+        let reply_to = self.env.reply_to(Owner::Connection(key), connection.next_slot());
+        connection.in_flight_version = self.peers.in_flight_version(&self.env, connection);
+        connection.watches_to_come += 1;
+        let discard = connection.discards(mode);
+        connection.note_sent(Path::Other, false);
+        connection.await_reply(false, discard);
+        let parts = keys.len();
+        let words: Vec<Argv> = keys.iter().map(|(_, name)| Argv::copy_of(&[b"watch", name])).collect();
+        let kind = Kind::Watch { connection: key, keys };
+        let op = MultiNodeOp::new(reply_to, connection.session.version, kind, parts);
+        let op = self.multi_node_ops.ops.insert(op);
+        let command = lookup(b"watch").expect("WATCH is in the table");
+        let deadline = self.env.deadline();
+        for (part, words) in words.into_iter().enumerate() {
+            let request = Request {
+                scope: Scope::Watch,
+                db,
+                version: Version::Resp2,
+                touch: false,
+                partitions: Vec::new(),
+                words,
+            };
+            if self.start_part(op, part, command, request, deadline) {
+                connection.set_deferred(reply_to.slot, true);
+            }
+        }
+        Some(false)
     }
 }
 

@@ -9,6 +9,11 @@ mod tracking_table;
 use self::tracking::Trackers;
 use crate::base::invalidation::Change;
 use crate::base::subscriptions::Published;
+use crate::worker::client::Clients;
+use crate::worker::env::Env;
+use crate::worker::multi_node::MultiNodeOps;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use commands::events::Event;
 
 /// Events, messages and invalidations that are still to be sent.
@@ -21,4 +26,14 @@ pub(crate) struct Notifications {
     /// Clients with CLIENT TRACKING, and key changes to send to the tracking clients of all nodes.
     pub(super) trackers: Trackers,
     pub(super) changes: Vec<Change>,
+}
+
+/// Decides which tracking clients get invalidations, and writes those.
+pub(crate) struct Notifier<'w> {
+    pub(super) notify: &'w mut Notifications,
+    pub(super) env: &'w Env,
+    pub(super) queues: &'w mut Queues,
+    pub(super) clients: &'w mut Clients,
+    pub(super) peers: &'w mut PeerLinks,
+    pub(super) multi_node_ops: &'w MultiNodeOps,
 }

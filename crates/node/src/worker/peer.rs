@@ -15,7 +15,12 @@ use self::missed_messages::Missed;
 use self::relay::Relay;
 use crate::base::slab::{Slab, SlabId};
 use crate::worker::Forward;
+use crate::worker::blocking::BlockedCommands;
+use crate::worker::env::Env;
 use crate::worker::fast_path::forwarder::Peers;
+use crate::worker::multi_node::MultiNodeOps;
+use crate::worker::notify::Notifications;
+use crate::worker::queues::Queues;
 use std::collections::{BTreeMap, HashMap};
 use stdx::{Mono, NodeId};
 
@@ -48,4 +53,14 @@ impl PeerLinks {
             working_at: now,
         }
     }
+}
+
+/// Puts requests on links. It runs no command and handles no response.
+pub(crate) struct Sender<'w> {
+    pub(super) peers: &'w mut PeerLinks,
+    pub(super) env: &'w Env,
+    pub(super) queues: &'w mut Queues,
+    pub(super) notify: &'w mut Notifications,
+    pub(super) multi_node_ops: &'w MultiNodeOps,
+    pub(super) blocking: &'w BlockedCommands,
 }

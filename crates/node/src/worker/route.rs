@@ -7,6 +7,11 @@ pub(crate) mod scripts;
 pub(crate) mod stale_reads;
 
 use crate::worker::Deferred;
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
+use crate::worker::notify::Notifications;
+use crate::worker::queues::Queues;
+use crate::worker::route::scripts::ScriptRuns;
 use std::collections::VecDeque;
 use stdx::Mono;
 
@@ -22,4 +27,13 @@ impl DeferredCommands {
     pub(super) fn new(now: Mono) -> DeferredCommands {
         DeferredCommands { commands: VecDeque::new(), has_come_back: false, retry_at: now }
     }
+}
+
+/// Runs requests on this node's partitions. It routes nothing, and knows no connection or link.
+pub(crate) struct LocalRunner<'w> {
+    pub(super) env: &'w mut Env,
+    pub(super) queues: &'w mut Queues,
+    pub(super) notify: &'w mut Notifications,
+    pub(super) scripts: &'w mut ScriptRuns,
+    pub(super) cron: &'w mut Cron,
 }

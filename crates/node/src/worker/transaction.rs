@@ -7,18 +7,27 @@ mod member;
 mod participant;
 mod recovery;
 mod scheduling;
-mod scripts;
+pub(super) mod scripts;
 
 pub(super) use self::recovery::Recovery;
 pub(super) use self::scheduling::Hints;
 
 use self::group::Group;
 use self::participant::WaitingStep;
-use super::Worker;
 use crate::base::slab::{IdHasher, Slab, SlabId};
 use crate::base::transaction_id::TransactionId;
 use crate::execute::script::Interpreters;
 use crate::shared::Shared;
+use crate::worker::blocking::BlockedCommands;
+use crate::worker::client::Clients;
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
+use crate::worker::multi_node::MultiNodeOps;
+use crate::worker::notify::{Notifications, Notifier};
+use crate::worker::peer::{PeerLinks, Sender};
+use crate::worker::queues::Queues;
+use crate::worker::route::LocalRunner;
+use crate::worker::route::scripts::ScriptRuns;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
 use stdx::PartitionId;
@@ -33,7 +42,7 @@ pub(crate) struct Transactions {
     /// Those that start at the end of this turn.
     ready: VecDeque<SlabId>,
     /// Those whose scripts wait for a time slice.
-    yielded: VecDeque<SlabId>,
+    pub(super) yielded: VecDeque<SlabId>,
     /// The newest one that names a key, by the key's hash.
     by_key: HashMap<u64, SlabId, BuildHasherDefault<IdHasher>>,
     /// The one that the next requests of a connection's pipeline may join, and how many have joined.
@@ -45,6 +54,40 @@ pub(crate) struct Transactions {
     waiting: Vec<WaitingStep>,
     /// Those whose participants are being asked.
     recovering: BTreeSet<TransactionId>,
+}
+
+impl TransactionRunner<'_> {
+    /// Retries the steps and transactions whose wait ends without a notification.
+    pub(super) fn retry_transactions(&mut self) {
+        self.retry_steps();
+        self.transactions.start_overdue(self.env);
+    }
+
+    /// Periodic maintenance, about twenty times a second.
+    pub(super) fn maintain_transactions(&mut self) {
+        self.send_heartbeats();
+        self.send_forgettable();
+        self.sweep_branches();
+        self.transactions.interpreters.shrink();
+    }
+
+    #[inline(always)]
+    fn notifier(&mut self) -> Notifier<'_> {
+        let Self { notify, env, queues, clients, peers, multi_node_ops, .. } = self;
+        Notifier { notify, env, queues, clients, peers, multi_node_ops }
+    }
+
+    #[inline(always)]
+    fn sender(&mut self) -> Sender<'_> {
+        let Self { peers, env, queues, notify, multi_node_ops, blocking, .. } = self;
+        Sender { peers, env, queues, notify, multi_node_ops, blocking }
+    }
+
+    #[inline(always)]
+    fn local(&mut self) -> LocalRunner<'_> {
+        let Self { env, queues, notify, scripts, cron, .. } = self;
+        LocalRunner { env, queues, notify, scripts, cron }
+    }
 }
 
 impl Transactions {
@@ -82,35 +125,16 @@ impl Transactions {
     }
 }
 
-impl Worker {
-    /// Retries what has waited for locks that are free now; false if there is nothing.
-    pub(super) fn retry_unlocked(&mut self) -> bool {
-        if self.queues.unlocked.is_empty() && !std::mem::take(&mut self.queues.should_retry) {
-            return false;
-        }
-        let (me, mut followers) = (self.env.discarded_reply().worker, Vec::new());
-        for partition in std::mem::take(&mut self.queues.unlocked) {
-            if let Some(cell) = self.env.cells.get(partition) {
-                cell.state.lock().branches.locks.unmark(me, |worker| followers.push((worker, partition)));
-            }
-        }
-        self.retry_deferred();
-        self.retry_steps();
-        self.queues.wake_workers(&self.env, followers);
-        true
-    }
-
-    /// Retries the steps and transactions whose wait ends without a notification.
-    pub(super) fn retry_transactions(&mut self) {
-        self.retry_steps();
-        self.transactions.start_overdue(&self.env);
-    }
-
-    /// Periodic maintenance, about twenty times a second.
-    pub(super) fn maintain_transactions(&mut self) {
-        self.send_heartbeats();
-        self.send_forgettable();
-        self.sweep_branches();
-        self.transactions.interpreters.shrink();
-    }
+/// Coordinates transactions and takes part in them. It never routes a command or resumes a connection.
+pub(crate) struct TransactionRunner<'w> {
+    pub(super) transactions: &'w mut Transactions,
+    pub(super) env: &'w mut Env,
+    pub(super) queues: &'w mut Queues,
+    pub(super) clients: &'w mut Clients,
+    pub(super) peers: &'w mut PeerLinks,
+    pub(super) multi_node_ops: &'w mut MultiNodeOps,
+    pub(super) blocking: &'w BlockedCommands,
+    pub(super) notify: &'w mut Notifications,
+    pub(super) scripts: &'w mut ScriptRuns,
+    pub(super) cron: &'w mut Cron,
 }

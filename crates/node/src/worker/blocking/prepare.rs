@@ -1,16 +1,13 @@
 //! Lookups before a blocking command's first attempt: a stream's last ID, for `XREAD` with `$`.
 
-use super::{Blocked, State};
-use crate::base::slab::SlabId;
-use crate::wire::frame::{Argv, Request, Scope};
-use crate::worker::Worker;
+use super::Blocked;
+use crate::wire::frame::Argv;
 use commands::table::Blocking;
 use commands::{Args, Command};
-use protocol::Value;
 
 impl Blocked {
     /// Replaces the placeholder arguments with the results of the lookups.
-    fn take_answers(&mut self) {
+    pub(super) fn take_answers(&mut self) {
         if self.answers.is_empty() {
             return;
         }
@@ -20,36 +17,6 @@ impl Blocked {
         let words = Argv::copy_of(&words);
         self.request.words = words;
         self.answers.clear();
-    }
-}
-
-impl Worker {
-    /// Runs the next lookup, last key first; makes the first attempt when none is left.
-    pub(super) fn find_out(&mut self, key: SlabId) {
-        let deadline = self.env.deadline();
-        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        let Some((_, words)) = blocked.questions.last() else {
-            blocked.take_answers();
-            return self.begin_round(key);
-        };
-        blocked.state = State::FindingOut;
-        let Request { db, version, touch, .. } = blocked.request;
-        let (scope, words) = (Scope::Beforehand, words.clone());
-        let partitions = blocked.request.partitions.clone();
-        let request = Request { scope, db, version, touch, partitions, words };
-        let round = blocked.round;
-        self.send_part(key, round, &request, deadline);
-    }
-
-    /// Handles the result of the latest lookup of [`Worker::find_out`].
-    pub(super) fn found_out(&mut self, key: SlabId, reply: Vec<u8>) {
-        let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&reply) else {
-            return self.blocking.answer_blocked(&self.env, &mut self.queues, &mut self.clients, key, reply);
-        };
-        let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        let Some((position, _)) = blocked.questions.pop() else { return };
-        blocked.answers.push((position, id));
-        self.find_out(key);
     }
 }
 

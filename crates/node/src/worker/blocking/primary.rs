@@ -4,15 +4,13 @@ use crate::base::reply_to::{ReplyTo, wakes};
 use crate::execute::Refusal;
 use crate::partition::blocked_clients::Client;
 use crate::wire::frame::Route;
-use crate::worker::Worker;
-use crate::worker::env::Env;
-use crate::worker::queues::Queues;
+use crate::worker::route::LocalRunner;
 use crate::worker::route::dispatch::{Meta, Outcome};
 use commands::table::Blocking;
 use commands::{Args, Command};
 use std::sync::atomic::Ordering;
 
-impl Worker {
+impl LocalRunner<'_> {
     /// Registers a blocked client whose await came over a link; replies as soon as there may be data.
     pub(crate) fn run_await(
         &mut self,
@@ -49,31 +47,29 @@ impl Worker {
         })?;
         Ok(Outcome::Ready)
     }
-}
 
-impl Queues {
     /// Wakes clients for data that the client woken earlier never fetched; its node may have failed.
-    pub(crate) fn sweep_blocked(&mut self, env: &Env) {
-        if !env.shared.has_blocked.load(Ordering::Relaxed) {
+    pub(crate) fn sweep_blocked(&mut self) {
+        if !self.env.shared.has_blocked.load(Ordering::Relaxed) {
             return;
         }
-        let (me, workers) = (env.index, env.shared.config.workers);
+        let (me, workers) = (self.env.index, self.env.shared.config.workers);
         let (mut woken, mut any) = (Vec::new(), false);
-        for cell in env.cells.iter().skip(me).step_by(workers) {
+        for cell in self.env.cells.iter().skip(me).step_by(workers) {
             let Some(mut state) = cell.state.try_lock() else {
                 any = true;
                 continue;
             };
             let state = &mut *state;
             if !state.blocked.is_empty() {
-                state.blocked.sweep(&state.store, env.wall, &mut woken);
+                state.blocked.sweep(&state.store, self.env.wall, &mut woken);
                 any |= !state.blocked.is_empty();
             }
         }
         if !any && workers == 1 {
-            env.shared.has_blocked.store(false, Ordering::Relaxed);
+            self.env.shared.has_blocked.store(false, Ordering::Relaxed);
         }
-        self.deliveries.extend(woken.into_iter().map(wakes));
+        self.queues.deliveries.extend(woken.into_iter().map(wakes));
     }
 }
 

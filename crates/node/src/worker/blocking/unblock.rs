@@ -9,6 +9,7 @@ use crate::worker::blocking::BlockedCommands;
 use crate::worker::client::Clients;
 use crate::worker::env::Env;
 use crate::worker::multi_node::scatter_gather::meta_of;
+use crate::worker::peer::Sender;
 use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::{Meta, Routes};
 use crate::worker::{Forward, Worker};
@@ -46,7 +47,7 @@ impl Worker {
             End::TimedOut | End::Nothing => (blocked.blocking.nothing)(&mut reply, true),
             End::Error => reply.error(UNBLOCKED),
         }
-        self.blocking.answer_blocked(&self.env, &mut self.queues, &mut self.clients, key, out);
+        self.answer_blocked(key, out);
     }
 
     /// Removes the client from all its wait queues.
@@ -68,27 +69,15 @@ impl Worker {
             };
             let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
             // If this is refused, the end of the primary epoch has already woken the client.
-            let _: Result<(), Refusal> = self.executor(&meta, reply_to, |executor| {
+            let _: Result<(), Refusal> = self.local().executor(&meta, reply_to, |executor| {
                 executor.cancel_await(command, args, &routes, reply_to)
             });
         }
         for id in forwards {
             if let Some(forward) = self.peers.take_forward(id) {
-                self.cancel_forward(id, &forward);
+                self.sender().cancel_forward(id, &forward);
             }
         }
-    }
-
-    /// Cancels a forwarded request at the node that holds it.
-    pub(crate) fn cancel_forward(&mut self, id: SlabId, forward: &Forward) {
-        let mut request = Request { scope: Scope::Cancel, ..forward.request.clone() };
-        request.words.push(&(u64::from(id.index) << 32 | u64::from(id.generation)).to_le_bytes());
-        // The cancel is ordered with the client's other requests; its reply is discarded.
-        let discarded_reply = match forward.reply_to.owner {
-            Owner::Blocked(_) => ReplyTo { slot: 0, ..forward.reply_to },
-            _ => self.env.discarded_reply(),
-        };
-        self.forward(forward.link, forward.routes.clone(), request, discarded_reply, self.env.deadline());
     }
 
     /// Unblocks the clients whose timeout has expired.
@@ -131,6 +120,30 @@ impl Worker {
             }
         }
     }
+
+    pub(super) fn answer_blocked(&mut self, key: SlabId, reply: Vec<u8>) {
+        let Some(blocked) = self.blocking.blocked.remove(key) else { return };
+        if let Owner::Connection(connection) = blocked.reply_to.owner {
+            self.blocking.by_connection.remove(&connection);
+            self.clients.account_blocked(&self.env, &blocked, connection, &reply);
+        }
+        self.clients.note_blocked(&self.env, blocked.reply_to, false);
+        self.queues.deliveries.push_back((blocked.reply_to, Delivery::Bytes(reply)));
+    }
+}
+
+impl Sender<'_> {
+    /// Cancels a forwarded request at the node that holds it.
+    pub(crate) fn cancel_forward(&mut self, id: SlabId, forward: &Forward) {
+        let mut request = Request { scope: Scope::Cancel, ..forward.request.clone() };
+        request.words.push(&id.to_bits().to_le_bytes());
+        // The cancel is ordered with the client's other requests; its reply is discarded.
+        let discarded_reply = match forward.reply_to.owner {
+            Owner::Blocked(_) => ReplyTo { slot: 0, ..forward.reply_to },
+            _ => self.env.discarded_reply(),
+        };
+        self.forward(forward.link, forward.routes.clone(), request, discarded_reply, self.env.deadline());
+    }
 }
 
 impl Clients {
@@ -170,23 +183,6 @@ impl BlockedCommands {
             };
             blocked.state = State::Gated { reply, gates, by };
         }
-    }
-
-    pub(super) fn answer_blocked(
-        &mut self,
-        env: &Env,
-        queues: &mut Queues,
-        clients: &mut Clients,
-        key: SlabId,
-        reply: Vec<u8>,
-    ) {
-        let Some(blocked) = self.blocked.remove(key) else { return };
-        if let Owner::Connection(connection) = blocked.reply_to.owner {
-            self.by_connection.remove(&connection);
-            clients.account_blocked(env, &blocked, connection, &reply);
-        }
-        clients.note_blocked(env, blocked.reply_to, false);
-        queues.deliveries.push_back((blocked.reply_to, Delivery::Bytes(reply)));
     }
 
     /// The final recipient of the reply, if `reply_to` is an attempt of a blocking command.

@@ -1,19 +1,19 @@
 //! `CLIENT KILL` stops the client's script on whichever node it runs, and the commands pipelined after it.
 
 use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
+use crate::base::reply_to::{Delivery, Owner};
 use crate::base::slab::SlabId;
 use crate::wire::frame::{RequestRef, Scope, Status};
+use crate::worker::Forward;
 use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
 use crate::worker::peer::rows::find;
+use crate::worker::peer::{PeerLinks, Sender};
 use crate::worker::queues::Queues;
 use crate::worker::route::DeferredCommands;
-use crate::worker::{Forward, Worker};
 use commands::{Args, Run};
 use smallvec::SmallVec;
 
-impl Worker {
+impl Sender<'_> {
     /// Cancels a killed client's in-flight requests if they may include a script.
     pub(crate) fn cancel_scripts_of(&mut self, connection: SlabId) {
         let is_theirs = |forward: &&Forward| {
@@ -35,17 +35,6 @@ impl Worker {
                 self.cancel_forward(key, &forward);
                 self.queues.deliveries.push_back((forward.reply_to, Delivery::Bytes(IN_DOUBT.to_vec())));
             }
-        }
-    }
-
-    /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
-    pub(crate) fn is_killed(&self, reply_to: ReplyTo) -> bool {
-        match self.multi_node_ops.root(reply_to) {
-            ReplyTo { owner: Owner::Connection(key), .. } => self.clients.connections.get(key).is_none(),
-            ReplyTo { owner: Owner::Link(key), slot, .. } => {
-                self.peers.links.get(key).is_some_and(|link| link.waiting.is_cancelled(slot))
-            }
-            _ => false,
         }
     }
 }

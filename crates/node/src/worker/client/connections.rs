@@ -172,86 +172,6 @@ impl Worker {
         self.forget_blocked(conn_id);
     }
 
-    pub(crate) fn kill(&mut self, conn_id: SlabId) {
-        if let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) {
-            connection.closing = true;
-            connection.killed = true;
-        }
-        self.queues.killed.push(conn_id);
-        self.clients.queue_flush(&self.env, &mut self.queues, conn_id);
-    }
-
-    pub(crate) fn deliver_to_connection(&mut self, conn_id: SlabId, slot: u64, delivery: Delivery) {
-        if let Delivery::Bytes(bytes) = &delivery {
-            self.env.note_late_error(bytes);
-        }
-        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
-        match delivery {
-            Delivery::Bytes(bytes) => connection.fill(slot, PendingReply::from_vec(bytes), 0),
-            Delivery::Released => connection.release(slot),
-            Delivery::Unconfirmed { wrote } => connection.fail(slot, unconfirmed(wrote)),
-        }
-        self.after_late_reply(conn_id);
-    }
-
-    /// Like delivering `Delivery::Bytes`, for a reply borrowed from a link's input.
-    pub(crate) fn show_reply(&mut self, conn_id: SlabId, slot: u64, reply: &[u8]) {
-        self.env.note_late_error(reply);
-        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
-        connection.fill_from(slot, reply);
-        self.after_late_reply(conn_id);
-    }
-
-    /// Called once an awaited reply has been stored in its slot.
-    #[inline]
-    fn after_late_reply(&mut self, conn_id: SlabId) {
-        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
-        limit_output(connection, &self.env.limits, self.env.shared.stats.of(self.env.index));
-        let goes_on = connection.stalled;
-        connection.spend_room();
-        if connection.flow.is_throttled {
-            connection.flow.is_throttled = connection.deferred > 0 || connection.in_flight > 0;
-            if connection.in_flight == 0 {
-                self.queues.should_retry = true;
-            }
-        }
-        if !connection.invalidated.is_empty() {
-            self.tell_due(conn_id);
-        }
-        // Processing ends with a flush, which may then wait for the next replies.
-        if goes_on {
-            self.queues.ready.push(conn_id)
-        } else {
-            self.clients.queue_flush(&self.env, &mut self.queues, conn_id)
-        }
-    }
-
-    /// Writes a published message to its subscriber.
-    pub(crate) fn show(&mut self, message: &Outgoing) {
-        if usize::from(message.to.worker) != self.env.index {
-            let mail = crate::shared::mail::Mail::Publish(vec![message.clone()]);
-            self.env.shared.post(usize::from(message.to.worker), mail);
-            return;
-        }
-        let key = message.to.connection;
-        let Some(Some(connection)) = self.clients.connections.get_mut(key) else { return };
-        // A client that has unsubscribed since would mistake the message for a reply.
-        let name = message.pattern.as_ref().unwrap_or(&message.channel);
-        if !connection.session.subscriptions.names(message.kind).contains(&name[..]) {
-            return;
-        }
-        let mut bytes = Vec::new();
-        let mut reply = Reply::new(&mut bytes, connection.session.version);
-        match (message.kind, &message.pattern) {
-            (ChannelKind::Pattern, Some(pattern)) => {
-                pubsub::pmessage(&mut reply, pattern, &message.channel, &message.message);
-            }
-            (ChannelKind::Shard, _) => pubsub::smessage(&mut reply, &message.channel, &message.message),
-            _ => pubsub::message(&mut reply, &message.channel, &message.message),
-        }
-        self.push(key, &bytes);
-    }
-
     /// The buffer for the next reply, the reply's offset in it, and whether it is the output itself.
     pub(crate) fn room_for_reply(connection: &mut Connection) -> (Vec<u8>, usize, bool) {
         let direct = connection.is_direct();
@@ -301,33 +221,25 @@ impl Worker {
         failed
     }
 
-    /// Sends a push message: between replies, after those already complete. It overtakes open replies where
-    /// the client cannot mistake it for one (RESP3).
-    pub(crate) fn push(&mut self, conn_id: SlabId, bytes: &[u8]) {
-        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
-        match connection.session.version {
-            Version::Resp2 => connection.reply(bytes),
-            Version::Resp3 => connection.output.extend_from_slice(bytes),
+    /// Whether the driver should stop reading from this client for now: it has sent far more than can be run.
+    pub fn is_choked(&self, conn_id: SlabId) -> bool {
+        self.clients.is_choked(&self.env, conn_id)
+    }
+
+    /// Whether work waits for the driver to send this output, so that the next turn must follow at once.
+    #[inline]
+    pub fn awaits_send(&self, place: Flush) -> bool {
+        match place {
+            Flush::Connection(key) => {
+                let Some(Some(Connection { flow, .. })) =
+                    self.clients.connections.get(key).map(Option::as_deref)
+                else {
+                    return false;
+                };
+                flow.is_backed_up || flow.is_throttled || flow.is_spent
+            }
+            Flush::Link(key) => self.peers.links.get(key).is_some_and(|link| link.outbox.waits()),
         }
-        connection.is_streaming = true;
-        let limit = match connection.session.subscriptions.total() {
-            0 => self.env.limits.output_bytes_max_normal,
-            _ => self.env.limits.output_bytes_max_pubsub,
-        };
-        let unsent = connection.unsent_bytes();
-        if limit > 0 && unsent > limit {
-            (connection.closing, connection.killed) = (true, true);
-            self.env.stat(Counter::OutputLimitCloses, 1);
-        } else if !connection.session.no_evict
-            && !connection.killed
-            && self.env.has_too_many_messages(unsent, bytes.len())
-        {
-            self.evict_client(conn_id, unsent);
-        }
-        if unsent > CORK_BYTES_MAX {
-            self.clients.note_active(conn_id);
-        }
-        self.clients.queue_flush(&self.env, &mut self.queues, conn_id);
     }
 }
 
@@ -436,6 +348,125 @@ impl Clients {
                 queues.ready.push(key);
             }
         }
+    }
+
+    pub(crate) fn kill(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId) {
+        if let Some(Some(connection)) = self.connections.get_mut(conn_id) {
+            connection.closing = true;
+            connection.killed = true;
+        }
+        queues.killed.push(conn_id);
+        self.queue_flush(env, queues, conn_id);
+    }
+
+    pub(crate) fn deliver_to_connection(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        conn_id: SlabId,
+        slot: u64,
+        delivery: Delivery,
+    ) {
+        if let Delivery::Bytes(bytes) = &delivery {
+            env.note_late_error(bytes);
+        }
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        match delivery {
+            Delivery::Bytes(bytes) => connection.fill(slot, PendingReply::from_vec(bytes), 0),
+            Delivery::Released => connection.release(slot),
+            Delivery::Unconfirmed { wrote } => connection.fail(slot, unconfirmed(wrote)),
+        }
+        self.after_late_reply(env, queues, conn_id);
+    }
+
+    /// Like delivering `Delivery::Bytes`, for a reply borrowed from a link's input.
+    pub(crate) fn show_reply(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        conn_id: SlabId,
+        slot: u64,
+        reply: &[u8],
+    ) {
+        env.note_late_error(reply);
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        connection.fill_from(slot, reply);
+        self.after_late_reply(env, queues, conn_id);
+    }
+
+    /// Called once an awaited reply has been stored in its slot.
+    #[inline]
+    fn after_late_reply(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        limit_output(connection, &env.limits, env.shared.stats.of(env.index));
+        let goes_on = connection.stalled;
+        connection.spend_room();
+        if connection.flow.is_throttled {
+            connection.flow.is_throttled = connection.deferred > 0 || connection.in_flight > 0;
+            if connection.in_flight == 0 {
+                queues.should_retry = true;
+            }
+        }
+        if !connection.invalidated.is_empty() {
+            self.tell_due(env, queues, conn_id);
+        }
+        // Processing ends with a flush, which may then wait for the next replies.
+        if goes_on { queues.ready.push(conn_id) } else { self.queue_flush(env, queues, conn_id) }
+    }
+
+    /// Writes a published message to its subscriber.
+    pub(crate) fn show(&mut self, env: &Env, queues: &mut Queues, message: &Outgoing) {
+        if usize::from(message.to.worker) != env.index {
+            let mail = crate::shared::mail::Mail::Publish(vec![message.clone()]);
+            env.shared.post(usize::from(message.to.worker), mail);
+            return;
+        }
+        let key = message.to.connection;
+        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        // A client that has unsubscribed since would mistake the message for a reply.
+        let name = message.pattern.as_ref().unwrap_or(&message.channel);
+        if !connection.session.subscriptions.names(message.kind).contains(&name[..]) {
+            return;
+        }
+        let mut bytes = Vec::new();
+        let mut reply = Reply::new(&mut bytes, connection.session.version);
+        match (message.kind, &message.pattern) {
+            (ChannelKind::Pattern, Some(pattern)) => {
+                pubsub::pmessage(&mut reply, pattern, &message.channel, &message.message);
+            }
+            (ChannelKind::Shard, _) => pubsub::smessage(&mut reply, &message.channel, &message.message),
+            _ => pubsub::message(&mut reply, &message.channel, &message.message),
+        }
+        self.push(env, queues, key, &bytes);
+    }
+
+    /// Sends a push message: between replies, after those already complete. It overtakes open replies where
+    /// the client cannot mistake it for one (RESP3).
+    pub(crate) fn push(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId, bytes: &[u8]) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        match connection.session.version {
+            Version::Resp2 => connection.reply(bytes),
+            Version::Resp3 => connection.output.extend_from_slice(bytes),
+        }
+        connection.is_streaming = true;
+        let limit = match connection.session.subscriptions.total() {
+            0 => env.limits.output_bytes_max_normal,
+            _ => env.limits.output_bytes_max_pubsub,
+        };
+        let unsent = connection.unsent_bytes();
+        if limit > 0 && unsent > limit {
+            (connection.closing, connection.killed) = (true, true);
+            env.stat(Counter::OutputLimitCloses, 1);
+        } else if !connection.session.no_evict
+            && !connection.killed
+            && env.has_too_many_messages(unsent, bytes.len())
+        {
+            self.evict_client(env, queues, conn_id, unsent);
+        }
+        if unsent > CORK_BYTES_MAX {
+            self.note_active(conn_id);
+        }
+        self.queue_flush(env, queues, conn_id);
     }
 }
 

@@ -5,8 +5,8 @@ use super::connection::Connection;
 use crate::base::reply_to::ReplyTo;
 use crate::shared::routing::Destination;
 use crate::wire::frame::Scope;
-use crate::worker::Worker;
 use crate::worker::env::Env;
+use crate::worker::route::LocalRunner;
 use crate::worker::route::dispatch::Meta;
 use crate::worker::route::stale_reads::only_reads;
 use commands::{Args, Command, Flags};
@@ -14,7 +14,7 @@ use protocol::Reply;
 use stdx::PartitionId;
 use stdx::crc16::slot_of;
 
-impl Worker {
+impl LocalRunner<'_> {
     /// Answers with a replica read or MOVED instead of forwarding, if the client has opted in.
     ///
     /// A running transaction or script is never redirected, nor is a command whose keys span nodes.

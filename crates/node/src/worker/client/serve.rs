@@ -9,12 +9,11 @@ use crate::base::key_location::KeyLocation;
 use crate::base::reply_to::Owner;
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
+use crate::partition::watched_keys::KEYS_MAX;
 use crate::shared::memory::LARGE_BYTES;
 use crate::wire::frame::Scope;
-use crate::worker::cron::Cron;
 use crate::worker::env::Env;
-use crate::worker::fast_path::parsed_batch::{self, ParsedBatch, Tail};
-use crate::worker::notify::Notifications;
+use crate::worker::fast_path::parsed_batch::{self, COMMANDS_MAX, ClientRange, ParsedBatch, Tail};
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::{Meta, Outcome};
@@ -23,7 +22,7 @@ use crate::worker::{Worker, multi};
 use commands::session::{ReplyMode, SessionCtx};
 use commands::table::SessionFn;
 use commands::{Args, Command, Flags, Run, transaction as texts};
-use protocol::{Limits as ParseLimits, Reply};
+use protocol::{Limits as ParseLimits, Parser, Reply};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -44,7 +43,7 @@ impl Worker {
             connection.refill_input();
         }
         let mut input = std::mem::take(&mut connection.input);
-        let mut batch = self.fast_path.batch.take().unwrap_or_default();
+        let mut batch = self.buffers.batch.take().unwrap_or_default();
         (connection.stalled, self.queues.has_woken) = (false, false);
         if !std::mem::replace(&mut connection.active, true) {
             self.clients.active.push(conn_id);
@@ -91,10 +90,10 @@ impl Worker {
                 }
             }
         }
-        self.fast_path.batch = Some(batch);
+        self.buffers.batch = Some(batch);
         input.drain(..at);
         connection.input = input;
-        self.cron.settle_input(&self.env, &mut self.queues, conn_id, &mut connection, at, missing);
+        self.settle_input(conn_id, &mut connection, at, missing);
         limit_output(&mut connection, &self.env.limits, self.env.shared.stats.of(self.env.index));
         if let Some(place) = self.clients.connections.get_mut(conn_id) {
             *place = Some(connection);
@@ -120,7 +119,7 @@ impl Worker {
                 connection.stalled = true;
                 return false;
             }
-            let ran = self.run_fast_path(conn_id, connection, batch, input, next..steps.end);
+            let ran = self.fast_path().run_fast_path(conn_id, connection, batch, input, next..steps.end);
             if ran > 0 {
                 next += ran;
                 *at = batch.step(next - 1).map_or(*at, |step| step.span.end);
@@ -207,7 +206,8 @@ impl Worker {
             return self.env.queue(connection, command, args, mode);
         }
         self.env.show_script(&connection.session, connection.session.db, command, args);
-        let (started, reads) = (self.env.now, self.remember_reads(conn_id, connection, command, args));
+        let (started, reads) =
+            (self.env.now, self.notifier().remember_reads(conn_id, connection, command, args));
         let ran = match command.run {
             Run::Session(run) => Some(self.run_session(conn_id, connection, command, run, args, mode)),
             Run::Connection => self.run_connection(conn_id, connection, command, args, mode),
@@ -244,7 +244,7 @@ impl Worker {
         let mut reply = Reply::new(&mut bytes, connection.session.version);
         run(&mut SessionCtx { session: &mut connection.session, host: &mut host }, args, &mut reply);
         let is_late = host.is_late;
-        self.peers.after_session(&self.env, &mut self.queues, &mut self.notify, conn_id, connection);
+        self.after_session(conn_id, connection);
         if command.name == "config|set" {
             // This worker applies the change at once, the others on their next tick.
             self.env.refresh_limits();
@@ -301,10 +301,11 @@ impl Worker {
             locations,
             deadline: self.env.deadline(),
         };
-        let outcome = match self.answer_in_place(connection, (command, args), &meta, reply_to, &mut out) {
-            true => Outcome::Ready,
-            false => self.submit(command, args, &meta, reply_to, &mut out),
-        };
+        let outcome =
+            match self.local().answer_in_place(connection, (command, args), &meta, reply_to, &mut out) {
+                true => Outcome::Ready,
+                false => self.submit(command, args, &meta, reply_to, &mut out),
+            };
         if outcome == Outcome::Elsewhere {
             connection.note_sent(
                 self.peers.path_of(&self.env, command, args),
@@ -367,6 +368,76 @@ impl Worker {
             self.env.refresh_record(connection);
         }
     }
+
+    /// After `taken` bytes of input have been run, with `missing` bytes of the next command still to come.
+    #[inline]
+    fn settle_input(
+        &mut self,
+        conn_id: SlabId,
+        connection: &mut Connection,
+        taken: usize,
+        mut missing: usize,
+    ) {
+        if taken > 0 {
+            connection.spend_room();
+        } else if connection.stalled {
+            // Nothing was parsed.
+            missing = connection.flow.expected_bytes.saturating_sub(connection.input.len());
+        }
+        self.queues.expect_input(&self.env, conn_id, connection, missing);
+        if taken > LARGE_BYTES {
+            // Evict now: the next write may never come.
+            self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
+        }
+    }
+
+    /// Applies what a session command has changed.
+    fn after_session(&mut self, conn_id: SlabId, connection: &mut Connection) {
+        if !connection.session.monitoring {
+            self.env.end_monitoring(conn_id);
+        }
+        self.notify.follow_tracking(&self.env, &mut self.queues, &mut self.peers, conn_id, connection);
+        if !connection.session.in_multi {
+            connection.transaction = None;
+        }
+        if connection.session.watching == 0 {
+            connection.watches.clear();
+        }
+        connection.closing |= connection.session.close_after_reply;
+    }
+
+    /// Parses the input of as many of these connections as fit in a batch, prefetches their keys, and returns
+    /// how many. Call [`Worker::process`] for each of them next, in this order.
+    pub fn prepare(&mut self, keys: &[SlabId]) -> usize {
+        let mut batch = self.buffers.batch.take().unwrap_or_default();
+        batch.clear();
+        let (mut prepared, mut scratch) = (0, std::mem::take(&mut batch.scratch));
+        for &key in keys {
+            if batch.steps.len() >= COMMANDS_MAX || batch.locations.len() >= KEYS_MAX {
+                break;
+            }
+            // Use a separate parser, so that the connection is unchanged if it is not processed after all.
+            if let Some(Some(connection)) = self.clients.connections.get(key)
+                && connection.parser.is_at_start()
+            {
+                let own = (&mut Parser::new(), &mut scratch);
+                self.env.parse_batches(&mut batch, key, connection, own, (&connection.input, 0));
+                let is_left_out = |client_range: &ClientRange| {
+                    client_range.steps.is_empty() && matches!(client_range.tail, Tail::Open)
+                };
+                if batch.client_ranges.back().is_some_and(is_left_out) {
+                    // The keys of its first command do not fit.
+                    batch.client_ranges.pop_back();
+                    break;
+                }
+            }
+            prepared += 1;
+        }
+        batch.scratch = scratch;
+        self.env.prefetch_batch(&mut batch);
+        self.buffers.batch = Some(batch);
+        prepared
+    }
 }
 
 impl Env {
@@ -403,54 +474,6 @@ impl PeerLinks {
             || (connection.deferred > 0 && !transactions.may_extend_group(conn_id, connection))
             || connection.is_saturated(env.is_pressed)
             || (connection.in_flight > 0 && connection.in_flight_version != self.hop_version(env))
-    }
-
-    /// Applies what a session command has changed.
-    fn after_session(
-        &mut self,
-        env: &Env,
-        queues: &mut Queues,
-        notify: &mut Notifications,
-        conn_id: SlabId,
-        connection: &mut Connection,
-    ) {
-        if !connection.session.monitoring {
-            env.end_monitoring(conn_id);
-        }
-        notify.follow_tracking(env, queues, self, conn_id, connection);
-        if !connection.session.in_multi {
-            connection.transaction = None;
-        }
-        if connection.session.watching == 0 {
-            connection.watches.clear();
-        }
-        connection.closing |= connection.session.close_after_reply;
-    }
-}
-
-impl Cron {
-    /// After `taken` bytes of input have been run, with `missing` bytes of the next command still to come.
-    #[inline]
-    fn settle_input(
-        &mut self,
-        env: &Env,
-        queues: &mut Queues,
-        conn_id: SlabId,
-        connection: &mut Connection,
-        taken: usize,
-        mut missing: usize,
-    ) {
-        if taken > 0 {
-            connection.spend_room();
-        } else if connection.stalled {
-            // Nothing was parsed.
-            missing = connection.flow.expected_bytes.saturating_sub(connection.input.len());
-        }
-        queues.expect_input(env, conn_id, connection, missing);
-        if taken > LARGE_BYTES {
-            // Evict now: the next write may never come.
-            self.make_room(env, queues, Duration::ZERO);
-        }
     }
 }
 

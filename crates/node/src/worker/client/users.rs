@@ -7,7 +7,6 @@ use crate::base::slab::SlabId;
 use crate::base::stats::denied;
 use crate::transaction::multi::decode_transaction;
 use crate::wire::frame::Scope;
-use crate::worker::Worker;
 use crate::worker::blocking::BlockedCommands;
 use crate::worker::client::Clients;
 use crate::worker::env::Env;
@@ -15,16 +14,6 @@ use crate::worker::queues::Queues;
 use commands::acl::{Denial, LogContext, Reason, Refused, User, outlives_subscriptions};
 use commands::{Args, Command};
 use std::sync::Arc;
-
-impl Worker {
-    /// NOAUTH for a command deferred before the cluster's users were known, if its client must authenticate.
-    pub(crate) fn refusal_of_stranger(&mut self, reply_to: ReplyTo) -> Option<&'static str> {
-        self.clients.refresh_users(&self.env, &mut self.queues, &self.blocking);
-        let Owner::Connection(key) = self.multi_node_ops.root(reply_to).owner else { return None };
-        let connection = self.clients.connections.get(key)?.as_deref()?;
-        (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
-    }
-}
 
 impl Env {
     /// Logs a command that was denied to a connection's user.

@@ -3,7 +3,6 @@
 use super::connection::Connection;
 use crate::base::reply_to::{Delivery, Owner};
 use crate::base::slab::SlabId;
-use crate::worker::Worker;
 use crate::worker::client::Clients;
 use crate::worker::env::Env;
 use crate::worker::queues::Queues;
@@ -31,40 +30,6 @@ pub(crate) enum Wanted {
     Replicas(i64),
     /// WAITAOF: whether this node's log must be durable up to `position`, and how many replicas' logs.
     Logs { own: bool, position: u64, replicas: i64 },
-}
-
-impl Worker {
-    pub(crate) fn wait(
-        &mut self,
-        key: SlabId,
-        connection: &mut Connection,
-        command: &Command,
-        args: Args<'_>,
-        mode: ReplyMode,
-    ) -> Option<bool> {
-        let timeout = match self.env.wanted(command, args) {
-            Ok((_, timeout)) => timeout,
-            Err(error) => return self.env.answer(connection, Err(&error), mode),
-        };
-        // Replies of earlier writes come first; once they are out, those writes are committed.
-        if connection.open_replies() > 0 {
-            return None;
-        }
-        // Only now does the log position cover all of those writes.
-        let Ok((wanted, _)) = self.env.wanted(command, args) else { return None };
-        let slot = connection.next_slot();
-        connection.in_flight_version = self.peers.in_flight_version(&self.env, connection);
-        let discard = connection.discards(mode);
-        connection.await_reply(true, discard);
-        let deadline = (timeout > 0).then(|| self.env.now + Duration::from_millis(timeout));
-        let version = connection.session.version;
-        self.clients.waits.push(Wait { connection: key, slot, version, wanted, deadline });
-        self.clients.note_blocked(&self.env, self.env.reply_to(Owner::Connection(key), slot), true);
-        self.clients.check_waits(&self.env, &mut self.queues);
-        // The connection is taken out of the slab while its command runs.
-        connection.session.blocked = self.clients.waits.iter().any(|wait| wait.connection == key);
-        Some(false)
-    }
 }
 
 impl Env {
@@ -163,6 +128,38 @@ impl Clients {
                 self.waits.push(wait);
             }
         }
+    }
+
+    pub(crate) fn wait(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        key: SlabId,
+        connection: &mut Connection,
+        (command, args): (&Command, Args<'_>),
+        mode: ReplyMode,
+    ) -> Option<bool> {
+        let timeout = match env.wanted(command, args) {
+            Ok((_, timeout)) => timeout,
+            Err(error) => return env.answer(connection, Err(&error), mode),
+        };
+        // Replies of earlier writes come first; once they are out, those writes are committed.
+        if connection.open_replies() > 0 {
+            return None;
+        }
+        // Only now does the log position cover all of those writes.
+        let Ok((wanted, _)) = env.wanted(command, args) else { return None };
+        let slot = connection.next_slot();
+        let discard = connection.discards(mode);
+        connection.await_reply(true, discard);
+        let deadline = (timeout > 0).then(|| env.now + Duration::from_millis(timeout));
+        let version = connection.session.version;
+        self.waits.push(Wait { connection: key, slot, version, wanted, deadline });
+        self.note_blocked(env, env.reply_to(Owner::Connection(key), slot), true);
+        self.check_waits(env, queues);
+        // The connection is taken out of the slab while its command runs.
+        connection.session.blocked = self.waits.iter().any(|wait| wait.connection == key);
+        Some(false)
     }
 }
 

@@ -27,10 +27,10 @@ use crate::execute::access;
 use crate::partition::State;
 use crate::partition::locks::{CachedGuard, PartitionLocks};
 use crate::shared::routing::Routing;
-use crate::worker::Worker;
 use crate::worker::client::connection::{Connection, RepliesToCome};
 use crate::worker::client::order::{Path, Pending};
 use crate::worker::env::Env;
+use crate::worker::fast_path::FastPath;
 use crate::worker::peer::outbox::PIECES_MIN;
 use commands::fast_op::{self, Client, FastOp};
 use commands::{Args, Command, Placed, ReadCtx, Run, WriteCtx};
@@ -79,7 +79,7 @@ pub(crate) struct CommitContext<'w> {
     pub(crate) woken: Vec<ReplyTo>,
 }
 
-impl Worker {
+impl FastPath<'_> {
     /// Runs the leading `steps` that can form a batch; returns how many.
     pub(crate) fn run_fast_path(
         &mut self,
@@ -89,7 +89,7 @@ impl Worker {
         input: &[u8],
         steps: Range<usize>,
     ) -> usize {
-        let steps = self.cron.admitted(&mut self.env, &mut self.queues, connection, batch, input, steps);
+        let steps = self.admitted(connection, batch, input, steps);
         match batch.several(steps.clone()).first() {
             None => return 0,
             Some(step) if step.fast_op == FastOp::Ping => {
@@ -102,19 +102,19 @@ impl Worker {
         let base = out.len();
         let to_come = connection.replies_to_come();
         let started = self.env.now;
-        let mut replies = std::mem::take(&mut self.fast_path.replies);
+        let mut replies = std::mem::take(&mut self.buffers.replies);
         replies.clear();
         connection.sent =
             self.run_batch(conn_id, connection, batch, (input, steps.clone()), (&mut out, &mut replies));
         let ran = replies.len;
         if ran > 0 && !self.env.shared.may_still_serve(self.env.now) {
-            self.queues.withhold(&self.env, conn_id, to_come, base, &mut out, &mut replies);
+            self.withhold(conn_id, to_come, base, &mut out, &mut replies);
         }
-        publish(connection, direct, out, &replies, self.peers.hop_version(&self.env));
-        self.fast_path.replies = replies;
+        publish(connection, direct, out, &replies, self.peers.hop_version(self.env));
+        self.buffers.replies = replies;
         if ran > 0 {
             self.env.account_run(connection, batch, input, steps.start + ran - 1, started);
-            self.sampler.sample_run(&mut self.env, batch, input, steps.start, ran);
+            self.sampler.sample_run(self.env, batch, input, steps.start, ran);
         }
         ran
     }
@@ -135,11 +135,7 @@ impl Worker {
         let knows_cluster = self.env.knows_cluster(connection);
         let (mut pending, is_strict) = (connection.pending(), self.env.limits.has_strict_pipelines);
         let mut forwarder = Forwarder {
-            tag: if self.peers.outbound.is_empty() {
-                0
-            } else {
-                self.multi_node_ops.tag_of(&self.env, &self.blocking, reply_to)
-            },
+            tag: if self.peers.outbound.is_empty() { 0 } else { self.env.tag_of(reply_to.owner) },
             routing: &self.env.routing,
             peers: &self.peers.outbound,
             links: &mut self.peers.links,

@@ -49,7 +49,7 @@ impl Forwarder<'_> {
         // A long request of the same client may still be in the outbox.
         let link = self.links.get_mut(link_key).filter(|link| link.outbox.is_empty())?;
         let (route, key) = (self.routing.route(partition), self.forwards.next_key());
-        let id = u64::from(key.index) << 32 | u64::from(key.generation);
+        let id = key.to_bits();
         let (era, deadline) = (link.era | self.tag, self.deadline);
         let request =
             frame::encode_single_key(&mut link.output, (id, era), route, (db, version, touch), words);

@@ -10,7 +10,6 @@ use crate::base::key_location::KeyLocation;
 use crate::base::slab::SlabId;
 use crate::partition::locks::CachedGuard;
 use crate::shared::routing::Routing;
-use crate::worker::Worker;
 use crate::worker::client::connection::Connection;
 use crate::worker::env::Env;
 use commands::{Command, FastOp, Run};
@@ -42,16 +41,16 @@ pub(crate) type Argv<'a> = SmallVec<[&'a [u8]; 16]>;
 /// Commands parsed and not yet run.
 #[derive(Default)]
 pub(crate) struct ParsedBatch {
-    steps: Vec<Step>,
-    locations: Vec<KeyLocation>,
+    pub(crate) steps: Vec<Step>,
+    pub(crate) locations: Vec<KeyLocation>,
     /// Arguments of the commands that have no known shape, and how many of these vectors are in use.
     parsed: Vec<ParsedArgs>,
     parsed_len: usize,
     /// Connections whose commands these are, in the order in which they will be run.
-    client_ranges: VecDeque<ClientRange>,
+    pub(crate) client_ranges: VecDeque<ClientRange>,
     shapes: Shapes,
     /// Parser scratch space for [`Worker::prepare`], which leaves connections unchanged.
-    scratch: ParsedArgs,
+    pub(crate) scratch: ParsedArgs,
 }
 
 /// One command.
@@ -150,7 +149,7 @@ impl Shapes {
 
 impl ParsedBatch {
     /// Forgets what was parsed and not run.
-    fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.steps.clear();
         self.locations.clear();
         self.parsed_len = 0;
@@ -399,41 +398,6 @@ fn count(locations: &[KeyLocation]) -> u32 {
     locations.len() as u32
 }
 
-impl Worker {
-    /// Parses the input of as many of these connections as fit in a batch, prefetches their keys, and returns
-    /// how many. Call [`Worker::process`] for each of them next, in this order.
-    pub fn prepare(&mut self, keys: &[SlabId]) -> usize {
-        let mut batch = self.fast_path.batch.take().unwrap_or_default();
-        batch.clear();
-        let (mut prepared, mut scratch) = (0, std::mem::take(&mut batch.scratch));
-        for &key in keys {
-            if batch.steps.len() >= COMMANDS_MAX || batch.locations.len() >= KEYS_MAX {
-                break;
-            }
-            // Use a separate parser, so that the connection is unchanged if it is not processed after all.
-            if let Some(Some(connection)) = self.clients.connections.get(key)
-                && connection.parser.is_at_start()
-            {
-                let own = (&mut Parser::new(), &mut scratch);
-                self.env.parse_batches(&mut batch, key, connection, own, (&connection.input, 0));
-                let is_left_out = |client_range: &ClientRange| {
-                    client_range.steps.is_empty() && matches!(client_range.tail, Tail::Open)
-                };
-                if batch.client_ranges.back().is_some_and(is_left_out) {
-                    // The keys of its first command do not fit.
-                    batch.client_ranges.pop_back();
-                    break;
-                }
-            }
-            prepared += 1;
-        }
-        batch.scratch = scratch;
-        self.env.prefetch_batch(&mut batch);
-        self.fast_path.batch = Some(batch);
-        prepared
-    }
-}
-
 impl Env {
     /// Parses the input of one connection and prefetches its keys.
     pub(crate) fn look_at(
@@ -455,7 +419,7 @@ impl Env {
         batch.client_ranges.pop_front().expect("one connection was looked at")
     }
 
-    fn parse_batches(
+    pub(crate) fn parse_batches(
         &self,
         batch: &mut ParsedBatch,
         conn_id: SlabId,
@@ -476,7 +440,7 @@ impl Env {
     }
 
     /// Prefetches the keys of all steps but those that [do so themselves](Step::is_a_batch).
-    fn prefetch_batch(&self, ParsedBatch { steps, locations, .. }: &mut ParsedBatch) {
+    pub(crate) fn prefetch_batch(&self, ParsedBatch { steps, locations, .. }: &mut ParsedBatch) {
         let mut from = 0;
         for step in steps.iter().filter(|step| step.is_a_batch()) {
             self.prefetch_key(&mut locations[from..step.locations.start as usize]);

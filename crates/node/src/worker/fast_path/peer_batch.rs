@@ -17,19 +17,16 @@ use crate::base::stats::Stats;
 use crate::partition::journal::HeldAnswer;
 use crate::partition::locks::CachedGuard;
 use crate::wire::frame::{self, SingleKeyRequest, Status};
-use crate::worker::Worker;
 use crate::worker::client::connection::{PendingReply, RepliesToCome};
-use crate::worker::cron::Cron;
 use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
+use crate::worker::fast_path::FastPath;
 use crate::worker::peer::links::LinkPeer;
-use crate::worker::peer::requests::{DeferredRoutes, SCRATCH_KEEP_BYTES};
-use crate::worker::queues::Queues;
+use crate::worker::peer::requests::SCRATCH_KEEP_BYTES;
 use cluster::map::Role;
 use commands::fast_op::{Client, FastOp};
 use commands::{Args, Command};
 use replication::Message;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use stdx::PartitionId;
 use store::Garbage;
 
@@ -42,8 +39,8 @@ const PREFETCH_KEYS_MAX: usize = 128;
 #[derive(Default)]
 pub(crate) struct FrameRun<'a> {
     // On the heap: inline arrays would be expensive to move.
-    requests: Vec<SingleKeyRequest<'a>>,
-    messages: Vec<(PartitionId, Message<'a>)>,
+    pub(crate) requests: Vec<SingleKeyRequest<'a>>,
+    pub(crate) messages: Vec<(PartitionId, Message<'a>)>,
 }
 
 /// Cached command lookup of the last request; the next often has the same name.
@@ -92,82 +89,27 @@ impl<'a> FrameRun<'a> {
     }
 }
 
-impl Worker {
-    /// Handles the frames of a batch, and leaves it empty.
-    pub(crate) fn handle_run(
+impl FastPath<'_> {
+    /// Handles the answers of a follower.
+    pub(crate) fn hear<'a>(
         &mut self,
-        key: SlabId,
         peer: LinkPeer,
-        run: &mut FrameRun<'_>,
+        messages: impl Iterator<Item = (PartitionId, Message<'a>)>,
         released: &mut Vec<ReplyTo>,
     ) {
-        if !run.requests.is_empty() {
-            self.serve_requests(key, &run.requests);
-            run.requests.clear();
-        }
-        if !run.messages.is_empty() {
-            if peer.outbound {
-                self.queues.hear(&self.env, peer, run.messages.drain(..), released);
-            } else {
-                self.env.prefetch_records(&run.messages);
-                self.peers.follow(&self.env, &mut self.queues, &mut self.cron, key, run.messages.drain(..));
-            }
-        }
-    }
-
-    fn serve_requests(&mut self, key: SlabId, requests: &[SingleKeyRequest<'_>]) {
-        let (seed, partitions) = (self.env.shared.hash_seed(), self.env.routing.partitions().max(1));
-        let place = |request: &SingleKeyRequest<'_>| {
-            let (slot, hash) = stdx::key::slot_and_hash(seed, request.key);
-            let partition = PartitionId::of_slot(slot, partitions);
-            KeyLocation { db: request.db, partition, locator: hash.into(), here: true }
-        };
-        let mut locations: SmallVec<[KeyLocation; FRAMES_MAX]> = requests.iter().map(place).collect();
-        if locations.len() > 1 {
-            self.env.prefetch_key(&mut locations);
-        }
-        let mut next = 0;
-        while let (Some(rest), Some(places)) = (requests.get(next..), locations.get(next..)) {
-            let ran =
-                self.peers.run_requests(&mut self.env, &mut self.queues, &mut self.cron, key, rest, places);
-            next += ran;
-            if ran > 0 {
-                continue;
-            }
-            let Some(request) = rest.first() else { return };
-            let routes = DeferredRoutes::new(request.era, smallvec![request.route]);
-            self.serve_request(key, request.id, routes, request.request());
-            next += 1;
-        }
-    }
-}
-
-impl Env {
-    /// Prefetches the keys of records, as for a pipeline; only speed depends on it.
-    fn prefetch_records(&self, messages: &[(PartitionId, Message<'_>)]) {
-        let mut places: SmallVec<[KeyLocation; PREFETCH_KEYS_MAX]> = SmallVec::new();
+        let mut lock = CachedGuard::default();
         for (partition, message) in messages {
-            let Message::Records { records, .. } = message else { continue };
-            for (_, effects) in records.iter() {
-                if let Some(Ok(effect)) = effect::decode(effects).next()
-                    && let Some(key) = effect.key().filter(|_| places.len() < PREFETCH_KEYS_MAX)
-                {
-                    let (db, locator) = (effect.db(), self.shared.hash(key).into());
-                    places.push(KeyLocation { db, partition: *partition, locator, here: true });
-                }
+            let Some(state) = lock.go(&self.env.cells, partition) else { continue };
+            state.peer_says(peer.node, message, self.env.now, released);
+            if state.has_work_for_peers() && !std::mem::replace(&mut state.is_replication_queued, true) {
+                self.queues.to_replicate.push(partition);
             }
         }
-        if places.len() > 1 {
-            self.prefetch_key(&mut places);
-        }
     }
-}
 
-impl Queues {
     /// Runs requests until anything unusual occurs, then reads the clock. Records each reply's end in `out`.
     fn run_peer_batch(
         &mut self,
-        env: &mut Env,
         link_id: SlabId,
         requests: &[SingleKeyRequest<'_>],
         locations: &[KeyLocation],
@@ -175,24 +117,24 @@ impl Queues {
         replies: &mut SmallVec<[(usize, CommandResult); FRAMES_MAX]>,
     ) {
         let Some(first) = requests.first() else { return };
-        let reply_to = env.reply_to(Owner::Link(link_id), first.id);
-        let stats = env.shared.stats.of(env.index);
+        let reply_to = self.env.reply_to(Owner::Link(link_id), first.id);
+        let stats = self.env.shared.stats.of(self.env.index);
         let mut tally = Tally::new(stats);
         let mut runner = BatchRunner {
-            cells: &env.cells,
+            cells: &self.env.cells,
             lock: CachedGuard::default(),
-            client: Client { db: first.db, touch: first.touch, now: env.wall },
+            client: Client { db: first.db, touch: first.touch, now: self.env.wall },
             version: first.version,
             lookups: (0, 0),
-            tells_expiry: env.shared.events().is_on(),
+            tells_expiry: self.env.shared.events().is_on(),
             commit: CommitContext {
                 reply_to,
                 to_come: RepliesToCome::by_id(first.id),
-                to_replicate: &mut self.to_replicate,
-                now: env.now,
-                wait_for_in_sync: env.shared.config.wait_for_in_sync,
+                to_replicate: &mut self.queues.to_replicate,
+                now: self.env.now,
+                wait_for_in_sync: self.env.shared.config.wait_for_in_sync,
                 garbage: SmallVec::new(),
-                wall: env.wall,
+                wall: self.env.wall,
                 woken: Vec::new(),
             },
         };
@@ -215,11 +157,11 @@ impl Queues {
         }
         let BatchRunner { commit, lookups, lock, .. } = runner;
         drop(lock);
-        commit.garbage.into_iter().for_each(|garbage| env.shared.free(garbage));
-        self.deliveries.extend(commit.woken.into_iter().map(wakes));
+        commit.garbage.into_iter().for_each(|garbage| self.env.shared.free(garbage));
+        self.queues.deliveries.extend(commit.woken.into_iter().map(wakes));
         if !replies.is_empty() {
-            let started = std::mem::replace(&mut env.now, env.shared.clock.mono());
-            tally.close(env.now.0 - started.0, lookups, Stats::ran_for_peer);
+            let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
+            tally.close(self.env.now.0 - started.0, lookups, Stats::ran_for_peer);
         }
     }
 
@@ -227,7 +169,6 @@ impl Queues {
     /// and writes may or may not survive.
     fn withhold_from_link(
         &mut self,
-        env: &Env,
         link_id: SlabId,
         requests: &[SingleKeyRequest<'_>],
         out: &mut Vec<u8>,
@@ -238,49 +179,26 @@ impl Queues {
             out.extend_from_slice(if result.wrote { IN_DOUBT } else { TRY_AGAIN });
             *end = out.len();
             if result.waits {
-                let reply_to = env.reply_to(Owner::Link(link_id), request.id);
-                self.deliveries.push_back((reply_to, Delivery::Unconfirmed { wrote: result.wrote }));
+                let reply_to = self.env.reply_to(Owner::Link(link_id), request.id);
+                self.queues.deliveries.push_back((reply_to, Delivery::Unconfirmed { wrote: result.wrote }));
             }
         }
     }
 
-    /// Handles the answers of a follower.
-    fn hear<'a>(
-        &mut self,
-        env: &Env,
-        peer: LinkPeer,
-        messages: impl Iterator<Item = (PartitionId, Message<'a>)>,
-        released: &mut Vec<ReplyTo>,
-    ) {
-        let mut lock = CachedGuard::default();
-        for (partition, message) in messages {
-            let Some(state) = lock.go(&env.cells, partition) else { continue };
-            state.peer_says(peer.node, message, env.now, released);
-            if state.has_work_for_peers() && !std::mem::replace(&mut state.is_replication_queued, true) {
-                self.to_replicate.push(partition);
-            }
-        }
-    }
-}
-
-impl PeerLinks {
     /// Runs the leading requests that can form a batch; returns how many.
-    fn run_requests(
+    pub(crate) fn run_requests(
         &mut self,
-        env: &mut Env,
-        queues: &mut Queues,
-        cron: &mut Cron,
         link_id: SlabId,
         requests: &[SingleKeyRequest<'_>],
         locations: &[KeyLocation],
     ) -> usize {
-        let may_serve = env.shared.may_serve(env.now);
+        let may_serve = self.env.shared.may_serve(self.env.now);
         // When memory is full, the general path refuses the requests that need it.
         let may_serve = may_serve
-            && !env.wanted_events().tells_commands()
-            && !env.may_lack_replicas
-            && cron.has_room(env, queues);
-        let link = self.links.get_mut(link_id).filter(|link| {
+            && !self.env.wanted_events().tells_commands()
+            && !self.env.may_lack_replicas
+            && self.cron.has_room(self.env, self.queues);
+        let link = self.peers.links.get_mut(link_id).filter(|link| {
             may_serve && link.refused.is_empty() && link.refused_clients.is_empty() && !link.is_congested()
         });
         let Some(link) = link else { return 0 };
@@ -289,12 +207,13 @@ impl PeerLinks {
         let requests = &requests[..first_waiting.unwrap_or(requests.len())];
         let mut out = std::mem::take(&mut link.scratch);
         let mut replies: SmallVec<[(usize, CommandResult); FRAMES_MAX]> = SmallVec::new();
-        queues.run_peer_batch(env, link_id, requests, locations, &mut out, &mut replies);
-        if !replies.is_empty() && !env.shared.may_still_serve(env.now) {
-            queues.withhold_from_link(env, link_id, requests, &mut out, &mut replies);
+        self.run_peer_batch(link_id, requests, locations, &mut out, &mut replies);
+        if !replies.is_empty() && !self.env.shared.may_still_serve(self.env.now) {
+            self.withhold_from_link(link_id, requests, &mut out, &mut replies);
         }
-        let (whole_bytes_max, mut long) = (env.whole_bytes_max(), SmallVec::<[(u64, Vec<u8>); 1]>::new());
-        if let Some(link) = self.links.get_mut(link_id) {
+        let (whole_bytes_max, mut long) =
+            (self.env.whole_bytes_max(), SmallVec::<[(u64, Vec<u8>); 1]>::new());
+        if let Some(link) = self.peers.links.get_mut(link_id) {
             let mut start = 0;
             for (request, (end, result)) in requests.iter().zip(&replies) {
                 let reply = out.get(start..*end).unwrap_or_default();
@@ -313,26 +232,24 @@ impl PeerLinks {
             out.shrink_to(SCRATCH_KEEP_BYTES);
             link.scratch = out;
         }
-        long.into_iter().for_each(|(id, reply)| self.send_reply(env, queues, link_id, id, reply));
+        long.into_iter()
+            .for_each(|(id, reply)| self.peers.send_reply(self.env, self.queues, link_id, id, reply));
         replies.len()
     }
 
     /// Applies the messages of a primary, and answers them.
-    fn follow<'a>(
+    pub(crate) fn follow<'a>(
         &mut self,
-        env: &Env,
-        queues: &mut Queues,
-        cron: &mut Cron,
         key: SlabId,
         messages: impl Iterator<Item = (PartitionId, Message<'a>)>,
     ) {
-        let (room, mut has_declined) = (cron.copy_room(env, queues), false);
-        let Some(link) = self.links.get_mut(key) else { return };
+        let (room, mut has_declined) = (self.cron.copy_room(self.env, self.queues), false);
+        let Some(link) = self.peers.links.get_mut(key) else { return };
         let mut garbage: SmallVec<[Garbage; 8]> = SmallVec::new();
         let mut deferred: SmallVec<[HeldAnswer; 1]> = SmallVec::new();
         let mut lock = CachedGuard::default();
         for (partition, message) in messages {
-            let Some(state) = lock.go(&env.cells, partition) else {
+            let Some(state) = lock.go(&self.env.cells, partition) else {
                 // No map yet: the primary has to ask again.
                 if let Some((_, stream)) = message.sent_by_primary() {
                     let answer = Message::Behind { primary_epoch: stdx::Epoch(0), stream };
@@ -340,15 +257,18 @@ impl PeerLinks {
                 }
                 continue;
             };
-            let mut answer = state.follow(message, env.wall);
+            let mut answer = state.follow(message, self.env.wall);
             state.count_data();
             if let Some(Message::Position { stopping, .. }) = &mut answer {
-                *stopping = env.shared.is_stopping();
+                *stopping = self.env.shared.is_stopping();
             }
-            if let (Some(room), Some(assignment)) = (room, env.routing.map.assignment(partition))
-                && assignment.role_of(env.routing.me) != Role::InSync
-                && let Some(refusal) =
-                    room.declines((assignment, state), answer.as_ref(), (env.shared.memory_kept(), env.wall))
+            if let (Some(room), Some(assignment)) = (room, self.env.routing.map.assignment(partition))
+                && assignment.role_of(self.env.routing.me) != Role::InSync
+                && let Some(refusal) = room.declines(
+                    (assignment, state),
+                    answer.as_ref(),
+                    (self.env.shared.memory_kept(), self.env.wall),
+                )
             {
                 (answer, has_declined) = (Some(refusal), true);
             }
@@ -359,17 +279,38 @@ impl PeerLinks {
             match state.kept.as_ref().map(|kept| &kept.journal).filter(|journal| journal.confirms()) {
                 // What this node confirms has to survive its own restart.
                 Some(journal) => {
-                    let (position, worker) = (journal.position(), env.index);
+                    let (position, worker) = (journal.position(), self.env.index);
                     deferred.push(HeldAnswer { position, worker, link: key, partition, answer });
                 }
                 None => frame::encode_replication(&mut link.output, partition, &answer),
             }
         }
         drop(lock);
-        garbage.into_iter().for_each(|garbage| env.shared.free(garbage));
-        deferred.into_iter().for_each(|answer| env.shared.hold_answer(answer));
+        garbage.into_iter().for_each(|garbage| self.env.shared.free(garbage));
+        deferred.into_iter().for_each(|answer| self.env.shared.hold_answer(answer));
         if let Some(room) = room.filter(|_| has_declined) {
-            cron.warn_of_declined_copies(env, room);
+            self.cron.warn_of_declined_copies(self.env, room);
+        }
+    }
+}
+
+impl Env {
+    /// Prefetches the keys of records, as for a pipeline; only speed depends on it.
+    pub(crate) fn prefetch_records(&self, messages: &[(PartitionId, Message<'_>)]) {
+        let mut places: SmallVec<[KeyLocation; PREFETCH_KEYS_MAX]> = SmallVec::new();
+        for (partition, message) in messages {
+            let Message::Records { records, .. } = message else { continue };
+            for (_, effects) in records.iter() {
+                if let Some(Ok(effect)) = effect::decode(effects).next()
+                    && let Some(key) = effect.key().filter(|_| places.len() < PREFETCH_KEYS_MAX)
+                {
+                    let (db, locator) = (effect.db(), self.shared.hash(key).into());
+                    places.push(KeyLocation { db, partition: *partition, locator, here: true });
+                }
+            }
+        }
+        if places.len() > 1 {
+            self.prefetch_key(&mut places);
         }
     }
 }

@@ -8,14 +8,14 @@ use crate::execute::script::{Reached, ScriptCall};
 use crate::execute::{Executed, Executor, Refusal};
 use crate::transaction::multi::{WireCommand, WirePlan, decode_transaction};
 use crate::wire::frame::Route;
-use crate::worker::Worker;
+use crate::worker::route::LocalRunner;
 use crate::worker::route::dispatch::Meta;
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Run};
 use protocol::Reply;
 use stdx::{Mono, PartitionId};
 
-impl Worker {
+impl LocalRunner<'_> {
     /// At the primary: checks the watched keys and runs the commands as one.
     pub(crate) fn run_transaction(
         &mut self,
@@ -32,7 +32,7 @@ impl Worker {
         // The client's node has checked only its own memory.
         if matches!(reply_to.owner, Owner::Link(_))
             && plan.needs_room()
-            && self.cron.is_out_of_memory(&mut self.env, &mut self.queues)
+            && self.cron.is_out_of_memory(self.env, self.queues)
         {
             Reply::new(out, meta.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
             return Ok(Executed::default());
@@ -43,7 +43,7 @@ impl Worker {
             behind.map(|command| self.scripts.callers.read(script_caller::split(command.words, true).1));
         let count = self.env.cells.len();
         let has_scripts = plan.has_scripts();
-        let is_full = has_scripts && self.cron.is_out_of_memory(&mut self.env, &mut self.queues);
+        let is_full = has_scripts && self.cron.is_out_of_memory(self.env, self.queues);
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
         self.executor(meta, reply_to, |executor| {
             let _turn = has_scripts.then(|| executor.wait_for_turn());

@@ -1,73 +1,19 @@
 //! WATCH: the primaries of keys give tokens, by which EXEC finds out whether the keys have changed.
 
-use crate::base::reply_to::Owner;
-use crate::base::slab::SlabId;
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executed, Refusal};
 use crate::partition::WatchToken;
-use crate::transaction::multi::{Watched, encode_token};
-use crate::wire::frame::{Argv, Request, Route, Scope};
-use crate::worker::Worker;
-use crate::worker::client::connection::Connection;
-use crate::worker::client::order::Path;
+use crate::transaction::multi::encode_token;
+use crate::wire::frame::Route;
 use crate::worker::env::Env;
-use crate::worker::multi_node::scatter_gather::{Kind, MultiNodeOp};
 use crate::worker::route::dispatch::Meta;
 use commands::Args;
-use commands::session::ReplyMode;
-use commands::table::lookup;
 use protocol::{Reply, Version};
 use stdx::PartitionId;
 
-impl Worker {
-    pub(super) fn watch(
-        &mut self,
-        key: SlabId,
-        connection: &mut Connection,
-        args: Args<'_>,
-        mode: ReplyMode,
-    ) -> Option<bool> {
-        let db = connection.session.db;
-        let keys: Vec<(u8, Vec<u8>)> = args.tail(1).iter().map(|word| (db, word.to_vec())).collect();
-        if let Some(tokens) = self.env.tokens_here(&keys) {
-            let watched = keys.into_iter().zip(tokens).map(|((db, key), token)| Watched { db, key, token });
-            connection.watches.extend(watched);
-            connection.session.watching = connection.watches.len();
-            return self.env.answer(connection, Ok(()), mode);
-        }
-        let reply_to = self.env.reply_to(Owner::Connection(key), connection.next_slot());
-        connection.in_flight_version = self.peers.in_flight_version(&self.env, connection);
-        connection.watches_to_come += 1;
-        let discard = connection.discards(mode);
-        connection.note_sent(Path::Other, false);
-        connection.await_reply(false, discard);
-        let parts = keys.len();
-        let words: Vec<Argv> = keys.iter().map(|(_, name)| Argv::copy_of(&[b"watch", name])).collect();
-        let kind = Kind::Watch { connection: key, keys };
-        let op = MultiNodeOp::new(reply_to, connection.session.version, kind, parts);
-        let op = self.multi_node_ops.ops.insert(op);
-        let command = lookup(b"watch").expect("WATCH is in the table");
-        let deadline = self.env.deadline();
-        for (part, words) in words.into_iter().enumerate() {
-            let request = Request {
-                scope: Scope::Watch,
-                db,
-                version: Version::Resp2,
-                touch: false,
-                partitions: Vec::new(),
-                words,
-            };
-            if self.start_part(op, part, command, request, deadline) {
-                connection.set_deferred(reply_to.slot, true);
-            }
-        }
-        Some(false)
-    }
-}
-
 impl Env {
     /// The tokens of `keys`, if this node is the primary of all of them and may serve them now.
-    fn tokens_here(&self, keys: &[(u8, Vec<u8>)]) -> Option<Vec<WatchToken>> {
+    pub(super) fn tokens_here(&self, keys: &[(u8, Vec<u8>)]) -> Option<Vec<WatchToken>> {
         let count = self.routing.partitions();
         let token = |(db, key): &(u8, Vec<u8>)| {
             let id = Some(count).filter(|count| *count > 0).map(|count| PartitionId::of_key(key, count))?;

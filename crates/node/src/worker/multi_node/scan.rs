@@ -3,18 +3,15 @@
 //! One call examines about `COUNT` keys. If that takes several primaries, all are asked at once, each for its
 //! share of the next partitions; results are used up to the first unfinished partition.
 
-use super::scatter_gather::Kind;
-use crate::base::merge::ScanPlan;
-use crate::base::reply_to::{Owner, ReplyTo};
+use crate::base::reply_to::ReplyTo;
 use crate::execute::{Executed, Refusal};
 use crate::partition::locks::CachedGuard;
-use crate::shared::routing::Destination;
-use crate::wire::frame::{Route, Scope};
-use crate::worker::Worker;
+use crate::wire::frame::Route;
 use crate::worker::env::Env;
-use crate::worker::route::dispatch::{Meta, Outcome, refuse};
+use crate::worker::route::LocalRunner;
+use crate::worker::route::dispatch::Meta;
+use commands::Args;
 use commands::generic::scan;
-use commands::{Args, Command};
 use protocol::Reply;
 use stdx::PartitionId;
 
@@ -23,56 +20,7 @@ const SAMPLED_MAX: usize = 64;
 /// A partition needing this many calls is scanned alone: a short last page costs less than planning for more.
 const STEPS_ALONE_MIN: u64 = 4;
 
-impl Worker {
-    pub(crate) fn attempt_scan(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
-        let request = match scan::parse_scan(args) {
-            Ok(request) => request,
-            Err(text) => return Some(refuse(&text, meta, out)),
-        };
-        let count = self.env.routing.partitions();
-        if count == 0 {
-            return None;
-        }
-        if meta.scope == Scope::Partitions && matches!(reply_to.owner, Owner::MultiNodeOp(_)) {
-            // A share that returned unexecuted may span primaries by now: scan the first primary's part.
-            let primary = meta.partitions.first().and_then(|id| self.env.routing.primary(*id))?;
-            let is_theirs = |id: &PartitionId| self.env.routing.primary(*id) == Some(primary);
-            let partitions: Vec<_> = meta.partitions.iter().copied().take_while(is_theirs).collect();
-            return self.attempt_routed(
-                command,
-                args,
-                &Meta { partitions: &partitions, ..*meta },
-                reply_to,
-                out,
-            );
-        }
-        let (first, _) = scan::split_cursor(request.cursor);
-        let next = self.env.next_partitions(first, request.count, meta.db);
-        if next.is_empty() {
-            scan::reply_scan(0, &[], &mut Reply::new(out, meta.version));
-            return Some(Outcome::Ready);
-        }
-        let meta = Meta { scope: Scope::Partitions, partitions: &next, ..*meta };
-        if self.env.routing.destination(&next) != Destination::Split {
-            return self.attempt_routed(command, args, &meta, reply_to, out);
-        }
-        let shares = self.env.shares_of(&next)?;
-        let end = |partitions: &Vec<PartitionId>| partitions.last().copied().unwrap_or_default();
-        let plan = ScanPlan {
-            lasts: shares.iter().map(end).collect(),
-            next: scan::cursor_after(end(&next), 0, count),
-            partitions: count,
-        };
-        Some(self.start_shares(command, args, &meta, shares, Kind::Scan(plan), reply_to))
-    }
-
+impl LocalRunner<'_> {
     pub(crate) fn run_scan(
         &mut self,
         args: Args<'_>,
@@ -120,7 +68,7 @@ impl Worker {
 impl Env {
     /// The partitions from `first` on that hold about `wanted` keys, estimated from this node's own. A
     /// cluster-aware client asks each node for its own partitions.
-    fn next_partitions(&self, first: PartitionId, wanted: usize, db: u8) -> Vec<PartitionId> {
+    pub(super) fn next_partitions(&self, first: PartitionId, wanted: usize, db: u8) -> Vec<PartitionId> {
         let all = (first.0..self.routing.partitions()).map(PartitionId);
         if self.limits.redirects {
             return all.filter(|id| self.routing.own_primary_epoch(*id).is_some()).collect();

@@ -2,9 +2,11 @@
 
 use crate::base::errors::{IN_DOUBT, TRY_AGAIN, unconfirmed};
 use crate::base::merge::{ScanPlan, merge_parts};
+use crate::base::proposal::ProposalOutcome;
 use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::base::transaction_id::TransactionId;
+use crate::shared::mail::Answered;
 use crate::shared::routing::Destination;
 use crate::transaction::message::Response;
 use crate::transaction::multi::Watched;
@@ -14,9 +16,13 @@ use crate::worker::client::Clients;
 use crate::worker::env::Env;
 use crate::worker::multi::ExecPlan;
 use crate::worker::multi_node::MultiNodeOps;
+use crate::worker::multi_node::metadata::name_of;
 use crate::worker::notify::tracking;
-use crate::worker::route::dispatch::{Meta, Outcome, Routes};
+use crate::worker::peer::Sender;
+use crate::worker::route::dispatch::{Meta, Outcome, Routes, refuse};
 use crate::worker::transaction::Recovery;
+use commands::agree::Subject;
+use commands::generic::scan;
 use commands::top_keys::count_asked;
 use commands::{Args, Command, Flags, Merge};
 use protocol::{Reply, Version};
@@ -171,26 +177,10 @@ impl Worker {
             .deliveries
             .push_back((self.env.reply_to(Owner::MultiNodeOp(key), 0), Delivery::Bytes(own)));
         for (part, node) in (1..).zip(others) {
-            self.send_to_one_node(node, args, &meta, self.env.reply_to(Owner::MultiNodeOp(key), part));
+            let reply_to = self.env.reply_to(Owner::MultiNodeOp(key), part);
+            self.sender().send_to_one_node(node, args, &meta, reply_to);
         }
         Outcome::Elsewhere
-    }
-
-    /// Sends a node its part of a command over all nodes.
-    pub(crate) fn send_to_one_node(
-        &mut self,
-        node: NodeId,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-    ) {
-        match self.next_hop(node, reply_to).filter(|_| self.env.routing.map.is_alive(node)) {
-            Some(hop) => self.forward(hop, Routes::new(), meta.request(args), reply_to, meta.deadline),
-            None => {
-                self.peers.note_missed_words(&self.env, node, Scope::Node, args.as_slice());
-                self.queues.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
-            }
-        }
     }
 
     /// Starts all parts of a multi-node operation.
@@ -284,15 +274,127 @@ impl Worker {
             Kind::Watch { connection, keys } => {
                 self.clients.finish_watch(connection, keys, &parts, &mut reply)
             }
-            Kind::Round(transaction) => return self.round_ended(transaction, parts),
+            Kind::Round(transaction) => return self.transaction_runner().round_ended(transaction, parts),
             Kind::Commit(id, partitions) => return self.transactions.commit_ended(id, &partitions, &parts),
-            Kind::Recovery(recovery) => return self.recovery_ended(&recovery, &parts),
+            Kind::Recovery(recovery) => return self.transaction_runner().recovery_ended(&recovery, &parts),
             Kind::Exec(plan) => {
                 self.finish_exec(plan, reply_to, version, parts);
                 return;
             }
         }
         self.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
+    }
+
+    pub(crate) fn attempt_scan(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        reply_to: ReplyTo,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        let request = match scan::parse_scan(args) {
+            Ok(request) => request,
+            Err(text) => return Some(refuse(&text, meta, out)),
+        };
+        let count = self.env.routing.partitions();
+        if count == 0 {
+            return None;
+        }
+        if meta.scope == Scope::Partitions && matches!(reply_to.owner, Owner::MultiNodeOp(_)) {
+            // A share that returned unexecuted may span primaries by now: scan the first primary's part.
+            let primary = meta.partitions.first().and_then(|id| self.env.routing.primary(*id))?;
+            let is_theirs = |id: &PartitionId| self.env.routing.primary(*id) == Some(primary);
+            let partitions: Vec<_> = meta.partitions.iter().copied().take_while(is_theirs).collect();
+            return self.attempt_routed(
+                command,
+                args,
+                &Meta { partitions: &partitions, ..*meta },
+                reply_to,
+                out,
+            );
+        }
+        let (first, _) = scan::split_cursor(request.cursor);
+        let next = self.env.next_partitions(first, request.count, meta.db);
+        if next.is_empty() {
+            scan::reply_scan(0, &[], &mut Reply::new(out, meta.version));
+            return Some(Outcome::Ready);
+        }
+        let meta = Meta { scope: Scope::Partitions, partitions: &next, ..*meta };
+        if self.env.routing.destination(&next) != Destination::Split {
+            return self.attempt_routed(command, args, &meta, reply_to, out);
+        }
+        let shares = self.env.shares_of(&next)?;
+        let end = |partitions: &Vec<PartitionId>| partitions.last().copied().unwrap_or_default();
+        let plan = ScanPlan {
+            lasts: shares.iter().map(end).collect(),
+            next: scan::cursor_after(end(&next), 0, count),
+            partitions: count,
+        };
+        Some(self.start_shares(command, args, &meta, shares, Kind::Scan(plan), reply_to))
+    }
+
+    /// A proposal was answered.
+    pub(crate) fn answered(&mut self, answered: Answered) {
+        let Answered { outcome, agreed, request, reply_to, deadline, reply } = answered;
+        match outcome {
+            ProposalOutcome::Agreed => self.await_followers(agreed, reply_to, reply),
+            ProposalOutcome::Stale => {
+                self.deferred.defer(&self.env, &mut self.queues, request, reply_to, deadline)
+            }
+            ProposalOutcome::Failed(reason) => {
+                let mut bytes = Vec::new();
+                let text = format!("ERR the {} could not be changed: {reason}", name_of(agreed.0));
+                Reply::new(&mut bytes, request.version).error(&text);
+                self.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
+            }
+        }
+    }
+
+    /// Waits for every live node to apply this version. A node that fails meanwhile applies it on return.
+    fn await_followers(&mut self, (subject, version): (Subject, u64), reply_to: ReplyTo, reply: Vec<u8>) {
+        let partners = self.env.routing.map.partners_of(self.env.routing.me);
+        let others: Vec<NodeId> = partners.map(|member| member.node).collect();
+        let kind = Kind::Followers { reply };
+        let op = MultiNodeOp::new(reply_to, Version::Resp2, kind, others.len() + 1);
+        let op = self.multi_node_ops.ops.insert(op);
+        let command = commands::table::lookup(b"acl|setuser").expect("ACL SETUSER is in the table");
+        let request = Request {
+            scope: Scope::Follow,
+            db: 0,
+            version: Version::Resp2,
+            touch: false,
+            partitions: Vec::new(),
+            words: Argv::copy_of(&[version.to_string().as_bytes(), name_of(subject).as_bytes()]),
+        };
+        let deadline = self.env.deadline();
+        self.start_part(op, 0, command, request.clone(), deadline);
+        for (part, node) in (1..).zip(others) {
+            let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part);
+            match self.peers.link_to(node) {
+                Some(link) => self.sender().forward(link, Routes::new(), request.clone(), reply_to, deadline),
+                None => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new()))),
+            }
+        }
+    }
+}
+
+impl Sender<'_> {
+    /// Sends a node its part of a command over all nodes.
+    pub(crate) fn send_to_one_node(
+        &mut self,
+        node: NodeId,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        reply_to: ReplyTo,
+    ) {
+        match self.next_hop(node, reply_to).filter(|_| self.env.routing.map.is_alive(node)) {
+            Some(hop) => self.forward(hop, Routes::new(), meta.request(args), reply_to, meta.deadline),
+            None => {
+                self.peers.note_missed_words(self.env, node, Scope::Node, args.as_slice());
+                self.queues.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
+            }
+        }
     }
 }
 

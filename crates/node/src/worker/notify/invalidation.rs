@@ -9,9 +9,10 @@ use crate::partition::locks::{CachedGuard, PartitionLocks};
 use crate::shared::mail::Mail;
 use crate::shared::routing::Routing;
 use crate::wire::changes;
-use crate::worker::Worker;
+use crate::worker::client::Clients;
 use crate::worker::env::Env;
-use crate::worker::notify::Notifications;
+use crate::worker::notify::{Notifications, Notifier};
+use crate::worker::queues::Queues;
 use commands::client::tracking::{self as messages, Mode};
 use protocol::{Reply, Version};
 use std::collections::{BTreeMap, HashMap};
@@ -24,47 +25,7 @@ const NAMED_KEYS_MAX: usize = 1_000;
 /// FLUSHALL is many changes: within this time, a client that has sent nothing gets only one flush message.
 const FLUSH_MAX: Duration = Duration::from_millis(100);
 
-impl Worker {
-    /// Distributes the key changes of the partitions that this worker replicates.
-    pub(crate) fn spread_changes(&mut self) {
-        if !self.notify.changes.is_empty() {
-            let changes: Arc<[Change]> = std::mem::take(&mut self.notify.changes).into();
-            for listener in self.env.shared.listeners.all() {
-                if usize::from(listener.worker) == self.env.index {
-                    self.take_changes(listener.link, &changes);
-                } else {
-                    let mail = Mail::Changes(listener.link, Arc::clone(&changes));
-                    self.env.shared.post(usize::from(listener.worker), mail);
-                }
-            }
-        }
-        for (key, invalidated) in std::mem::take(&mut self.notify.trackers.untold) {
-            self.tell_client(key, invalidated);
-        }
-    }
-
-    /// Handles changes on this node, for the clients of this worker or of the node at `link`.
-    pub(crate) fn take_changes(&mut self, link: Option<SlabId>, changes: &[Change]) {
-        if let Some(key) = link {
-            let place = (u16::try_from(self.env.index).expect("workers are few"), key);
-            if let Some(link) = self.peers.links.get_mut(key) {
-                changes::encode(&mut link.output, place, changes);
-                self.peers.queue_link_flush(&mut self.queues, key);
-            }
-            return;
-        }
-        let whose = |change: &Change| match change.by()? {
-            ReplyTo { worker, .. } if usize::from(worker) != self.env.index => None,
-            ReplyTo { owner: Owner::Connection(key), .. } => Some(key),
-            ReplyTo { owner: Owner::MultiNodeOp(key), .. } => {
-                self.notify.trackers.own.get(&Part::MultiNodeOp(key)).copied()
-            }
-            _ => None,
-        };
-        let changes: Vec<_> = changes.iter().map(|change| (whose(change), change.key())).collect();
-        self.hear_changes(&changes);
-    }
-
+impl Notifier<'_> {
     /// Handles changes on another node; false if the frame is malformed.
     pub(crate) fn hear_frame(&mut self, body: &[u8]) -> bool {
         let Ok(changes) = changes::decode(body) else { return false };
@@ -76,7 +37,7 @@ impl Worker {
     }
 
     /// Sends invalidations. Each change is the client that made it, if known (for NOLOOP), and the key.
-    fn hear_changes(&mut self, changes: &[(Option<SlabId>, Option<&[u8]>)]) {
+    pub(crate) fn hear_changes(&mut self, changes: &[(Option<SlabId>, Option<&[u8]>)]) {
         let count = self.env.routing.partitions().max(1);
         for (by, key) in changes {
             let Some(key) = key else {
@@ -98,7 +59,7 @@ impl Worker {
             }
         }
         self.broadcast(changes);
-        self.notify.note_trackers(&self.env);
+        self.notify.note_trackers(self.env);
     }
 
     /// Notifies BCAST clients: one message per prefix, with the keys sorted and deduplicated.
@@ -136,7 +97,7 @@ impl Worker {
         for client in self.notify.trackers.clients.keys().copied().collect::<Vec<_>>() {
             self.empty(client);
         }
-        self.notify.note_trackers(&self.env);
+        self.notify.note_trackers(self.env);
     }
 
     fn empty(&mut self, client: SlabId) {
@@ -166,7 +127,7 @@ impl Worker {
         if !partitions.is_empty() {
             listeners.into_iter().for_each(|client| self.empty(client));
         }
-        self.notify.note_trackers(&self.env);
+        self.notify.note_trackers(self.env);
     }
 
     /// Invalidates a node's partitions: its link is gone, and with it any changes in flight.
@@ -217,29 +178,73 @@ impl Worker {
             Some(Some(connection)) if connection.has_open_reads() => {
                 connection.invalidated.push((connection.reads_until, invalidated));
             }
-            Some(Some(_)) => self.tell_now(client, invalidated),
+            Some(Some(_)) => self.clients.tell_now(self.env, self.queues, client, invalidated),
         }
     }
 
+    /// Distributes the key changes of the partitions that this worker replicates.
+    pub(crate) fn spread_changes(&mut self) {
+        if !self.notify.changes.is_empty() {
+            let changes: Arc<[Change]> = std::mem::take(&mut self.notify.changes).into();
+            for listener in self.env.shared.listeners.all() {
+                if usize::from(listener.worker) == self.env.index {
+                    self.take_changes(listener.link, &changes);
+                } else {
+                    let mail = Mail::Changes(listener.link, Arc::clone(&changes));
+                    self.env.shared.post(usize::from(listener.worker), mail);
+                }
+            }
+        }
+        for (key, invalidated) in std::mem::take(&mut self.notify.trackers.untold) {
+            self.tell_client(key, invalidated);
+        }
+    }
+
+    /// Handles changes on this node, for the clients of this worker or of the node at `link`.
+    pub(crate) fn take_changes(&mut self, link: Option<SlabId>, changes: &[Change]) {
+        if let Some(key) = link {
+            let place = (u16::try_from(self.env.index).expect("workers are few"), key);
+            if let Some(link) = self.peers.links.get_mut(key) {
+                changes::encode(&mut link.output, place, changes);
+                self.peers.queue_link_flush(self.queues, key);
+            }
+            return;
+        }
+        let whose = |change: &Change| match change.by()? {
+            ReplyTo { worker, .. } if usize::from(worker) != self.env.index => None,
+            ReplyTo { owner: Owner::Connection(key), .. } => Some(key),
+            ReplyTo { owner: Owner::MultiNodeOp(key), .. } => {
+                self.notify.trackers.own.get(&Part::MultiNodeOp(key)).copied()
+            }
+            _ => None,
+        };
+        let changes: Vec<_> = changes.iter().map(|change| (whose(change), change.key())).collect();
+        self.hear_changes(&changes);
+    }
+}
+
+impl Clients {
     /// Sends the invalidations that waited for replies which are now out.
-    pub(crate) fn tell_due(&mut self, client: SlabId) {
-        let Some(Some(connection)) = self.clients.connections.get_mut(client) else { return };
+    pub(crate) fn tell_due(&mut self, env: &Env, queues: &mut Queues, client: SlabId) {
+        let Some(Some(connection)) = self.connections.get_mut(client) else { return };
         for invalidated in connection.take_due() {
-            self.tell_now(client, invalidated);
+            self.tell_now(env, queues, client, invalidated);
         }
     }
 
-    fn tell_now(&mut self, client: SlabId, invalidated: Invalidation) {
-        let Some(Some(connection)) = self.clients.connections.get_mut(client) else { return };
+    fn tell_now(&mut self, env: &Env, queues: &mut Queues, client: SlabId, invalidated: Invalidation) {
+        let Some(Some(connection)) = self.connections.get_mut(client) else { return };
         let Some(tracking) = &mut connection.session.tracking else { return };
-        let Some(id) = tracking.redirect else { return self.send_invalidation(client, &invalidated, false) };
-        let place = self.env.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
+        let Some(id) = tracking.redirect else {
+            return self.send_invalidation(env, queues, client, &invalidated, false);
+        };
+        let place = env.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
         match place {
-            Some((worker, other)) if usize::from(worker) == self.env.index => {
-                self.send_invalidation(other, &invalidated, true);
+            Some((worker, other)) if usize::from(worker) == env.index => {
+                self.send_invalidation(env, queues, other, &invalidated, true);
             }
             Some((worker, other)) => {
-                self.env.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated))
+                env.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated))
             }
             None => {
                 tracking.is_redirect_broken = true;
@@ -247,20 +252,27 @@ impl Worker {
                 if connection.session.version == Version::Resp3 {
                     messages::redirect_broken(&mut Reply::new(&mut bytes, connection.session.version), id);
                 }
-                self.clients.note_active(client);
-                self.push(client, &bytes);
+                self.note_active(client);
+                self.push(env, queues, client, &bytes);
             }
         }
     }
 
     /// Writes an invalidation to a connection: for its own cache, or for a client that `redirects` to it.
-    pub(crate) fn send_invalidation(&mut self, conn_id: SlabId, invalidated: &Invalidation, redirects: bool) {
-        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
+    pub(crate) fn send_invalidation(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        conn_id: SlabId,
+        invalidated: &Invalidation,
+        redirects: bool,
+    ) {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
         let is_subscriber = redirects && connection.session.subscriptions.total() > 0;
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, connection.session.version);
         if messages::invalidation(&mut reply, invalidated.as_deref(), is_subscriber) {
-            self.push(conn_id, &bytes);
+            self.push(env, queues, conn_id, &bytes);
         }
     }
 }

@@ -8,10 +8,10 @@ use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::shared::mail::Mail;
 use crate::wire::frame::{Argv, Request, Scope};
-use crate::worker::Worker;
 use crate::worker::blocking::primary::split_last;
 use crate::worker::env::Env;
-use crate::worker::queues::Queues;
+use crate::worker::peer::Sender;
+use crate::worker::route::LocalRunner;
 use crate::worker::route::dispatch::Routes;
 use commands::Args;
 use commands::acl::Refused;
@@ -27,7 +27,50 @@ const UNLESS_SET: &[u8] = b"unless-set";
 /// The one worker that publishes events, locally and to other nodes: several would reorder them.
 const PUBLISHER: usize = 0;
 
-impl Worker {
+impl Sender<'_> {
+    /// Sends a request and discards the reply.
+    pub(crate) fn tell(&mut self, link: SlabId, scope: Scope, words: Argv) {
+        let (version, partitions) = (Version::Resp2, Vec::new());
+        let request = Request { scope, db: 0, version, touch: false, partitions, words };
+        let discarded_reply = self.env.discarded_reply();
+        self.forward(link, Routes::new(), request, discarded_reply, self.env.deadline());
+    }
+
+    /// Sends a request to every other node that is alive and linked, and discards the replies.
+    fn tell_nodes(&mut self, scope: Scope, words: &Argv) {
+        let partners = self.env.routing.map.partners_of(self.env.routing.me);
+        let nodes: Vec<NodeId> = partners.map(|member| member.node).collect();
+        for node in nodes {
+            match self.peers.link_to(node) {
+                Some(link) => self.tell(link, scope, words.clone()),
+                None => {
+                    self.peers.note_missed_words(self.env, node, scope, &words.iter().collect::<Vec<_>>())
+                }
+            }
+        }
+        if self.env.routing.has_absent {
+            self.peers.note_missed_by_absent(self.env, scope, &words.iter().collect::<Vec<_>>());
+        }
+    }
+
+    /// Sends the event setting to all other nodes: CONFIG SET on one node applies it to the cluster.
+    pub(crate) fn tell_wanted_events(&mut self) {
+        let asked_at = self.env.shared.events_asked_at.lock();
+        // Read the configuration itself: another worker may just have cached the previous value.
+        let letters = self.env.shared.platform.limits().events.letters();
+        let words = Argv::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
+        drop(asked_at);
+        self.tell_nodes(Scope::Wanted, &words);
+    }
+
+    /// Sends the event setting to a node that may have just started and missed it.
+    pub(crate) fn tell_wanted_events_to(&mut self, link: SlabId) {
+        let events = self.env.shared.events();
+        if events.is_on() {
+            self.tell(link, Scope::Wanted, Argv::copy_of(&[events.letters().as_bytes(), UNLESS_SET]));
+        }
+    }
+
     /// Publishes what has happened since the last turn.
     pub(crate) fn publish_events(&mut self) {
         let events = self.env.shared.events();
@@ -62,49 +105,6 @@ impl Worker {
         }
     }
 
-    /// Sends the event setting to all other nodes: CONFIG SET on one node applies it to the cluster.
-    pub(crate) fn tell_wanted_events(&mut self) {
-        let asked_at = self.env.shared.events_asked_at.lock();
-        // Read the configuration itself: another worker may just have cached the previous value.
-        let letters = self.env.shared.platform.limits().events.letters();
-        let words = Argv::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
-        drop(asked_at);
-        self.tell_nodes(Scope::Wanted, &words);
-    }
-
-    /// Sends the event setting to a node that may have just started and missed it.
-    pub(crate) fn tell_wanted_events_to(&mut self, link: SlabId) {
-        let events = self.env.shared.events();
-        if events.is_on() {
-            self.tell(link, Scope::Wanted, Argv::copy_of(&[events.letters().as_bytes(), UNLESS_SET]));
-        }
-    }
-
-    /// Sends a request to every other node that is alive and linked, and discards the replies.
-    fn tell_nodes(&mut self, scope: Scope, words: &Argv) {
-        let partners = self.env.routing.map.partners_of(self.env.routing.me);
-        let nodes: Vec<NodeId> = partners.map(|member| member.node).collect();
-        for node in nodes {
-            match self.peers.link_to(node) {
-                Some(link) => self.tell(link, scope, words.clone()),
-                None => {
-                    self.peers.note_missed_words(&self.env, node, scope, &words.iter().collect::<Vec<_>>())
-                }
-            }
-        }
-        if self.env.routing.has_absent {
-            self.peers.note_missed_by_absent(&self.env, scope, &words.iter().collect::<Vec<_>>());
-        }
-    }
-
-    /// Sends a request and discards the reply.
-    pub(crate) fn tell(&mut self, link: SlabId, scope: Scope, words: Argv) {
-        let (version, partitions) = (Version::Resp2, Vec::new());
-        let request = Request { scope, db: 0, version, touch: false, partitions, words };
-        let discarded_reply = self.env.discarded_reply();
-        self.forward(link, Routes::new(), request, discarded_reply, self.env.deadline());
-    }
-
     /// Reports an ACL denial in a script to the node at the other end of `link`, whose client ran it.
     pub(crate) fn report_denial(&mut self, link: SlabId, refused: Refused) {
         match self.peers.links.get(link).and_then(|link| self.peers.link_to(link.peer.node)) {
@@ -114,6 +114,26 @@ impl Worker {
                 self.tell(link, Scope::Refused, Argv::copy_of(&words));
             }
             None => self.env.refused(refused),
+        }
+    }
+}
+
+impl LocalRunner<'_> {
+    /// Handles a one-way message from another node.
+    pub(crate) fn take_message(&mut self, scope: Scope, args: Args<'_>) {
+        match scope {
+            Scope::Event => self.take_published(ChannelKind::Channel, args),
+            Scope::ShardMessage => self.take_published(ChannelKind::Shard, args),
+            Scope::Missed => self.env.take_missed(args),
+            Scope::Refused => self.env.take_refused(args),
+            _ => self.env.take_wanted_events(args),
+        }
+    }
+
+    /// Delivers messages published on another node; `args` alternates channels and messages.
+    fn take_published(&mut self, kind: ChannelKind, args: Args<'_>) {
+        for pair in args.as_slice().chunks_exact(2) {
+            self.queues.outgoing.extend(self.env.shared.registry.receivers(kind, pair[0], pair[1]));
         }
     }
 }
@@ -145,25 +165,5 @@ impl Env {
     /// Which events are published, if any.
     pub(crate) fn wanted_events(&self) -> Events {
         self.shared.events()
-    }
-}
-
-impl Queues {
-    /// Handles a one-way message from another node.
-    pub(crate) fn take_message(&mut self, env: &Env, scope: Scope, args: Args<'_>) {
-        match scope {
-            Scope::Event => self.take_published(env, ChannelKind::Channel, args),
-            Scope::ShardMessage => self.take_published(env, ChannelKind::Shard, args),
-            Scope::Missed => env.take_missed(args),
-            Scope::Refused => env.take_refused(args),
-            _ => env.take_wanted_events(args),
-        }
-    }
-
-    /// Delivers messages published on another node; `args` alternates channels and messages.
-    fn take_published(&mut self, env: &Env, kind: ChannelKind, args: Args<'_>) {
-        for pair in args.as_slice().chunks_exact(2) {
-            self.outgoing.extend(env.shared.registry.receivers(kind, pair[0], pair[1]));
-        }
     }
 }

@@ -14,12 +14,11 @@ use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::shared::listeners::Listener;
 use crate::wire::changes;
-use crate::worker::Worker;
 use crate::worker::blocking::BlockedCommands;
 use crate::worker::client::connection::{Connection, Queued};
 use crate::worker::env::Env;
 use crate::worker::multi_node::MultiNodeOps;
-use crate::worker::notify::Notifications;
+use crate::worker::notify::{Notifications, Notifier};
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use commands::client::tracking::Mode;
@@ -79,22 +78,7 @@ pub(crate) enum Part {
     MultiNodeOp(SlabId),
 }
 
-/// The keys that a MULTI reads after a queued CLIENT TRACKING or CACHING. That command takes effect only
-/// after the reads, so these keys are invalidated at once.
-pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
-    let is_before = |queued: &&Queued| !matches!(queued.command.name, "client|tracking" | "client|caching");
-    let mut keys = Vec::new();
-    for Queued { command, words, .. } in queue.iter().skip_while(is_before) {
-        if command.flags.has(Flags::READONLY) || matches!(command.run, Run::Script(_)) {
-            let words: Vec<&[u8]> = words.iter().collect();
-            let named = command.key_positions(Args::new(&words)).filter_map(|at| words.get(at));
-            keys.extend(named.map(|key| key.to_vec()));
-        }
-    }
-    keys
-}
-
-impl Worker {
+impl Notifier<'_> {
     /// Tracks the keys that a tracking client's command is about to read; returns whether there are any.
     #[inline]
     pub(crate) fn remember_reads(
@@ -150,7 +134,7 @@ impl Worker {
         if let Some(tracker) = self.notify.trackers.clients.get_mut(&conn_id) {
             tracker.follows_script = has_script && !is_broadcast;
         }
-        self.notify.note_trackers(&self.env);
+        self.notify.note_trackers(self.env);
         self.limit_tracked_keys();
         reads || has_script
     }
@@ -159,7 +143,7 @@ impl Worker {
     pub(crate) fn remember_call(&mut self, reply_to: ReplyTo, command: &Command, args: Args<'_>) {
         let Some(key) = self
             .notify
-            .tracker_of_script(&self.multi_node_ops, reply_to)
+            .tracker_of_script(self.multi_node_ops, reply_to)
             .filter(|_| command.flags.has(Flags::READONLY))
         else {
             return;
@@ -168,7 +152,7 @@ impl Worker {
         for word in command.key_positions(args).filter_map(|at| args.get(at)) {
             self.notify.trackers.table.remember(PartitionId::of_key(word, count), word, key);
         }
-        self.notify.note_trackers(&self.env);
+        self.notify.note_trackers(self.env);
         self.limit_tracked_keys();
     }
 
@@ -181,9 +165,24 @@ impl Worker {
         {
             let invalidated: Invalidation = Some(Arc::new([key.into_vec()]));
             readers.iter().for_each(|reader| self.tell_client(*reader, invalidated.clone()));
-            self.notify.note_trackers(&self.env);
+            self.notify.note_trackers(self.env);
         }
     }
+}
+
+/// The keys that a MULTI reads after a queued CLIENT TRACKING or CACHING. That command takes effect only
+/// after the reads, so these keys are invalidated at once.
+pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
+    let is_before = |queued: &&Queued| !matches!(queued.command.name, "client|tracking" | "client|caching");
+    let mut keys = Vec::new();
+    for Queued { command, words, .. } in queue.iter().skip_while(is_before) {
+        if command.flags.has(Flags::READONLY) || matches!(command.run, Run::Script(_)) {
+            let words: Vec<&[u8]> = words.iter().collect();
+            let named = command.key_positions(Args::new(&words)).filter_map(|at| words.get(at));
+            keys.extend(named.map(|key| key.to_vec()));
+        }
+    }
+    keys
 }
 
 impl Env {

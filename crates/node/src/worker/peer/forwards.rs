@@ -7,11 +7,9 @@ use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::wire::frame::{self, Request, Scope, Status};
-use crate::worker::blocking::BlockedCommands;
 use crate::worker::env::Env;
-use crate::worker::multi_node::MultiNodeOps;
 use crate::worker::notify::tracking;
-use crate::worker::peer::PeerLinks;
+use crate::worker::peer::{PeerLinks, Sender};
 use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::Routes;
 use crate::worker::route::scripts::may_write;
@@ -41,41 +39,9 @@ impl Forward {
 }
 
 impl Worker {
-    /// Forwards a request; its response will be delivered to `reply_to`.
-    pub(crate) fn forward(
-        &mut self,
-        hop: impl Into<NextHop>,
-        routes: Routes,
-        request: Request,
-        reply_to: ReplyTo,
-        deadline: Mono,
-    ) {
-        let (link, relay) = match hop.into() {
-            NextHop::Link(link) => (link, None),
-            NextHop::Relay(link, node) => (link, Some(node)),
-        };
-        let part_of = match (reply_to.owner, self.multi_node_ops.root(reply_to).owner) {
-            _ if request.scope == Scope::Transact => None,
-            (Owner::MultiNodeOp(_), Owner::Connection(connection)) => Some(connection),
-            (Owner::Connection(connection), _) if request.scope.is_long_running() => Some(connection),
-            _ => None,
-        };
-        if let Some(connection) = part_of {
-            *self.peers.parts_sent.entry(connection).or_insert(0) += 1;
-        }
-        let key =
-            self.peers.forwards.insert(Forward { request, routes, reply_to, link, deadline, part_of, relay });
-        let id = u64::from(key.index) << 32 | u64::from(key.generation);
-        self.notify.note_part(&self.multi_node_ops, tracking::Part::Request(id), reply_to);
-        let tag = self.multi_node_ops.tag_of(&self.env, &self.blocking, reply_to);
-        self.peers.send_request(&self.env, key, tag);
-        self.env.stat(Counter::Forwarded, 1);
-        self.peers.queue_link_flush(&mut self.queues, link);
-    }
-
     /// The response to a forwarded command.
     pub(crate) fn forwarded(&mut self, id: u64, status: Status, reply: &[u8]) {
-        let key = SlabId { index: (id >> 32) as u32, generation: id as u32 };
+        let key = SlabId::from_bits(id);
         if matches!(status, Status::Working | Status::Proceed) {
             return self.peers.extend_forward(&self.env, &mut self.queues, key, status == Status::Proceed);
         }
@@ -243,13 +209,48 @@ impl Worker {
             self.peers.refill_link(&self.env, &mut self.queues, forward.link);
             self.peers.queue_link_flush(&mut self.queues, forward.link);
             if forward.request.scope == Scope::Await {
-                self.cancel_forward(key, &forward);
+                self.sender().cancel_forward(key, &forward);
             }
             if let Some(node) = forward.relay.or(link.map(|(peer, _)| peer)) {
                 self.peers.note_missed(&self.env, node, &forward.request);
             }
             self.lost(forward, false);
         }
+    }
+}
+
+impl Sender<'_> {
+    /// Forwards a request; its response will be delivered to `reply_to`.
+    pub(crate) fn forward(
+        &mut self,
+        hop: impl Into<NextHop>,
+        routes: Routes,
+        request: Request,
+        reply_to: ReplyTo,
+        deadline: Mono,
+    ) {
+        let (link, relay) = match hop.into() {
+            NextHop::Link(link) => (link, None),
+            NextHop::Relay(link, node) => (link, Some(node)),
+        };
+        let root = self.multi_node_ops.root(reply_to);
+        let part_of = match (reply_to.owner, root.owner) {
+            _ if request.scope == Scope::Transact => None,
+            (Owner::MultiNodeOp(_), Owner::Connection(connection)) => Some(connection),
+            (Owner::Connection(connection), _) if request.scope.is_long_running() => Some(connection),
+            _ => None,
+        };
+        if let Some(connection) = part_of {
+            *self.peers.parts_sent.entry(connection).or_insert(0) += 1;
+        }
+        let key =
+            self.peers.forwards.insert(Forward { request, routes, reply_to, link, deadline, part_of, relay });
+        let id = key.to_bits();
+        self.notify.note_part(self.multi_node_ops, tracking::Part::Request(id), reply_to);
+        let tag = self.env.tag_of(self.multi_node_ops.root(self.blocking.client_of(root)).owner);
+        self.peers.send_request(self.env, key, tag);
+        self.env.stat(Counter::Forwarded, 1);
+        self.peers.queue_link_flush(self.queues, link);
     }
 }
 
@@ -281,14 +282,14 @@ impl PeerLinks {
     }
 }
 
-impl MultiNodeOps {
-    /// The tag that identifies a request's client to another node; 0 while some node does not support tags.
+impl Env {
+    /// The tag that identifies a client to another node; 0 while some node does not support tags.
     #[inline]
-    pub(crate) fn tag_of(&self, env: &Env, blocking: &BlockedCommands, reply_to: ReplyTo) -> u64 {
-        if !env.shared.has_transactions() {
+    pub(crate) fn tag_of(&self, client: Owner) -> u64 {
+        if !self.shared.has_transactions() {
             return 0;
         }
-        frame::tag_of(match self.root(blocking.client_of(self.root(reply_to))).owner {
+        frame::tag_of(match client {
             Owner::Connection(key) => key.index % (OF_CALL - 1) + 1,
             Owner::Link(key) => OF_LINK | (key.index % (1 << 22)),
             Owner::Call(key) | Owner::MultiNodeOp(key) | Owner::Blocked(key) => {

@@ -3,15 +3,11 @@
 //! A long request's sender waits after the first piece for a reservation here ([`Status::Proceed`]). That
 //! lasts until the replicas have the write, but not during a lock wait: the lock's holder may need memory.
 
-use super::links::LinkPeer;
-use crate::base::reply_to::{Delivery, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::shared::mail::Mail;
 use crate::shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
-use crate::wire::frame::{self, Frame, RESPONSE_HEADER_BYTES, Status, WITHDRAWN};
-use crate::worker::Worker;
+use crate::wire::frame::{self, Status, WITHDRAWN};
 use crate::worker::env::Env;
-use crate::worker::fast_path::peer_batch::FrameRun;
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use stdx::{Mono, planted};
@@ -23,16 +19,16 @@ const REQUEST_COPIES: u64 = 2;
 #[derive(Default)]
 pub(crate) struct Inbox {
     /// The start of a frame.
-    pieces: Vec<u8>,
+    pub(super) pieces: Vec<u8>,
     /// The reservation for that frame, if it is a request.
-    admission: Option<Admission>,
+    pub(super) admission: Option<Admission>,
     /// Reservations of requests whose replies wait for commits, by id.
-    unconfirmed: Vec<(u64, Reservation)>,
+    pub(super) unconfirmed: Vec<(u64, Reservation)>,
 }
 
-struct Admission {
-    id: u64,
-    reservation: Reservation,
+pub(super) struct Admission {
+    pub(super) id: u64,
+    pub(super) reservation: Reservation,
     /// When the sender was told to proceed.
     granted_at: Option<Mono>,
 }
@@ -61,61 +57,16 @@ impl Inbox {
     }
 }
 
-impl Worker {
-    /// Takes a piece, and handles its frame if that is whole now. False if it is malformed.
-    pub(crate) fn take_piece(
-        &mut self,
-        link_id: SlabId,
-        peer: LinkPeer,
-        (left, bytes): (u32, &[u8]),
-        released: &mut Vec<ReplyTo>,
-    ) -> bool {
-        let Some(link) = self.peers.links.get_mut(link_id) else { return true };
-        link.outbox.progress_at = self.env.now;
-        let inbox = &mut link.inbox;
-        if left == WITHDRAWN {
-            (inbox.pieces, inbox.admission) = (Vec::new(), None);
-            return true;
-        }
-        let request = frame::request_id(bytes).filter(|_| !inbox.is_receiving());
-        // The first piece of a request is only its head.
-        inbox.pieces.reserve_exact(bytes.len() + if request.is_some() { 0 } else { left as usize });
-        inbox.pieces.extend_from_slice(bytes);
-        if left > 0 {
-            request
-                .into_iter()
-                .for_each(|id| self.peers.ask_for_room(&self.env, &mut self.queues, link_id, id, left));
-            return true;
-        }
-        let (mut whole, admission) = (std::mem::take(&mut inbox.pieces), inbox.admission.take());
-        match frame::decode(&whole) {
-            Ok(Some((Frame::Response { id, status: Status::Done, .. }, len))) if len == whole.len() => {
-                if let Some(forward) =
-                    self.peers.take_forward(SlabId { index: (id >> 32) as u32, generation: id as u32 })
-                {
-                    whole.drain(..RESPONSE_HEADER_BYTES);
-                    self.deliver(forward.reply_to, Delivery::Bytes(whole));
-                }
-            }
-            Ok(Some((frame @ Frame::Request { .. }, len))) if len == whole.len() => {
-                self.handle_frame(link_id, peer, frame, &mut FrameRun::default(), released);
-                drop(whole);
-                if let (Some(link), Some(Admission { id, reservation, .. })) =
-                    (self.peers.links.get_mut(link_id), admission)
-                    && link.gated.contains_key(&id)
-                {
-                    link.inbox.unconfirmed.push((id, reservation));
-                }
-            }
-            _ => return false,
-        }
-        true
-    }
-}
-
 impl PeerLinks {
     /// Reserves memory for a request of which `bytes` are still to come.
-    fn ask_for_room(&mut self, env: &Env, queues: &mut Queues, link_id: SlabId, id: u64, bytes: u32) {
+    pub(super) fn ask_for_room(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        link_id: SlabId,
+        id: u64,
+        bytes: u32,
+    ) {
         let waker = || env.waker(move || Mail::Admit(link_id));
         let is_large = bytes as usize > LARGE_BYTES && !planted("admit-without-room");
         let reservation =
@@ -145,5 +96,31 @@ impl PeerLinks {
         let Some(link) = self.links.get_mut(link_id) else { return };
         let is_stalled = |at: Mono| env.now.since(at.max(link.outbox.progress_at)) > STALL_MAX;
         link.inbox.admission.take_if(|it| it.granted_at.is_some_and(is_stalled));
+    }
+
+    /// Takes a piece. Returns its frame if that is whole now, with the memory reserved for it.
+    pub(super) fn take_piece(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        link_id: SlabId,
+        (left, bytes): (u32, &[u8]),
+    ) -> Option<(Vec<u8>, Option<Reservation>)> {
+        let link = self.links.get_mut(link_id)?;
+        link.outbox.progress_at = env.now;
+        let inbox = &mut link.inbox;
+        if left == WITHDRAWN {
+            (inbox.pieces, inbox.admission) = (Vec::new(), None);
+            return None;
+        }
+        let request = frame::request_id(bytes).filter(|_| !inbox.is_receiving());
+        // The first piece of a request is only its head.
+        inbox.pieces.reserve_exact(bytes.len() + if request.is_some() { 0 } else { left as usize });
+        inbox.pieces.extend_from_slice(bytes);
+        if left > 0 {
+            self.ask_for_room(env, queues, link_id, request?, left);
+            return None;
+        }
+        Some((std::mem::take(&mut inbox.pieces), inbox.admission.take().map(|it| it.reservation)))
     }
 }

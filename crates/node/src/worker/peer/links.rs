@@ -125,9 +125,9 @@ impl Worker {
             self.peers.outbound.insert(peer.node, key);
             self.peers.end_relay(peer.node);
             self.notify.begin_to_hear(&mut self.queues, &mut self.peers, key);
-            self.tell_wanted_events_to(key);
-            self.tell_scripts_to(key);
-            self.tell_missed();
+            self.sender().tell_wanted_events_to(key);
+            self.sender().tell_scripts_to(key);
+            self.sender().tell_missed();
             self.peers.attach_peers(&self.env, &mut self.queues, &mut self.notify);
             self.retry_deferred();
             self.end_turn();
@@ -265,7 +265,7 @@ impl Worker {
         if link.peer.outbound && self.peers.outbound.get(&link.peer.node) == Some(&link_id) {
             self.peers.outbound.remove(&link.peer.node);
             self.peers.miss_link(&self.env, link.peer.node);
-            self.distrust_node(link.peer.node);
+            self.notifier().distrust_node(link.peer.node);
             let (me, workers) = (self.env.index, self.env.shared.config.workers);
             for cell in self.env.cells.iter().skip(me).step_by(workers) {
                 if let Some(primary) = cell.state.lock().primary() {
@@ -314,7 +314,10 @@ impl Worker {
             }
             Frame::Piece { left, bytes } => {
                 self.handle_run(link_id, peer, run, released);
-                if !self.take_piece(link_id, peer, (left, bytes), released) {
+                if let Some((whole, reservation)) =
+                    self.peers.take_piece(&self.env, &mut self.queues, link_id, (left, bytes))
+                    && !self.handle_long_frame(link_id, whole, reservation)
+                {
                     self.peers.refuse(link_id, peer);
                 }
             }
@@ -326,7 +329,7 @@ impl Worker {
                 self.env.shared.listen(self.env.listener(Some(link_id)), on)
             }
             Frame::Changes(changes::Message::Happened(body)) => {
-                if !self.hear_frame(body) {
+                if !self.notifier().hear_frame(body) {
                     self.peers.refuse(link_id, peer);
                 }
             }
@@ -335,14 +338,27 @@ impl Worker {
 
     /// Handles the response to a forwarded command: nearly always a reply for a client of this worker.
     fn response(&mut self, id: u64, status: Status, reply: &[u8]) {
-        let forward = SlabId { index: (id >> 32) as u32, generation: id as u32 };
+        let forward = SlabId::from_bits(id);
         match self.peers.forwards.get(forward).map(|forward| forward.reply_to.owner) {
             Some(Owner::Connection(connection)) if status == Status::Done => {
                 if let Some(forward) = self.peers.take_forward(forward) {
-                    self.show_reply(connection, forward.reply_to.slot, reply);
+                    self.clients.show_reply(
+                        &self.env,
+                        &mut self.queues,
+                        connection,
+                        forward.reply_to.slot,
+                        reply,
+                    );
                 }
             }
             _ => self.forwarded(id, status, reply),
+        }
+    }
+
+    /// Reports how many bytes the driver has taken from a link's output but could not send immediately.
+    pub fn link_still_sends(&mut self, link_id: SlabId, bytes: usize) {
+        if let Some(link) = self.peers.links.get_mut(link_id) {
+            link.outbox.leaving = bytes;
         }
     }
 }

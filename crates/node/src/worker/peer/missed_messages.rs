@@ -6,11 +6,10 @@
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::shared::mail::Mail;
 use crate::wire::frame::{Argv, Request, Scope};
-use crate::worker::Worker;
 use crate::worker::env::Env;
 use crate::worker::multi_node::MultiNodeOps;
 use crate::worker::multi_node::scatter_gather::Kind;
-use crate::worker::peer::PeerLinks;
+use crate::worker::peer::{PeerLinks, Sender};
 use crate::worker::route::dispatch::Routes;
 use commands::Args;
 use commands::session::ChannelKind;
@@ -42,7 +41,7 @@ impl Missed {
     }
 }
 
-impl Worker {
+impl Sender<'_> {
     /// Notifies the nodes that are reachable again. A process that has ended has no subscribers left.
     pub(crate) fn tell_missed(&mut self) {
         for (node, missed) in std::mem::take(&mut self.peers.missed) {

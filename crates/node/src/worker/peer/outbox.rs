@@ -15,7 +15,7 @@ use crate::wire::frame::{self, FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Status, W
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
-use crate::worker::{Flush, Forward, Worker};
+use crate::worker::{Flush, Forward};
 use std::collections::{HashMap, HashSet, VecDeque};
 use stdx::{Mono, PartitionId, planted};
 
@@ -38,7 +38,7 @@ pub(crate) struct Outbox {
     /// Partitions with records to send.
     pub(crate) starved: VecDeque<PartitionId>,
     /// Bytes that the driver has taken from the output and not sent yet.
-    leaving: usize,
+    pub(super) leaving: usize,
     /// Bytes of replies by client, since the link was last drained.
     replied: HashMap<u32, usize>,
     /// Clients whose node was asked to reserve memory for a large reply: their next reply is sent.
@@ -161,15 +161,6 @@ impl Link {
     }
 }
 
-impl Worker {
-    /// Reports how many bytes the driver has taken from a link's output but could not send immediately.
-    pub fn link_still_sends(&mut self, link_id: SlabId, bytes: usize) {
-        if let Some(link) = self.peers.links.get_mut(link_id) {
-            link.outbox.leaving = bytes;
-        }
-    }
-}
-
 impl Env {
     /// Longest request or reply that goes on a link in one frame.
     #[inline]
@@ -189,7 +180,7 @@ impl PeerLinks {
         let whole_bytes_max = env.whole_bytes_max();
         let Some(Forward { request, routes, link, relay, .. }) = self.forwards.get(key) else { return };
         let Some(link) = self.links.get_mut(*link) else { return };
-        let (id, era) = (u64::from(key.index) << 32 | u64::from(key.generation), link.era | tag);
+        let (id, era) = (key.to_bits(), link.era | tag);
         // Messages for subscribers keep their order with everything else.
         let is_long = request.words.len_bytes() > whole_bytes_max && !request.scope.is_message();
         let wrapped = relay.map(|node| super::relay::wrapped(node, routes, request));

@@ -16,9 +16,8 @@ use super::requests::DeferredRoutes;
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::wire::frame::{self, Argv, Frame, Request, RequestRef, Scope, Status};
-use crate::worker::Worker;
 use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
+use crate::worker::peer::{PeerLinks, Sender};
 use protocol::Version;
 use std::time::Duration;
 use stdx::{Mono, NodeId};
@@ -49,7 +48,7 @@ pub(crate) struct Relay {
     over: Option<NodeId>,
 }
 
-impl Worker {
+impl Sender<'_> {
     /// The next hop to a node for a request of `reply_to`; `None` if there is none now.
     pub(crate) fn next_hop(&mut self, node: NodeId, reply_to: ReplyTo) -> Option<NextHop> {
         if let Some(link) = self.peers.link_to(node) {
@@ -66,7 +65,7 @@ impl Worker {
             return None;
         }
         let link = over.and_then(|over| self.peers.link_to(over));
-        let link = link.or_else(|| self.peers.begin_relay(&self.env, node, over))?;
+        let link = link.or_else(|| self.peers.begin_relay(self.env, node, over))?;
         Some(NextHop::Relay(link, node))
     }
 
@@ -87,8 +86,8 @@ impl Worker {
         match (link, inner) {
             (_, Some((Frame::Request { request, .. }, _))) if request.scope == Scope::Retired => {
                 self.peers.respond(
-                    &self.env,
-                    &mut self.queues,
+                    self.env,
+                    self.queues,
                     from,
                     id,
                     Status::Done,
@@ -100,14 +99,7 @@ impl Worker {
                 let reply_to = self.env.reply_to(Owner::Link(from), id);
                 self.forward(link, routes.routes, request, reply_to, self.env.deadline());
             }
-            _ => self.peers.refuse_for_link(
-                &self.env,
-                &mut self.queues,
-                from,
-                id,
-                &routes.routes,
-                Status::Stale,
-            ),
+            _ => self.peers.refuse_for_link(self.env, self.queues, from, id, &routes.routes, Status::Stale),
         }
     }
 }

@@ -2,16 +2,22 @@
 
 use super::rows::find;
 use crate::base::errors::OUT_OF_MEMORY;
+use crate::base::key_location::KeyLocation;
 use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::slab::{IdHasher, SlabId};
 use crate::execute::Refusal;
-use crate::wire::frame::{self, RequestRef, Route, Scope, Status};
+use crate::shared::memory::Reservation;
+use crate::wire::frame::{
+    self, Frame, RESPONSE_HEADER_BYTES, RequestRef, Route, Scope, SingleKeyRequest, Status,
+};
 use crate::worker::client::connection::PendingReply;
 use crate::worker::env::Env;
+use crate::worker::fast_path::peer_batch::{FRAMES_MAX, FrameRun};
 use crate::worker::peer::PeerLinks;
+use crate::worker::peer::links::LinkPeer;
 use crate::worker::queues::Queues;
 use crate::worker::route::DeferredCommands;
-use crate::worker::route::dispatch::{Meta, Outcome};
+use crate::worker::route::dispatch::{Meta, Outcome, Routes};
 use crate::worker::{Deferred, Worker};
 use commands::{Args, Command, Flags};
 use protocol::Reply;
@@ -20,7 +26,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasherDefault;
 use std::time::Duration;
-use stdx::Mono;
+use stdx::{Mono, PartitionId};
 
 /// Capacity that a link's reply buffer keeps between replies.
 pub(crate) const SCRATCH_KEEP_BYTES: usize = 16 * 1024;
@@ -58,9 +64,13 @@ impl Worker {
     ) {
         let reply_to = self.env.reply_to(Owner::Link(link_id), id);
         match request.scope {
-            Scope::Relay => return self.relay_request(link_id, id, routes, request),
+            Scope::Relay => return self.sender().relay_request(link_id, id, routes, request),
             Scope::Transact => {
-                return self.take_remote_message(request.encoded_words(), routes.routes, reply_to);
+                return self.transaction_runner().take_remote_message(
+                    request.encoded_words(),
+                    routes.routes,
+                    reply_to,
+                );
             }
             Scope::Cancel
                 if self.peers.take_cancel(
@@ -216,6 +226,81 @@ impl Worker {
         self.peers.links.get_mut(link_id)?.waiting.undefer(routes.client);
         None
     }
+
+    /// Handles the frames of a batch, and leaves it empty.
+    pub(crate) fn handle_run(
+        &mut self,
+        key: SlabId,
+        peer: LinkPeer,
+        run: &mut FrameRun<'_>,
+        released: &mut Vec<ReplyTo>,
+    ) {
+        if !run.requests.is_empty() {
+            self.serve_requests(key, &run.requests);
+            run.requests.clear();
+        }
+        if !run.messages.is_empty() {
+            if peer.outbound {
+                self.fast_path().hear(peer, run.messages.drain(..), released);
+            } else {
+                self.env.prefetch_records(&run.messages);
+                self.fast_path().follow(key, run.messages.drain(..));
+            }
+        }
+    }
+
+    fn serve_requests(&mut self, key: SlabId, requests: &[SingleKeyRequest<'_>]) {
+        let (seed, partitions) = (self.env.shared.hash_seed(), self.env.routing.partitions().max(1));
+        let place = |request: &SingleKeyRequest<'_>| {
+            let (slot, hash) = stdx::key::slot_and_hash(seed, request.key);
+            let partition = PartitionId::of_slot(slot, partitions);
+            KeyLocation { db: request.db, partition, locator: hash.into(), here: true }
+        };
+        let mut locations: SmallVec<[KeyLocation; FRAMES_MAX]> = requests.iter().map(place).collect();
+        if locations.len() > 1 {
+            self.env.prefetch_key(&mut locations);
+        }
+        let mut next = 0;
+        while let (Some(rest), Some(places)) = (requests.get(next..), locations.get(next..)) {
+            let ran = self.fast_path().run_requests(key, rest, places);
+            next += ran;
+            if ran > 0 {
+                continue;
+            }
+            let Some(request) = rest.first() else { return };
+            let routes = DeferredRoutes::new(request.era, Routes::from_buf([request.route]));
+            self.serve_request(key, request.id, routes, request.request());
+            next += 1;
+        }
+    }
+
+    /// Handles a frame that has arrived in pieces; false if it is malformed.
+    pub(super) fn handle_long_frame(
+        &mut self,
+        link_id: SlabId,
+        mut whole: Vec<u8>,
+        reservation: Option<Reservation>,
+    ) -> bool {
+        match frame::decode(&whole) {
+            Ok(Some((Frame::Response { id, status: Status::Done, .. }, len))) if len == whole.len() => {
+                if let Some(forward) = self.peers.take_forward(SlabId::from_bits(id)) {
+                    whole.drain(..RESPONSE_HEADER_BYTES);
+                    self.deliver(forward.reply_to, Delivery::Bytes(whole));
+                }
+            }
+            Ok(Some((Frame::Request { id, era, routes, request }, len))) if len == whole.len() => {
+                self.serve_request(link_id, id, DeferredRoutes::new(era, routes), request);
+                drop(whole);
+                if let Some(link) =
+                    self.peers.links.get_mut(link_id).filter(|link| link.gated.contains_key(&id))
+                {
+                    link.inbox.unconfirmed.extend(reservation.map(|reservation| (id, reservation)));
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
 }
 
 impl Env {
@@ -300,11 +385,7 @@ impl PeerLinks {
             }
             Ok(Outcome::Ready) => self.respond(env, queues, key, id, Status::Done, out),
 
-            Ok(Outcome::Gated(gates)) => {
-                if let Some(link) = self.links.get_mut(key) {
-                    link.gated.insert(id, (PendingReply::from_slice(out), gates));
-                }
-            }
+            Ok(Outcome::Gated(gates)) => self.gate_reply(key, id, PendingReply::from_slice(out), gates),
             Ok(Outcome::Elsewhere) => {}
             Ok(Outcome::Deferred) => {
                 if let Some(link) = self.links.get_mut(key) {
@@ -439,6 +520,13 @@ impl PeerLinks {
             }
         };
         self.send_reply(env, queues, link_id, id, reply.into_vec());
+    }
+
+    /// Keeps the reply to a peer's request until `gates` commits have happened.
+    pub(crate) fn gate_reply(&mut self, link_id: SlabId, id: u64, reply: PendingReply, gates: u32) {
+        if let Some(link) = self.links.get_mut(link_id) {
+            link.gated.insert(id, (reply, gates));
+        }
     }
 }
 

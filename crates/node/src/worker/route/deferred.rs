@@ -142,6 +142,31 @@ impl Worker {
         }
         None
     }
+
+    /// Retries what has waited for locks that are free now; false if there is nothing.
+    pub(super) fn retry_unlocked(&mut self) -> bool {
+        if self.queues.unlocked.is_empty() && !std::mem::take(&mut self.queues.should_retry) {
+            return false;
+        }
+        let (me, mut followers) = (self.env.discarded_reply().worker, Vec::new());
+        for partition in std::mem::take(&mut self.queues.unlocked) {
+            if let Some(cell) = self.env.cells.get(partition) {
+                cell.state.lock().branches.locks.unmark(me, |worker| followers.push((worker, partition)));
+            }
+        }
+        self.retry_deferred();
+        self.transaction_runner().retry_steps();
+        self.queues.wake_workers(&self.env, followers);
+        true
+    }
+
+    /// NOAUTH for a command deferred before the cluster's users were known, if its client must authenticate.
+    pub(crate) fn refusal_of_stranger(&mut self, reply_to: ReplyTo) -> Option<&'static str> {
+        self.clients.refresh_users(&self.env, &mut self.queues, &self.blocking);
+        let Owner::Connection(key) = self.multi_node_ops.root(reply_to).owner else { return None };
+        let connection = self.clients.connections.get(key)?.as_deref()?;
+        (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
+    }
 }
 
 impl Clients {

@@ -17,19 +17,19 @@ impl Worker {
                 self.deliver(reply_to, delivery);
             } else if !self.queues.outgoing.is_empty() {
                 for message in std::mem::take(&mut self.queues.outgoing) {
-                    self.show(&message);
+                    self.clients.show(&self.env, &mut self.queues, &message);
                 }
             } else if let Some(key) = self.queues.killed.pop() {
-                self.cancel_scripts_of(key);
+                self.sender().cancel_scripts_of(key);
             } else if !self.queues.denials.is_empty() {
                 for (link, refused) in std::mem::take(&mut self.queues.denials) {
-                    self.report_denial(link, refused);
+                    self.sender().report_denial(link, refused);
                 }
             } else if self.retry_unlocked() {
                 // This runs before connections resume and take the same locks again.
             } else if let Some(key) = self.queues.ready.pop() {
                 self.process(key);
-            } else if !self.start_ready() {
+            } else if !self.transaction_runner().start_ready() {
                 return;
             }
         }
@@ -45,7 +45,9 @@ impl Worker {
             self.env.stat(Counter::InDoubt, 1);
         }
         match reply_to.owner {
-            Owner::Connection(key) => self.deliver_to_connection(key, reply_to.slot, delivery),
+            Owner::Connection(key) => {
+                self.clients.deliver_to_connection(&self.env, &mut self.queues, key, reply_to.slot, delivery)
+            }
             Owner::Link(key) => {
                 self.peers.deliver_to_link(&self.env, &mut self.queues, key, reply_to.slot, delivery)
             }
@@ -64,9 +66,7 @@ impl Worker {
                 }
             }
             Owner::Link(key) => {
-                if let Some(link) = self.peers.links.get_mut(key) {
-                    link.gated.insert(reply_to.slot, (PendingReply::from_vec(reply), gates));
-                }
+                self.peers.gate_reply(key, reply_to.slot, PendingReply::from_vec(reply), gates)
             }
             Owner::MultiNodeOp(key) => self.multi_node_ops.gate_part(key, reply_to.slot, reply, gates),
             Owner::Blocked(key) => self.blocking.gate_blocked(&self.env, &mut self.queues, key, reply, gates),

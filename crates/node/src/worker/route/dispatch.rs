@@ -10,14 +10,17 @@ use crate::base::errors::{CLUSTER_DOWN, NO_QUORUM};
 use crate::base::key_location::KeyLocation;
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::stats::Counter;
+use crate::execute::Refusal;
 use crate::shared::routing::Destination;
 use crate::wire::frame::{Argv, Request, Route, Scope};
 use crate::worker::env::Env;
 use crate::worker::queues::Queues;
 use crate::worker::route::DeferredCommands;
+use crate::worker::route::stale_reads::only_reads;
 use crate::worker::transaction::Hints;
 use crate::worker::{Deferred, Worker};
 use commands::generic::sort;
+use commands::table::{Scripted, lookup};
 use commands::{Args, Command, Gather, Merge, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
@@ -121,7 +124,7 @@ impl Worker {
                         return Some(Outcome::Ready);
                     }
                     if self.env.needs_transaction(&partitions, merge) {
-                        return Some(self.begin_transaction(
+                        return Some(self.transaction_runner().begin_transaction(
                             (command, args),
                             meta,
                             Hints::default(),
@@ -158,7 +161,7 @@ impl Worker {
                 Some(self.scatter_nodes(command, args, meta, merge, reply_to, out))
             }
             (Scope::Keys, Run::Agree(plan)) => {
-                Some(self.queues.attempt_agreed(&self.env, plan, args, meta, reply_to, out))
+                Some(self.local().attempt_agreed(plan, args, meta, reply_to, out))
             }
             (
                 Scope::Keys
@@ -179,7 +182,7 @@ impl Worker {
                 {
                     // Another node returned its part unexecuted; this node has already run its own.
                     Some(node) => {
-                        self.send_to_one_node(node, args, meta, reply_to);
+                        self.sender().send_to_one_node(node, args, meta, reply_to);
                         Some(Outcome::Elsewhere)
                     }
                     None => self.run_here(command, args, meta, &[], reply_to, out).ok(),
@@ -233,17 +236,107 @@ impl Worker {
         match (destination, command.run) {
             (Destination::Here, _) => self.run_here(command, args, meta, &routes(self), reply_to, out).ok(),
             (Destination::There(node), _) => {
-                let hop = self.next_hop(node, reply_to)?;
-                self.forward(hop, routes(self), meta.request(args), reply_to, meta.deadline);
+                let hop = self.sender().next_hop(node, reply_to)?;
+                let routes = routes(self);
+                self.sender().forward(hop, routes, meta.request(args), reply_to, meta.deadline);
                 Some(Outcome::Elsewhere)
             }
             (Destination::Nowhere, _) => None,
             (Destination::Split, Run::Fanout { group, merge, .. }) if !self.env.shared.has_transactions() => {
                 self.scatter_keys(command, args, meta, (usize::from(group), merge), reply_to)
             }
-            (Destination::Split, _) => {
-                Some(self.begin_transaction((command, args), meta, Hints::default(), reply_to, out))
+            (Destination::Split, _) => Some(self.transaction_runner().begin_transaction(
+                (command, args),
+                meta,
+                Hints::default(),
+                reply_to,
+                out,
+            )),
+        }
+    }
+
+    /// Runs a request on local partitions, as one step or else as a transaction. `Err` if it did not run.
+    pub(crate) fn run_here(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+        reply_to: ReplyTo,
+        out: &mut Vec<u8>,
+    ) -> Result<Outcome, Refusal> {
+        let mark = out.len();
+        self.cron.make_room_for_value(&self.env, &mut self.queues, command, args, meta.db);
+        let has_several_keys = || {
+            matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
+                && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
+        };
+        match self.local().run_one_step(command, args, meta, routes, reply_to, out) {
+            // One key is unlocked sooner or later; several might never be unlocked at the same time.
+            Err(Refusal::Locked(blocker)) if !has_several_keys() => {
+                self.queues.blocker = Some(blocker);
+                Err(Refusal::Locked(blocker))
             }
+            Err(refusal @ (Refusal::Locked(_) | Refusal::NeedsTransaction)) => {
+                out.truncate(mark);
+                let hints = Hints { refusal: Some(refusal), ..Hints::default() };
+                Ok(self.transaction_runner().begin_transaction((command, args), meta, hints, reply_to, out))
+            }
+            ran => ran,
+        }
+    }
+
+    /// Serves a stale read; `None` if stale reads are off or do not apply, or if no replica is reachable.
+    pub(crate) fn attempt_copies(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        reply_to: ReplyTo,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        let is_wanted = self.env.limits.stale_reads && meta.scope == Scope::Keys;
+        if !is_wanted || !only_reads(command) {
+            return None;
+        }
+        let partitions = self.env.partitions_of(command, args, meta)?;
+        if self.local().read_copies(command, args, meta, &partitions, reply_to, out) {
+            self.env.stat(Counter::StaleReads, 1);
+            return Some(Outcome::Ready);
+        }
+        let link = self.peers.link_to_copies(&self.env, &partitions)?;
+        let request = Request { scope: Scope::Copy, ..meta.request(args) };
+        self.sender().forward(link, Routes::new(), request, reply_to, meta.deadline);
+        Some(Outcome::Elsewhere)
+    }
+
+    /// Runs or forwards a script. A digest is replaced by the script's body, which the primary may lack.
+    fn attempt_script(
+        &mut self,
+        mut command: &'static Command,
+        scripted: Scripted,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        reply_to: ReplyTo,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        let script = match self.env.script_of(scripted, args, meta.scope)? {
+            Ok(script) => script,
+            Err(text) => return Some(refuse(&text, meta, out)),
+        };
+        let mut words;
+        let args = match &script {
+            Some(script) => {
+                words = args.as_slice().to_vec();
+                (words[0], words[1]) = (super::scripts::whole(scripted), script.body());
+                command = lookup(words[0]).expect("EVAL is in the table");
+                Args::new(&words)
+            }
+            None => args,
+        };
+        match self.attempt_routed(command, args, meta, reply_to, out)? {
+            Outcome::Elsewhere if meta.scope.is_long_running() => Some(Outcome::Deferred),
+            outcome => Some(outcome),
         }
     }
 }

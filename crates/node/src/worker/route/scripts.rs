@@ -1,6 +1,6 @@
 //! Routing of scripts and functions, from the client's node to the primary of their keys.
 
-use super::dispatch::{Meta, Outcome};
+use super::dispatch::Meta;
 use crate::base::reply_to::ReplyTo;
 use crate::base::script_caller::{self, Callers};
 use crate::base::slab::SlabId;
@@ -10,15 +10,15 @@ use crate::execute::{Executed, Refusal};
 use crate::shared::libraries;
 use crate::shared::script_cache::DIGEST_CHARS;
 use crate::wire::frame::{Argv, Route, Scope};
-use crate::worker::Worker;
 use crate::worker::client::connection::{Connection, Queued};
 use crate::worker::env::Env;
 use crate::worker::multi::Entry;
-use crate::worker::queues::Queues;
+use crate::worker::peer::Sender;
+use crate::worker::route::LocalRunner;
 use ::scripting::{Flags, Libraries, Refusal as Refused, Script};
 use commands::acl::User;
 use commands::agree::Plan;
-use commands::table::{Group, Scripted, lookup};
+use commands::table::{Group, Scripted};
 use commands::{Args, Command, Run, scripting};
 use protocol::Reply;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(crate) struct ScriptRuns {
     pub(crate) callers: Callers,
 }
 
-impl Worker {
+impl Sender<'_> {
     /// Sends the scripts loaded cluster-wide to a node that may have just started.
     pub(crate) fn tell_scripts_to(&mut self, link: SlabId) {
         // One of the workers is enough.
@@ -47,54 +47,9 @@ impl Worker {
             self.tell(link, Scope::Node, Argv::copy_of(&[&b"SCRIPT"[..], b"LOAD", script.body()]));
         }
     }
+}
 
-    /// Runs or forwards a script. A digest is replaced by the script's body, which the primary may lack.
-    pub(crate) fn attempt_script(
-        &mut self,
-        command: &'static Command,
-        scripted: Scripted,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
-        let (own, _) = script_caller::split(args.as_slice(), meta.scope.has_caller());
-        if let Err(text) = self.env.check_script(scripted, Args::new(own)) {
-            // Without a lease this node may lack the newest libraries, as when it has just started.
-            if text == Refused::NoFunction.text() && !self.env.shared.may_serve(self.env.now) {
-                return None;
-            }
-            Reply::new(out, meta.version).error(&text);
-            return Some(Outcome::Ready);
-        }
-        if !scripted.is_by_digest() {
-            return self.send_script(command, args, meta, reply_to, out);
-        }
-        let Some(script) = self.env.shared.scripts.lock().get(args.at(1)).cloned() else {
-            Reply::new(out, meta.version).error(Refused::NoScript.text());
-            return Some(Outcome::Ready);
-        };
-        let name = whole(scripted);
-        let mut words = args.as_slice().to_vec();
-        (words[0], words[1]) = (name, script.body());
-        let command = lookup(name).expect("EVAL is in the table");
-        self.send_script(command, Args::new(&words), meta, reply_to, out)
-    }
-
-    fn send_script(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
-        match self.attempt_routed(command, args, meta, reply_to, out)? {
-            Outcome::Elsewhere if meta.scope.is_long_running() => Some(Outcome::Deferred),
-            outcome => Some(outcome),
-        }
-    }
-
+impl LocalRunner<'_> {
     /// Runs a script on partitions of this node, beginning with those of its keys.
     pub(crate) fn run_script(
         &mut self,
@@ -117,13 +72,40 @@ impl Worker {
             command,
             words,
             caller: caller.as_ref(),
-            is_full: self.cron.is_out_of_memory(&mut self.env, &mut self.queues),
+            is_full: self.cron.is_out_of_memory(self.env, self.queues),
         };
         // Without keys it was sent to any partition, which it may not need.
         let has_keys = command.key_positions(Args::new(words)).next().is_some();
         let routes = if has_keys { routes } else { &[] };
         let mut reply = Reply::new(out, meta.version);
         self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))
+    }
+
+    /// The libraries as each command of a MULTI will see them, if it changes any and then calls a function.
+    pub(crate) fn libraries_of(&mut self, entries: &[Entry]) -> Vec<Option<Arc<Libraries>>> {
+        let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
+        for entry in entries {
+            match entry {
+                Entry::Keyed { is_function } => all.push(changed.clone().filter(|_| *is_function)),
+                Entry::Here {
+                    command: Command { run: Run::Agree(plan), group: Group::Scripting, .. },
+                    words,
+                    ..
+                } => {
+                    let words: Vec<&[u8]> = words.iter().collect();
+                    let before = changed.clone().unwrap_or_else(|| self.env.shared.libraries.current());
+                    let host =
+                        NodeHost { libraries: Some(Arc::clone(&before)), ..self.queues.host(self.env, None) };
+                    // Any error is reported when the command runs.
+                    if let Ok(Plan { change, .. }) = plan(&host, Args::new(&words)) {
+                        changed =
+                            Some(Arc::new(libraries::changed(&before, change.replaces, change.entries)));
+                    }
+                }
+                Entry::Here { .. } | Entry::Refused(_) => {}
+            }
+        }
+        if all.iter().any(Option::is_some) { all } else { Vec::new() }
     }
 }
 
@@ -158,7 +140,7 @@ impl Env {
     }
 
     /// Validates a script, in Redis's order, and caches it before it is sent anywhere.
-    fn check_script(&self, scripted: Scripted, args: Args<'_>) -> Result<(), String> {
+    pub(super) fn check_script(&self, scripted: Scripted, args: Args<'_>) -> Result<(), String> {
         if scripted.is_by_digest() && args.at(1).len() != DIGEST_CHARS {
             return Err(Refused::NoScript.text().to_owned());
         }
@@ -175,33 +157,27 @@ impl Env {
         }
         Ok(())
     }
-}
 
-impl Queues {
-    /// The libraries as each command of a MULTI will see them, if it changes any and then calls a function.
-    pub(crate) fn libraries_of(&mut self, env: &Env, entries: &[Entry]) -> Vec<Option<Arc<Libraries>>> {
-        let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
-        for entry in entries {
-            match entry {
-                Entry::Keyed { is_function } => all.push(changed.clone().filter(|_| *is_function)),
-                Entry::Here {
-                    command: Command { run: Run::Agree(plan), group: Group::Scripting, .. },
-                    words,
-                    ..
-                } => {
-                    let words: Vec<&[u8]> = words.iter().collect();
-                    let before = changed.clone().unwrap_or_else(|| env.shared.libraries.current());
-                    let host = NodeHost { libraries: Some(Arc::clone(&before)), ..self.host(env, None) };
-                    // Any error is reported when the command runs.
-                    if let Ok(Plan { change, .. }) = plan(&host, Args::new(&words)) {
-                        changed =
-                            Some(Arc::new(libraries::changed(&before, change.replaces, change.entries)));
-                    }
-                }
-                Entry::Here { .. } | Entry::Refused(_) => {}
+    /// Validates a script, and finds it if it is given by digest. `None` if that cannot be decided now.
+    pub(super) fn script_of(
+        &self,
+        scripted: Scripted,
+        args: Args<'_>,
+        scope: Scope,
+    ) -> Option<Result<Option<Script>, String>> {
+        let (own, _) = script_caller::split(args.as_slice(), scope.has_caller());
+        Some(match self.check_script(scripted, Args::new(own)) {
+            // Without a lease this node may lack the newest libraries, as when it has just started.
+            Err(text) if text == Refused::NoFunction.text() && !self.shared.may_serve(self.now) => {
+                return None;
             }
-        }
-        if all.iter().any(Option::is_some) { all } else { Vec::new() }
+            Err(text) => Err(text),
+            Ok(()) if !scripted.is_by_digest() => Ok(None),
+            Ok(()) => {
+                let script = self.shared.scripts.lock().get(args.at(1)).cloned();
+                script.map(Some).ok_or_else(|| Refused::NoScript.text().to_owned())
+            }
+        })
     }
 }
 
@@ -266,7 +242,7 @@ impl ScriptRuns {
 }
 
 /// The command that takes the script itself instead of its digest.
-fn whole(scripted: Scripted) -> &'static [u8] {
+pub(super) fn whole(scripted: Scripted) -> &'static [u8] {
     if scripted.is_read_only() { b"EVAL_RO" } else { b"EVAL" }
 }
 

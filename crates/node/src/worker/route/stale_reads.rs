@@ -7,49 +7,36 @@
 //! Scripts, transactions, blocking and whole-keyspace commands are excluded: a partial result would look
 //! complete.
 
-use super::dispatch::{Meta, Outcome, Routes};
+use super::dispatch::{Meta, Routes};
 use crate::base::errors::CLUSTER_DOWN;
 use crate::base::reply_to::ReplyTo;
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::wire::frame::{Request, Scope};
-use crate::worker::Worker;
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
 use crate::worker::peer::rows::find;
+use crate::worker::route::LocalRunner;
 use commands::{Args, Command, Run};
 use protocol::Reply;
 use smallvec::SmallVec;
 use stdx::{NodeId, PartitionId};
 
-/// Whether it does nothing but read the keys that it names.
-pub(crate) fn only_reads(command: &Command) -> bool {
-    matches!(command.run, Run::Read(_) | Run::Fanout { local: Run::Read(_), .. }) && !command.derives_keys()
-}
-
-impl Worker {
-    /// Serves a stale read; `None` if stale reads are off or do not apply, or if no replica is reachable.
-    pub(crate) fn attempt_copies(
+impl LocalRunner<'_> {
+    /// Reads from this node's data, as primary or replica; false if it lacks one of the partitions.
+    pub(crate) fn read_copies(
         &mut self,
         command: &'static Command,
         args: Args<'_>,
         meta: &Meta<'_>,
+        partitions: &[PartitionId],
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
-        let is_wanted = self.env.limits.stale_reads && meta.scope == Scope::Keys;
-        if !is_wanted || !only_reads(command) {
-            return None;
-        }
-        let partitions = self.env.partitions_of(command, args, meta)?;
-        if self.read_copies(command, args, meta, &partitions, reply_to, out) {
-            self.env.stat(Counter::StaleReads, 1);
-            return Some(Outcome::Ready);
-        }
-        let link = self.peers.link_to_copies(&self.env, &partitions)?;
-        let request = Request { scope: Scope::Copy, ..meta.request(args) };
-        self.forward(link, Routes::new(), request, reply_to, meta.deadline);
-        Some(Outcome::Elsewhere)
+    ) -> bool {
+        let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
+        self.executor(meta, reply_to, |executor| {
+            executor.copies(command, args, &routes, &mut Reply::new(out, meta.version))
+        })
     }
 
     /// Serves a stale read for another node that lacks the data.
@@ -70,22 +57,11 @@ impl Worker {
             out.extend_from_slice(CLUSTER_DOWN);
         }
     }
+}
 
-    /// Reads from this node's data, as primary or replica; false if it lacks one of the partitions.
-    pub(crate) fn read_copies(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        partitions: &[PartitionId],
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> bool {
-        let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
-        self.executor(meta, reply_to, |executor| {
-            executor.copies(command, args, &routes, &mut Reply::new(out, meta.version))
-        })
-    }
+/// Whether it does nothing but read the keys that it names.
+pub(crate) fn only_reads(command: &Command) -> bool {
+    matches!(command.run, Run::Read(_) | Run::Fanout { local: Run::Read(_), .. }) && !command.derives_keys()
 }
 
 impl Env {
@@ -102,7 +78,7 @@ impl Env {
 
 impl PeerLinks {
     /// The link to a node that holds all these partitions, according to the last map.
-    fn link_to_copies(&self, env: &Env, partitions: &[PartitionId]) -> Option<SlabId> {
+    pub(super) fn link_to_copies(&self, env: &Env, partitions: &[PartitionId]) -> Option<SlabId> {
         let in_sync =
             |id: &PartitionId| env.routing.map.assignment(*id).map(|deferred| &deferred.in_sync[..]);
         let has_all = |node: &&NodeId| {

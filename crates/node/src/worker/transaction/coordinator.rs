@@ -13,13 +13,10 @@ use crate::partition::min_replicas::NO_REPLICAS;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::transaction::round::Rounds;
 use crate::wire::frame::{Argv, Request, Route, Scope};
-use crate::worker::Worker;
-use crate::worker::client::Clients;
 use crate::worker::env::Env;
 use crate::worker::multi_node::scatter_gather::{self, MultiNodeOp};
 use crate::worker::notify::tracking::Part;
-use crate::worker::queues::Queues;
-use crate::worker::transaction::Transactions;
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::error::TOO_MUCH;
 use protocol::Version;
 use smallvec::SmallVec;
@@ -49,11 +46,27 @@ enum Turn {
     Ended,
 }
 
-impl Worker {
+impl TransactionRunner<'_> {
+    fn answer_all(&mut self, group: &mut Group, reply: &[u8]) -> Turn {
+        group.members.iter().for_each(|member| self.answer_member(member, reply.to_vec()));
+        Turn::Ended
+    }
+
+    fn answer_member(&mut self, member: &Member, reply: Vec<u8>) {
+        if let (Owner::Connection(connection), [script]) = (member.reply_to.owner, &member.statements[..])
+            && script.is_script()
+            && member.scope != Scope::Transaction
+        {
+            let (words, nanos) = (Argv::copy_of(&script.arguments()), self.env.now.0 - member.arrived_at.0);
+            self.clients.account_late(self.env, connection, (script.command, &words), nanos, &reply);
+        }
+        self.queues.deliveries.push_back((member.reply_to, Delivery::Bytes(reply)));
+    }
+
     pub(super) fn start(&mut self, key: SlabId) {
         let Some(mut group) = self.transactions.take_group(key) else { return };
         self.transactions.close_group(key, &group);
-        let turn = self.transactions.begin_attempt(&self.env, &mut group);
+        let turn = self.transactions.begin_attempt(self.env, &mut group);
         self.drive(key, group, turn, self.env.now + SLICE);
     }
 
@@ -66,7 +79,7 @@ impl Worker {
     }
 
     /// Lets a script that has yielded run until `until`.
-    pub(super) fn resume(&mut self, key: SlabId, until: Mono) {
+    pub(crate) fn resume(&mut self, key: SlabId, until: Mono) {
         if let Some(group) = self.transactions.take_group(key) {
             self.drive(key, group, Turn::Plan, until);
         }
@@ -80,7 +93,7 @@ impl Worker {
                 Turn::Retry(refused) => self.retry_group(&mut group, refused),
                 Turn::Fail(reply) => {
                     self.abort(&mut group, Kind::Abort);
-                    self.clients.answer_all(&self.env, &mut self.queues, &mut group, &reply)
+                    self.answer_all(&mut group, &reply)
                 }
                 Turn::Ended => return self.transactions.remove_group(key, &group),
                 Turn::Wait(phase) => {
@@ -137,7 +150,9 @@ impl Worker {
         addressed.sort_by_key(|at| rounds.participants[*at].node != me);
         let asker = client.unwrap_or_else(|| self.env.discarded_reply());
         let mut nodes = addressed.iter().map(|at| rounds.participants[*at].node);
-        if rounds.is_unavailable || !nodes.all(|node| node == me || self.next_hop(node, asker).is_some()) {
+        if rounds.is_unavailable
+            || !nodes.all(|node| node == me || self.sender().next_hop(node, asker).is_some())
+        {
             return Turn::Retry(Refused::Unavailable);
         }
         let header = Header {
@@ -169,7 +184,7 @@ impl Worker {
                 self.send_message(node, routes, words, reply_to);
                 continue;
             }
-            self.notify.note_part(&self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
+            self.notify.note_part(self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
             let clients = group.members.iter().map(|member| member.reply_to).collect();
             match self.take_local_message(&words, routes, clients, reply_to) {
                 Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
@@ -204,7 +219,7 @@ impl Worker {
             End::Prepare | End::Decide if is_unknown && !planted("abort-what-is-in-doubt") => {
                 self.env.stat(Counter::InDoubt, group.members.len() as u64);
                 self.abort(group, Kind::Abandon);
-                self.clients.answer_all(&self.env, &mut self.queues, group, IN_DOUBT)
+                self.answer_all(group, IN_DOUBT)
             }
             _ if is_unknown => Turn::Retry(Refused::Unavailable),
             End::Unlocked
@@ -233,7 +248,7 @@ impl Worker {
                 reply.strip_prefix(b"-").into_iter().for_each(|error| stats.error(error));
             });
             self.env.note_script_outcome(member, &group.attempt, is_prepared);
-            self.clients.answer_member(&self.env, &mut self.queues, member, reply);
+            self.answer_member(member, reply);
         }
         Turn::Ended
     }
@@ -251,7 +266,7 @@ impl Worker {
         for (part, participant) in (0..).zip(&rounds.participants) {
             let (words, reply_to) =
                 (Header::of(Kind::Commit, *id).message(), self.env.reply_to(Owner::MultiNodeOp(op), part));
-            self.notify.note_part(&self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
+            self.notify.note_part(self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
             self.send_message(participant.node, participant.routes.clone(), words, reply_to);
         }
     }
@@ -280,23 +295,13 @@ impl Worker {
                 } else {
                     ""
                 };
-                return self.clients.answer_all(
-                    &self.env,
-                    &mut self.queues,
-                    group,
-                    format!("-{prefix}{NO_REPLICAS}\r\n").as_bytes(),
-                );
+                return self.answer_all(group, format!("-{prefix}{NO_REPLICAS}\r\n").as_bytes());
             }
             Refused::TooLarge => {
-                return self.clients.answer_all(
-                    &self.env,
-                    &mut self.queues,
-                    group,
-                    format!("-{TOO_MUCH}\r\n").as_bytes(),
-                );
+                return self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes());
             }
             Refused::TimedOut(blocker) => {
-                return self.clients.answer_all(&self.env, &mut self.queues, group, locked_out(blocker));
+                return self.answer_all(group, locked_out(blocker));
             }
             Refused::Unavailable if has_run_long && group.extensions < EXTENSIONS_MAX => {
                 (group.members[0].deadline, group.extensions) = (self.env.deadline(), group.extensions + 1);
@@ -306,22 +311,18 @@ impl Worker {
                 return Turn::Wait(Phase::BackingOff);
             }
             Refused::Unavailable => {
-                return self.clients.answer_all(
-                    &self.env,
-                    &mut self.queues,
-                    group,
-                    if self.env.shared.is_fenced() { FENCED } else { CLUSTER_DOWN },
-                );
+                return self
+                    .answer_all(group, if self.env.shared.is_fenced() { FENCED } else { CLUSTER_DOWN });
             }
         }
-        self.transactions.begin_attempt(&self.env, group)
+        self.transactions.begin_attempt(self.env, group)
     }
 
     /// Ends an attempt that has not committed, or may not have.
     fn abort(&mut self, group: &mut Group, kind: Kind) {
         for member in &mut group.members {
             if let Some(script) = std::mem::take(&mut member.progress).script {
-                self.transactions.abandon_script(&self.env, *script);
+                self.transactions.abandon_script(self.env, *script);
             }
         }
         let rounds = std::mem::take(&mut group.attempt.rounds);
@@ -367,33 +368,14 @@ impl Worker {
     ) {
         let response = if node == self.env.routing.me {
             self.take_local_message(&words, routes, SmallVec::new(), reply_to)
-        } else if let Some(hop) = self.next_hop(node, reply_to) {
-            let (version, partitions) = (Version::Resp2, Vec::new());
-            let request = Request { scope: Scope::Transact, db: 0, version, touch: false, partitions, words };
-            self.forward(hop, routes, request, reply_to, self.env.deadline());
+        } else if let Some(hop) = self.sender().next_hop(node, reply_to) {
+            let deadline = self.env.deadline();
+            self.sender().forward(hop, routes, Request::internal(Scope::Transact, words), reply_to, deadline);
             None
         } else {
             Some(TRY_AGAIN.to_vec())
         };
         self.queues.deliveries.extend(response.map(|response| (reply_to, Delivery::Bytes(response))));
-    }
-}
-
-impl Clients {
-    fn answer_all(&self, env: &Env, queues: &mut Queues, group: &mut Group, reply: &[u8]) -> Turn {
-        group.members.iter().for_each(|member| self.answer_member(env, queues, member, reply.to_vec()));
-        Turn::Ended
-    }
-
-    fn answer_member(&self, env: &Env, queues: &mut Queues, member: &Member, reply: Vec<u8>) {
-        if let (Owner::Connection(connection), [script]) = (member.reply_to.owner, &member.statements[..])
-            && script.is_script()
-            && member.scope != Scope::Transaction
-        {
-            let (words, nanos) = (Argv::copy_of(&script.arguments()), env.now.0 - member.arrived_at.0);
-            self.account_late(env, connection, (script.command, &words), nanos, &reply);
-        }
-        queues.deliveries.push_back((member.reply_to, Delivery::Bytes(reply)));
     }
 }
 

@@ -10,8 +10,8 @@ use crate::transaction::multi::encode_token;
 use crate::transaction::plan::{Next, Planner};
 use crate::transaction::round::Rounds;
 use crate::wire::frame::Scope;
-use crate::worker::Worker;
 use crate::worker::env::Env;
+use crate::worker::transaction::TransactionRunner;
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command};
 use protocol::Reply;
@@ -42,7 +42,7 @@ pub(super) struct Context {
     pub(super) repeats: usize,
 }
 
-impl Worker {
+impl TransactionRunner<'_> {
     /// Plans as far as possible; `Ok` if nothing but the last round is left.
     pub(super) fn plan_group(&mut self, group: &mut Group, until: Mono) -> Result<(), Pause> {
         let Group { members, attempt, .. } = group;

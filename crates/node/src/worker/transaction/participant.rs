@@ -7,11 +7,11 @@ use crate::base::stats::Counter;
 use crate::execute::participant::{Step, Stop};
 use crate::transaction::message::{Header, Kind, Refused, Response, decode_outcome};
 use crate::wire::frame::Argv;
-use crate::worker::Worker;
+use crate::worker::client::connection::PendingReply;
 use crate::worker::env::Env;
 use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::Routes;
-use crate::worker::transaction::Transactions;
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -29,14 +29,14 @@ pub(super) struct WaitingStep {
 /// A message's response, and the number of commits that it waits for.
 type Taken = (Vec<u8>, u32);
 
-impl Worker {
+impl TransactionRunner<'_> {
     /// A message that has come over a link.
     pub(crate) fn take_remote_message(&mut self, words: &[u8], routes: Routes, reply_to: ReplyTo) {
         let taken = self.take_transaction_message(words, routes, SmallVec::new(), reply_to);
         if let (Some(response), Owner::Link(link)) = (self.gate_response(taken, reply_to), reply_to.owner) {
             self.peers.respond(
-                &self.env,
-                &mut self.queues,
+                self.env,
+                self.queues,
                 link,
                 reply_to.slot,
                 crate::wire::frame::Status::Done,
@@ -62,7 +62,14 @@ impl Worker {
         if gates == 0 || response.is_empty() {
             return Some(response);
         }
-        self.deliver_gated(reply_to, response, gates);
+        match reply_to.owner {
+            Owner::Link(link) => {
+                self.peers.gate_reply(link, reply_to.slot, PendingReply::from_vec(response), gates)
+            }
+            Owner::MultiNodeOp(op) => self.multi_node_ops.gate_part(op, reply_to.slot, response, gates),
+            // The response is discarded.
+            _ => {}
+        }
         None
     }
 
@@ -79,9 +86,7 @@ impl Worker {
         let Some(header) = body.next().and_then(Header::decode) else { return Some(unavailable()) };
         let (id, meta) = (header.id, self.env.new_meta(0, Version::Resp2));
         match header.kind {
-            Kind::Step(_)
-                if header.needs_room && self.cron.is_out_of_memory(&mut self.env, &mut self.queues) =>
-            {
+            Kind::Step(_) if header.needs_room && self.cron.is_out_of_memory(self.env, self.queues) => {
                 return Some((Response::refusal(Refused::Full), 0));
             }
             Kind::Step(_) => {
@@ -102,28 +107,28 @@ impl Worker {
                 return taken;
             }
             Kind::Commit => {
-                let gates = self.executor(&meta, reply_to, |executor| executor.commit(id, &routes));
+                let gates = self.local().executor(&meta, reply_to, |executor| executor.commit(id, &routes));
                 let mut done = Response::begin();
                 Response::complete(&mut done, true, Duration::ZERO);
                 return Some(gates.map_or_else(unavailable, |gates| (done, gates)));
             }
             Kind::Query => {
-                let voted = self.executor(&meta, reply_to, |executor| executor.vote(id, &routes));
+                let voted = self.local().executor(&meta, reply_to, |executor| executor.vote(id, &routes));
                 return Some(
                     voted.map_or_else(unavailable, |(votes, gates)| (Response::votes(votes), gates)),
                 );
             }
             Kind::Abort => {
-                self.transactions.refuse_steps(&mut self.queues, |waiting| waiting.step.header.id == id);
-                self.executor(&meta, reply_to, |executor| executor.abort(id, &routes, false));
+                self.transactions.refuse_steps(self.queues, |waiting| waiting.step.header.id == id);
+                self.local().executor(&meta, reply_to, |executor| executor.abort(id, &routes, false));
             }
             Kind::Abandon | Kind::Heartbeat => {
                 let is_at_work = header.kind == Kind::Heartbeat;
-                self.executor(&meta, reply_to, |executor| executor.hear(id, &routes, is_at_work));
+                self.local().executor(&meta, reply_to, |executor| executor.hear(id, &routes, is_at_work));
             }
             Kind::Forget => {
                 let outcomes: Vec<_> = body.filter_map(decode_outcome).collect();
-                self.executor(&meta, reply_to, |executor| {
+                self.local().executor(&meta, reply_to, |executor| {
                     for of_one in outcomes.chunk_by(|a, b| a.0 == b.0) {
                         if let Ok(at) = routes.binary_search_by_key(&of_one[0].0, |route| route.partition) {
                             executor.forget(routes[at], of_one.iter().map(|(_, id)| *id));
@@ -138,7 +143,7 @@ impl Worker {
     /// `None` if the step must wait and has not timed out.
     fn run_step(&mut self, step: &mut Step, body: &[u8], reply_to: ReplyTo, until: Mono) -> Option<Taken> {
         let meta = self.env.new_meta(0, Version::Resp2);
-        let refused = match self.executor(&meta, reply_to, |executor| executor.step(step, body)) {
+        let refused = match self.local().executor(&meta, reply_to, |executor| executor.step(step, body)) {
             Ok(gates) => return Some((std::mem::take(&mut step.out), gates)),
             Err(Stop::Refused(refused)) => refused,
             Err(Stop::Wait(None)) if self.env.shared.is_cut_off() || self.env.now >= until => {
@@ -151,7 +156,7 @@ impl Worker {
     }
 
     /// Tries the steps that wait, those of the oldest transactions first.
-    pub(super) fn retry_steps(&mut self) {
+    pub(crate) fn retry_steps(&mut self) {
         let mut all = std::mem::take(&mut self.transactions.waiting);
         all.sort_by_key(|waiting| (waiting.step.header.age_us, waiting.step.header.id));
         for mut waiting in all {

@@ -19,11 +19,10 @@ use crate::partition::State;
 use crate::partition::branch::{Vote, Votes};
 use crate::transaction::message::{Header, Kind, Response, encode_outcome};
 use crate::wire::frame::Route;
-use crate::worker::Worker;
 use crate::worker::env::Env;
 use crate::worker::multi_node::scatter_gather::{self, MultiNodeOp};
 use crate::worker::route::dispatch::Routes;
-use crate::worker::transaction::Transactions;
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use protocol::Version;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,14 +53,14 @@ struct Found {
     recoveries: BTreeMap<TransactionId, Recovery>,
 }
 
-impl Worker {
+impl TransactionRunner<'_> {
     /// Finds orphaned branches and outcome records in the partitions that this worker replicates.
     pub(super) fn sweep_branches(&mut self) {
         let (shared, cells, mut found) =
             (Arc::clone(&self.env.shared), Arc::clone(&self.env.cells), Found::default());
         for id in shared.partitions_with_transactions().filter(|id| shared.owner_of(*id) == self.env.index) {
             let Some(mut state) = cells.get(id).and_then(|cell| cell.state.try_lock()) else { continue };
-            self.transactions.sweep(&self.env, &mut state, id, &mut found);
+            self.transactions.sweep(self.env, &mut state, id, &mut found);
             if state.branches.open.is_empty() && state.branches.outcomes.is_empty() {
                 state.branches.outcomes.shrink_to_fit();
                 shared.note_no_transactions(id);
@@ -70,7 +69,7 @@ impl Worker {
         let (meta, discarded_reply) = (self.env.new_meta(0, Version::Resp2), self.env.discarded_reply());
         for (id, route) in found.silent {
             self.env.stat(Counter::TransactionRecoveries, 1);
-            self.executor(&meta, discarded_reply, |executor| executor.abort(id, &[route], true));
+            self.local().executor(&meta, discarded_reply, |executor| executor.abort(id, &[route], true));
         }
         found.recoveries.into_values().for_each(|recovery| self.ask_participants(recovery));
     }
@@ -117,10 +116,10 @@ impl Worker {
         } else if votes.has(Vote::Committed) || (is_complete && !votes.has(Vote::Absent)) {
             self.env.stat(Counter::TransactionRecoveries, 1);
             // A partition that has a new primary by now is recovered by that primary.
-            self.executor(&meta, discarded_reply, |executor| executor.commit(*id, routes));
+            self.local().executor(&meta, discarded_reply, |executor| executor.commit(*id, routes));
         } else if votes.has(Vote::Absent) {
             self.env.stat(Counter::TransactionRecoveries, 1);
-            self.executor(&meta, discarded_reply, |executor| executor.abort(*id, routes, false));
+            self.local().executor(&meta, discarded_reply, |executor| executor.abort(*id, routes, false));
         }
     }
 

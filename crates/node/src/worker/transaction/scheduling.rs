@@ -6,11 +6,10 @@ use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::execute::Refusal;
-use crate::worker::Worker;
 use crate::worker::client::connection::Connection;
 use crate::worker::env::Env;
 use crate::worker::route::dispatch::{Meta, Outcome, refuse};
-use crate::worker::transaction::Transactions;
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::{Args, Command};
 use scripting::Libraries;
 use smallvec::SmallVec;
@@ -34,7 +33,7 @@ pub(crate) struct Hints {
     pub(crate) libraries: Vec<Option<Arc<Libraries>>>,
 }
 
-impl Worker {
+impl TransactionRunner<'_> {
     /// Runs a request as a transaction that this worker coordinates. The reply is delivered to `reply_to`.
     pub(crate) fn begin_transaction(
         &mut self,
@@ -68,9 +67,9 @@ impl Worker {
             is_full: false,
             progress: Progress::default(),
         };
-        member.is_full = member.has_scripts() && self.cron.is_out_of_memory(&mut self.env, &mut self.queues);
+        member.is_full = member.has_scripts() && self.cron.is_out_of_memory(self.env, self.queues);
         self.env.stat(Counter::Transactions, 1);
-        self.transactions.enqueue(&self.env, member, hints.refusal.is_some());
+        self.transactions.enqueue(self.env, member, hints.refusal.is_some());
         // Later commands of the connection must see its effects.
         Outcome::Deferred
     }

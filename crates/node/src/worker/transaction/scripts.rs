@@ -2,19 +2,17 @@
 //! stack and is suspended, for a call's results and between time slices, while other clients are served.
 
 use super::execution::{Context, Pause};
+use super::group::Attempt;
+use super::member::{Member, Statement};
+use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::script_caller;
 use crate::execute::host::NodeHost;
 use crate::execute::script::{Called, INLINE_MAX, Question, Rules, Step, Suspended, Verdict, prepare};
-use crate::wire::frame::Scope;
-use crate::worker::env::Env;
-use crate::worker::route::scripts::ScriptRuns;
-use crate::worker::transaction::Transactions;
-
-use super::group::Attempt;
-use super::member::{Member, Statement};
 use crate::transaction::message::Operation;
 use crate::transaction::plan::{Answer, Next};
-use crate::worker::Worker;
+use crate::wire::frame::Scope;
+use crate::worker::env::Env;
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::server::monitor;
 use commands::{Args, Command, FastOp, Flags, Run};
 use protocol::Reply;
@@ -25,29 +23,34 @@ use std::time::Duration;
 const RUN_MAX: Duration = Duration::from_secs(60);
 /// A time slice is half as long as the last turn, within these bounds: a script delays other clients in
 /// proportion to their usual wait, and makes progress however busy the worker is.
-const SLICE_MIN: Duration = Duration::from_micros(8);
-const SLICE_MAX: Duration = Duration::from_millis(1);
+pub(crate) const SLICE_MIN: Duration = Duration::from_micros(8);
+pub(crate) const SLICE_MAX: Duration = Duration::from_millis(1);
 /// Operations whose results a script does not need are sent once they exceed this many bytes.
 const BLIND_BYTES_MAX: usize = 64 * 1024;
 /// Redis's error for a script that is killed while it calls a command.
 const KILLED: &[u8] = b"-ERR Script killed by user with SCRIPT KILL...\r\n";
 
-impl Worker {
-    /// Whether a script waits for its next time slice.
-    pub fn has_background_scripts(&self) -> bool {
-        self.transactions.has_yielded()
-    }
-
-    /// Gives one long-running script its next time slice.
-    pub fn run_background_script(&mut self) {
-        let Some(key) = self.transactions.yielded.pop_front() else { return };
-        let last_turn_began = self.env.turn_began;
-        self.begin_turn();
-        self.resume(
-            key,
-            self.env.now + (self.env.now.since(last_turn_began) / 2).clamp(SLICE_MIN, SLICE_MAX),
+impl TransactionRunner<'_> {
+    fn begin_script(
+        &mut self,
+        statement: &Statement,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<Suspended, String> {
+        let Run::Script(scripted) = statement.command.run else { unreachable!("it was looked at") };
+        let words: SmallVec<[&[u8]; 16]> = statement.words.iter().collect();
+        let (own, behind) = script_caller::split(&words, statement.has_caller);
+        let libraries = statement.libraries.clone().unwrap_or_else(|| self.env.shared.libraries.current());
+        let prepared = prepare(&self.env.shared, &libraries, scripted, Args::new(own), context.is_full)?;
+        attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
+        let rules = Rules::new(
+            &prepared,
+            statement.has_caller.then(|| self.scripts.callers.read(behind)),
+            context.is_full,
         );
-        self.end_turn();
+        let at = (statement.db, context.operation.version, self.env.now);
+        let begun = Suspended::new(prepared, libraries, rules, at, &mut self.transactions.interpreters);
+        begun.map_err(|error| format!("ERR no memory for the script's stack: {error}"))
     }
 
     /// Starts or resumes a script, until it ends or has to wait.
@@ -60,13 +63,7 @@ impl Worker {
     ) -> Result<Answer, Pause> {
         let mut script = match place.take() {
             Some(script) => script,
-            None => match self.transactions.begin_script(
-                &self.env,
-                &mut self.scripts,
-                statement,
-                attempt,
-                context,
-            ) {
+            None => match self.begin_script(statement, attempt, context) {
                 Ok(script) => Box::new(script),
                 Err(text) => {
                     let mut bytes = Vec::new();
@@ -81,7 +78,7 @@ impl Worker {
         attempt.script_time += self.env.now.since(began).max(Duration::from_nanos(1));
         match ran {
             Ok(reply) if script.verdict == Verdict::Continue => {
-                self.transactions.abandon_script(&self.env, *script);
+                self.transactions.abandon_script(self.env, *script);
                 Ok(Answer::Known(reply))
             }
             ran => {
@@ -141,7 +138,7 @@ impl Worker {
         let (args, mut bytes, mut refused) = (Args::new(&words), Vec::new(), Vec::new());
         let mut reply = Reply::new(&mut bytes, called.version);
         let found = script.rules.find(args, &mut refused);
-        refused.into_iter().for_each(|refused| self.queues.note_denial(&self.env, context.reply_to, refused));
+        refused.into_iter().for_each(|refused| self.queues.note_denial(self.env, context.reply_to, refused));
         let command = match found {
             Ok(command) => command,
             Err(text) => {
@@ -151,7 +148,7 @@ impl Worker {
             }
         };
         attempt.rounds.needs_room |= script.rules.needs_room(command) && !context.is_full;
-        self.remember_call(context.reply_to, command, args);
+        self.notifier().remember_call(context.reply_to, command, args);
         script.rules.has_written |= command.flags.has(Flags::WRITE);
         self.env.shared.show_command(self.env.wall, script.db, monitor::SCRIPT, (command, args));
         let first_slot = attempt.rounds.next_slot();
@@ -186,6 +183,17 @@ impl Worker {
         };
         drop(words);
         self.env.take_next(script, attempt, (command, called, first_slot), next)
+    }
+
+    /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
+    pub(crate) fn is_killed(&self, reply_to: ReplyTo) -> bool {
+        match self.multi_node_ops.root(reply_to) {
+            ReplyTo { owner: Owner::Connection(key), .. } => self.clients.connections.get(key).is_none(),
+            ReplyTo { owner: Owner::Link(key), slot, .. } => {
+                self.peers.links.get(key).is_some_and(|link| link.waiting.is_cancelled(slot))
+            }
+            _ => false,
+        }
     }
 }
 
@@ -242,30 +250,6 @@ impl Env {
 }
 
 impl Transactions {
-    fn begin_script(
-        &mut self,
-        env: &Env,
-        scripts: &mut ScriptRuns,
-        statement: &Statement,
-        attempt: &mut Attempt,
-        context: Context,
-    ) -> Result<Suspended, String> {
-        let Run::Script(scripted) = statement.command.run else { unreachable!("it was looked at") };
-        let words: SmallVec<[&[u8]; 16]> = statement.words.iter().collect();
-        let (own, behind) = script_caller::split(&words, statement.has_caller);
-        let libraries = statement.libraries.clone().unwrap_or_else(|| env.shared.libraries.current());
-        let prepared = prepare(&env.shared, &libraries, scripted, Args::new(own), context.is_full)?;
-        attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
-        let rules = Rules::new(
-            &prepared,
-            statement.has_caller.then(|| scripts.callers.read(behind)),
-            context.is_full,
-        );
-        let at = (statement.db, context.operation.version, env.now);
-        let begun = Suspended::new(prepared, libraries, rules, at, &mut self.interpreters);
-        begun.map_err(|error| format!("ERR no memory for the script's stack: {error}"))
-    }
-
     /// Ends a script, however far it has come.
     pub(super) fn abandon_script(&mut self, env: &Env, script: Suspended) {
         script.end(&env.shared.script_turn, &mut self.interpreters);

@@ -12,12 +12,12 @@ use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::Waker;
 use crate::shared::mail::Mail;
-use crate::shared::memory::{LARGE_BYTES, LONG_TRANSACTION, Reservation, STALL_MAX};
+use crate::shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
+use crate::worker::Flush;
 use crate::worker::client::Clients;
 use crate::worker::client::connection::{CHOKE_BYTES, Connection, PRESSED_BYTES};
 use crate::worker::env::Env;
 use crate::worker::queues::Queues;
-use crate::worker::{Flush, Worker};
 use std::sync::Arc;
 
 /// A request is in the input and in one more place: the record for replicas, or the request for another node.
@@ -32,135 +32,6 @@ const INPUT_SHARE: u64 = 64;
 const BLAMED_SHARE: u64 = 16;
 /// Buffers that a message passes through on its way to a subscriber; these copies may exceed the ceiling.
 const MESSAGE_COPIES: u64 = 5;
-
-impl Worker {
-    /// Whether the driver should stop reading from this client for now: it has sent far more than can be run.
-    pub fn is_choked(&self, conn_id: SlabId) -> bool {
-        let Some(Some(connection)) = self.clients.connections.get(conn_id) else { return false };
-        let (flow, unparsed) = (&connection.flow, connection.input.len());
-        if flow.reads_on || (connection.session.blocked && unparsed > PRESSED_BYTES) {
-            return connection.unparsed_bytes() > self.env.limits.query_bytes_max
-                || (self.env.limits.has_budget() && !self.env.shared.has_room_for_input());
-        }
-        let has_enough =
-            flow.has_overflow() || (unparsed > self.env.input_bytes_max && unparsed >= flow.expected_bytes);
-        let is_in_line = flow.awaits_room() || (flow.is_spent && flow.expected_bytes > LARGE_BYTES);
-        is_in_line || (has_enough && (connection.stalled || self.env.limits.has_budget()))
-    }
-
-    /// Whether work waits for the driver to send this output, so that the next turn must follow at once.
-    #[inline]
-    pub fn awaits_send(&self, place: Flush) -> bool {
-        match place {
-            Flush::Connection(key) => {
-                let Some(Some(Connection { flow, .. })) =
-                    self.clients.connections.get(key).map(Option::as_deref)
-                else {
-                    return false;
-                };
-                flow.is_backed_up || flow.is_throttled || flow.is_spent
-            }
-            Flush::Link(key) => self.peers.links.get(key).is_some_and(|link| link.outbox.waits()),
-        }
-    }
-
-    /// Disconnects a client that holds `bytes` of memory and cannot be made to wait.
-    pub(super) fn evict_client(&mut self, conn_id: SlabId, bytes: usize) {
-        let Some(Some(connection)) = self.clients.connections.get(conn_id) else { return };
-        tracing::warn!(
-            client = connection.session.addr,
-            bytes,
-            "a client holds memory that is short and does not give it back: disconnected"
-        );
-        self.env.stat(Counter::EvictedClients, 1);
-        self.kill(conn_id);
-    }
-
-    /// Sums this worker's transit memory and handles stalled clients. Runs about twenty times a second.
-    pub(crate) fn survey_buffers(&mut self) {
-        self.env.refresh_pressure();
-        let has_plenty = self.env.shared.transit_bytes() < self.env.shared.transit_budget() / 2;
-        let mut bytes = 0;
-        for key in self.clients.connections.keys() {
-            bytes += self.survey_connection(key, has_plenty);
-        }
-        for key in self.peers.links.keys() {
-            bytes += self.peers.links.get(key).map_or(0, |link| link.buffered_bytes());
-            self.peers.link_has_sent(&self.env, &mut self.queues, key);
-            self.peers.release_stalled_request(&self.env, key);
-        }
-        let forwards = self.peers.forwards.keys();
-        let requests =
-            forwards.iter().filter_map(|key| self.peers.forwards.get(*key)).map(|forward| &forward.request);
-        bytes += requests
-            .chain(self.deferred.commands.iter().map(|deferred| &deferred.request))
-            .map(|request| request.words.len_bytes())
-            .sum::<usize>();
-        bytes += self.clients.paused_calls.iter().map(|call| call.words.len_bytes()).sum::<usize>();
-        let is_unknown = self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
-        self.env
-            .shared
-            .memory
-            .note_buffered(self.env.index, if is_unknown { u64::MAX } else { bytes as u64 });
-    }
-
-    /// Checks a connection for progress; returns its transit memory.
-    fn survey_connection(&mut self, conn_id: SlabId, has_plenty: bool) -> usize {
-        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return 0 };
-        let (bytes, is_unread) = (connection.buffered_bytes(), connection.unread_bytes() > PRESSED_BYTES);
-        if connection.session.blocked && !is_unread {
-            self.survey_blocked(conn_id, bytes);
-            return bytes;
-        }
-        let owes_input =
-            (connection.flow.expected_bytes > 0 || connection.transaction.is_some()) && !connection.stalled;
-        let (may_stay, flow) = (connection.session.no_evict, &mut connection.flow);
-        if std::mem::take(&mut flow.has_progressed) || !(is_unread || owes_input) {
-            flow.stalled_since = None;
-            if flow.is_backed_up && !is_unread {
-                self.clients.has_read(&mut self.queues, conn_id);
-            }
-            return bytes;
-        }
-        let stalled_for = self.env.now.since(*flow.stalled_since.get_or_insert(self.env.now));
-        let is_in_the_way =
-            self.env.is_pressed || flow.reservation.as_ref().is_some_and(Reservation::is_contended);
-        if stalled_for > STALL_MAX && is_in_the_way && bytes > 2 * PRESSED_BYTES && !may_stay {
-            self.evict_client(conn_id, bytes);
-        } else if is_unread && (flow.is_backed_up || flow.is_throttled) {
-            // The client is not reading.
-            flow.reads_on = !has_plenty;
-            if has_plenty {
-                flow.unsent_max = flow.unsent_max.saturating_mul(2);
-            }
-            if connection.unparsed_bytes() > self.env.limits.query_bytes_max {
-                self.kill(conn_id);
-            }
-            self.queues.ready.push(conn_id);
-            self.clients.flush_now(&mut self.queues, conn_id);
-        }
-        bytes
-    }
-
-    /// Checks a blocked client, which may have pipelined any amount of input after the blocking command.
-    fn survey_blocked(&mut self, conn_id: SlabId, bytes: usize) {
-        let is_choked = self.is_choked(conn_id);
-        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) else { return };
-        (connection.flow.reservation, connection.flow.is_spent) = (None, false);
-        let was_choked = connection.flow.stalled_since.take();
-        if connection.unparsed_bytes() > self.env.limits.query_bytes_max {
-            self.kill(conn_id);
-        } else if is_choked {
-            let since = *connection.flow.stalled_since.insert(was_choked.unwrap_or(self.env.now));
-            if self.env.now.since(since) > STALL_MAX && bytes > LARGE_BYTES && !connection.session.no_evict {
-                self.evict_client(conn_id, bytes);
-            }
-        } else if connection.input.len() > PRESSED_BYTES {
-            // Make the driver resume reading.
-            self.clients.flush_now(&mut self.queues, conn_id);
-        }
-    }
-}
 
 impl Env {
     /// Checks whether transit memory is over budget.
@@ -371,6 +242,95 @@ impl Clients {
             queues.should_retry = true;
             queues.go_on_next_turn(Flush::Connection(conn_id));
         }
+    }
+
+    /// Disconnects a client that holds `bytes` of memory and cannot be made to wait.
+    pub(super) fn evict_client(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId, bytes: usize) {
+        let Some(Some(connection)) = self.connections.get(conn_id) else { return };
+        tracing::warn!(
+            client = connection.session.addr,
+            bytes,
+            "a client holds memory that is short and does not give it back: disconnected"
+        );
+        env.stat(Counter::EvictedClients, 1);
+        self.kill(env, queues, conn_id);
+    }
+
+    /// Checks a connection for progress; returns its transit memory.
+    pub(crate) fn survey_connection(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        conn_id: SlabId,
+        has_plenty: bool,
+    ) -> usize {
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return 0 };
+        let (bytes, is_unread) = (connection.buffered_bytes(), connection.unread_bytes() > PRESSED_BYTES);
+        if connection.session.blocked && !is_unread {
+            self.survey_blocked(env, queues, conn_id, bytes);
+            return bytes;
+        }
+        let owes_input =
+            (connection.flow.expected_bytes > 0 || connection.transaction.is_some()) && !connection.stalled;
+        let (may_stay, flow) = (connection.session.no_evict, &mut connection.flow);
+        if std::mem::take(&mut flow.has_progressed) || !(is_unread || owes_input) {
+            flow.stalled_since = None;
+            if flow.is_backed_up && !is_unread {
+                self.has_read(queues, conn_id);
+            }
+            return bytes;
+        }
+        let stalled_for = env.now.since(*flow.stalled_since.get_or_insert(env.now));
+        let is_in_the_way =
+            env.is_pressed || flow.reservation.as_ref().is_some_and(Reservation::is_contended);
+        if stalled_for > STALL_MAX && is_in_the_way && bytes > 2 * PRESSED_BYTES && !may_stay {
+            self.evict_client(env, queues, conn_id, bytes);
+        } else if is_unread && (flow.is_backed_up || flow.is_throttled) {
+            // The client is not reading.
+            flow.reads_on = !has_plenty;
+            if has_plenty {
+                flow.unsent_max = flow.unsent_max.saturating_mul(2);
+            }
+            if connection.unparsed_bytes() > env.limits.query_bytes_max {
+                self.kill(env, queues, conn_id);
+            }
+            queues.ready.push(conn_id);
+            self.flush_now(queues, conn_id);
+        }
+        bytes
+    }
+
+    /// Checks a blocked client, which may have pipelined any amount of input after the blocking command.
+    fn survey_blocked(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId, bytes: usize) {
+        let is_choked = self.is_choked(env, conn_id);
+        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        (connection.flow.reservation, connection.flow.is_spent) = (None, false);
+        let was_choked = connection.flow.stalled_since.take();
+        if connection.unparsed_bytes() > env.limits.query_bytes_max {
+            self.kill(env, queues, conn_id);
+        } else if is_choked {
+            let since = *connection.flow.stalled_since.insert(was_choked.unwrap_or(env.now));
+            if env.now.since(since) > STALL_MAX && bytes > LARGE_BYTES && !connection.session.no_evict {
+                self.evict_client(env, queues, conn_id, bytes);
+            }
+        } else if connection.input.len() > PRESSED_BYTES {
+            // Make the driver resume reading.
+            self.flush_now(queues, conn_id);
+        }
+    }
+
+    /// Whether a client has sent far more than can be run.
+    pub(crate) fn is_choked(&self, env: &Env, conn_id: SlabId) -> bool {
+        let Some(Some(connection)) = self.connections.get(conn_id) else { return false };
+        let (flow, unparsed) = (&connection.flow, connection.input.len());
+        if flow.reads_on || (connection.session.blocked && unparsed > PRESSED_BYTES) {
+            return connection.unparsed_bytes() > env.limits.query_bytes_max
+                || (env.limits.has_budget() && !env.shared.has_room_for_input());
+        }
+        let has_enough =
+            flow.has_overflow() || (unparsed > env.input_bytes_max && unparsed >= flow.expected_bytes);
+        let is_in_line = flow.awaits_room() || (flow.is_spent && flow.expected_bytes > LARGE_BYTES);
+        is_in_line || (has_enough && (connection.stalled || env.limits.has_budget()))
     }
 }
 

@@ -4,46 +4,47 @@ use super::{STRANGER_OUTPUT_BYTES_MAX, TURN_TIME};
 use crate::base::platform::Limits;
 use crate::base::slab::SlabId;
 use crate::base::stats::{Counter, Stats};
+use crate::worker::Flush;
+use crate::worker::client::Clients;
 use crate::worker::client::connection::Connection;
 use crate::worker::env::Env;
 use crate::worker::queues::Queues;
-use crate::worker::{Flush, Worker};
 
-impl Worker {
+impl Clients {
     /// Closes clients that have read too slowly for too long.
-    pub(crate) fn close_slow(&mut self) {
-        for key in self.clients.connections.keys() {
-            let Some(Some(connection)) = self.clients.connections.get_mut(key) else { continue };
+    pub(crate) fn close_slow(&mut self, env: &Env, queues: &mut Queues) {
+        for key in self.connections.keys() {
+            let Some(Some(connection)) = self.connections.get_mut(key) else { continue };
             let limit = match connection.session.subscriptions.total() {
-                0 => self.env.limits.output_soft_normal,
-                _ => self.env.limits.output_soft_pubsub,
+                0 => env.limits.output_soft_normal,
+                _ => env.limits.output_soft_pubsub,
             };
             if limit.bytes == 0 || connection.unsent_bytes() <= limit.bytes {
                 connection.slow_since = None;
                 continue;
             }
-            let since = *connection.slow_since.get_or_insert(self.env.now);
-            if self.env.now.since(since).as_secs() >= limit.seconds {
-                self.kill(key);
-                self.env.stat(Counter::OutputLimitCloses, 1);
+            let since = *connection.slow_since.get_or_insert(env.now);
+            if env.now.since(since).as_secs() >= limit.seconds {
+                self.kill(env, queues, key);
+                env.stat(Counter::OutputLimitCloses, 1);
             }
         }
     }
 
     /// Closes clients that were idle too long.
-    pub(crate) fn close_idle(&mut self) {
-        let (now, idle_max) = (self.env.now, self.env.limits.idle_seconds_max);
+    pub(crate) fn close_idle(&mut self, env: &Env, queues: &mut Queues) {
+        let (now, idle_max) = (env.now, env.limits.idle_seconds_max);
         if idle_max == 0 {
             return;
         }
-        for key in self.clients.connections.keys() {
-            let Some(Some(connection)) = self.clients.connections.get(key) else { continue };
+        for key in self.connections.keys() {
+            let Some(Some(connection)) = self.connections.get(key) else { continue };
             let session = &connection.session;
             let quiet = now.since(session.last_interaction).as_secs();
             let waits =
                 session.blocked || session.monitoring || connection.deferred > 0 || connection.stalled;
             if quiet > idle_max && session.subscriptions.total() == 0 && !waits {
-                self.kill(key);
+                self.kill(env, queues, key);
             }
         }
     }

@@ -1,10 +1,8 @@
 //! Which commands may take the fast path. The rest take the general path, which refuses or reports them.
 
 use crate::worker::client::connection::Connection;
-use crate::worker::cron::Cron;
-use crate::worker::env::Env;
+use crate::worker::fast_path::FastPath;
 use crate::worker::fast_path::parsed_batch::{Argv, ParsedBatch, Step};
-use crate::worker::queues::Queues;
 use commands::acl::{User, check_command};
 use commands::session::ReplyMode;
 use commands::{Args, FastOp, Flags};
@@ -14,24 +12,22 @@ use std::sync::atomic::Ordering;
 /// With a slow log threshold below this, every command is timed individually.
 const TIMED_RUN_US: i64 = 1_000;
 
-impl Cron {
+impl FastPath<'_> {
     /// The leading `steps` that neither the client's nor the node's state excludes from the fast path.
     #[inline]
     pub(super) fn admitted(
         &mut self,
-        env: &mut Env,
-        queues: &mut Queues,
         connection: &Connection,
         batch: &ParsedBatch,
         input: &[u8],
         steps: Range<usize>,
     ) -> Range<usize> {
         if !batch.step(steps.start).is_some_and(|step| fits(batch, step))
-            || !self.is_fast_path_open(env, queues, connection)
+            || !self.is_fast_path_open(connection)
         {
             return steps.start..steps.start;
         }
-        let (user, has_events) = (&connection.session.user, env.wanted_events().tells_commands());
+        let (user, has_events) = (&connection.session.user, self.env.wanted_events().tells_commands());
         if user.is_unrestricted() && !has_events {
             return steps;
         }
@@ -40,24 +36,24 @@ impl Cron {
 
     /// Whether this connection may use the fast path: it is in no special state, and nothing needs to observe
     /// each command individually.
-    fn is_fast_path_open(&mut self, env: &mut Env, queues: &mut Queues, connection: &Connection) -> bool {
+    fn is_fast_path_open(&mut self, connection: &Connection) -> bool {
         let session = &connection.session;
-        let slow_us = env.limits.slowlog_slower_than_us;
+        let slow_us = self.env.limits.slowlog_slower_than_us;
         session.authenticated
-            && session.users_seen == env.shared.users.generation()
+            && session.users_seen == self.env.shared.users.generation()
             && connection.transaction.is_none()
             && connection.deferred == 0
             && matches!(session.reply_mode, ReplyMode::On)
             && !session.restricted_by_subscription()
             && !(0..TIMED_RUN_US).contains(&slow_us)
-            && !env.shared.is_paused.load(Ordering::Acquire)
-            && !env.shared.is_loading.load(Ordering::Acquire)
-            && !env.shared.is_monitored.load(Ordering::Acquire)
-            && !env.wanted_events().tells_misses()
+            && !self.env.shared.is_paused.load(Ordering::Acquire)
+            && !self.env.shared.is_loading.load(Ordering::Acquire)
+            && !self.env.shared.is_monitored.load(Ordering::Acquire)
+            && !self.env.wanted_events().tells_misses()
             && session.tracking.is_none()
-            && !env.may_lack_replicas
-            && self.has_room(env, queues)
-            && env.shared.may_serve(env.now)
+            && !self.env.may_lack_replicas
+            && self.cron.has_room(self.env, self.queues)
+            && self.env.shared.may_serve(self.env.now)
     }
 }
 

@@ -5,9 +5,8 @@ use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
 use crate::base::reply_to::{Delivery, Owner};
 use crate::base::slab::SlabId;
 use crate::worker::client::connection::{Connection, RepliesToCome};
-use crate::worker::env::Env;
+use crate::worker::fast_path::FastPath;
 use crate::worker::fast_path::parsed_batch::COMMANDS_MAX;
-use crate::worker::queues::Queues;
 
 /// The replies of a batch; most need only be counted.
 #[derive(Default)]
@@ -72,12 +71,11 @@ impl Replies {
     }
 }
 
-impl Queues {
+impl FastPath<'_> {
     /// Replaces the replies with errors after the lease expired during the batch: values read may be stale,
     /// and writes may or may not survive.
     pub(super) fn withhold(
         &mut self,
-        env: &Env,
         conn_id: SlabId,
         mut places: RepliesToCome,
         base: usize,
@@ -97,8 +95,8 @@ impl Queues {
                 replies.note(start, out.len());
             }
             if result.waits {
-                let reply_to = env.reply_to(Owner::Connection(conn_id), slot);
-                self.deliveries.push_back((reply_to, Delivery::Unconfirmed { wrote: result.wrote }));
+                let reply_to = self.env.reply_to(Owner::Connection(conn_id), slot);
+                self.queues.deliveries.push_back((reply_to, Delivery::Unconfirmed { wrote: result.wrote }));
             }
         }
     }

@@ -7,44 +7,67 @@ use crate::base::stats::Counter;
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executed, Executor, Refusal};
 use crate::wire::frame::{Route, Scope};
-use crate::worker::Worker;
-use crate::worker::queues::Queues;
-use crate::worker::transaction::Hints;
+use crate::worker::route::LocalRunner;
 use commands::table::Blocking;
 use commands::{Args, Command, Gather, Merge, Run};
 use protocol::Reply;
 use stdx::Random;
 
-impl Worker {
-    /// Runs a request on local partitions, as one step or else as a transaction. `Err` if it did not run.
-    pub(crate) fn run_here(
+impl LocalRunner<'_> {
+    /// Calls `run` with an executor, then handles its wake-ups, ACL denials and statistics.
+    pub(crate) fn executor<T>(
         &mut self,
-        command: &'static Command,
-        args: Args<'_>,
         meta: &Meta<'_>,
-        routes: &[Route],
         reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Result<Outcome, Refusal> {
-        let mark = out.len();
-        self.cron.make_room_for_value(&self.env, &mut self.queues, command, args, meta.db);
-        let has_several_keys = || {
-            matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
-                && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
+        run: impl FnOnce(&mut Executor<'_>) -> T,
+    ) -> T {
+        let (mut lookups, mut woken, mut refused) = ((0, 0), Vec::new(), Vec::new());
+        let (mut unlocked, notes_events) = (Vec::new(), self.env.shared.events().is_on());
+        let mut executor = Executor {
+            shared: &self.env.shared,
+            cells: &self.env.cells,
+            db: meta.db,
+            touch: meta.touch,
+            policy: self.env.limits.eviction,
+            scope: meta.scope,
+            now: self.env.now,
+            wall: self.env.wall,
+            reply_to,
+            to_replicate: &mut self.queues.to_replicate,
+            defers_replication: false,
+            // With `acks primary` nothing else would slow writers down to what replicas take.
+            waits_for_replicas: self.env.shared.config.wait_for_in_sync || self.env.is_pressed,
+            notes_events,
+            encodes: notes_events,
+            origin: None,
+            unlocked: &mut unlocked,
+            events: &mut self.notify.events,
+            engine: &mut self.scripts.engine,
+            outgoing: &mut self.queues.outgoing,
+            published: &mut self.notify.published,
+            refused: &mut refused,
+            woken: &mut woken,
+            lookups: &mut lookups,
+            counts_lookups: true,
+            limits: &self.env.limits,
+            stats: self.env.shared.stats.of(self.env.index),
         };
-        match self.run_one_step(command, args, meta, routes, reply_to, out) {
-            // One key is unlocked sooner or later; several might never be unlocked at the same time.
-            Err(Refusal::Locked(blocker)) if !has_several_keys() => {
-                self.queues.blocker = Some(blocker);
-                Err(Refusal::Locked(blocker))
-            }
-            Err(refusal @ (Refusal::Locked(_) | Refusal::NeedsTransaction)) => {
-                out.truncate(mark);
-                let hints = Hints { refusal: Some(refusal), ..Hints::default() };
-                Ok(self.begin_transaction((command, args), meta, hints, reply_to, out))
-            }
-            ran => ran,
+        let result = run(&mut executor);
+        let now = executor.now;
+        self.env.now = now;
+        if !unlocked.is_empty() {
+            self.queues.wake_workers(self.env, unlocked);
         }
+        self.queues.has_woken |= !woken.is_empty();
+        self.queues.deliveries.extend(woken.into_iter().map(wakes));
+        refused.into_iter().for_each(|refused| self.queues.note_denial(self.env, reply_to, refused));
+        if lookups.0 > 0 {
+            self.env.stat(Counter::Hits, lookups.0);
+        }
+        if lookups.1 > 0 {
+            self.env.stat(Counter::Misses, lookups.1);
+        }
+        result
     }
 
     /// Runs a request under the mutexes of its partitions. `Err` if it was not run.
@@ -61,7 +84,7 @@ impl Worker {
         let mark = out.len();
         let executed = match (meta.scope, command.run) {
             (Scope::Node, Run::Nodes { local, .. }) => {
-                let mut host = self.queues.host(&self.env, None);
+                let mut host = self.queues.host(self.env, None);
                 local(&mut host, args, &mut Reply::new(out, meta.version));
                 return Ok(Outcome::Ready);
             }
@@ -75,7 +98,7 @@ impl Worker {
                 return Ok(Outcome::Ready);
             }
             (scope, _) if scope.is_message() => {
-                self.queues.take_message(&self.env, scope, args);
+                self.take_message(scope, args);
                 return Ok(Outcome::Ready);
             }
             // Each partition yields only a number or a key, so lock them once for all.
@@ -138,67 +161,9 @@ impl Worker {
             }
             _ => return Ok(refuse("ERR this command cannot be sent to another node", meta, out)),
         };
-        Ok(self.queues.judge(executed, reply_to, mark, out))
+        Ok(self.judge(executed, reply_to, mark, out))
     }
 
-    /// Calls `run` with an executor, then handles its wake-ups, ACL denials and statistics.
-    pub(crate) fn executor<T>(
-        &mut self,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        run: impl FnOnce(&mut Executor<'_>) -> T,
-    ) -> T {
-        let (mut lookups, mut woken, mut refused) = ((0, 0), Vec::new(), Vec::new());
-        let (mut unlocked, notes_events) = (Vec::new(), self.env.shared.events().is_on());
-        let mut executor = Executor {
-            shared: &self.env.shared,
-            cells: &self.env.cells,
-            db: meta.db,
-            touch: meta.touch,
-            policy: self.env.limits.eviction,
-            scope: meta.scope,
-            now: self.env.now,
-            wall: self.env.wall,
-            reply_to,
-            to_replicate: &mut self.queues.to_replicate,
-            defers_replication: false,
-            // With `acks primary` nothing else would slow writers down to what replicas take.
-            waits_for_replicas: self.env.shared.config.wait_for_in_sync || self.env.is_pressed,
-            notes_events,
-            encodes: notes_events,
-            origin: None,
-            unlocked: &mut unlocked,
-            events: &mut self.notify.events,
-            engine: &mut self.scripts.engine,
-            outgoing: &mut self.queues.outgoing,
-            published: &mut self.notify.published,
-            refused: &mut refused,
-            woken: &mut woken,
-            lookups: &mut lookups,
-            counts_lookups: true,
-            limits: &self.env.limits,
-            stats: self.env.shared.stats.of(self.env.index),
-        };
-        let result = run(&mut executor);
-        let now = executor.now;
-        self.env.now = now;
-        if !unlocked.is_empty() {
-            self.queues.wake_workers(&self.env, unlocked);
-        }
-        self.queues.has_woken |= !woken.is_empty();
-        self.queues.deliveries.extend(woken.into_iter().map(wakes));
-        refused.into_iter().for_each(|refused| self.queues.note_denial(&self.env, reply_to, refused));
-        if lookups.0 > 0 {
-            self.env.stat(Counter::Hits, lookups.0);
-        }
-        if lookups.1 > 0 {
-            self.env.stat(Counter::Misses, lookups.1);
-        }
-        result
-    }
-}
-
-impl Queues {
     /// Turns the result of an execution into what happens to its reply.
     fn judge(&mut self, executed: Executed, reply_to: ReplyTo, mark: usize, out: &mut Vec<u8>) -> Outcome {
         if executed.lease_lost {
@@ -206,7 +171,7 @@ impl Queues {
             out.truncate(mark);
             out.extend_from_slice(if executed.wrote { IN_DOUBT } else { TRY_AGAIN });
             if executed.gates > 0 {
-                self.deliveries.push_back((reply_to, Delivery::Unconfirmed { wrote: executed.wrote }));
+                self.queues.deliveries.push_back((reply_to, Delivery::Unconfirmed { wrote: executed.wrote }));
             }
         }
         match executed.gates {
