@@ -56,8 +56,6 @@ use crate::worker::route::LocalRunner;
 use crate::worker::transaction::TransactionRunner;
 use crate::worker::transaction::scripts::{SLICE_MAX, SLICE_MIN};
 use smallvec::SmallVec;
-use std::cmp::Reverse;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -115,6 +113,15 @@ pub enum Flush {
     Link(SlabId),
 }
 
+/// When each periodic task is due next.
+#[derive(Default)]
+struct Timers {
+    retry_at: Mono,
+    timeout_at: Mono,
+    idle_at: Mono,
+    attach_at: Mono,
+}
+
 /// One worker. Each field owns one part of its state; methods of `Worker` itself are the driver's interface
 /// and the steps that join three or more of those parts.
 pub struct Worker {
@@ -130,6 +137,7 @@ pub struct Worker {
     scripts: ScriptRuns,
     notify: Notifications,
     cron: Cron,
+    timers: Timers,
     sampler: Sampler,
 }
 
@@ -140,16 +148,17 @@ impl Worker {
         shared.set_memory_limits(&shared.platform.limits());
         Worker {
             queues: Queues::default(),
-            clients: Clients::new(now),
+            clients: Clients::default(),
             buffers: BatchBuffers::default(),
-            peers: PeerLinks::new(now),
-            deferred: DeferredCommands::new(now),
+            peers: PeerLinks::default(),
+            deferred: DeferredCommands::default(),
             multi_node_ops: MultiNodeOps::default(),
             transactions: Transactions::new(&shared, index),
             blocking: BlockedCommands::default(),
             scripts: ScriptRuns::default(),
             notify: Notifications::default(),
-            cron: Cron::new(now),
+            cron: Cron::default(),
+            timers: Timers::default(),
             sampler: Sampler::default(),
             env: Env::new(index, shared, now),
         }
@@ -196,12 +205,12 @@ impl Worker {
         for flush in &self.queues.flush {
             match flush {
                 Flush::Connection(key) => {
-                    if let Some(Some(connection)) = self.clients.connections.get_mut(*key) {
+                    if let Some(connection) = self.clients.get_mut(*key) {
                         connection.flush_queued = false;
                     }
                 }
                 Flush::Link(key) => {
-                    if let Some(link) = self.peers.links.get_mut(*key) {
+                    if let Some(link) = self.peers.link_mut(*key) {
                         link.flush_queued = false;
                     }
                 }
@@ -213,27 +222,17 @@ impl Worker {
 
     /// When `tick` wants to be called next.
     pub fn next_tick(&self) -> Mono {
-        if self.cron.expiry.is_under_way() || self.cron.is_evicting || self.env.enrols() {
-            return self.env.now;
-        }
-        let waits = !self.deferred.commands.is_empty()
-            || !self.clients.waits.is_empty()
-            || self.transactions.is_busy();
-        let mut next = if !waits && self.blocking.retries.is_empty() {
+        let Timers { retry_at, timeout_at, attach_at, .. } = self.timers;
+        let waits = self.deferred.iter().len() > 0 || self.clients.has_waits() || self.transactions.is_busy();
+        let next = if waits || self.blocking.has_retries() {
+            retry_at.min(timeout_at)
+        } else if self.peers.outbound().is_empty() {
             // Without links there is no replica to attach.
-            if self.peers.outbound.is_empty() {
-                self.cron.timeout_at
-            } else {
-                self.cron.timeout_at.min(self.peers.attach_at)
-            }
+            timeout_at
         } else {
-            self.deferred.retry_at.min(self.cron.timeout_at)
+            timeout_at.min(attach_at)
         };
-        next = next.min(self.cron.defrag_at);
-        if let Some(Reverse((until, ..))) = self.blocking.deadlines.peek() {
-            next = next.min(*until);
-        }
-        self.clients.corked.iter().filter_map(VecDeque::front).fold(next, |next, (until, _)| next.min(*until))
+        self.clients.next_tick(self.blocking.next_tick(next.min(self.cron.next_tick(&self.env))))
     }
 
     /// Whether work is left over, so that the next turn must start immediately.
@@ -244,19 +243,19 @@ impl Worker {
     /// Timers: retries, timeouts, expiry, attaching of replicas.
     pub fn tick(&mut self) {
         self.begin_turn();
-        if self.env.now >= self.deferred.retry_at {
-            self.deferred.retry_at = self.env.now + RETRY_PERIOD;
+        if self.env.now >= self.timers.retry_at {
+            self.timers.retry_at = self.env.now + RETRY_PERIOD;
             self.clients.check_waits(&self.env, &mut self.queues);
             self.retry_deferred();
             self.transaction_runner().retry_transactions();
             self.blocking.retry_blocked(&mut self.queues);
         }
-        if self.env.now >= self.cron.timeout_at {
-            self.cron.timeout_at = self.env.now + TIMEOUT_PERIOD;
+        if self.env.now >= self.timers.timeout_at {
+            self.timers.timeout_at = self.env.now + TIMEOUT_PERIOD;
             self.env.refresh_limits();
             self.env.shared.digest_evictions();
             self.survey_buffers();
-            if self.env.index == 0 && (self.env.limits.has_budget() || self.env.now >= self.clients.idle_at) {
+            if self.env.index == 0 && (self.env.limits.has_budget() || self.env.now >= self.timers.idle_at) {
                 self.env.shared.survey_memory(self.env.now);
             }
             self.peers.ask_for_memory_budget(&self.env, &mut self.queues);
@@ -276,28 +275,17 @@ impl Worker {
             self.clients.refresh_records(&self.env);
             self.env.shared.end_pause(self.env.now);
         }
-        if self.env.now >= self.clients.idle_at {
-            self.clients.idle_at = self.env.now + IDLE_PERIOD;
+        if self.env.now >= self.timers.idle_at {
+            self.timers.idle_at = self.env.now + IDLE_PERIOD;
             self.clients.close_idle(&self.env, &mut self.queues);
             self.clients.close_slow(&self.env, &mut self.queues);
         }
         self.time_out_blocked();
-        if self.env.now >= self.peers.attach_at {
-            self.peers.attach_at = self.env.now + ATTACH_PERIOD;
+        if self.env.now >= self.timers.attach_at {
+            self.timers.attach_at = self.env.now + ATTACH_PERIOD;
             self.peers.attach_peers(&self.env, &mut self.queues, &mut self.notify);
         }
-        if self.cron.expiry.is_under_way() {
-            self.cron.expire_slice(&self.env, &mut self.queues, &mut self.notify);
-        }
-        if self.env.now >= self.cron.defrag_at {
-            self.cron.defragment(&self.env);
-        }
-        if self.env.enrols() {
-            self.env.shared.enrol();
-        }
-        if self.cron.is_evicting {
-            self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
-        }
+        self.cron.tick(&self.env, &mut self.queues, &mut self.notify);
         self.end_turn();
     }
 
@@ -315,9 +303,7 @@ impl Worker {
                     self.retry_deferred();
                     self.transaction_runner().retry_transactions();
                     self.clients.resume_stalled(&mut self.queues);
-                    std::mem::take(&mut self.clients.paused_calls)
-                        .into_iter()
-                        .for_each(|call| self.run_call(call));
+                    self.resume_calls();
                 }
                 Mail::Monitor(key, line) => self.clients.show_line(&self.env, &mut self.queues, key, &line),
                 Mail::Publish(outgoing) => outgoing
@@ -334,7 +320,7 @@ impl Worker {
                 Mail::Unblock(key, how) => self.unblock(key, how),
                 Mail::WantEvents => self.sender().tell_wanted_events(),
                 Mail::AskForCopies => self.peers.ask_for_copies(&self.env, &mut self.queues),
-                Mail::TakeCopies => self.cron.fallen.clear(),
+                Mail::TakeCopies => self.cron.forget_fallen(),
                 Mail::Call(call) => self.run_call(call),
                 Mail::Agreed(answered) => self.answered(*answered),
                 Mail::Forget(node) => self.peers.drop_links_to(&mut self.queues, node),
@@ -363,7 +349,7 @@ impl Worker {
 
     /// Gives one long-running script its next time slice.
     pub fn run_background_script(&mut self) {
-        let Some(key) = self.transactions.yielded.pop_front() else { return };
+        let Some(key) = self.transactions.next_yielded() else { return };
         let last_turn_began = self.env.turn_began;
         self.begin_turn();
         let until = self.env.now + (self.env.now.since(last_turn_began) / 2).clamp(SLICE_MIN, SLICE_MAX);
@@ -374,24 +360,9 @@ impl Worker {
     /// Sums this worker's transit memory and handles stalled clients. Runs about twenty times a second.
     pub(crate) fn survey_buffers(&mut self) {
         self.env.refresh_pressure();
-        let has_plenty = self.env.shared.transit_bytes() < self.env.shared.transit_budget() / 2;
-        let mut bytes = 0;
-        for key in self.clients.connections.keys() {
-            bytes += self.clients.survey_connection(&self.env, &mut self.queues, key, has_plenty);
-        }
-        for key in self.peers.links.keys() {
-            bytes += self.peers.links.get(key).map_or(0, |link| link.buffered_bytes());
-            self.peers.link_has_sent(&self.env, &mut self.queues, key);
-            self.peers.release_stalled_request(&self.env, key);
-        }
-        let forwards = self.peers.forwards.keys();
-        let requests =
-            forwards.iter().filter_map(|key| self.peers.forwards.get(*key)).map(|forward| &forward.request);
-        bytes += requests
-            .chain(self.deferred.commands.iter().map(|deferred| &deferred.request))
-            .map(|request| request.words.len_bytes())
-            .sum::<usize>();
-        bytes += self.clients.paused_calls.iter().map(|call| call.words.len_bytes()).sum::<usize>();
+        let mut bytes = self.clients.survey(&self.env, &mut self.queues);
+        bytes += self.peers.survey(&self.env, &mut self.queues);
+        bytes += self.deferred.iter().map(|deferred| deferred.request.words.len_bytes()).sum::<usize>();
         let is_unknown = self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
         self.env
             .shared

@@ -107,10 +107,10 @@ enum End {
 pub(crate) struct BlockedCommands {
     /// Blocked clients, with indexes by timeout and by connection.
     blocked: Slab<Blocked>,
-    pub(super) deadlines: BinaryHeap<Reverse<(Mono, u32, u32)>>,
-    pub(super) by_connection: HashMap<SlabId, SlabId>,
+    deadlines: BinaryHeap<Reverse<(Mono, u32, u32)>>,
+    by_connection: HashMap<SlabId, SlabId>,
     /// Blocked clients to retry soon.
-    pub(super) retries: Vec<ReplyTo>,
+    retries: Vec<ReplyTo>,
 }
 
 impl Worker {
@@ -282,9 +282,8 @@ impl Worker {
                     };
                     drop(list);
                     request.words.push(&since.to_le_bytes());
-                    let forward = self.peers.forwards.next_key();
                     let deadline = self.env.now + AWAIT_MAX;
-                    self.sender().forward(link, routes, request, reply_to, deadline);
+                    let forward = self.sender().forward(link, routes, request, reply_to, deadline);
                     if let Some(State::Awaiting { forwards, .. }) =
                         self.blocking.blocked.get_mut(key).map(|it| &mut it.state)
                     {
@@ -373,7 +372,7 @@ impl Clients {
         }
         drop(all);
         // The connection is taken out of the slab while its command runs; see `run_routed`.
-        if let Some(Some(connection)) = self.connections.get_mut(key) {
+        if let Some(connection) = self.get_mut(key) {
             connection.session.blocked = is_blocked;
             // Time spent blocked is not idle time.
             connection.session.last_interaction = env.now;
@@ -395,8 +394,9 @@ impl BlockedCommands {
     }
 
     /// Whether no data has been popped for a blocked client, and no attempt is in flight that could pop any.
-    pub(super) fn has_nothing(&self, key: SlabId) -> bool {
-        self.blocked.get(key).is_none_or(|blocked| matches!(blocked.state, State::Awaiting { .. }))
+    pub(super) fn has_nothing(&self, conn_id: SlabId) -> bool {
+        let Some(key) = self.by_connection.get(&conn_id) else { return false };
+        self.blocked.get(*key).is_none_or(|blocked| matches!(blocked.state, State::Awaiting { .. }))
     }
 
     /// Schedules a retry: the map, a lease or a link is about to change.
@@ -409,5 +409,19 @@ impl BlockedCommands {
         for reply_to in std::mem::take(&mut self.retries) {
             queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
         }
+    }
+
+    /// Whether a connection is in a blocking command.
+    pub(super) fn has(&self, conn_id: SlabId) -> bool {
+        self.by_connection.contains_key(&conn_id)
+    }
+
+    pub(super) fn has_retries(&self) -> bool {
+        !self.retries.is_empty()
+    }
+
+    /// The earlier of `next` and the first timeout.
+    pub(super) fn next_tick(&self, next: Mono) -> Mono {
+        self.deadlines.peek().map_or(next, |Reverse((until, ..))| next.min(*until))
     }
 }

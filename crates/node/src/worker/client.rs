@@ -1,6 +1,5 @@
 //! Client connections: their buffers, the order of their commands, and their limits.
 
-mod cancel;
 pub(crate) mod connection;
 pub(crate) mod connections;
 pub(crate) mod order;
@@ -18,35 +17,59 @@ use std::collections::VecDeque;
 use stdx::Mono;
 
 /// A worker's client connections, and its callers within the process.
+#[derive(Default)]
 pub(crate) struct Clients {
-    pub(super) connections: Slab<Option<Box<Connection>>>,
+    connections: Slab<Option<Box<Connection>>>,
     /// Connections whose records for CLIENT LIST are out of date.
     active: Vec<SlabId>,
     /// Connections whose output waits for later replies, by flush deadline: one queue per time limit.
-    pub(super) corked: [VecDeque<(Mono, SlabId)>; 2],
+    corked: [VecDeque<(Mono, SlabId)>; 2],
     /// Connections whose clients have disconnected and whose last commands are still running.
     departed: Vec<SlabId>,
-    pub(super) callers: Slab<Caller>,
+    callers: Slab<Caller>,
     /// In-process calls suspended by CLIENT PAUSE.
-    pub(super) paused_calls: Vec<Call>,
-    pub(super) waits: Vec<Wait>,
+    paused_calls: Vec<Call>,
+    waits: Vec<Wait>,
     /// Generation of the ACL users when connections were last checked against them.
     users_seen: u64,
-    pub(super) idle_at: Mono,
 }
 
 impl Clients {
-    pub(super) fn new(now: Mono) -> Clients {
-        Clients {
-            connections: Slab::new(),
-            active: Vec::new(),
-            corked: Default::default(),
-            departed: Vec::new(),
-            callers: Slab::new(),
-            paused_calls: Vec::new(),
-            waits: Vec::new(),
-            users_seen: 0,
-            idle_at: now,
+    /// A connection, unless it is closed or being processed.
+    #[inline]
+    pub(super) fn get(&self, conn_id: SlabId) -> Option<&Connection> {
+        self.connections.get(conn_id)?.as_deref()
+    }
+
+    #[inline]
+    pub(super) fn get_mut(&mut self, conn_id: SlabId) -> Option<&mut Connection> {
+        self.connections.get_mut(conn_id)?.as_deref_mut()
+    }
+
+    /// Whether a connection is open, even if it is being processed.
+    pub(super) fn is_open(&self, conn_id: SlabId) -> bool {
+        self.connections.get(conn_id).is_some()
+    }
+
+    /// Takes a connection out while its commands run.
+    #[inline]
+    pub(super) fn take(&mut self, conn_id: SlabId) -> Option<Box<Connection>> {
+        self.connections.get_mut(conn_id)?.take()
+    }
+
+    #[inline]
+    pub(super) fn put_back(&mut self, conn_id: SlabId, connection: Box<Connection>) {
+        if let Some(place) = self.connections.get_mut(conn_id) {
+            *place = Some(connection);
         }
+    }
+
+    pub(super) fn has_waits(&self) -> bool {
+        !self.waits.is_empty()
+    }
+
+    /// The earlier of `next` and the time when corked output is due.
+    pub(super) fn next_tick(&self, next: Mono) -> Mono {
+        self.corked.iter().filter_map(VecDeque::front).fold(next, |next, (until, _)| next.min(*until))
     }
 }

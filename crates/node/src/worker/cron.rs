@@ -6,29 +6,48 @@ mod maxmemory;
 mod replica_memory;
 
 use self::expiry::Expiry;
+use crate::worker::env::Env;
+use crate::worker::notify::Notifications;
+use crate::worker::queues::Queues;
+use std::time::Duration;
 use stdx::{Mono, NodeId};
 
 /// The state and timers of background work.
+#[derive(Default)]
 pub(crate) struct Cron {
-    pub(super) expiry: Expiry,
+    expiry: Expiry,
     /// Data exceeds the memory limit, and some of it can be evicted.
-    pub(super) is_evicting: bool,
+    is_evicting: bool,
     /// Members that went down and are still down, with the time this was noticed.
-    pub(super) fallen: Vec<(NodeId, Mono)>,
-    pub(super) timeout_at: Mono,
+    fallen: Vec<(NodeId, Mono)>,
     warn_at: Mono,
-    pub(super) defrag_at: Mono,
+    defrag_at: Mono,
 }
 
 impl Cron {
-    pub(super) fn new(now: Mono) -> Cron {
-        Cron {
-            expiry: Expiry::default(),
-            is_evicting: false,
-            fallen: Vec::new(),
-            timeout_at: now,
-            warn_at: now,
-            defrag_at: now,
+    /// When `tick` has work.
+    pub(super) fn next_tick(&self, env: &Env) -> Mono {
+        if self.expiry.is_under_way() || self.is_evicting || env.enrols() { env.now } else { self.defrag_at }
+    }
+
+    /// Does a short step of each kind of work that is due.
+    pub(super) fn tick(&mut self, env: &Env, queues: &mut Queues, notify: &mut Notifications) {
+        if self.expiry.is_under_way() {
+            self.expire_slice(env, queues, notify);
         }
+        if env.now >= self.defrag_at {
+            self.defragment(env);
+        }
+        if env.enrols() {
+            env.shared.enrol();
+        }
+        if self.is_evicting {
+            self.make_room(env, queues, Duration::ZERO);
+        }
+    }
+
+    /// Takes new replicas from now on without waiting for the members that are down.
+    pub(super) fn forget_fallen(&mut self) {
+        self.fallen.clear();
     }
 }

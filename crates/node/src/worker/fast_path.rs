@@ -1,7 +1,6 @@
 //! The fast path: batches of single-key commands that share one lock, clock read and lease check.
 
 pub(crate) mod batch;
-pub(crate) mod forwarder;
 pub(crate) mod parsed_batch;
 pub(crate) mod peer_batch;
 mod reads;
@@ -18,9 +17,21 @@ use crate::worker::stats::hot_key_sampling::Sampler;
 #[derive(Default)]
 pub(crate) struct BatchBuffers {
     /// Buffer for commands parsed ahead, reused for every connection.
-    pub(super) batch: Option<Box<ParsedBatch>>,
+    batch: Option<Box<ParsedBatch>>,
     /// Reused buffer for the replies of a batch.
     replies: Replies,
+}
+
+impl BatchBuffers {
+    #[inline]
+    pub(super) fn take_batch(&mut self) -> Box<ParsedBatch> {
+        self.batch.take().unwrap_or_default()
+    }
+
+    #[inline]
+    pub(super) fn put_back(&mut self, batch: Box<ParsedBatch>) {
+        self.batch = Some(batch);
+    }
 }
 
 /// Runs the batches of clients and of links.

@@ -13,7 +13,7 @@ mod watch;
 use super::Worker;
 use super::client::connection::{Connection, Queued};
 use super::client::order::Path;
-use super::multi_node::scatter_gather::{Kind, MultiNodeOp, meta_of};
+use super::multi_node::scatter_gather::{Kind, meta_of};
 use super::notify::tracking;
 use super::route::dispatch::{Meta, Outcome};
 use super::transaction::Hints;
@@ -249,7 +249,7 @@ impl Worker {
         let libraries = self.local().libraries_of(&entries);
         let version = connection.session.version;
         let plan = ExecPlan { connection: key, entries, keyed: None, rest: Vec::new(), looked_at: 0 };
-        let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, version, Kind::Exec(plan), 1));
+        let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
         if partitions.is_empty() {
             let part = self.env.reply_to(Owner::MultiNodeOp(op), 0);
             self.queues.deliveries.push_back((part, Delivery::Bytes(b"*0\r\n".to_vec())));
@@ -318,11 +318,11 @@ impl Worker {
                 plan.rest.push(reply);
                 continue;
             }
-            let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, version, Kind::Exec(plan), 1));
+            let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
             let request =
                 Request { scope: Scope::Keys, db, version, touch: true, partitions: Vec::new(), words };
             let deferred = self.start_part(op, 0, command, request, self.env.deadline());
-            if deferred && let Some(Some(connection)) = self.clients.connections.get_mut(connection) {
+            if deferred && let Some(connection) = self.clients.get_mut(connection) {
                 connection.set_deferred(reply_to.slot, true);
             }
             let nanos = self.env.shared.clock.mono().0 - started.0;
@@ -334,7 +334,7 @@ impl Worker {
 
     /// Runs a session command of a transaction when its turn has come.
     fn run_late(&mut self, conn_id: SlabId, command: &'static Command, words: &Argv) -> Vec<u8> {
-        let Some(mut connection) = self.clients.connections.get_mut(conn_id).and_then(Option::take) else {
+        let Some(mut connection) = self.clients.take(conn_id) else {
             return Vec::new();
         };
         let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
@@ -357,9 +357,7 @@ impl Worker {
         }
         connection.closing |= connection.session.close_after_reply;
         self.notify.follow_tracking(&self.env, &mut self.queues, &mut self.peers, conn_id, &connection);
-        if let Some(place) = self.clients.connections.get_mut(conn_id) {
-            *place = Some(connection);
-        }
+        self.clients.put_back(conn_id, connection);
         bytes
     }
 
@@ -387,8 +385,7 @@ impl Worker {
         let parts = keys.len();
         let words: Vec<Argv> = keys.iter().map(|(_, name)| Argv::copy_of(&[b"watch", name])).collect();
         let kind = Kind::Watch { connection: key, keys };
-        let op = MultiNodeOp::new(reply_to, connection.session.version, kind, parts);
-        let op = self.multi_node_ops.ops.insert(op);
+        let op = self.multi_node_ops.begin(reply_to, connection.session.version, kind, parts);
         let command = lookup(b"watch").expect("WATCH is in the table");
         let deadline = self.env.deadline();
         for (part, words) in words.into_iter().enumerate() {

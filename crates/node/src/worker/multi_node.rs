@@ -10,5 +10,5 @@ use crate::base::slab::Slab;
 /// Commands whose parts are in flight to several nodes.
 #[derive(Default)]
 pub(crate) struct MultiNodeOps {
-    pub(super) ops: Slab<MultiNodeOp>,
+    ops: Slab<MultiNodeOp>,
 }

@@ -8,7 +8,9 @@ mod tracking_table;
 
 use self::tracking::Trackers;
 use crate::base::invalidation::Change;
+use crate::base::slab::SlabId;
 use crate::base::subscriptions::Published;
+use crate::partition::State;
 use crate::worker::client::Clients;
 use crate::worker::env::Env;
 use crate::worker::multi_node::MultiNodeOps;
@@ -20,12 +22,12 @@ use commands::events::Event;
 #[derive(Default)]
 pub(crate) struct Notifications {
     /// Keyspace events of this turn, if enabled.
-    pub(super) events: Vec<Event>,
+    events: Vec<Event>,
     /// Keyspace events and messages published by scripts, for subscribers on other nodes.
-    pub(super) published: Published,
+    published: Published,
     /// Clients with CLIENT TRACKING, and key changes to send to the tracking clients of all nodes.
-    pub(super) trackers: Trackers,
-    pub(super) changes: Vec<Change>,
+    trackers: Trackers,
+    changes: Vec<Change>,
 }
 
 /// Decides which tracking clients get invalidations, and writes those.
@@ -36,4 +38,24 @@ pub(crate) struct Notifier<'w> {
     pub(super) clients: &'w mut Clients,
     pub(super) peers: &'w mut PeerLinks,
     pub(super) multi_node_ops: &'w MultiNodeOps,
+}
+
+impl Notifications {
+    /// Where commands leave their keyspace events, and scripts their messages.
+    #[inline]
+    pub(super) fn buffers(&mut self) -> (&mut Vec<Event>, &mut Published) {
+        (&mut self.events, &mut self.published)
+    }
+
+    /// Takes the key changes of a partition, to be sent when the turn ends.
+    #[inline]
+    pub(super) fn take_changes(&mut self, state: &mut State) {
+        if let Some(invalidations) = &mut state.invalidations {
+            invalidations.take(&mut self.changes);
+        }
+    }
+
+    pub(super) fn is_tracking(&self, conn_id: SlabId) -> bool {
+        self.trackers.clients.contains_key(&conn_id)
+    }
 }

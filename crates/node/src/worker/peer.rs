@@ -1,5 +1,7 @@
 //! Links to other nodes, and the requests and replies on them.
 
+mod cancel;
+pub(crate) mod forwarder;
 mod forwards;
 mod inbox;
 pub(crate) mod links;
@@ -17,41 +19,60 @@ use crate::base::slab::{Slab, SlabId};
 use crate::worker::Forward;
 use crate::worker::blocking::BlockedCommands;
 use crate::worker::env::Env;
-use crate::worker::fast_path::forwarder::Peers;
 use crate::worker::multi_node::MultiNodeOps;
 use crate::worker::notify::Notifications;
+use crate::worker::peer::forwarder::Peers;
 use crate::worker::queues::Queues;
 use std::collections::{BTreeMap, HashMap};
 use stdx::{Mono, NodeId};
 
 /// A worker's links to other nodes, and the requests in flight on them.
+#[derive(Default)]
 pub(crate) struct PeerLinks {
-    pub(super) links: Slab<Link>,
-    pub(super) outbound: Peers,
-    pub(super) relays: HashMap<NodeId, Relay>,
+    links: Slab<Link>,
+    outbound: Peers,
+    relays: HashMap<NodeId, Relay>,
     hop_changes: u64,
-    pub(super) forwards: Slab<Forward>,
+    forwards: Slab<Forward>,
     /// Per connection, the number of in-flight parts of split commands and long-running scripts.
-    pub(super) parts_sent: HashMap<SlabId, u32>,
+    parts_sent: HashMap<SlabId, u32>,
     /// Channels whose messages may not have reached other nodes.
     missed: BTreeMap<NodeId, Missed>,
-    pub(super) attach_at: Mono,
     working_at: Mono,
 }
 
 impl PeerLinks {
-    pub(super) fn new(now: Mono) -> PeerLinks {
-        PeerLinks {
-            links: Slab::new(),
-            outbound: Peers::default(),
-            relays: HashMap::new(),
-            hop_changes: 0,
-            forwards: Slab::new(),
-            parts_sent: HashMap::new(),
-            missed: BTreeMap::new(),
-            attach_at: now,
-            working_at: now,
+    #[inline]
+    pub(super) fn link(&self, link_id: SlabId) -> Option<&Link> {
+        self.links.get(link_id)
+    }
+
+    #[inline]
+    pub(super) fn link_mut(&mut self, link_id: SlabId) -> Option<&mut Link> {
+        self.links.get_mut(link_id)
+    }
+
+    /// The links that this worker has opened.
+    #[inline]
+    pub(super) fn outbound(&self) -> &Peers {
+        &self.outbound
+    }
+
+    /// Whether parts of a connection's split commands, or its long-running scripts, are in flight.
+    pub(super) fn has_parts_of(&self, conn_id: SlabId) -> bool {
+        self.parts_sent.contains_key(&conn_id)
+    }
+
+    /// Handles stalled links; returns the transit memory of all links and forwarded requests.
+    pub(super) fn survey(&mut self, env: &Env, queues: &mut Queues) -> usize {
+        let forwards = self.forwards.keys().into_iter().filter_map(|key| self.forwards.get(key));
+        let mut bytes = forwards.map(|forward| forward.request.words.len_bytes()).sum();
+        for key in self.links.keys() {
+            bytes += self.links.get(key).map_or(0, Link::buffered_bytes);
+            self.link_has_sent(env, queues, key);
+            self.release_stalled_request(env, key);
         }
+        bytes
     }
 }
 

@@ -13,19 +13,28 @@ use crate::worker::notify::Notifications;
 use crate::worker::queues::Queues;
 use crate::worker::route::scripts::ScriptRuns;
 use std::collections::VecDeque;
-use stdx::Mono;
 
 /// Commands that cannot run yet.
+#[derive(Default)]
 pub(crate) struct DeferredCommands {
-    pub(super) commands: VecDeque<Deferred>,
+    commands: VecDeque<Deferred>,
     /// Whether other nodes have returned commands unexecuted since `deferred` was last retried.
-    pub(super) has_come_back: bool,
-    pub(super) retry_at: Mono,
+    has_come_back: bool,
 }
 
 impl DeferredCommands {
-    pub(super) fn new(now: Mono) -> DeferredCommands {
-        DeferredCommands { commands: VecDeque::new(), has_come_back: false, retry_at: now }
+    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &Deferred> {
+        self.commands.iter()
+    }
+
+    /// Adds a command that another node has returned. `is_reordered`: its connection may have later ones here.
+    pub(super) fn take_back(&mut self, deferred: Deferred, is_reordered: bool) {
+        self.has_come_back |= is_reordered;
+        self.commands.push_back(deferred);
+    }
+
+    pub(super) fn remove(&mut self, is_it: impl Fn(&Deferred) -> bool) -> Option<Deferred> {
+        self.commands.remove(self.commands.iter().position(is_it)?)
     }
 }
 

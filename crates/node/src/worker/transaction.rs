@@ -42,7 +42,7 @@ pub(crate) struct Transactions {
     /// Those that start at the end of this turn.
     ready: VecDeque<SlabId>,
     /// Those whose scripts wait for a time slice.
-    pub(super) yielded: VecDeque<SlabId>,
+    yielded: VecDeque<SlabId>,
     /// The newest one that names a key, by the key's hash.
     by_key: HashMap<u64, SlabId, BuildHasherDefault<IdHasher>>,
     /// The one that the next requests of a connection's pipeline may join, and how many have joined.

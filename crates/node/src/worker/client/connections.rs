@@ -63,14 +63,14 @@ impl Worker {
 
     /// The buffer to append a client's bytes to; `process` then parses them.
     pub fn input(&mut self, conn_id: SlabId) -> Option<&mut Vec<u8>> {
-        let connection = self.clients.connections.get_mut(conn_id)?.as_mut()?;
+        let connection = self.clients.get_mut(conn_id)?;
         connection.is_streaming = !connection.is_direct();
         Some(connection.inlet())
     }
 
     /// The bytes to send to a client, none if it was killed; the driver removes what it has sent.
     pub fn output(&mut self, conn_id: SlabId) -> Option<&mut Vec<u8>> {
-        let connection = self.clients.connections.get_mut(conn_id)?.as_mut()?;
+        let connection = self.clients.get_mut(conn_id)?;
         if connection.killed {
             connection.output.clear();
         }
@@ -79,7 +79,7 @@ impl Worker {
 
     /// Reports how many bytes the driver has taken from the output but could not send immediately.
     pub fn still_sends(&mut self, conn_id: SlabId, bytes: usize) {
-        if let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) {
+        if let Some(connection) = self.clients.get_mut(conn_id) {
             connection.leaving = bytes;
             connection.flow.taken_bytes = if bytes == 0 { 0 } else { bytes.max(connection.flow.taken_bytes) };
         }
@@ -93,18 +93,17 @@ impl Worker {
 
     /// Whether the connection is to be closed once its output is sent.
     pub fn is_closing(&self, conn_id: SlabId) -> bool {
-        let Some(Some(connection)) = self.clients.connections.get(conn_id) else { return true };
+        let Some(connection) = self.clients.get(conn_id) else { return true };
         // QUIT waits for open replies (forwarded commands, commits); a killed client gets none.
         connection.killed || (connection.closing && connection.is_direct())
     }
 
     /// Whether every complete command has been answered, so that the connection may be closed after EOF.
     pub fn is_answered(&self, conn_id: SlabId) -> bool {
-        let Some(Some(connection)) = self.clients.connections.get(conn_id) else { return true };
+        let Some(connection) = self.clients.get(conn_id) else { return true };
         // A blocked client that disconnects gets all earlier replies, and any data already popped for it.
-        let has_nothing =
-            |blocked: &SlabId| self.blocking.has_nothing(*blocked) && connection.open_replies() == 1;
-        self.blocking.by_connection.get(&conn_id).is_some_and(has_nothing)
+        let has_nothing = self.blocking.has_nothing(conn_id) && connection.open_replies() == 1;
+        has_nothing
             || self.clients.waits.iter().any(|wait| wait.connection == conn_id)
             || (!connection.stalled && connection.is_direct())
     }
@@ -123,7 +122,7 @@ impl Worker {
 
     /// Call when all output has been sent: frees large buffers and resumes commands that waited for that.
     pub fn trim(&mut self, conn_id: SlabId) {
-        if let Some(Some(connection)) = self.clients.connections.get_mut(conn_id) {
+        if let Some(connection) = self.clients.get_mut(conn_id) {
             connection.trim();
         }
         self.clients.has_read(&mut self.queues, conn_id);
@@ -209,7 +208,7 @@ impl Worker {
                     connection.in_flight_version = self.peers.hop_version(&self.env);
                 }
                 connection.await_reply(matches!(outcome, Outcome::Deferred), discard);
-                connection.session.blocked = self.blocking.by_connection.contains_key(&conn_id);
+                connection.session.blocked = self.blocking.has(conn_id);
             }
         }
         if direct {
@@ -238,7 +237,7 @@ impl Worker {
                 };
                 flow.is_backed_up || flow.is_throttled || flow.is_spent
             }
-            Flush::Link(key) => self.peers.links.get(key).is_some_and(|link| link.outbox.waits()),
+            Flush::Link(key) => self.peers.link(key).is_some_and(|link| link.outbox.waits()),
         }
     }
 }
@@ -266,7 +265,7 @@ impl Clients {
     /// Flushes a connection at the end of the turn, or slightly later if replies of the same pipeline are
     /// outstanding: replies from several nodes arrive one by one, and each write costs more than the command.
     pub(crate) fn queue_flush(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(connection) = self.get_mut(conn_id) else { return };
         if connection.flush_queued || connection.is_gone {
             return;
         }
@@ -294,7 +293,7 @@ impl Clients {
     /// Flushes a connection at the end of the turn even if replies are outstanding, or closes it if the
     /// client has disconnected and there is no output.
     pub(crate) fn flush_now(&mut self, queues: &mut Queues, conn_id: SlabId) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(connection) = self.get_mut(conn_id) else { return };
         connection.corked = None;
         if !connection.is_gone && !std::mem::replace(&mut connection.flush_queued, true) {
             queues.flush.push(Flush::Connection(conn_id));
@@ -321,12 +320,10 @@ impl Clients {
     pub(crate) fn refresh_records(&mut self, env: &Env) {
         let mut active = std::mem::take(&mut self.active);
         for key in active.drain(..) {
-            if let Some(Some(mut connection)) = self.connections.get_mut(key).map(Option::take) {
+            if let Some(mut connection) = self.take(key) {
                 connection.active = false;
                 env.refresh_record(&mut connection);
-                if let Some(place) = self.connections.get_mut(key) {
-                    *place = Some(connection);
-                }
+                self.put_back(key, connection);
             }
         }
         self.active = active;
@@ -334,7 +331,7 @@ impl Clients {
 
     /// Marks the connection's CLIENT LIST record as out of date.
     pub(crate) fn note_active(&mut self, conn_id: SlabId) {
-        if let Some(Some(connection)) = self.connections.get_mut(conn_id)
+        if let Some(connection) = self.get_mut(conn_id)
             && !std::mem::replace(&mut connection.active, true)
         {
             self.active.push(conn_id);
@@ -344,14 +341,14 @@ impl Clients {
     /// Processes every connection that stopped for something that may have changed.
     pub(crate) fn resume_stalled(&mut self, queues: &mut Queues) {
         for key in self.connections.keys() {
-            if matches!(self.connections.get(key), Some(Some(connection)) if connection.stalled) {
+            if self.get(key).is_some_and(|connection| connection.stalled) {
                 queues.ready.push(key);
             }
         }
     }
 
     pub(crate) fn kill(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId) {
-        if let Some(Some(connection)) = self.connections.get_mut(conn_id) {
+        if let Some(connection) = self.get_mut(conn_id) {
             connection.closing = true;
             connection.killed = true;
         }
@@ -370,7 +367,7 @@ impl Clients {
         if let Delivery::Bytes(bytes) = &delivery {
             env.note_late_error(bytes);
         }
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(connection) = self.get_mut(conn_id) else { return };
         match delivery {
             Delivery::Bytes(bytes) => connection.fill(slot, PendingReply::from_vec(bytes), 0),
             Delivery::Released => connection.release(slot),
@@ -389,7 +386,7 @@ impl Clients {
         reply: &[u8],
     ) {
         env.note_late_error(reply);
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(connection) = self.get_mut(conn_id) else { return };
         connection.fill_from(slot, reply);
         self.after_late_reply(env, queues, conn_id);
     }
@@ -397,7 +394,7 @@ impl Clients {
     /// Called once an awaited reply has been stored in its slot.
     #[inline]
     fn after_late_reply(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(connection) = self.get_mut(conn_id) else { return };
         limit_output(connection, &env.limits, env.shared.stats.of(env.index));
         let goes_on = connection.stalled;
         connection.spend_room();
@@ -422,7 +419,7 @@ impl Clients {
             return;
         }
         let key = message.to.connection;
-        let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+        let Some(connection) = self.get_mut(key) else { return };
         // A client that has unsubscribed since would mistake the message for a reply.
         let name = message.pattern.as_ref().unwrap_or(&message.channel);
         if !connection.session.subscriptions.names(message.kind).contains(&name[..]) {
@@ -443,7 +440,7 @@ impl Clients {
     /// Sends a push message: between replies, after those already complete. It overtakes open replies where
     /// the client cannot mistake it for one (RESP3).
     pub(crate) fn push(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId, bytes: &[u8]) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(connection) = self.get_mut(conn_id) else { return };
         match connection.session.version {
             Version::Resp2 => connection.reply(bytes),
             Version::Resp3 => connection.output.extend_from_slice(bytes),

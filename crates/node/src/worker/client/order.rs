@@ -145,7 +145,7 @@ impl PeerLinks {
 
     pub(crate) fn path_of(&self, env: &Env, command: &Command, args: Args<'_>) -> Path {
         match command.run {
-            Run::Nodes { .. } if self.relays.is_empty() => Path::Broadcast,
+            Run::Nodes { .. } if !self.has_relays() => Path::Broadcast,
             // It may be resent any number of times.
             Run::Blocking(_) => Path::Other,
             _ => self.path_to(env, &env.partitions_named(command, args)),

@@ -36,14 +36,14 @@ enum Next {
 impl Worker {
     /// Runs the commands that have arrived on a connection, as far as they can be run now.
     pub fn process(&mut self, conn_id: SlabId) {
-        let Some(mut connection) = self.clients.connections.get_mut(conn_id).and_then(Option::take) else {
+        let Some(mut connection) = self.clients.take(conn_id) else {
             return;
         };
         if connection.flow.has_overflow() {
             connection.refill_input();
         }
         let mut input = std::mem::take(&mut connection.input);
-        let mut batch = self.buffers.batch.take().unwrap_or_default();
+        let mut batch = self.buffers.take_batch();
         (connection.stalled, self.queues.has_woken) = (false, false);
         if !std::mem::replace(&mut connection.active, true) {
             self.clients.active.push(conn_id);
@@ -90,14 +90,12 @@ impl Worker {
                 }
             }
         }
-        self.buffers.batch = Some(batch);
+        self.buffers.put_back(batch);
         input.drain(..at);
         connection.input = input;
         self.settle_input(conn_id, &mut connection, at, missing);
         limit_output(&mut connection, &self.env.limits, self.env.shared.stats.of(self.env.index));
-        if let Some(place) = self.clients.connections.get_mut(conn_id) {
-            *place = Some(connection);
-        }
+        self.clients.put_back(conn_id, connection);
         self.clients.queue_flush(&self.env, &mut self.queues, conn_id);
     }
 
@@ -409,7 +407,7 @@ impl Worker {
     /// Parses the input of as many of these connections as fit in a batch, prefetches their keys, and returns
     /// how many. Call [`Worker::process`] for each of them next, in this order.
     pub fn prepare(&mut self, keys: &[SlabId]) -> usize {
-        let mut batch = self.buffers.batch.take().unwrap_or_default();
+        let mut batch = self.buffers.take_batch();
         batch.clear();
         let (mut prepared, mut scratch) = (0, std::mem::take(&mut batch.scratch));
         for &key in keys {
@@ -417,7 +415,7 @@ impl Worker {
                 break;
             }
             // Use a separate parser, so that the connection is unchanged if it is not processed after all.
-            if let Some(Some(connection)) = self.clients.connections.get(key)
+            if let Some(connection) = self.clients.get(key)
                 && connection.parser.is_at_start()
             {
                 let own = (&mut Parser::new(), &mut scratch);
@@ -435,7 +433,7 @@ impl Worker {
         }
         batch.scratch = scratch;
         self.env.prefetch_batch(&mut batch);
-        self.buffers.batch = Some(batch);
+        self.buffers.put_back(batch);
         prepared
     }
 }

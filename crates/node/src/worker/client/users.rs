@@ -63,12 +63,10 @@ impl Clients {
             return;
         }
         for key in self.connections.keys() {
-            let Some(mut connection) = self.connections.get_mut(key).and_then(Option::take) else { continue };
+            let Some(mut connection) = self.take(key) else { continue };
             blocking.refresh_user(env, key, &mut connection);
             let closes = connection.closing;
-            if let Some(place) = self.connections.get_mut(key) {
-                *place = Some(connection);
-            }
+            self.put_back(key, connection);
             if closes {
                 self.queue_flush(env, queues, key);
             }
@@ -85,7 +83,7 @@ impl Clients {
     ) -> Option<String> {
         let Owner::Connection(key) = reply_to.owner else { return None };
         // A connection that is being processed was checked a moment ago.
-        let connection = self.connections.get(key)?.as_deref()?;
+        let connection = self.get(key)?;
         let users = env.shared.users.users();
         let user = users.get(connection.session.user.name())?;
         let denial = commands::acl::check_command(user, command, args).err()?;
@@ -142,7 +140,7 @@ impl BlockedCommands {
         }
         if is_over {
             connection.closing = true;
-            connection.killed |= self.by_connection.contains_key(&conn_id);
+            connection.killed |= self.has(conn_id);
         } else if Arc::ptr_eq(&session.user, users.default_user()) {
             // The default user may have lost its password since the client connected.
             session.authenticated |= session.user.is_open();

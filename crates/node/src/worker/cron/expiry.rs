@@ -133,7 +133,7 @@ impl Cron {
             // Where there are replicas, this has been done with every write.
             state.change_times.stamp(|| env.shared.clock.mono());
         }
-        let mut notes = env.shared.events().is_on().then_some(&mut notify.events);
+        let mut notes = env.shared.events().is_on().then_some(notify.buffers().0);
         let removed = state.expire(env.wall, env.now, keys_max, notes.as_deref_mut());
         let fields = state.expire_fields(env.wall, env.now, keys_max - removed, notes);
         if removed + fields == 0 {
@@ -150,7 +150,7 @@ impl Cron {
             let State { blocked, store, .. } = &mut *state;
             blocked.wake(store, env.wall, &mut woken);
         }
-        env.shared.note_events(&mut notify.events);
+        env.shared.note_events(notify.buffers().0);
         drop(state);
         queues.deliveries.extend(woken.into_iter().map(wakes));
         env.shared.free(garbage);

@@ -51,9 +51,9 @@ impl PeerLinks {
             return;
         }
         let evicts = env.limits.memory_bytes_max > 0 && env.limits.eviction != Policy::NoEviction;
-        let peers: Vec<(NodeId, SlabId)> = self.outbound.iter().map(|(node, key)| (*node, *key)).collect();
+        let peers: Vec<(NodeId, SlabId)> = self.outbound().iter().map(|(node, key)| (*node, *key)).collect();
         for (node, key) in peers {
-            let Some(link) = self.links.get_mut(key) else { continue };
+            let Some(link) = self.link_mut(key) else { continue };
             if !evicts || !env.routing.followers.contains(&node) {
                 link.allowed_bytes = u64::MAX;
             } else if link.outbox.starved.is_empty() {
@@ -69,7 +69,7 @@ impl PeerLinks {
     pub(crate) fn ask_for_copies(&mut self, env: &Env, queues: &mut Queues) {
         let keys: Vec<SlabId> = env.routing.followers.iter().filter_map(|node| self.link_to(*node)).collect();
         for key in keys {
-            if let Some(link) = self.links.get_mut(key) {
+            if let Some(link) = self.link_mut(key) {
                 Message::WantsToStop.encode(&mut link.output);
             }
             self.queue_link_flush(queues, key);
@@ -78,7 +78,7 @@ impl PeerLinks {
 
     /// Handles another node's message about memory.
     pub(crate) fn take_memory_budget(&mut self, env: &Env, link_id: SlabId, message: Message) {
-        let Some(link) = self.links.get_mut(link_id) else { return };
+        let Some(link) = self.link_mut(link_id) else { return };
         match message {
             Message::Uses(bytes) => {
                 if let Some(allowed) = env.shared.memory_budget(bytes, &env.limits) {
@@ -96,7 +96,7 @@ impl PeerLinks {
     }
 
     fn keep_to_memory_budget(&self, env: &Env) {
-        let links = self.outbound.values().filter_map(|key| self.links.get(*key));
+        let links = self.outbound().values().filter_map(|key| self.link(*key));
         let allowed = match links.map(|link| link.allowed_bytes).min() {
             Some(least) if least < env.limits.memory_bytes_max => {
                 let Some(floor) = env.shared.memory_at_reserve(&env.limits) else { return };

@@ -17,7 +17,6 @@ mod tally;
 pub(crate) use self::replies::Replies;
 use self::replies::publish;
 pub(crate) use self::tally::Tally;
-use super::forwarder::Forwarder;
 use super::parsed_batch::{Argv, FEW_WORDS, ParsedBatch, Step};
 use crate::base::key_location::KeyLocation;
 use crate::base::reply_to::{Owner, ReplyTo, wakes};
@@ -31,6 +30,7 @@ use crate::worker::client::connection::{Connection, RepliesToCome};
 use crate::worker::client::order::{Path, Pending};
 use crate::worker::env::Env;
 use crate::worker::fast_path::FastPath;
+use crate::worker::peer::forwarder::Forwarder;
 use crate::worker::peer::outbox::PIECES_MIN;
 use commands::fast_op::{self, Client, FastOp};
 use commands::{Args, Command, Placed, ReadCtx, Run, WriteCtx};
@@ -134,17 +134,7 @@ impl FastPath<'_> {
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
         let knows_cluster = self.env.knows_cluster(connection);
         let (mut pending, is_strict) = (connection.pending(), self.env.limits.has_strict_pipelines);
-        let mut forwarder = Forwarder {
-            tag: if self.peers.outbound.is_empty() { 0 } else { self.env.tag_of(reply_to.owner) },
-            routing: &self.env.routing,
-            peers: &self.peers.outbound,
-            links: &mut self.peers.links,
-            forwards: &mut self.peers.forwards,
-            flush: &mut self.queues.flush,
-            deadline: self.env.now + self.env.shared.config.forward_timeout,
-            known: SmallVec::new(),
-            sent: 0,
-        };
+        let mut forwarder = self.peers.forwarder(self.env, &mut self.queues.flush, reply_to.owner);
         let mut runner = BatchRunner {
             cells: &self.env.cells,
             lock: CachedGuard::default(),

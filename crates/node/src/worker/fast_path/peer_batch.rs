@@ -198,7 +198,7 @@ impl FastPath<'_> {
             && !self.env.wanted_events().tells_commands()
             && !self.env.may_lack_replicas
             && self.cron.has_room(self.env, self.queues);
-        let link = self.peers.links.get_mut(link_id).filter(|link| {
+        let link = self.peers.link_mut(link_id).filter(|link| {
             may_serve && link.refused.is_empty() && link.refused_clients.is_empty() && !link.is_congested()
         });
         let Some(link) = link else { return 0 };
@@ -213,7 +213,7 @@ impl FastPath<'_> {
         }
         let (whole_bytes_max, mut long) =
             (self.env.whole_bytes_max(), SmallVec::<[(u64, Vec<u8>); 1]>::new());
-        if let Some(link) = self.peers.links.get_mut(link_id) {
+        if let Some(link) = self.peers.link_mut(link_id) {
             let mut start = 0;
             for (request, (end, result)) in requests.iter().zip(&replies) {
                 let reply = out.get(start..*end).unwrap_or_default();
@@ -244,7 +244,7 @@ impl FastPath<'_> {
         messages: impl Iterator<Item = (PartitionId, Message<'a>)>,
     ) {
         let (room, mut has_declined) = (self.cron.copy_room(self.env, self.queues), false);
-        let Some(link) = self.peers.links.get_mut(key) else { return };
+        let Some(link) = self.peers.link_mut(key) else { return };
         let mut garbage: SmallVec<[Garbage; 8]> = SmallVec::new();
         let mut deferred: SmallVec<[HeldAnswer; 1]> = SmallVec::new();
         let mut lock = CachedGuard::default();

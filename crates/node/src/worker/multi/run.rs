@@ -40,7 +40,7 @@ impl LocalRunner<'_> {
         // All scripts of a transaction run for the same user.
         let behind = plan.commands.iter().find(|command| command.has_caller);
         let caller =
-            behind.map(|command| self.scripts.callers.read(script_caller::split(command.words, true).1));
+            behind.map(|command| self.scripts.read_caller(script_caller::split(command.words, true).1));
         let count = self.env.cells.len();
         let has_scripts = plan.has_scripts();
         let is_full = has_scripts && self.cron.is_out_of_memory(self.env, self.queues);

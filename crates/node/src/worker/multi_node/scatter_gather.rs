@@ -55,11 +55,11 @@ pub(crate) enum Kind {
 
 /// A command whose parts are in flight.
 pub(crate) struct MultiNodeOp {
-    pub(crate) reply_to: ReplyTo,
-    pub(crate) version: Version,
-    pub(crate) kind: Kind,
-    pub(crate) parts: Vec<Part>,
-    pub(crate) open: usize,
+    reply_to: ReplyTo,
+    version: Version,
+    kind: Kind,
+    parts: Vec<Part>,
+    open: usize,
 }
 
 /// One part.
@@ -67,13 +67,6 @@ pub(crate) enum Part {
     Waiting,
     Gated { reply: Vec<u8>, gates: u32 },
     Done(Vec<u8>),
-}
-
-impl MultiNodeOp {
-    pub(crate) fn new(reply_to: ReplyTo, version: Version, kind: Kind, parts: usize) -> MultiNodeOp {
-        let parts: Vec<Part> = (0..parts).map(|_| Part::Waiting).collect();
-        MultiNodeOp { reply_to, version, kind, open: parts.len(), parts }
-    }
 }
 
 impl Worker {
@@ -98,8 +91,7 @@ impl Worker {
         }
         let (shares, places): (Vec<Argv>, Vec<Vec<usize>>) = shares.into_values().unzip();
         let kind = Kind::Keys { merge, places, writes: command.flags.has(Flags::WRITE) };
-        let key =
-            self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, shares.len()));
+        let key = self.multi_node_ops.begin(reply_to, meta.version, kind, shares.len());
         let shares = shares.into_iter().map(|words| Request { words, ..meta.request(args) });
         Some(self.start_parts(key, command, shares, meta.deadline))
     }
@@ -135,8 +127,7 @@ impl Worker {
         kind: Kind,
         reply_to: ReplyTo,
     ) -> Outcome {
-        let key =
-            self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, shares.len()));
+        let key = self.multi_node_ops.begin(reply_to, meta.version, kind, shares.len());
         let shares = shares.into_iter().map(|partitions| Request { partitions, ..meta.request(args) });
         self.start_parts(key, command, shares, meta.deadline)
     }
@@ -167,8 +158,7 @@ impl Worker {
                 other => other,
             },
         };
-        let key =
-            self.multi_node_ops.ops.insert(MultiNodeOp::new(reply_to, meta.version, kind, others.len() + 1));
+        let key = self.multi_node_ops.begin(reply_to, meta.version, kind, others.len() + 1);
         let mut own = Vec::new();
         if self.run_here(command, args, &meta, &[], reply_to, &mut own).is_err() {
             own = TRY_AGAIN.to_vec();
@@ -356,8 +346,7 @@ impl Worker {
         let partners = self.env.routing.map.partners_of(self.env.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let kind = Kind::Followers { reply };
-        let op = MultiNodeOp::new(reply_to, Version::Resp2, kind, others.len() + 1);
-        let op = self.multi_node_ops.ops.insert(op);
+        let op = self.multi_node_ops.begin(reply_to, Version::Resp2, kind, others.len() + 1);
         let command = commands::table::lookup(b"acl|setuser").expect("ACL SETUSER is in the table");
         let request = Request {
             scope: Scope::Follow,
@@ -372,7 +361,9 @@ impl Worker {
         for (part, node) in (1..).zip(others) {
             let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part);
             match self.peers.link_to(node) {
-                Some(link) => self.sender().forward(link, Routes::new(), request.clone(), reply_to, deadline),
+                Some(link) => {
+                    self.sender().forward(link, Routes::new(), request.clone(), reply_to, deadline);
+                }
                 None => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new()))),
             }
         }
@@ -389,7 +380,9 @@ impl Sender<'_> {
         reply_to: ReplyTo,
     ) {
         match self.next_hop(node, reply_to).filter(|_| self.env.routing.map.is_alive(node)) {
-            Some(hop) => self.forward(hop, Routes::new(), meta.request(args), reply_to, meta.deadline),
+            Some(hop) => {
+                self.forward(hop, Routes::new(), meta.request(args), reply_to, meta.deadline);
+            }
             None => {
                 self.peers.note_missed_words(self.env, node, Scope::Node, args.as_slice());
                 self.queues.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
@@ -417,7 +410,7 @@ impl Clients {
         parts: &[Vec<u8>],
         reply: &mut Reply<'_>,
     ) {
-        if let Some(Some(connection)) = self.connections.get_mut(connection) {
+        if let Some(connection) = self.get_mut(connection) {
             connection.watches_to_come -= 1;
         }
         let mut watched = Vec::new();
@@ -430,7 +423,7 @@ impl Clients {
                 }
             }
         }
-        if let Some(Some(connection)) = self.connections.get_mut(connection) {
+        if let Some(connection) = self.get_mut(connection) {
             connection.watches.extend(watched);
             connection.session.watching = connection.watches.len();
         }
@@ -439,12 +432,41 @@ impl Clients {
 }
 
 impl MultiNodeOps {
+    pub(crate) fn begin(&mut self, reply_to: ReplyTo, version: Version, kind: Kind, open: usize) -> SlabId {
+        let parts = (0..open).map(|_| Part::Waiting).collect();
+        self.ops.insert(MultiNodeOp { reply_to, version, kind, open, parts })
+    }
+
+    /// Drops an operation without a reply.
+    pub(crate) fn cancel(&mut self, key: SlabId) {
+        self.ops.remove(key);
+    }
+
     pub(crate) fn gate_part(&mut self, key: SlabId, part: u64, reply: Vec<u8>, gates: u32) {
         if let Some(op) = self.ops.get_mut(key)
             && let Some(place) = op.parts.get_mut(part as usize)
         {
             *place = Part::Gated { reply, gates };
         }
+    }
+
+    /// The final recipient for `reply_to`, which may be a part of a multi-node command.
+    pub(crate) fn root(&self, reply_to: ReplyTo) -> ReplyTo {
+        let mut root = reply_to;
+        while let Owner::MultiNodeOp(key) = root.owner {
+            match self.ops.get(key) {
+                Some(op) => root = op.reply_to,
+                None => break,
+            }
+        }
+        root
+    }
+
+    /// The node that this part of a command over all nodes is for.
+    pub(crate) fn node_of_part(&self, reply_to: ReplyTo) -> Option<NodeId> {
+        let Owner::MultiNodeOp(key) = reply_to.owner else { return None };
+        let Kind::Nodes { others, .. } = &self.ops.get(key)?.kind else { return None };
+        others.get(usize::try_from(reply_to.slot).ok()?.checked_sub(1)?).copied()
     }
 }
 

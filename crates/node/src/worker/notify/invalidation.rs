@@ -172,13 +172,14 @@ impl Notifier<'_> {
 
     /// Sends a client an invalidation, after any outstanding replies that it may concern.
     pub(crate) fn tell_client(&mut self, client: SlabId, invalidated: Invalidation) {
-        match self.clients.connections.get_mut(client) {
+        let is_open = self.clients.is_open(client);
+        match self.clients.get_mut(client) {
+            None if is_open => self.notify.trackers.untold.push((client, invalidated)),
             None => {}
-            Some(None) => self.notify.trackers.untold.push((client, invalidated)),
-            Some(Some(connection)) if connection.has_open_reads() => {
+            Some(connection) if connection.has_open_reads() => {
                 connection.invalidated.push((connection.reads_until, invalidated));
             }
-            Some(Some(_)) => self.clients.tell_now(self.env, self.queues, client, invalidated),
+            Some(_) => self.clients.tell_now(self.env, self.queues, client, invalidated),
         }
     }
 
@@ -204,7 +205,7 @@ impl Notifier<'_> {
     pub(crate) fn take_changes(&mut self, link: Option<SlabId>, changes: &[Change]) {
         if let Some(key) = link {
             let place = (u16::try_from(self.env.index).expect("workers are few"), key);
-            if let Some(link) = self.peers.links.get_mut(key) {
+            if let Some(link) = self.peers.link_mut(key) {
                 changes::encode(&mut link.output, place, changes);
                 self.peers.queue_link_flush(self.queues, key);
             }
@@ -226,14 +227,14 @@ impl Notifier<'_> {
 impl Clients {
     /// Sends the invalidations that waited for replies which are now out.
     pub(crate) fn tell_due(&mut self, env: &Env, queues: &mut Queues, client: SlabId) {
-        let Some(Some(connection)) = self.connections.get_mut(client) else { return };
+        let Some(connection) = self.get_mut(client) else { return };
         for invalidated in connection.take_due() {
             self.tell_now(env, queues, client, invalidated);
         }
     }
 
     fn tell_now(&mut self, env: &Env, queues: &mut Queues, client: SlabId, invalidated: Invalidation) {
-        let Some(Some(connection)) = self.connections.get_mut(client) else { return };
+        let Some(connection) = self.get_mut(client) else { return };
         let Some(tracking) = &mut connection.session.tracking else { return };
         let Some(id) = tracking.redirect else {
             return self.send_invalidation(env, queues, client, &invalidated, false);
@@ -267,7 +268,7 @@ impl Clients {
         invalidated: &Invalidation,
         redirects: bool,
     ) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(connection) = self.get_mut(conn_id) else { return };
         let is_subscriber = redirects && connection.session.subscriptions.total() > 0;
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, connection.session.version);
@@ -290,9 +291,7 @@ impl Notifications {
             return true;
         }
         let Some(state) = lock.go(cells, partition) else { return true };
-        if let Some(invalidations) = &mut state.invalidations {
-            invalidations.take(&mut self.changes);
-        }
+        self.take_changes(state);
         let has_replicas = state.primary().is_some_and(|primary| primary.has_peers());
         state.is_replication_queued = has_replicas;
         has_replicas

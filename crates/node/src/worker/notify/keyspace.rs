@@ -107,7 +107,7 @@ impl Sender<'_> {
 
     /// Reports an ACL denial in a script to the node at the other end of `link`, whose client ran it.
     pub(crate) fn report_denial(&mut self, link: SlabId, refused: Refused) {
-        match self.peers.links.get(link).and_then(|link| self.peers.link_to(link.peer.node)) {
+        match self.peers.link(link).and_then(|link| self.peers.link_to(link.peer.node)) {
             Some(link) => {
                 let Refused { reason, object, user, client, .. } = &refused;
                 let words = [reason.name().as_bytes(), object, user, client.as_bytes()];

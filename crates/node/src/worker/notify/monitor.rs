@@ -59,7 +59,7 @@ impl Env {
 impl Clients {
     /// Writes one line to a MONITOR client.
     pub(crate) fn show_line(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId, line: &[u8]) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(connection) = self.get_mut(conn_id) else { return };
         if !connection.session.monitoring {
             return;
         }

@@ -196,13 +196,13 @@ impl PeerLinks {
     /// Subscribes to the key changes of all nodes, this one included, or unsubscribes.
     fn hear_of_changes(&mut self, env: &Env, queues: &mut Queues, on: bool) {
         env.shared.listen(env.listener(None), on);
-        for link in self.outbound.values().copied().collect::<Vec<_>>() {
+        for link in self.outbound().values().copied().collect::<Vec<_>>() {
             self.ask_for_changes(queues, link, on);
         }
     }
 
     fn ask_for_changes(&mut self, queues: &mut Queues, link_id: SlabId, on: bool) {
-        if let Some(link) = self.links.get_mut(link_id) {
+        if let Some(link) = self.link_mut(link_id) {
             changes::encode_listen(&mut link.output, on);
             self.queue_link_flush(queues, link_id);
         }
@@ -221,7 +221,7 @@ impl BlockedCommands {
         if connection.session.tracking.is_none() {
             return;
         }
-        if reads && self.by_connection.contains_key(&conn_id) {
+        if reads && self.has(conn_id) {
             // It may block for long, and other invalidations cannot wait: invalidate its keys afterwards.
             let words = command.key_positions(args).filter_map(|at| args.get(at));
             connection.invalidated.push((connection.next_slot(), Some(words.map(<[u8]>::to_vec).collect())));

@@ -126,15 +126,15 @@ impl Worker {
             self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &request);
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
         }
-        let root = self.multi_node_ops.root(reply_to);
+        let (root, mut is_reordered) = (self.multi_node_ops.root(reply_to), false);
         if let Owner::Connection(key) = root.owner
-            && let Some(Some(connection)) = self.clients.connections.get_mut(key)
+            && let Some(connection) = self.clients.get_mut(key)
         {
             connection.set_deferred(root.slot, true);
-            self.deferred.has_come_back = true;
+            is_reordered = true;
         }
         self.env.stat(Counter::HeldBack, 1);
-        self.deferred.commands.push_back(Deferred { request, reply_to, deadline, blocker: None });
+        self.deferred.take_back(Deferred { request, reply_to, deadline, blocker: None }, is_reordered);
     }
 
     /// Handles a broken link: it is unknown which of its in-flight commands were executed.
@@ -228,7 +228,7 @@ impl Sender<'_> {
         request: Request,
         reply_to: ReplyTo,
         deadline: Mono,
-    ) {
+    ) -> SlabId {
         let (link, relay) = match hop.into() {
             NextHop::Link(link) => (link, None),
             NextHop::Relay(link, node) => (link, Some(node)),
@@ -251,6 +251,7 @@ impl Sender<'_> {
         self.peers.send_request(self.env, key, tag);
         self.env.stat(Counter::Forwarded, 1);
         self.peers.queue_link_flush(self.queues, link);
+        key
     }
 }
 

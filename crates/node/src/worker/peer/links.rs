@@ -484,9 +484,7 @@ impl PeerLinks {
         state
             .change_times
             .stamp(|| if env.shared.config.workers == 1 { env.now } else { env.shared.clock.mono() });
-        if let Some(invalidations) = &mut state.invalidations {
-            invalidations.take(&mut notify.changes);
-        }
+        notify.take_changes(state);
         let (links, peers, flush) = (&mut self.links, &self.outbound, &mut queues.flush);
         let (piece_bytes, mut has_sent_parts) = (env.limits.piece_bytes, false);
         if let Some(primary) = state.primary().filter(|_| env.shared.has_flow_control()) {

@@ -3,12 +3,11 @@
 //!
 //! The publisher's node records the channels, and notifies the other node as soon as it is reachable.
 
-use crate::base::reply_to::{Owner, ReplyTo};
+use crate::base::reply_to::ReplyTo;
 use crate::shared::mail::Mail;
 use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::env::Env;
 use crate::worker::multi_node::MultiNodeOps;
-use crate::worker::multi_node::scatter_gather::Kind;
 use crate::worker::peer::{PeerLinks, Sender};
 use crate::worker::route::dispatch::Routes;
 use commands::Args;
@@ -143,14 +142,5 @@ impl PeerLinks {
         if let Some(node) = multi_node_ops.node_of_part(reply_to) {
             self.note_missed(env, node, request);
         }
-    }
-}
-
-impl MultiNodeOps {
-    /// The node that this part of a command over all nodes is for.
-    pub(crate) fn node_of_part(&self, reply_to: ReplyTo) -> Option<NodeId> {
-        let Owner::MultiNodeOp(key) = reply_to.owner else { return None };
-        let Kind::Nodes { others, .. } = &self.ops.get(key)?.kind else { return None };
-        others.get(usize::try_from(reply_to.slot).ok()?.checked_sub(1)?).copied()
     }
 }

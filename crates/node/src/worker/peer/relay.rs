@@ -60,7 +60,7 @@ impl Sender<'_> {
             return None;
         }
         if let Owner::Connection(client) = self.multi_node_ops.root(reply_to).owner
-            && self.notify.trackers.clients.contains_key(&client)
+            && self.notify.is_tracking(client)
         {
             return None;
         }
@@ -144,6 +144,11 @@ impl PeerLinks {
         if over.is_some() {
             self.begin_relay(env, node, over);
         }
+    }
+
+    /// Whether some node is not linked.
+    pub(crate) fn has_relays(&self) -> bool {
+        !self.relays.is_empty()
     }
 }
 

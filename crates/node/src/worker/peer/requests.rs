@@ -329,7 +329,7 @@ impl PeerLinks {
         let part_sent_at = Mono(env.shared.part_sent_at.load(std::sync::atomic::Ordering::Relaxed));
         let is_replicating = part_sent_at.0 > 0
             && env.now.since(part_sent_at) < env.shared.config.forward_timeout / WORKING_SHARE;
-        let blocked = deferred.commands.iter().filter(|deferred| deferred.blocker.is_some());
+        let blocked = deferred.iter().filter(|deferred| deferred.blocker.is_some());
         let blocked: HashSet<(Owner, u32)> = blocked
             .map(|deferred| (deferred.reply_to.owner, self.client_on_link(deferred.reply_to)))
             .collect();

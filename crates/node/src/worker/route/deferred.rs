@@ -35,11 +35,7 @@ impl Worker {
             let client = (root.owner, self.peers.client_on_link(root));
             if let Owner::Link(link) = root.owner
                 && (blocked.contains(&client)
-                    || self
-                        .peers
-                        .links
-                        .get(link)
-                        .is_some_and(|link| link.waiting.is_in_transaction(client.1)))
+                    || self.peers.link(link).is_some_and(|link| link.waiting.is_in_transaction(client.1)))
             {
                 // Its timeout starts once the requests before it have stopped waiting for a transaction.
                 deferred.deadline = self.env.deadline_for_link();
@@ -120,7 +116,7 @@ impl Worker {
             Some(Outcome::Deferred) => {
                 if let ReplyTo { owner: Owner::Connection(key), slot, .. } =
                     self.multi_node_ops.root(reply_to)
-                    && let Some(Some(connection)) = self.clients.connections.get_mut(key)
+                    && let Some(connection) = self.clients.get_mut(key)
                 {
                     connection.barrier = Some(slot);
                 }
@@ -131,7 +127,7 @@ impl Worker {
                 let may_be_script = request.scope == Scope::Transaction
                     || find(request.scope, args).is_some_and(|it| matches!(it.run, Run::Script(_)));
                 if let Owner::Connection(key) = reply_to.owner
-                    && let Some(Some(connection)) = self.clients.connections.get_mut(key)
+                    && let Some(connection) = self.clients.get_mut(key)
                 {
                     connection.note_sent(path, may_be_script);
                     connection.set_deferred(reply_to.slot, false);
@@ -164,7 +160,7 @@ impl Worker {
     pub(crate) fn refusal_of_stranger(&mut self, reply_to: ReplyTo) -> Option<&'static str> {
         self.clients.refresh_users(&self.env, &mut self.queues, &self.blocking);
         let Owner::Connection(key) = self.multi_node_ops.root(reply_to).owner else { return None };
-        let connection = self.clients.connections.get(key)?.as_deref()?;
+        let connection = self.clients.get(key)?;
         (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
     }
 }
@@ -173,7 +169,7 @@ impl Clients {
     /// Whether a returned command must wait for earlier ones of its connection that are in flight again.
     fn would_overtake_again(&self, env: &Env, peers: &PeerLinks, deferred: &Deferred) -> bool {
         let Owner::Connection(key) = deferred.reply_to.owner else { return false };
-        let Some(Some(connection)) = self.connections.get(key) else { return false };
+        let Some(connection) = self.get(key) else { return false };
         let (is_ordered, path) =
             if connection.in_flight == 0 { return false } else { peers.order_of(env, &deferred.request) };
         !connection.pending().admits(is_ordered, || path)
@@ -182,21 +178,20 @@ impl Clients {
     /// Whether an earlier command of the connection now takes several steps and is still unanswered.
     fn is_barred(&self, owner: Owner, slot: u64) -> bool {
         let Owner::Connection(key) = owner else { return false };
-        matches!(self.connections.get(key), Some(Some(connection)) if connection.is_barred(slot))
+        self.get(key).is_some_and(|connection| connection.is_barred(slot))
     }
 
     /// Whether a connection has nothing in flight. A returned command waits for those sent after it: they are
     /// returned too, and then all proceed in order.
     fn is_quiet(&self, peers: &PeerLinks, owner: Owner) -> bool {
         let Owner::Connection(key) = owner else { return true };
-        let in_flight =
-            matches!(self.connections.get(key), Some(Some(connection)) if connection.in_flight > 0);
-        !in_flight && !peers.parts_sent.contains_key(&key)
+        let in_flight = self.get(key).is_some_and(|connection| connection.in_flight > 0);
+        !in_flight && !peers.has_parts_of(key)
     }
 
     fn wake_connection(&mut self, queues: &mut Queues, reply_to: ReplyTo) {
         if let Owner::Connection(key) = reply_to.owner
-            && matches!(self.connections.get(key), Some(Some(connection)) if connection.stalled)
+            && self.get(key).is_some_and(|connection| connection.stalled)
         {
             queues.ready.push(key);
         }
@@ -225,19 +220,5 @@ impl DeferredCommands {
             _ => 0,
         });
         self.commands = deferred;
-    }
-}
-
-impl MultiNodeOps {
-    /// The final recipient for `reply_to`, which may be a part of a multi-node command.
-    pub(crate) fn root(&self, reply_to: ReplyTo) -> ReplyTo {
-        let mut root = reply_to;
-        while let Owner::MultiNodeOp(key) = root.owner {
-            match self.ops.get(key) {
-                Some(op) => root = op.reply_to,
-                None => break,
-            }
-        }
-        root
     }
 }

@@ -1,12 +1,9 @@
 //! Deliveries: a reply, a commit notification or a wake-up goes to its recipient.
 
-use crate::base::errors::unconfirmed;
 use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::mail::Mail;
 use crate::worker::Worker;
-use crate::worker::client::Clients;
 use crate::worker::client::connection::PendingReply;
 
 impl Worker {
@@ -61,7 +58,7 @@ impl Worker {
     pub(crate) fn deliver_gated(&mut self, reply_to: ReplyTo, reply: Vec<u8>, gates: u32) {
         match reply_to.owner {
             Owner::Connection(key) => {
-                if let Some(Some(connection)) = self.clients.connections.get_mut(key) {
+                if let Some(connection) = self.clients.get_mut(key) {
                     connection.fill(reply_to.slot, PendingReply::from_vec(reply), gates);
                 }
             }
@@ -70,31 +67,7 @@ impl Worker {
             }
             Owner::MultiNodeOp(key) => self.multi_node_ops.gate_part(key, reply_to.slot, reply, gates),
             Owner::Blocked(key) => self.blocking.gate_blocked(&self.env, &mut self.queues, key, reply, gates),
-            Owner::Call(key) => {
-                if let Some(caller) = self.clients.callers.get_mut(key) {
-                    (caller.reply, caller.gates) = (reply, gates);
-                }
-            }
-        }
-    }
-}
-
-impl Clients {
-    pub(crate) fn deliver_to_caller(&mut self, key: SlabId, delivery: Delivery) {
-        let reply = match delivery {
-            Delivery::Bytes(bytes) => bytes,
-            Delivery::Unconfirmed { wrote } => unconfirmed(wrote).to_vec(),
-            Delivery::Released => {
-                let Some(caller) = self.callers.get_mut(key) else { return };
-                caller.gates = caller.gates.saturating_sub(1);
-                if caller.gates > 0 {
-                    return;
-                }
-                std::mem::take(&mut caller.reply)
-            }
-        };
-        if let Some(caller) = self.callers.remove(key) {
-            (caller.respond)(reply);
+            Owner::Call(key) => self.clients.gate_call(key, reply, gates),
         }
     }
 }

@@ -31,8 +31,8 @@ const NO_DIGEST: &[u8] = &[b'-'; DIGEST_CHARS];
 #[derive(Default)]
 pub(crate) struct ScriptRuns {
     /// The script engine, and the users that scripts run as.
-    pub(super) engine: Option<Box<Runner>>,
-    pub(crate) callers: Callers,
+    engine: Option<Box<Runner>>,
+    callers: Callers,
 }
 
 impl Sender<'_> {
@@ -62,7 +62,7 @@ impl LocalRunner<'_> {
     ) -> Result<Executed, Refusal> {
         let is_limited = meta.scope.has_caller();
         let (words, behind) = script_caller::split(args.as_slice(), is_limited);
-        let caller = is_limited.then(|| self.scripts.callers.read(behind));
+        let caller = is_limited.then(|| self.scripts.read_caller(behind));
         let writes_several = routes.len() > 1 && may_write(command) && self.env.shared.needs_prepare();
         if writes_several || self.env.shared.scripts.lock().is_transactional(args.at(1)) {
             self.executor(meta, reply_to, |executor| executor.check(routes))?;
@@ -238,6 +238,15 @@ impl ScriptRuns {
             queued.words = words;
         }
         caller.flatten().is_some()
+    }
+
+    pub(crate) fn engine(&mut self) -> &mut Option<Box<Runner>> {
+        &mut self.engine
+    }
+
+    /// The caller that the arguments of `caller_words` describe.
+    pub(crate) fn read_caller(&mut self, words: &[&[u8]]) -> script_caller::Caller {
+        self.callers.read(words)
     }
 }
 

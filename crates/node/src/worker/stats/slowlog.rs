@@ -65,7 +65,7 @@ impl Clients {
         let failed = u64::from(reply.starts_with(b"-"));
         env.shared.stats.of(env.index).ran(command.index(), 1, nanos, failed);
         if env.is_slow(nanos)
-            && let Some(Some(connection)) = self.connections.get(connection)
+            && let Some(connection) = self.get(connection)
         {
             let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
             env.log_if_slow(connection, command, Args::new(&list), nanos);

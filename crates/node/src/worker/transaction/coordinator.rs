@@ -14,7 +14,7 @@ use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::transaction::round::Rounds;
 use crate::wire::frame::{Argv, Request, Route, Scope};
 use crate::worker::env::Env;
-use crate::worker::multi_node::scatter_gather::{self, MultiNodeOp};
+use crate::worker::multi_node::scatter_gather;
 use crate::worker::notify::tracking::Part;
 use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::error::TOO_MUCH;
@@ -167,12 +167,12 @@ impl TransactionRunner<'_> {
             },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
-        let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(
+        let op = self.multi_node_ops.begin(
             asker,
             Version::Resp2,
             scatter_gather::Kind::Round(key),
             addressed.len(),
-        ));
+        );
         let is_alone = addressed.len() == 1;
         group.attempt.addressed.clone_from(&addressed);
         for (part, at) in addressed.into_iter().enumerate() {
@@ -188,7 +188,7 @@ impl TransactionRunner<'_> {
             let clients = group.members.iter().map(|member| member.reply_to).collect();
             match self.take_local_message(&words, routes, clients, reply_to) {
                 Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
-                    self.multi_node_ops.ops.remove(op);
+                    self.multi_node_ops.cancel(op);
                     group.attempt.rounds.round_sent();
                     return Turn::Responses(end, vec![response]);
                 }
@@ -240,7 +240,7 @@ impl TransactionRunner<'_> {
             self.send_commit(group);
         }
         self.queues.outgoing.append(&mut group.attempt.outgoing);
-        self.notify.published.append(&group.attempt.published);
+        self.notify.buffers().1.append(&group.attempt.published);
         for member in &mut group.members {
             let stats = self.env.shared.stats.of(self.env.index);
             let reply = member.reply(&mut group.attempt.rounds, |statement, reply| {
@@ -257,12 +257,7 @@ impl TransactionRunner<'_> {
         let Attempt { id, rounds, .. } = &group.attempt;
         let kind = scatter_gather::Kind::Commit(*id, rounds.partitions().collect());
         let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
-        let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(
-            asker,
-            Version::Resp2,
-            kind,
-            rounds.participants.len(),
-        ));
+        let op = self.multi_node_ops.begin(asker, Version::Resp2, kind, rounds.participants.len());
         for (part, participant) in (0..).zip(&rounds.participants) {
             let (words, reply_to) =
                 (Header::of(Kind::Commit, *id).message(), self.env.reply_to(Owner::MultiNodeOp(op), part));

@@ -20,7 +20,7 @@ use crate::partition::branch::{Vote, Votes};
 use crate::transaction::message::{Header, Kind, Response, encode_outcome};
 use crate::wire::frame::Route;
 use crate::worker::env::Env;
-use crate::worker::multi_node::scatter_gather::{self, MultiNodeOp};
+use crate::worker::multi_node::scatter_gather;
 use crate::worker::route::dispatch::Routes;
 use crate::worker::transaction::{TransactionRunner, Transactions};
 use protocol::Version;
@@ -79,12 +79,7 @@ impl TransactionRunner<'_> {
         let (id, shares) = (recovery.id, self.env.routes_by_primary(recovery.participants.iter().copied()));
         // Partitions without a primary form one more part, which gives no vote.
         let kind = scatter_gather::Kind::Recovery(Box::new(recovery));
-        let op = self.multi_node_ops.ops.insert(MultiNodeOp::new(
-            self.env.discarded_reply(),
-            Version::Resp2,
-            kind,
-            shares.len(),
-        ));
+        let op = self.multi_node_ops.begin(self.env.discarded_reply(), Version::Resp2, kind, shares.len());
         self.transactions.recovering.insert(id);
         for (part, (node, routes)) in (0..).zip(shares) {
             let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part);

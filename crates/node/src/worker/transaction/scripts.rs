@@ -6,6 +6,7 @@ use super::group::Attempt;
 use super::member::{Member, Statement};
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::script_caller;
+use crate::base::slab::SlabId;
 use crate::execute::host::NodeHost;
 use crate::execute::script::{Called, INLINE_MAX, Question, Rules, Step, Suspended, Verdict, prepare};
 use crate::transaction::message::Operation;
@@ -45,7 +46,7 @@ impl TransactionRunner<'_> {
         attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
         let rules = Rules::new(
             &prepared,
-            statement.has_caller.then(|| self.scripts.callers.read(behind)),
+            statement.has_caller.then(|| self.scripts.read_caller(behind)),
             context.is_full,
         );
         let at = (statement.db, context.operation.version, self.env.now);
@@ -188,9 +189,9 @@ impl TransactionRunner<'_> {
     /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
     pub(crate) fn is_killed(&self, reply_to: ReplyTo) -> bool {
         match self.multi_node_ops.root(reply_to) {
-            ReplyTo { owner: Owner::Connection(key), .. } => self.clients.connections.get(key).is_none(),
+            ReplyTo { owner: Owner::Connection(key), .. } => !self.clients.is_open(key),
             ReplyTo { owner: Owner::Link(key), slot, .. } => {
-                self.peers.links.get(key).is_some_and(|link| link.waiting.is_cancelled(slot))
+                self.peers.link(key).is_some_and(|link| link.waiting.is_cancelled(slot))
             }
             _ => false,
         }
@@ -253,6 +254,11 @@ impl Transactions {
     /// Ends a script, however far it has come.
     pub(super) fn abandon_script(&mut self, env: &Env, script: Suspended) {
         script.end(&env.shared.script_turn, &mut self.interpreters);
+    }
+
+    /// The transaction whose script gets the next time slice.
+    pub(crate) fn next_yielded(&mut self) -> Option<SlabId> {
+        self.yielded.pop_front()
     }
 }
 

@@ -161,9 +161,7 @@ impl Clients {
         reply_bytes: Option<u64>,
     ) {
         let needs_room = match root.owner {
-            Owner::Connection(key) => {
-                matches!(self.connections.get(key), Some(Some(it)) if it.flow.reservation.is_none())
-            }
+            Owner::Connection(key) => self.get(key).is_some_and(|it| it.flow.reservation.is_none()),
             Owner::Call(key) => {
                 self.callers.get(key).is_some_and(|caller| !caller.has_room && caller.reservation.is_none())
             }
@@ -173,7 +171,7 @@ impl Clients {
             reply_bytes.filter(|_| needs_room).and_then(|bytes| env.reserve(|| Mail::RetryDeferred, bytes));
         match root.owner {
             Owner::Connection(key) => {
-                let Some(Some(connection)) = self.connections.get_mut(key) else { return };
+                let Some(connection) = self.get_mut(key) else { return };
                 connection.flow.is_throttled = true;
                 connection.flow.reservation = connection.flow.reservation.take().or(reservation);
             }
@@ -191,9 +189,7 @@ impl Clients {
     /// Whether this client's requests are deferred because of its replies.
     pub(crate) fn is_throttled(&self, root: ReplyTo) -> bool {
         match root.owner {
-            Owner::Connection(key) => {
-                matches!(self.connections.get(key), Some(Some(it)) if it.flow.is_throttled)
-            }
+            Owner::Connection(key) => self.get(key).is_some_and(|it| it.flow.is_throttled),
             Owner::Call(key) => self.callers.get(key).is_some_and(|caller| caller.reservation.is_some()),
             _ => false,
         }
@@ -203,7 +199,7 @@ impl Clients {
     pub(crate) fn awaits_room(&self, env: &Env, root: ReplyTo) -> bool {
         match root.owner {
             Owner::Connection(key) => {
-                let Some(Some(it)) = self.connections.get(key) else { return false };
+                let Some(it) = self.get(key) else { return false };
                 let unread_max = if env.is_pressed { PRESSED_BYTES } else { it.flow.unsent_max };
                 it.flow.is_throttled
                     && (it.flow.awaits_room()
@@ -222,7 +218,7 @@ impl Clients {
     /// Ends throttling: the requests are now deferred for another reason.
     pub(crate) fn end_throttle(&mut self, root: ReplyTo) {
         if let Owner::Connection(key) = root.owner
-            && let Some(Some(connection)) = self.connections.get_mut(key)
+            && let Some(connection) = self.get_mut(key)
         {
             connection.flow.is_throttled = false;
         }
@@ -231,7 +227,7 @@ impl Clients {
     /// Resumes a connection, if possible, after its client has read output.
     #[inline]
     pub(crate) fn has_read(&mut self, queues: &mut Queues, conn_id: SlabId) {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(connection) = self.get_mut(conn_id) else { return };
         connection.flow.has_progressed = true;
         if connection.unread_bytes() > PRESSED_BYTES {
             return;
@@ -246,7 +242,7 @@ impl Clients {
 
     /// Disconnects a client that holds `bytes` of memory and cannot be made to wait.
     pub(super) fn evict_client(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId, bytes: usize) {
-        let Some(Some(connection)) = self.connections.get(conn_id) else { return };
+        let Some(connection) = self.get(conn_id) else { return };
         tracing::warn!(
             client = connection.session.addr,
             bytes,
@@ -264,7 +260,7 @@ impl Clients {
         conn_id: SlabId,
         has_plenty: bool,
     ) -> usize {
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return 0 };
+        let Some(connection) = self.get_mut(conn_id) else { return 0 };
         let (bytes, is_unread) = (connection.buffered_bytes(), connection.unread_bytes() > PRESSED_BYTES);
         if connection.session.blocked && !is_unread {
             self.survey_blocked(env, queues, conn_id, bytes);
@@ -303,7 +299,7 @@ impl Clients {
     /// Checks a blocked client, which may have pipelined any amount of input after the blocking command.
     fn survey_blocked(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId, bytes: usize) {
         let is_choked = self.is_choked(env, conn_id);
-        let Some(Some(connection)) = self.connections.get_mut(conn_id) else { return };
+        let Some(connection) = self.get_mut(conn_id) else { return };
         (connection.flow.reservation, connection.flow.is_spent) = (None, false);
         let was_choked = connection.flow.stalled_since.take();
         if connection.unparsed_bytes() > env.limits.query_bytes_max {
@@ -321,7 +317,7 @@ impl Clients {
 
     /// Whether a client has sent far more than can be run.
     pub(crate) fn is_choked(&self, env: &Env, conn_id: SlabId) -> bool {
-        let Some(Some(connection)) = self.connections.get(conn_id) else { return false };
+        let Some(connection) = self.get(conn_id) else { return false };
         let (flow, unparsed) = (&connection.flow, connection.input.len());
         if flow.reads_on || (connection.session.blocked && unparsed > PRESSED_BYTES) {
             return connection.unparsed_bytes() > env.limits.query_bytes_max
@@ -331,6 +327,14 @@ impl Clients {
             flow.has_overflow() || (unparsed > env.input_bytes_max && unparsed >= flow.expected_bytes);
         let is_in_line = flow.awaits_room() || (flow.is_spent && flow.expected_bytes > LARGE_BYTES);
         is_in_line || (has_enough && (connection.stalled || env.limits.has_budget()))
+    }
+
+    /// Handles stalled clients; returns the transit memory of all.
+    pub(crate) fn survey(&mut self, env: &Env, queues: &mut Queues) -> usize {
+        let has_plenty = env.shared.transit_bytes() < env.shared.transit_budget() / 2;
+        let calls: usize = self.paused_calls.iter().map(|call| call.words.len_bytes()).sum();
+        let keys = self.connections.keys().into_iter();
+        calls + keys.map(|key| self.survey_connection(env, queues, key, has_plenty)).sum::<usize>()
     }
 }
 

@@ -14,7 +14,7 @@ impl Clients {
     /// Closes clients that have read too slowly for too long.
     pub(crate) fn close_slow(&mut self, env: &Env, queues: &mut Queues) {
         for key in self.connections.keys() {
-            let Some(Some(connection)) = self.connections.get_mut(key) else { continue };
+            let Some(connection) = self.get_mut(key) else { continue };
             let limit = match connection.session.subscriptions.total() {
                 0 => env.limits.output_soft_normal,
                 _ => env.limits.output_soft_pubsub,
@@ -38,7 +38,7 @@ impl Clients {
             return;
         }
         for key in self.connections.keys() {
-            let Some(Some(connection)) = self.connections.get(key) else { continue };
+            let Some(connection) = self.get(key) else { continue };
             let session = &connection.session;
             let quiet = now.since(session.last_interaction).as_secs();
             let waits =

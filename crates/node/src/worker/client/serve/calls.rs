@@ -1,11 +1,12 @@
 //! Commands of callers inside the process, which have no connection.
 
-use crate::base::errors::OUT_OF_MEMORY;
-use crate::base::reply_to::Owner;
+use crate::base::errors::{OUT_OF_MEMORY, unconfirmed};
+use crate::base::reply_to::{Delivery, Owner};
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::shared::memory::LARGE_BYTES;
 use crate::wire::frame::Request;
+use crate::worker::client::Clients;
 use crate::worker::env::Env;
 use crate::worker::route::dispatch::Outcome;
 use crate::worker::route::stale_reads::only_reads;
@@ -85,6 +86,37 @@ impl Worker {
         let reply_to = self.env.reply_to(Owner::Call(key), 0);
         self.clients.note_throttled(&self.env, &mut self.queues, reply_to, Some(reply_bytes as u64));
         self.deferred.defer(&self.env, &mut self.queues, request, reply_to, self.env.deadline());
+    }
+
+    pub(crate) fn resume_calls(&mut self) {
+        std::mem::take(&mut self.clients.paused_calls).into_iter().for_each(|call| self.run_call(call));
+    }
+}
+
+impl Clients {
+    pub(crate) fn deliver_to_caller(&mut self, key: SlabId, delivery: Delivery) {
+        let reply = match delivery {
+            Delivery::Bytes(bytes) => bytes,
+            Delivery::Unconfirmed { wrote } => unconfirmed(wrote).to_vec(),
+            Delivery::Released => {
+                let Some(caller) = self.callers.get_mut(key) else { return };
+                caller.gates = caller.gates.saturating_sub(1);
+                if caller.gates > 0 {
+                    return;
+                }
+                std::mem::take(&mut caller.reply)
+            }
+        };
+        if let Some(caller) = self.callers.remove(key) {
+            (caller.respond)(reply);
+        }
+    }
+
+    /// Keeps the reply to a caller until `gates` commits have happened.
+    pub(crate) fn gate_call(&mut self, key: SlabId, reply: Vec<u8>, gates: u32) {
+        if let Some(caller) = self.callers.get_mut(key) {
+            (caller.reply, caller.gates) = (reply, gates);
+        }
     }
 }
 

@@ -23,6 +23,7 @@ impl LocalRunner<'_> {
     ) -> T {
         let (mut lookups, mut woken, mut refused) = ((0, 0), Vec::new(), Vec::new());
         let (mut unlocked, notes_events) = (Vec::new(), self.env.shared.events().is_on());
+        let (events, published) = self.notify.buffers();
         let mut executor = Executor {
             shared: &self.env.shared,
             cells: &self.env.cells,
@@ -41,10 +42,10 @@ impl LocalRunner<'_> {
             encodes: notes_events,
             origin: None,
             unlocked: &mut unlocked,
-            events: &mut self.notify.events,
-            engine: &mut self.scripts.engine,
+            events,
+            engine: self.scripts.engine(),
             outgoing: &mut self.queues.outgoing,
-            published: &mut self.notify.published,
+            published,
             refused: &mut refused,
             woken: &mut woken,
             lookups: &mut lookups,

@@ -2,10 +2,12 @@
 //!
 //! The frame and the bookkeeping are those of any other forwarded command; see `route::dispatch`.
 
-use crate::base::reply_to::ReplyTo;
+use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::{IdHasher, Slab, SlabId};
 use crate::shared::routing::Routing;
 use crate::wire::frame;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
 use crate::worker::peer::links::Link;
 use crate::worker::{Flush, Forward};
 use protocol::Version;
@@ -19,18 +21,41 @@ pub(crate) type Peers = HashMap<NodeId, SlabId, BuildHasherDefault<IdHasher>>;
 
 /// What it takes to send commands to other nodes.
 pub(crate) struct Forwarder<'w> {
-    pub(crate) routing: &'w Routing,
-    pub(crate) peers: &'w Peers,
-    pub(crate) links: &'w mut Slab<Link>,
-    pub(crate) forwards: &'w mut Slab<Forward>,
-    pub(crate) flush: &'w mut Vec<Flush>,
-    pub(crate) deadline: Mono,
+    routing: &'w Routing,
+    peers: &'w Peers,
+    links: &'w mut Slab<Link>,
+    forwards: &'w mut Slab<Forward>,
+    flush: &'w mut Vec<Flush>,
+    deadline: Mono,
     /// What is added to the era of each request: see [`frame::tag_of`].
-    pub(crate) tag: u64,
+    tag: u64,
     /// Cache of the live links that this batch has used.
-    pub(crate) known: SmallVec<[(NodeId, SlabId); 4]>,
+    known: SmallVec<[(NodeId, SlabId); 4]>,
     /// Commands sent.
     pub(crate) sent: u64,
+}
+
+impl PeerLinks {
+    /// A forwarder for one batch of `client`.
+    #[inline(always)]
+    pub(crate) fn forwarder<'w>(
+        &'w mut self,
+        env: &'w Env,
+        flush: &'w mut Vec<Flush>,
+        client: Owner,
+    ) -> Forwarder<'w> {
+        Forwarder {
+            tag: if self.outbound.is_empty() { 0 } else { env.tag_of(client) },
+            routing: &env.routing,
+            peers: &self.outbound,
+            links: &mut self.links,
+            forwards: &mut self.forwards,
+            flush,
+            deadline: env.deadline(),
+            known: SmallVec::new(),
+            sent: 0,
+        }
+    }
 }
 
 impl Forwarder<'_> {

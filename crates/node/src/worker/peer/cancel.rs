@@ -65,9 +65,10 @@ impl PeerLinks {
         let is_it = |deferred: &crate::worker::Deferred| {
             deferred.reply_to == reply_to && deferred.request.scope != Scope::Await
         };
-        let Some(at) = deferred.commands.iter().position(is_it) else { return false };
+        if deferred.remove(is_it).is_none() {
+            return false;
+        }
         let client = self.client_on_link(reply_to);
-        deferred.commands.remove(at);
         if let Some(link) = self.links.get_mut(link_id) {
             link.deferred_routes.remove(&id);
             link.waiting.undefer(client);
