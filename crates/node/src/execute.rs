@@ -1,10 +1,6 @@
 //! Runs one command on partitions this node is primary of: lock, check, run, log, unlock.
 //!
-//! The guarantees rest on the order of checks. Under the locks: this node is the primary, in the primary
-//! epoch that the command was routed under, no hand-over is in progress, and no transaction has locked its
-//! keys. Before running: the lease holds. After running: the clock is read again and the lease checked
-//! against it (value, then clock, then lease), so that a process that was paused midway never answers with a
-//! value that has since been overwritten elsewhere.
+//! The order of the checks is that of [`crate::partition::serving`].
 
 mod admission;
 mod blocking;
@@ -21,8 +17,9 @@ use crate::base::stats::Stats;
 use crate::base::subscriptions::{Outgoing, Published};
 use crate::base::transaction_id::Mode;
 use crate::partition::State;
-use crate::partition::key_locks::{ALL_KEYS, Blocker};
+use crate::partition::key_locks::ALL_KEYS;
 use crate::partition::locks::{Locked, LockedState, PartitionLocks};
+use crate::partition::serving::Refusal;
 use crate::shared::Shared;
 use crate::wire::frame::{Route, Scope};
 use commands::acl::Refused;
@@ -36,21 +33,6 @@ use stdx::limits::COPIED_BYTES_MAX;
 use stdx::{Mono, PartitionId, Random, Wall};
 use store::Garbage;
 use store::eviction::Policy;
-
-/// Why a command was not run. Nothing has happened; it may be tried again.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Refusal {
-    /// This node is not the primary under that primary epoch; the routes are out of date.
-    Stale,
-    /// The map of this node is older than the one the command was routed by.
-    Behind,
-    /// No lease, or a hand-over is in progress; retry soon.
-    NotNow,
-    /// A transaction has locked one of its keys. This worker is woken when that ends.
-    Locked(Blocker),
-    /// It has to run as a transaction.
-    NeedsTransaction,
-}
 
 /// The outcome of running a command.
 #[derive(Debug, Default)]

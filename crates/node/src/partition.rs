@@ -16,6 +16,7 @@ pub(crate) mod min_replicas;
 pub(crate) mod pending_invalidations;
 mod replica_data;
 mod role;
+pub(crate) mod serving;
 pub(super) mod watched_keys;
 
 use self::blocked_clients::BlockedClients;
@@ -219,20 +220,6 @@ impl State {
             Role::Primary(primary) => Some(primary),
             _ => None,
         }
-    }
-
-    /// Whether it may run a command routed under `primary_epoch`, not checking the lease.
-    #[inline]
-    pub(crate) fn serves(&self, primary_epoch: Epoch) -> bool {
-        self.primary_epoch == primary_epoch
-            && self.access_state == AccessState::Open
-            && matches!(self.role, Role::Primary(_))
-    }
-
-    /// Like [`State::serves`], and with nothing uncommitted that a read would have to wait for.
-    #[inline(always)]
-    pub(crate) fn is_open_to_reads(&self, primary_epoch: Option<Epoch>) -> bool {
-        primary_epoch.is_some_and(|primary_epoch| self.serves(primary_epoch)) && self.is_settled()
     }
 
     /// Begins or ends a hand-over.

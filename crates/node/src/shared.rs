@@ -44,9 +44,9 @@ use crate::base::reply_to::{Delivery, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::base::stats::{AllStats, Counter};
 use crate::base::subscriptions::{Registry, Subscriber};
+use crate::partition::Role;
 use crate::partition::journal::{Awaiting, HeldAnswer, Journal, Kept};
 use crate::partition::locks::PartitionLocks;
-use crate::partition::{AccessState, Role};
 use cluster::map::ClusterMap;
 use commands::acl::Users;
 use commands::events::Event;
@@ -371,17 +371,10 @@ impl Shared {
             return None;
         }
         let partition = PartitionId::of_key(key, count);
-        if routing.primary(partition) != Some(self.me()) {
-            return None;
-        }
-        let cell = cells.get(partition)?;
-        let mut state = cell.state.lock();
+        let primary_epoch = routing.own_primary_epoch(partition)?;
+        let state = cells.get(partition)?.state.lock();
         let hash = state.store.hash(key);
-        if state.primary().is_none()
-            || state.primary_epoch != routing.route(partition).primary_epoch
-            || state.access_state != AccessState::Open
-            || state.dirty_counter(db, hash) > 0
-        {
+        if !state.serves(primary_epoch) || state.dirty_counter(db, hash) > 0 {
             return None;
         }
         let value = state.store.get(db, key, hash, self.clock.wall()).map(|entry| {
@@ -401,11 +394,7 @@ impl Shared {
         let outside = self.stats.of(self.config.workers);
         outside.ran_outside(get.index(), ended.since(started).as_nanos() as u64, value.is_some());
         self.sample_outside(key, ended);
-        match value {
-            Some(None) => None,
-            Some(Some(bytes)) => Some(Some(bytes)),
-            None => Some(None),
-        }
+        Some(value.flatten())
     }
 
     /// Where a key lives.

@@ -1,10 +1,12 @@
 //! Whether a command may run as one step, now that the mutexes of its partitions are held.
 
-use super::{Executor, Refusal};
+use super::Executor;
 use crate::base::transaction_id::Mode;
 use crate::partition::key_locks::ALL_KEYS;
 use crate::partition::locks::LockedState;
-use crate::partition::{AccessState, Role, State};
+use crate::partition::serving;
+use crate::partition::serving::Refusal;
+use crate::partition::{AccessState, State};
 use crate::wire::frame::Route;
 use commands::table::KeyFlags;
 use commands::{Args, Command, Flags};
@@ -15,7 +17,7 @@ impl Executor<'_> {
     pub(crate) fn admit(&self, routes: &[Route], states: &[LockedState<'_>]) -> Result<(), Refusal> {
         self.is_primary(routes, states)?;
         let is_handing_over = states.iter().any(|(_, state)| state.is_handing_over);
-        if !is_handing_over && self.shared.may_serve(self.now) { Ok(()) } else { Err(Refusal::NotNow) }
+        serving::check_available(is_handing_over, self.shared.may_serve(self.now))
     }
 
     /// Whether this node is the primary in the routes' primary epochs.
@@ -23,15 +25,7 @@ impl Executor<'_> {
         if states.len() != routes.len() {
             return Err(Refusal::Behind);
         }
-        for (route, (_, state)) in routes.iter().zip(states) {
-            if state.primary_epoch < route.primary_epoch {
-                return Err(Refusal::Behind);
-            }
-            if state.primary_epoch > route.primary_epoch || !matches!(state.role, Role::Primary(_)) {
-                return Err(Refusal::Stale);
-            }
-        }
-        Ok(())
+        routes.iter().zip(states).try_for_each(|(route, (_, state))| state.check_primary(route.primary_epoch))
     }
 
     /// Whether no transaction has locked a key that a command needs among these partitions.

@@ -5,7 +5,7 @@
 
 mod ending;
 
-use super::{Executor, Refusal, access};
+use super::{Executor, access};
 use crate::base::argv::ArgvIter;
 use crate::base::reply_to::ReplyTo;
 use crate::base::slab::SlabId;
@@ -13,6 +13,7 @@ use crate::base::transaction_id::Mode;
 use crate::partition::State;
 use crate::partition::key_locks::{ALL_KEYS, Blocker, Denial, Requester};
 use crate::partition::locks::LockedState;
+use crate::partition::serving::Refusal;
 use crate::transaction::message::{Action, Conflict, End, Header, Kind, Operation, Refused, Response};
 use crate::transaction::multi::token_from;
 use crate::transaction::operands::{self, Scratch};

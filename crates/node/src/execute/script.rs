@@ -18,9 +18,10 @@ pub(crate) use self::rules::Rules;
 pub(crate) use self::suspended::{Called, Interpreters, Question, Suspended, Verdict};
 
 use self::host::ScriptHost;
-use super::{Executed, Executor, Refusal};
+use super::{Executed, Executor};
 use crate::base::script_caller::Caller;
 use crate::partition::State;
+use crate::partition::serving::Refusal;
 use crate::shared::Shared;
 use crate::shared::script_cache::DIGEST_CHARS;
 use crate::wire::frame::Route;

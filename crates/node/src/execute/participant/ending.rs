@@ -228,7 +228,7 @@ impl Executor<'_> {
     ) -> bool {
         let Some(cell) = self.cells.get(route.partition) else { return false };
         let mut state = cell.state.lock();
-        if state.primary_epoch != route.primary_epoch || state.primary().is_none() {
+        if state.check_primary(route.primary_epoch).is_err() {
             return false;
         }
         let executed = body(self, route.partition, &mut state);

@@ -1,9 +1,10 @@
 //! The partitions that a MULTI or a script has locked; a script adds more on demand.
 
 use crate::base::subscriptions::Published;
-use crate::execute::{Executor, Refusal};
+use crate::execute::Executor;
 use crate::partition::State;
 use crate::partition::locks::{Locked, LockedState};
+use crate::partition::serving::Refusal;
 use crate::wire::frame::Route;
 use smallvec::SmallVec;
 use stdx::PartitionId;

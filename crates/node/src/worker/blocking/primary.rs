@@ -1,8 +1,8 @@
 //! The primary's side of [`crate::worker::blocking`]: clients of any node blocked on this node's keys.
 
 use crate::base::reply_to::{ReplyTo, wakes};
-use crate::execute::Refusal;
 use crate::partition::blocked_clients::Client;
+use crate::partition::serving::Refusal;
 use crate::wire::frame::Route;
 use crate::worker::route::LocalRunner;
 use crate::worker::route::dispatch::{Meta, Outcome};

@@ -3,7 +3,7 @@
 use super::{Blocked, By, End, State, UNBLOCKED};
 use crate::base::reply_to::{Delivery, Owner, ReplyTo, wakes};
 use crate::base::slab::SlabId;
-use crate::execute::Refusal;
+use crate::partition::serving::Refusal;
 use crate::wire::frame::{Request, Scope};
 use crate::worker::blocking::BlockedCommands;
 use crate::worker::client::Clients;

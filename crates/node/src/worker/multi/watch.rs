@@ -1,8 +1,9 @@
 //! WATCH: the primaries of keys give tokens, by which EXEC finds out whether the keys have changed.
 
 use crate::base::transaction_id::Mode;
-use crate::execute::{Executed, Refusal};
+use crate::execute::Executed;
 use crate::partition::WatchToken;
+use crate::partition::serving::{Refusal, check_available};
 use crate::transaction::multi::encode_token;
 use crate::wire::frame::Route;
 use crate::worker::env::Env;
@@ -40,15 +41,8 @@ impl Env {
     fn token_of(&self, db: u8, key: &[u8], route: &Route) -> Result<WatchToken, Refusal> {
         let cell = self.cells.get(route.partition).ok_or(Refusal::Behind)?;
         let mut state = cell.state.lock();
-        if state.primary_epoch < route.primary_epoch {
-            return Err(Refusal::Behind);
-        }
-        if state.primary_epoch > route.primary_epoch || state.primary().is_none() {
-            return Err(Refusal::Stale);
-        }
-        if state.is_handing_over || !self.shared.may_serve(self.now) {
-            return Err(Refusal::NotNow);
-        }
+        state.check_primary(route.primary_epoch)?;
+        check_available(state.is_handing_over, self.shared.may_serve(self.now))?;
         let (hash, worker) = (state.store.hash(key), self.discarded_reply().worker);
         state.branches.locks.check(hash, Mode::Shared, worker, self.now).map_err(Refusal::Locked)?;
         Ok(state.watch(db, key, self.wall))

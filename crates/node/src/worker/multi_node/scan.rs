@@ -4,8 +4,9 @@
 //! share of the next partitions; results are used up to the first unfinished partition.
 
 use crate::base::reply_to::ReplyTo;
-use crate::execute::{Executed, Refusal};
+use crate::execute::Executed;
 use crate::partition::locks::CachedGuard;
+use crate::partition::serving::Refusal;
 use crate::wire::frame::Route;
 use crate::worker::env::Env;
 use crate::worker::route::LocalRunner;

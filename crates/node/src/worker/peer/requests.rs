@@ -5,7 +5,7 @@ use crate::base::errors::OUT_OF_MEMORY;
 use crate::base::key_location::KeyLocation;
 use crate::base::reply_to::{Delivery, Owner, ReplyTo};
 use crate::base::slab::{IdHasher, SlabId};
-use crate::execute::Refusal;
+use crate::partition::serving::Refusal;
 use crate::shared::memory::Reservation;
 use crate::wire::frame::{
     self, Frame, RESPONSE_HEADER_BYTES, RequestRef, Route, Scope, SingleKeyRequest, Status,

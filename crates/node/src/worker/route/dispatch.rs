@@ -10,7 +10,7 @@ use crate::base::errors::{CLUSTER_DOWN, NO_QUORUM};
 use crate::base::key_location::KeyLocation;
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::stats::Counter;
-use crate::execute::Refusal;
+use crate::partition::serving::Refusal;
 use crate::shared::routing::Destination;
 use crate::wire::frame::{Argv, Request, Route, Scope};
 use crate::worker::env::Env;

@@ -5,7 +5,7 @@ use super::member::{Member, Progress, statements_of};
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
-use crate::execute::Refusal;
+use crate::partition::serving::Refusal;
 use crate::worker::client::connection::Connection;
 use crate::worker::env::Env;
 use crate::worker::route::dispatch::{Meta, Outcome, refuse};
