@@ -25,6 +25,7 @@ use crate::base::stats::{Counter, Stats};
 use crate::execute::access;
 use crate::partition::State;
 use crate::partition::locks::{CachedGuard, PartitionLocks};
+use crate::shared::Shared;
 use crate::shared::routing::Routing;
 use crate::worker::client::connection::{Connection, RepliesToCome};
 use crate::worker::client::order::{Path, Pending};
@@ -33,6 +34,7 @@ use crate::worker::fast_path::FastPath;
 use crate::worker::peer::forwarder::Forwarder;
 use crate::worker::peer::outbox::PIECES_MIN;
 use commands::fast_op::{self, Client, FastOp};
+use commands::session::Session;
 use commands::{Args, Command, Placed, ReadCtx, Run, WriteCtx};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
@@ -135,28 +137,9 @@ impl FastPath<'_> {
         let knows_cluster = self.env.knows_cluster(connection);
         let (mut pending, is_strict) = (connection.pending(), self.env.limits.has_strict_pipelines);
         let mut forwarder = self.peers.forwarder(self.env, &mut self.queues.flush, reply_to.owner);
-        let mut runner = BatchRunner {
-            cells: &self.env.cells,
-            lock: CachedGuard::default(),
-            client: Client {
-                db: connection.session.db,
-                touch: !connection.session.no_touch,
-                now: self.env.wall,
-            },
-            version: connection.session.version,
-            lookups: (0, 0),
-            tells_expiry: self.env.shared.events().is_on(),
-            commit: CommitContext {
-                reply_to,
-                to_come: connection.replies_to_come(),
-                to_replicate: &mut self.queues.to_replicate,
-                now: self.env.now,
-                wait_for_in_sync: self.env.shared.config.wait_for_in_sync,
-                garbage: SmallVec::new(),
-                wall: self.env.wall,
-                woken: Vec::new(),
-            },
-        };
+        let Session { db, no_touch, version, .. } = connection.session;
+        let (client, replies_to) = ((db, !no_touch, version), (reply_to, connection.replies_to_come()));
+        let mut runner = BatchRunner::new(self.env, &mut self.queues.to_replicate, client, replies_to);
         let mut steps = batch.several(steps);
         while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.is_single_key_fast) {
             if !pending.is_empty() {
@@ -206,11 +189,9 @@ impl FastPath<'_> {
                 break;
             }
         }
-        let BatchRunner { commit, lookups, lock, .. } = runner;
-        drop(lock);
-        commit.garbage.into_iter().for_each(|garbage| self.env.shared.free(garbage));
-        self.queues.has_woken |= !commit.woken.is_empty();
-        self.queues.deliveries.extend(commit.woken.into_iter().map(wakes));
+        let (lookups, woken) = runner.finish(&self.env.shared);
+        self.queues.has_woken |= !woken.is_empty();
+        self.queues.deliveries.extend(woken.into_iter().map(wakes));
         if forwarder.sent > 0 {
             stats.add(Counter::Forwarded, forwarder.sent);
         }
@@ -276,7 +257,43 @@ fn path_of(routing: &Routing, locations: &[KeyLocation]) -> Path {
     }
 }
 
-impl BatchRunner<'_> {
+impl<'w> BatchRunner<'w> {
+    /// A runner for commands in this database, that count as accesses or not, with replies of this version.
+    #[inline(always)]
+    pub(super) fn new(
+        env: &'w Env,
+        to_replicate: &'w mut Vec<PartitionId>,
+        (db, touch, version): (u8, bool, Version),
+        (reply_to, to_come): (ReplyTo, RepliesToCome),
+    ) -> BatchRunner<'w> {
+        BatchRunner {
+            cells: &env.cells,
+            lock: CachedGuard::default(),
+            client: Client { db, touch, now: env.wall },
+            version,
+            lookups: (0, 0),
+            tells_expiry: env.shared.events().is_on(),
+            commit: CommitContext {
+                reply_to,
+                to_come,
+                to_replicate,
+                now: env.now,
+                wait_for_in_sync: env.shared.config.wait_for_in_sync,
+                garbage: SmallVec::new(),
+                wall: env.wall,
+                woken: Vec::new(),
+            },
+        }
+    }
+
+    /// Unlocks, and frees what was removed. Returns hits and misses, and the blocked clients to wake.
+    #[inline(always)]
+    pub(super) fn finish(self, shared: &Shared) -> ((u64, u64), Vec<ReplyTo>) {
+        drop(self.lock);
+        self.commit.garbage.into_iter().for_each(|garbage| shared.free(garbage));
+        (self.lookups, self.commit.woken)
+    }
+
     /// Runs one command; `None`, with no side effects, if it cannot take the fast path now.
     #[inline(always)]
     fn step(

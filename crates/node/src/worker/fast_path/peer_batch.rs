@@ -8,7 +8,7 @@
 //! The fast path itself refuses and defers nothing. The general path handles a request that is deferred,
 //! stale or would overtake another (see `peer::requests`), and all other replication messages.
 
-use super::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult, CommitContext, Tally};
+use super::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult, Tally};
 use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
 use crate::base::key_location::KeyLocation;
 use crate::base::reply_to::{Delivery, Owner, ReplyTo, wakes};
@@ -23,7 +23,7 @@ use crate::worker::fast_path::FastPath;
 use crate::worker::peer::links::LinkPeer;
 use crate::worker::peer::requests::SCRATCH_KEEP_BYTES;
 use cluster::map::Role;
-use commands::fast_op::{Client, FastOp};
+use commands::fast_op::FastOp;
 use commands::{Args, Command};
 use replication::Message;
 use smallvec::SmallVec;
@@ -120,24 +120,9 @@ impl FastPath<'_> {
         let reply_to = self.env.reply_to(Owner::Link(link_id), first.id);
         let stats = self.env.shared.stats.of(self.env.index);
         let mut tally = Tally::new(stats);
-        let mut runner = BatchRunner {
-            cells: &self.env.cells,
-            lock: CachedGuard::default(),
-            client: Client { db: first.db, touch: first.touch, now: self.env.wall },
-            version: first.version,
-            lookups: (0, 0),
-            tells_expiry: self.env.shared.events().is_on(),
-            commit: CommitContext {
-                reply_to,
-                to_come: RepliesToCome::by_id(first.id),
-                to_replicate: &mut self.queues.to_replicate,
-                now: self.env.now,
-                wait_for_in_sync: self.env.shared.config.wait_for_in_sync,
-                garbage: SmallVec::new(),
-                wall: self.env.wall,
-                woken: Vec::new(),
-            },
-        };
+        let (client, replies_to) =
+            ((first.db, first.touch, first.version), (reply_to, RepliesToCome::by_id(first.id)));
+        let mut runner = BatchRunner::new(self.env, &mut self.queues.to_replicate, client, replies_to);
         let mut known = None;
         for (request, location) in requests.iter().zip(locations) {
             let start = out.len();
@@ -155,10 +140,8 @@ impl FastPath<'_> {
                 break;
             }
         }
-        let BatchRunner { commit, lookups, lock, .. } = runner;
-        drop(lock);
-        commit.garbage.into_iter().for_each(|garbage| self.env.shared.free(garbage));
-        self.queues.deliveries.extend(commit.woken.into_iter().map(wakes));
+        let (lookups, woken) = runner.finish(&self.env.shared);
+        self.queues.deliveries.extend(woken.into_iter().map(wakes));
         if !replies.is_empty() {
             let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
             tally.close(self.env.now.0 - started.0, lookups, Stats::ran_for_peer);
