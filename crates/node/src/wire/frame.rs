@@ -24,7 +24,7 @@ mod decode;
 mod scope;
 
 pub(crate) use self::decode::{decode, decode_single_key};
-pub(crate) use self::scope::Scope;
+pub(crate) use self::scope::{Notice, Scope};
 use super::changes;
 pub(crate) use crate::base::argv::Argv;
 use crate::base::argv::ArgvIter;
@@ -297,13 +297,13 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         Scope::Attempt => 5,
         Scope::Await => 6,
         Scope::Cancel => 7,
-        Scope::Event => 10,
-        Scope::Wanted => 11,
+        Scope::Notice(Notice::Event) => 10,
+        Scope::Notice(Notice::Wanted) => 11,
         Scope::Beforehand => 12,
         Scope::Follow => 13,
         Scope::Limited => 14,
-        Scope::ShardMessage => 15,
-        Scope::Refused => 16,
+        Scope::Notice(Notice::ShardMessage) => 15,
+        Scope::Notice(Notice::Refused) => 16,
         Scope::Copy => 19,
         Scope::Relay => 21,
         Scope::LongRunning => 22,
@@ -311,7 +311,7 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         Scope::Reattempt => 24,
         Scope::LastAttempt => 26,
         Scope::Transact => 25,
-        Scope::Missed => 27,
+        Scope::Notice(Notice::Missed) => 27,
         Scope::Retired => unreachable!("such a request is refused where it arrives"),
     };
     out.push(scope);

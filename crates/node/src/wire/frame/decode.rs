@@ -5,6 +5,7 @@ use super::{
     SINGLE_KEY_HEADER_BYTES, Scope, SingleKeyRequest, Status,
 };
 use crate::base::argv::ArgvIter;
+use crate::wire::frame::Notice;
 use crate::wire::{changes, memory_budget};
 use protocol::Version;
 use smallvec::SmallVec;
@@ -102,13 +103,13 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         5 => Scope::Attempt,
         6 => Scope::Await,
         7 => Scope::Cancel,
-        10 => Scope::Event,
-        11 => Scope::Wanted,
+        10 => Scope::Notice(Notice::Event),
+        11 => Scope::Notice(Notice::Wanted),
         12 => Scope::Beforehand,
         13 => Scope::Follow,
         14 => Scope::Limited,
-        15 => Scope::ShardMessage,
-        16 => Scope::Refused,
+        15 => Scope::Notice(Notice::ShardMessage),
+        16 => Scope::Notice(Notice::Refused),
         19 => Scope::Copy,
         21 => Scope::Relay,
         22 => Scope::LongRunning,
@@ -116,7 +117,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         24 => Scope::Reattempt,
         26 => Scope::LastAttempt,
         25 => Scope::Transact,
-        27 => Scope::Missed,
+        27 => Scope::Notice(Notice::Missed),
         8 | 9 | 17 | 18 | 20 | WITH_PASS.. => Scope::Retired,
         _ => return Err(Malformed),
     };

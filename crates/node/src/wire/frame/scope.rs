@@ -31,16 +31,8 @@ pub(crate) enum Scope {
     /// Gets an empty reply as soon as an attempt of this command may find data. Its last argument is not the
     /// command's, but the time at which the client blocked.
     Await,
-    /// Messages of keyspace events and scripts, as alternating channels and payloads.
-    Event,
-    /// Messages of shard channels, in the same way.
-    ShardMessage,
-    /// Messages may have been lost: this node's incarnation, then their channels (none means all).
-    Missed,
-    /// An ACL denial in a script of that node's client: reason, object, user and client.
-    Refused,
-    /// Which keyspace events are wanted, as letters.
-    Wanted,
+    /// A one-way message.
+    Notice(Notice),
     /// Cancels the request with this id, an `Await` or a long-running script. Its reply is always empty.
     Cancel,
     /// Answered once the node has applied a version (first argument) of the users or libraries (second).
@@ -55,10 +47,25 @@ pub(crate) enum Scope {
     Retired,
 }
 
+/// A message between nodes that is no command, and expects no answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Notice {
+    /// Messages of keyspace events and scripts, as alternating channels and payloads.
+    Event,
+    /// Messages of shard channels, in the same way.
+    ShardMessage,
+    /// Messages may have been lost: this node's incarnation, then their channels (none means all).
+    Missed,
+    /// An ACL denial in a script of that node's client: reason, object, user and client.
+    Refused,
+    /// Which keyspace events are wanted, as letters.
+    Wanted,
+}
+
 impl Scope {
     /// Whether such a request is not resent when its link breaks: its sender notices, or does not wait.
     pub(crate) fn is_fleeting(self) -> bool {
-        matches!(self, Scope::Await | Scope::Cancel | Scope::Follow) || self.is_message()
+        matches!(self, Scope::Await | Scope::Cancel | Scope::Follow | Scope::Notice(_))
     }
 
     /// Whether its reply is empty if there is no data.
@@ -86,13 +93,12 @@ impl Scope {
         if self.has_caller() { Scope::LongRunningLimited } else { Scope::LongRunning }
     }
 
-    /// Whether it is a notification that expects no answer.
-    pub(crate) fn is_message(self) -> bool {
-        matches!(self, Scope::Event | Scope::ShardMessage | Scope::Missed | Scope::Refused | Scope::Wanted)
+    pub(crate) fn is_notice(self) -> bool {
+        matches!(self, Scope::Notice(_))
     }
 
     /// Whether it is for a node, whatever it owns.
     pub(crate) fn is_for_node(self) -> bool {
-        matches!(self, Scope::Node | Scope::Follow | Scope::Copy) || self.is_message()
+        matches!(self, Scope::Node | Scope::Copy)
     }
 }

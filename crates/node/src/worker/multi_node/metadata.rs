@@ -14,7 +14,7 @@ use crate::worker::route::dispatch::{Meta, Outcome};
 use commands::Args;
 use commands::agree::Subject;
 use commands::table::PlanFn;
-use protocol::Reply;
+use protocol::{Reply, Version};
 use std::sync::Arc;
 
 impl LocalRunner<'_> {
@@ -59,12 +59,14 @@ impl LocalRunner<'_> {
 }
 
 impl Env {
-    /// Whether this node has applied the version named in a [`Scope::Follow`] request.
-    pub(crate) fn follows(&self, args: Args<'_>) -> bool {
+    /// Answers a [`Scope::Follow`] request, if this node has applied the version that it names.
+    pub(crate) fn answer_follow(&self, args: Args<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
         let wanted = protocol::parse_i64(args.name()).and_then(|version| u64::try_from(version).ok());
         let is_named = |subject: &Subject| args.get(1) == Some(name_of(*subject).as_bytes());
         let subject = [Subject::Users, Subject::Libraries].into_iter().find(is_named);
-        wanted.zip(subject).is_some_and(|(version, subject)| self.version_of(subject) >= version)
+        wanted.zip(subject).filter(|(version, subject)| self.version_of(*subject) >= *version)?;
+        Reply::new(out, Version::Resp2).ok();
+        Some(Outcome::Ready)
     }
 
     fn version_of(&self, subject: Subject) -> u64 {

@@ -347,17 +347,15 @@ impl Worker {
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let kind = Kind::Followers { reply };
         let op = self.multi_node_ops.begin(reply_to, Version::Resp2, kind, others.len() + 1);
-        let command = commands::table::lookup(b"acl|setuser").expect("ACL SETUSER is in the table");
-        let request = Request {
-            scope: Scope::Follow,
-            db: 0,
-            version: Version::Resp2,
-            touch: false,
-            partitions: Vec::new(),
-            words: Argv::copy_of(&[version.to_string().as_bytes(), name_of(subject).as_bytes()]),
-        };
-        let deadline = self.env.deadline();
-        self.start_part(op, 0, command, request.clone(), deadline);
+        let words = [version.to_string().into_bytes(), name_of(subject).into()];
+        let words = words.each_ref().map(Vec::as_slice);
+        let (request, deadline) =
+            (Request::internal(Scope::Follow, Argv::copy_of(&words)), self.env.deadline());
+        let (own, mut out) = (self.env.reply_to(Owner::MultiNodeOp(op), 0), Vec::new());
+        match self.env.answer_follow(Args::new(&words), &mut out) {
+            Some(_) => self.queues.deliveries.push_back((own, Delivery::Bytes(out))),
+            None => self.deferred.defer(&self.env, &mut self.queues, request.clone(), own, deadline),
+        }
         for (part, node) in (1..).zip(others) {
             let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part);
             match self.peers.link_to(node) {

@@ -7,17 +7,17 @@
 use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::slab::SlabId;
 use crate::shared::mail::Mail;
-use crate::wire::frame::{Argv, Request, Scope};
+use crate::wire::frame::{Argv, Notice, Request, Scope};
 use crate::worker::blocking::primary::split_last;
 use crate::worker::env::Env;
 use crate::worker::peer::Sender;
+use crate::worker::peer::relay::NextHop;
 use crate::worker::route::LocalRunner;
 use crate::worker::route::dispatch::Routes;
 use commands::Args;
 use commands::acl::Refused;
 use commands::events::Events;
 use commands::session::ChannelKind;
-use protocol::Version;
 use stdx::NodeId;
 
 /// The directive that selects the events.
@@ -29,11 +29,9 @@ const PUBLISHER: usize = 0;
 
 impl Sender<'_> {
     /// Sends a request and discards the reply.
-    pub(crate) fn tell(&mut self, link: SlabId, scope: Scope, words: Argv) {
-        let (version, partitions) = (Version::Resp2, Vec::new());
-        let request = Request { scope, db: 0, version, touch: false, partitions, words };
-        let discarded_reply = self.env.discarded_reply();
-        self.forward(link, Routes::new(), request, discarded_reply, self.env.deadline());
+    pub(crate) fn tell(&mut self, hop: impl Into<NextHop>, scope: Scope, words: Argv) {
+        let request = Request::internal(scope, words);
+        self.forward(hop, Routes::new(), request, self.env.discarded_reply(), self.env.deadline());
     }
 
     /// Sends a request to every other node that is alive and linked, and discards the replies.
@@ -60,14 +58,18 @@ impl Sender<'_> {
         let letters = self.env.shared.platform.limits().events.letters();
         let words = Argv::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
         drop(asked_at);
-        self.tell_nodes(Scope::Wanted, &words);
+        self.tell_nodes(Scope::Notice(Notice::Wanted), &words);
     }
 
     /// Sends the event setting to a node that may have just started and missed it.
     pub(crate) fn tell_wanted_events_to(&mut self, link: SlabId) {
         let events = self.env.shared.events();
         if events.is_on() {
-            self.tell(link, Scope::Wanted, Argv::copy_of(&[events.letters().as_bytes(), UNLESS_SET]));
+            self.tell(
+                link,
+                Scope::Notice(Notice::Wanted),
+                Argv::copy_of(&[events.letters().as_bytes(), UNLESS_SET]),
+            );
         }
     }
 
@@ -93,9 +95,9 @@ impl Sender<'_> {
                 });
             }
         }
-        for scope in [Scope::Event, Scope::ShardMessage] {
+        for scope in [Scope::Notice(Notice::Event), Scope::Notice(Notice::ShardMessage)] {
             let words = match scope {
-                Scope::Event => &mut self.notify.published.channels,
+                Scope::Notice(Notice::Event) => &mut self.notify.published.channels,
                 _ => &mut self.notify.published.shards,
             };
             if words.len_bytes() > 0 {
@@ -111,7 +113,7 @@ impl Sender<'_> {
             Some(link) => {
                 let Refused { reason, object, user, client, .. } = &refused;
                 let words = [reason.name().as_bytes(), object, user, client.as_bytes()];
-                self.tell(link, Scope::Refused, Argv::copy_of(&words));
+                self.tell(link, Scope::Notice(Notice::Refused), Argv::copy_of(&words));
             }
             None => self.env.refused(refused),
         }
@@ -120,13 +122,13 @@ impl Sender<'_> {
 
 impl LocalRunner<'_> {
     /// Handles a one-way message from another node.
-    pub(crate) fn take_message(&mut self, scope: Scope, args: Args<'_>) {
-        match scope {
-            Scope::Event => self.take_published(ChannelKind::Channel, args),
-            Scope::ShardMessage => self.take_published(ChannelKind::Shard, args),
-            Scope::Missed => self.env.take_missed(args),
-            Scope::Refused => self.env.take_refused(args),
-            _ => self.env.take_wanted_events(args),
+    pub(crate) fn take_notice(&mut self, notice: Notice, args: Args<'_>) {
+        match notice {
+            Notice::Event => self.take_published(ChannelKind::Channel, args),
+            Notice::ShardMessage => self.take_published(ChannelKind::Shard, args),
+            Notice::Missed => self.env.take_missed(args),
+            Notice::Refused => self.env.take_refused(args),
+            Notice::Wanted => self.env.take_wanted_events(args),
         }
     }
 

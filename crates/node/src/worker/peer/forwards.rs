@@ -54,7 +54,7 @@ impl Worker {
                 if let Some(node) = forward.relay {
                     self.peers.change_relay(&self.env, node);
                 }
-                if forward.request.scope.is_message()
+                if forward.request.scope.is_notice()
                     && let Some(link) = self.peers.links.get(forward.link)
                 {
                     self.peers.note_missed(
@@ -304,6 +304,7 @@ impl Env {
 fn writes(request: &Request) -> bool {
     let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
     let command = find(request.scope, Args::new(&words));
-    command.is_none_or(|command| command.flags.has(Flags::WRITE) || may_write(command))
+    let is_command = !matches!(request.scope, Scope::Notice(_) | Scope::Follow);
+    command.map_or(is_command, |command| command.flags.has(Flags::WRITE) || may_write(command))
         || request.scope == Scope::Transaction
 }

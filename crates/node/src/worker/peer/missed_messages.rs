@@ -5,14 +5,13 @@
 
 use crate::base::reply_to::ReplyTo;
 use crate::shared::mail::Mail;
+use crate::wire::frame::Notice;
 use crate::wire::frame::{Argv, Request, Scope};
 use crate::worker::env::Env;
 use crate::worker::multi_node::MultiNodeOps;
 use crate::worker::peer::{PeerLinks, Sender};
-use crate::worker::route::dispatch::Routes;
 use commands::Args;
 use commands::session::ChannelKind;
-use protocol::Version;
 use std::collections::BTreeSet;
 use stdx::{NodeId, planted};
 
@@ -54,9 +53,7 @@ impl Sender<'_> {
             };
             let mut words = Argv::copy_of(&[&missed.incarnation.to_le_bytes()]);
             missed.channels.iter().filter(|_| !missed.is_all()).for_each(|channel| words.push(channel));
-            let (version, partitions) = (Version::Resp2, Vec::new());
-            let request = Request { scope: Scope::Missed, db: 0, version, touch: false, partitions, words };
-            self.forward(hop, Routes::new(), request, self.env.discarded_reply(), self.env.deadline());
+            self.tell(hop, Scope::Notice(Notice::Missed), words);
         }
     }
 }
@@ -104,8 +101,8 @@ impl PeerLinks {
             |name: &[u8]| name.eq_ignore_ascii_case(b"publish") || name.eq_ignore_ascii_case(b"spublish");
         let (channels, step) = match (scope, words) {
             (Scope::Node, [name, rest @ ..]) if is_publish(name) => (rest, 2),
-            (Scope::Event | Scope::ShardMessage, _) => (words, 2),
-            (Scope::Missed, [_, rest @ ..]) => (rest, 1),
+            (Scope::Notice(Notice::Event | Notice::ShardMessage), _) => (words, 2),
+            (Scope::Notice(Notice::Missed), [_, rest @ ..]) => (rest, 1),
             _ => return,
         };
         let Some(member) = env.routing.map.member(node).filter(|_| env.shared.has_flow_control()) else {

@@ -182,7 +182,7 @@ impl PeerLinks {
         let Some(link) = self.links.get_mut(*link) else { return };
         let (id, era) = (key.to_bits(), link.era | tag);
         // Messages for subscribers keep their order with everything else.
-        let is_long = request.words.len_bytes() > whole_bytes_max && !request.scope.is_message();
+        let is_long = request.words.len_bytes() > whole_bytes_max && !request.scope.is_notice();
         let wrapped = relay.map(|node| super::relay::wrapped(node, routes, request));
         if !is_long && !link.outbox.has_request_of(tag) {
             return frame::encode_request(

@@ -18,7 +18,6 @@ use crate::base::slab::SlabId;
 use crate::wire::frame::{self, Argv, Frame, Request, RequestRef, Scope, Status};
 use crate::worker::env::Env;
 use crate::worker::peer::{PeerLinks, Sender};
-use protocol::Version;
 use std::time::Duration;
 use stdx::{Mono, NodeId};
 
@@ -156,12 +155,5 @@ impl PeerLinks {
 pub(crate) fn wrapped(node: NodeId, routes: &[frame::Route], request: &Request) -> Request {
     let mut inner = Vec::new();
     frame::encode_request(&mut inner, 0, 0, routes, request);
-    Request {
-        scope: Scope::Relay,
-        db: 0,
-        version: Version::Resp2,
-        touch: false,
-        partitions: Vec::new(),
-        words: Argv::copy_of(&[&node.0.to_le_bytes(), &inner]),
-    }
+    Request::internal(Scope::Relay, Argv::copy_of(&[&node.0.to_le_bytes(), &inner]))
 }

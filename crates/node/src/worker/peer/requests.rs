@@ -166,6 +166,14 @@ impl Worker {
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
         let RequestRef { scope, db, version, touch, .. } = request;
+        match scope {
+            Scope::Notice(notice) => {
+                self.local().take_notice(notice, args);
+                return Ok(Outcome::Ready);
+            }
+            Scope::Follow => return self.env.answer_follow(args, out).ok_or(Refusal::Behind),
+            _ => {}
+        }
         let started = self.env.now;
         // The client's node has checked only its own memory.
         if command.is_some_and(|command| command.flags.has(Flags::DENYOOM))

@@ -10,7 +10,6 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
     match scope {
         Scope::Transaction => lookup(b"exec"),
         Scope::Watch => lookup(b"watch"),
-        Scope::Follow => lookup(b"acl|setuser"),
         Scope::Keys
         | Scope::LongRunning
         | Scope::Partitions
@@ -20,11 +19,8 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         | Scope::LastAttempt
         | Scope::Beforehand
         | Scope::Copy => commands::find(args).ok(),
-        Scope::Event | Scope::ShardMessage | Scope::Missed | Scope::Refused | Scope::Wanted => {
-            lookup(b"publish")
-        }
         // These are not commands, or are for another node to run.
-        Scope::Relay | Scope::Transact | Scope::Retired => None,
+        Scope::Notice(_) | Scope::Follow | Scope::Relay | Scope::Transact | Scope::Retired => None,
         // These have extra arguments after the command's own.
         Scope::Await | Scope::Cancel | Scope::Limited | Scope::LongRunningLimited => {
             let more = match scope {

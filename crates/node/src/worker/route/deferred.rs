@@ -87,6 +87,8 @@ impl Worker {
         } else if let Some(error) = self.refusal_of_stranger(reply_to) {
             Reply::new(&mut out, request.version).error(error);
             Some(Outcome::Ready)
+        } else if request.scope == Scope::Follow {
+            self.env.answer_follow(args, &mut out)
         } else if let Some(command) = find(request.scope, args) {
             match self.clients.refusal_of_deferred(&self.env, reply_to, request.scope, command, args) {
                 Some(error) => {

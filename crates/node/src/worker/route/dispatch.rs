@@ -177,7 +177,7 @@ impl Worker {
                 | Scope::Beforehand,
                 _,
             ) => self.attempt_routed(command, args, meta, reply_to, out),
-            (Scope::Node | Scope::Follow, _) => {
+            (Scope::Node, _) => {
                 match self.multi_node_ops.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home"))
                 {
                     // Another node returned its part unexecuted; this node has already run its own.
@@ -195,11 +195,8 @@ impl Worker {
             (
                 Scope::Await
                 | Scope::Cancel
-                | Scope::Event
-                | Scope::ShardMessage
-                | Scope::Missed
-                | Scope::Refused
-                | Scope::Wanted
+                | Scope::Notice(_)
+                | Scope::Follow
                 | Scope::Relay
                 | Scope::Transact
                 | Scope::Retired,

@@ -90,17 +90,8 @@ impl LocalRunner<'_> {
                 local(&mut host, args, &mut Reply::new(out, meta.version));
                 return Ok(Outcome::Ready);
             }
-            (Scope::Follow, _) if self.env.follows(args) => {
-                Reply::new(out, meta.version).ok();
-                return Ok(Outcome::Ready);
-            }
-            (Scope::Follow, _) => return Err(Refusal::Behind),
             (Scope::Copy, _) => {
                 self.answer_from_copies(command, args, meta, reply_to, out);
-                return Ok(Outcome::Ready);
-            }
-            (scope, _) if scope.is_message() => {
-                self.take_message(scope, args);
                 return Ok(Outcome::Ready);
             }
             // Each partition yields only a number or a key, so lock them once for all.
