@@ -33,7 +33,7 @@ impl Executor<'_> {
         self.each_key(command, args, &mut states, |state, place, key| {
             state.blocked.add(place, key, client.clone());
         });
-        self.shared.has_blocked.store(true, Ordering::Relaxed);
+        self.shared.clients.has_blocked.store(true, Ordering::Relaxed);
         Ok(false)
     }
 

@@ -7,9 +7,10 @@ use crate::base::stats::denied;
 use crate::base::subscriptions::{Outgoing, Subscriber};
 use crate::partition::locks::LockedStates;
 use crate::partition::{Role, State};
+use crate::shared::clients::ClientRecord;
 use crate::shared::mail::Mail;
 use crate::shared::totals::Figures;
-use crate::shared::{ClientRecord, Shared, libraries};
+use crate::shared::{Shared, libraries};
 use cluster::map::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
 use commands::host::{
@@ -205,7 +206,7 @@ impl Host for NodeHost<'_> {
                 "the cluster has agreed on the default user: use ACL SETUSER default resetpass >PASSWORD";
             return Err(ConfigError::Refused { name: "requirepass".to_owned(), reason: reason.to_owned() });
         }
-        let mut asked_at = self.shared.events_asked_at.lock();
+        let mut asked_at = self.shared.events.configured_at.lock();
         self.shared.platform.config_set(pairs)?;
         self.shared.limits_version.fetch_add(1, Ordering::Release);
         if let Some((_, password)) = pairs.iter().find(|(name, _)| *name == "requirepass") {
@@ -255,11 +256,12 @@ impl Host for NodeHost<'_> {
             info.flags.blocked = waiting.contains(&(record.worker, record.connection));
             info
         };
-        self.shared.clients.lock().values().map(as_of_now).collect()
+        self.shared.clients.records.lock().values().map(as_of_now).collect()
     }
 
     fn kill_client(&mut self, id: u64) -> bool {
-        let place = self.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
+        let place =
+            self.shared.clients.records.lock().get(&id).map(|record| (record.worker, record.connection));
         match place {
             Some((worker, connection)) => {
                 self.shared.post(usize::from(worker), Mail::Kill(connection));
@@ -278,9 +280,10 @@ impl Host for NodeHost<'_> {
     }
 
     fn unblock_client(&mut self, id: u64, how: Unblock) -> bool {
-        let place = self.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
+        let place =
+            self.shared.clients.records.lock().get(&id).map(|record| (record.worker, record.connection));
         let Some((worker, connection)) = place else { return false };
-        let is_blocked = self.shared.blocked.lock().contains(&(worker, connection));
+        let is_blocked = self.shared.clients.blocked.lock().contains(&(worker, connection));
         if is_blocked {
             self.shared.post(usize::from(worker), Mail::Unblock(connection, how));
         }
@@ -354,7 +357,7 @@ impl Host for NodeHost<'_> {
     }
 
     fn slowlog(&self, count: usize) -> Vec<SlowlogEntry> {
-        self.shared.slowlog.lock().entries.iter().rev().take(count).cloned().collect()
+        self.shared.telemetry.slowlog.lock().entries.iter().rev().take(count).cloned().collect()
     }
 
     fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
@@ -370,19 +373,19 @@ impl Host for NodeHost<'_> {
     }
 
     fn slowlog_len(&self) -> usize {
-        self.shared.slowlog.lock().entries.len()
+        self.shared.telemetry.slowlog.lock().entries.len()
     }
 
     fn slowlog_reset(&mut self) {
-        self.shared.slowlog.lock().entries.clear();
+        self.shared.telemetry.slowlog.lock().entries.clear();
     }
 
     fn latency_events(&self) -> Vec<LatencyEvent> {
-        self.shared.latency_events.lock().values().cloned().collect()
+        self.shared.telemetry.latency_events.lock().values().cloned().collect()
     }
 
     fn latency_reset(&mut self, event: Option<&[u8]>) -> usize {
-        let mut events = self.shared.latency_events.lock();
+        let mut events = self.shared.telemetry.latency_events.lock();
         let before = events.len();
         match event {
             None => events.clear(),

@@ -77,7 +77,7 @@ impl Shared {
     /// Scans the next few keys and returns how long to pause. Call it for as long as the node runs.
     pub fn look_for_big_keys(&self) -> Duration {
         let (cells, now) = (self.cells(), self.clock.wall());
-        let mut walk = self.big_keys.lock();
+        let mut walk = self.telemetry.big_keys.lock();
         let BigKeys { next: (partition, db, cursor), finding, .. } = &mut *walk;
         let mut seen = 0;
         for _ in 0..STEP_PLACES_MAX {
@@ -112,13 +112,13 @@ impl Shared {
 
     /// The keys of this node that take most memory, with their bytes.
     pub(crate) fn big_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
-        let walk = self.big_keys.lock();
+        let walk = self.telemetry.big_keys.lock();
         greatest(walk.latest().largest.iter().map(|Reverse((bytes, key))| (key.clone(), *bytes)), count)
     }
 
     /// The prefixes whose keys take most memory on this node.
     pub(crate) fn big_prefixes(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
-        let walk = self.big_keys.lock();
+        let walk = self.telemetry.big_keys.lock();
         greatest(walk.latest().prefixes.iter().map(|(prefix, bytes)| (prefix.clone(), *bytes)), count)
     }
 }

@@ -2,10 +2,25 @@
 
 use super::Shared;
 use super::mail::Mail;
-use crate::partition::journal::{HeldAnswer, Journal, Kept};
+use crate::partition::journal::{Awaiting, HeldAnswer, Journal, Kept};
+use parking_lot::{Mutex, RwLock};
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use stdx::{Epoch, PartitionId, Seq, Wall, planted};
+
+/// The journal, and what waits for it.
+#[derive(Default)]
+pub(crate) struct Durability {
+    pub(crate) journal: RwLock<Option<Arc<dyn Journal>>>,
+    /// Answers to primaries that wait for the disk, in the order of their positions.
+    held_answers: Mutex<VecDeque<HeldAnswer>>,
+    pub(super) awaiting: Arc<Awaiting>,
+    /// The journal's position up to which it is durable.
+    pub(crate) durable_up_to: AtomicU64,
+    /// Held while partitions are notified of a new durable position.
+    telling: Mutex<()>,
+}
 
 impl Shared {
     /// Gives everything that changes from now on to `journal`. To be called before the first map is applied.
@@ -15,25 +30,26 @@ impl Shared {
             journal.cluster(self.cluster_of_cells(), cells.len());
         }
         for cell in cells.iter() {
-            cell.state.lock().kept = Some(Kept::new(&journal, &self.awaiting, cell.id, cells.len()));
+            cell.state.lock().kept =
+                Some(Kept::new(&journal, &self.durability.awaiting, cell.id, cells.len()));
         }
-        *self.journal.write() = Some(journal);
+        *self.durability.journal.write() = Some(journal);
     }
 
     /// The journal is durable up to `position` (or an earlier, higher one): releases what waited for it.
     pub fn journal_is_durable(&self, position: u64) {
         // One caller at a time: the thread that takes the waiting partitions must know the latest position,
         // or it puts them back and they wait until the next write.
-        let _telling = self.telling.lock();
-        let position = self.durable_up_to.fetch_max(position, Ordering::AcqRel).max(position);
+        let _telling = self.durability.telling.lock();
+        let position = self.durability.durable_up_to.fetch_max(position, Ordering::AcqRel).max(position);
         let mut released = Vec::new();
-        let awaiting = std::mem::take(&mut *self.awaiting.0.lock());
+        let awaiting = std::mem::take(&mut *self.durability.awaiting.0.lock());
         let cells = self.cells();
         for cell in awaiting.into_iter().filter_map(|partition| cells.get(partition)) {
             cell.state.lock().durable(position, &mut released);
         }
         self.release(released);
-        let mut held = self.held_answers.lock();
+        let mut held = self.durability.held_answers.lock();
         let ready = held.partition_point(|held| held.position <= position);
         let ready: Vec<HeldAnswer> = held.drain(..ready).collect();
         drop(held);
@@ -44,8 +60,9 @@ impl Shared {
 
     /// Defers an answer until the journal is durable up to its position.
     pub(crate) fn hold_answer(&self, answer: HeldAnswer) {
-        let mut held = self.held_answers.lock();
-        let is_durable = held.is_empty() && self.durable_up_to.load(Ordering::Acquire) >= answer.position;
+        let mut held = self.durability.held_answers.lock();
+        let is_durable =
+            held.is_empty() && self.durability.durable_up_to.load(Ordering::Acquire) >= answer.position;
         if is_durable || planted("confirm-before-the-disk") {
             drop(held);
             let HeldAnswer { worker, link, partition, answer, .. } = answer;
@@ -64,7 +81,7 @@ impl Shared {
     /// Before the first map: applies persisted effects to a partition; false if they are corrupt. `now`
     /// becomes their keys' last access time.
     pub fn restore(&self, partition: PartitionId, effects: &[u8], now: Wall) -> bool {
-        let cells = self.partitions.read();
+        let cells = self.topology.partitions.read();
         let Some(cell) = cells.get(partition) else { return false };
         let mut state = cell.state.lock();
         let applied = state.apply_all(effects, now);
@@ -76,7 +93,7 @@ impl Shared {
 
     /// Before the first map: prefetches the first key of effects that will be restored soon.
     pub fn restore_soon(&self, partition: PartitionId, effects: &[u8]) {
-        let cells = self.partitions.read();
+        let cells = self.topology.partitions.read();
         if let Some(cell) = cells.get(partition)
             && let Some(Ok(effect)) = effect::decode(effects).next()
             && let Some(key) = effect.key()

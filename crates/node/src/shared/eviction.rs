@@ -290,7 +290,7 @@ impl Shared {
             return if evictor.is_empty() { Attempt::NothingLeft } else { Attempt::NotThisOne };
         };
         let mut state = cell.state.lock();
-        let mut events = self.happened.lock();
+        let mut events = self.events.unpublished.lock();
         let notes = self.events().is_on().then_some(&mut *events);
         if !state.evict((evictor.policy(), victim), wall, now, notes) {
             drop((state, events));

@@ -56,7 +56,7 @@ impl Shared {
     }
 
     fn fill_clients(&self, info: &mut InfoData) {
-        let clients = self.clients.lock();
+        let clients = self.clients.records.lock();
         info.clients.connected = clients.len() as u64;
         info.clients.blocked = self.waiting_clients().len() as u64;
         info.clients.maxclients = self.platform.limits().clients_max as u64;

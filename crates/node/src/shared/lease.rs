@@ -3,14 +3,34 @@
 use super::Shared;
 use super::mail::Mail;
 use crate::base::reply_to::{Delivery, ReplyTo};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use stdx::{Mono, planted};
+
+/// What decides, beside the lease, whether this node serves.
+#[derive(Default)]
+pub(crate) struct Serving {
+    /// The map has no other member: no node could take over, so no lease is needed.
+    pub(super) is_sole_member: AtomicBool,
+    /// There has been no lease for so long that the quorum must be lost, or out of reach.
+    is_cut_off: AtomicBool,
+    is_fenced: AtomicBool,
+    /// The node is about to stop: its coordinator hands over every partition that has a replica.
+    hands_over_all: AtomicBool,
+    is_loading: AtomicBool,
+}
 
 impl Shared {
+    /// See [`Shared::set_loading`].
+    #[inline]
+    pub(crate) fn is_loading(&self) -> bool {
+        self.serving.is_loading.load(Ordering::Acquire)
+    }
+
     /// Stops serving until a restart, whatever map and lease say: acknowledged writes would not be durable.
     pub fn fence(&self) {
-        self.is_fenced.store(true, Ordering::SeqCst);
+        self.serving.is_fenced.store(true, Ordering::SeqCst);
         self.lease.revoke();
-        self.is_sole_member.store(false, Ordering::SeqCst);
+        self.serving.is_sole_member.store(false, Ordering::SeqCst);
         self.give_up_replies();
         self.changed();
     }
@@ -26,5 +46,57 @@ impl Shared {
         for (worker, deliveries) in mail.into_iter().enumerate() {
             self.post(worker, Mail::Deliver(deliveries));
         }
+    }
+
+    /// Asks full nodes to take replicas without waiting for a down member: this stopping node has the last.
+    pub fn ask_for_copies(&self) {
+        self.post(0, Mail::AskForCopies);
+    }
+
+    /// Makes the [`crate::Coordinator`] hand over every partition that has a replica, before shutdown.
+    pub fn hand_over_all(&self) {
+        self.serving.hands_over_all.store(true, Ordering::Release);
+    }
+
+    /// Whether [`Shared::hand_over_all`] has been called.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.serving.hands_over_all.load(Ordering::Acquire)
+    }
+
+    /// Whether this node may serve what it owns at `now`: it holds a lease, or is alone.
+    pub fn may_serve(&self, now: Mono) -> bool {
+        self.lease.holds(now)
+            || self.serving.is_sole_member.load(Ordering::Acquire)
+            || planted("serve-without-lease")
+    }
+
+    /// Whether the lease still held at `after`, a time after a command ran; if not, its reads may be stale.
+    pub(crate) fn may_still_serve(&self, after: Mono) -> bool {
+        self.lease.has_lasted(after) || self.may_serve(after) || planted("check-the-lease-first")
+    }
+
+    /// Sets whether the lease is considered lost. Commands are then refused at once instead of deferred, and
+    /// stale reads are served if they are enabled.
+    pub fn set_cut_off(&self, is_cut_off: bool) {
+        if self.serving.is_cut_off.swap(is_cut_off, Ordering::AcqRel) != is_cut_off {
+            if is_cut_off {
+                self.give_up_replies();
+            }
+            self.changed();
+        }
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.serving.is_cut_off.load(Ordering::Acquire)
+    }
+
+    /// Whether [`Shared::fence`] was called.
+    pub fn is_fenced(&self) -> bool {
+        self.serving.is_fenced.load(Ordering::SeqCst)
+    }
+
+    /// While data is being loaded, most commands are refused with LOADING.
+    pub fn set_loading(&self, loading: bool) {
+        self.serving.is_loading.store(loading, Ordering::Release);
     }
 }

@@ -9,10 +9,9 @@ mod reservations;
 
 pub use self::reservations::Reservation;
 use self::reservations::Reservations;
-use crate::partition::data_meter::DataMeter;
-
 use super::{Shared, Waker};
 use crate::base::platform::Limits;
+use crate::partition::data_meter::DataMeter;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,6 +19,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use stdx::{Mono, planted};
+use store::Garbage;
 
 /// A request or reply above this size is large: it may have to wait for memory.
 pub const LARGE_BYTES: usize = 256 * 1024;
@@ -230,6 +230,13 @@ impl Shared {
         for queue in [&self.memory.client_reservations, &self.memory.peer_reservations] {
             queue.grant(self.transit_budget().saturating_sub(self.transit_bytes()));
             queue.pass_slow_holders(self.transit_ceiling() / PASSING_SHARE);
+        }
+    }
+
+    /// Frees what changes have left behind, here if that is quick. No partition must be locked.
+    pub(crate) fn free(&self, garbage: Garbage) {
+        if garbage.is_slow_to_free() {
+            self.platform.discard(garbage);
         }
     }
 }

@@ -6,22 +6,52 @@ use super::routing::Routing;
 use crate::base::reply_to::{Delivery, ReplyTo};
 use crate::base::stats::Counter;
 use crate::partition::Aftermath;
+use crate::partition::journal::Kept;
+use crate::partition::locks::PartitionLocks;
+use crate::shared::NodeConfig;
 use cluster::FeatureLevel;
 use cluster::map::{Assignment, ClusterMap, MemberState};
+use parking_lot::RwLock;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use stdx::{Epoch, NodeId, PartitionId, Seq};
 
 /// Deliveries for the clients of each worker.
 type Letters = [Vec<(ReplyTo, Delivery)>];
 
+/// The partitions, and what the map applied last says of them.
+pub(crate) struct Topology {
+    pub(super) partitions: RwLock<Arc<PartitionLocks>>,
+    /// Id of the cluster that the partitions belong to.
+    cells_of: AtomicU64,
+    routing: RwLock<Arc<Routing>>,
+    routing_version: AtomicU64,
+    /// All members support transactions.
+    has_transactions: AtomicBool,
+    /// All members have flow control on links, and replace slow replicas.
+    has_flow_control: AtomicBool,
+}
+
+impl Topology {
+    pub(super) fn new(config: &NodeConfig) -> Topology {
+        Topology {
+            partitions: RwLock::new(Arc::new(PartitionLocks::new(0, 0, config.workers))),
+            cells_of: AtomicU64::new(0),
+            routing: RwLock::new(Arc::new(Routing::new(Arc::default(), config.node))),
+            routing_version: AtomicU64::new(0),
+            has_transactions: AtomicBool::new(false),
+            has_flow_control: AtomicBool::new(false),
+        }
+    }
+}
+
 impl Shared {
     /// Applies a newer map: every partition whose epoch changed takes its new role, then routing follows.
     pub fn apply_map(&self, map: Arc<ClusterMap>) {
-        if map.version.0 <= self.routing_version.load(Ordering::Acquire) {
+        if map.version.0 <= self.topology.routing_version.load(Ordering::Acquire) {
             return;
         }
-        match self.routing_version.load(Ordering::Acquire) {
+        match self.topology.routing_version.load(Ordering::Acquire) {
             0 => self.users.follow_first(&map.users),
             _ => drop(self.users.follow(&map.users)),
         }
@@ -32,21 +62,25 @@ impl Shared {
         // A lease is needed as soon as there is another node that could take over.
         let is_sole = map.is_sole_member(self.me());
         if !is_sole {
-            self.is_sole_member.store(false, Ordering::Release);
+            self.serving.is_sole_member.store(false, Ordering::Release);
         }
-        self.has_transactions.store(map.feature_level() >= FeatureLevel::TRANSACTIONS, Ordering::Relaxed);
-        self.has_flow_control.store(map.feature_level() >= FeatureLevel::FLOW_CONTROL, Ordering::Relaxed);
+        self.topology
+            .has_transactions
+            .store(map.feature_level() >= FeatureLevel::TRANSACTIONS, Ordering::Relaxed);
+        self.topology
+            .has_flow_control
+            .store(map.feature_level() >= FeatureLevel::FLOW_CONTROL, Ordering::Relaxed);
         self.count(self.config.workers, Counter::LastCopiesLost, map.lost_since(&before) as u64);
         self.take_roles(&before, &map, is_sole, &mut mail);
-        *self.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
-        self.is_sole_member.store(is_sole, Ordering::SeqCst);
+        *self.topology.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
+        self.serving.is_sole_member.store(is_sole, Ordering::SeqCst);
         if self.is_fenced() {
             // Checked after the store, since the node may have been fenced concurrently.
-            self.is_sole_member.store(false, Ordering::SeqCst);
+            self.serving.is_sole_member.store(false, Ordering::SeqCst);
         }
-        self.routing_version.store(map.version.0, Ordering::Release);
+        self.topology.routing_version.store(map.version.0, Ordering::Release);
         // What a new role waits for may be durable already.
-        if self.journal.read().is_some() {
+        if self.durability.journal.read().is_some() {
             self.journal_is_durable(0);
         }
         for (worker, deliveries) in mail.into_iter().enumerate() {
@@ -137,6 +171,68 @@ impl Shared {
             mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Bytes(Vec::new())));
         }
         aftermath.garbage.into_iter().for_each(|garbage| self.free(garbage));
+    }
+
+    /// The map applied last.
+    pub fn map(&self) -> Arc<ClusterMap> {
+        Arc::clone(&self.topology.routing.read().map)
+    }
+
+    pub(crate) fn cells(&self) -> Arc<PartitionLocks> {
+        Arc::clone(&self.topology.partitions.read())
+    }
+
+    pub(crate) fn routing(&self) -> Arc<Routing> {
+        Arc::clone(&self.topology.routing.read())
+    }
+
+    pub(crate) fn routing_version(&self) -> u64 {
+        self.topology.routing_version.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn cluster_of_cells(&self) -> u64 {
+        self.topology.cells_of.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn make_cells(&self, cluster_id: u64, partitions: u16) {
+        let mut cells = self.topology.partitions.write();
+        if self.topology.cells_of.swap(cluster_id, Ordering::AcqRel) == cluster_id
+            && cells.len() == partitions
+        {
+            return;
+        }
+        debug_assert!(
+            cells.len() == 0,
+            "a node stays with its cluster, whose number of partitions never changes"
+        );
+        let seed = stdx::hash::mix64(self.hash_key ^ stdx::hash::mix64(cluster_id));
+        self.hash_seed.store(seed, Ordering::Release);
+        let made = PartitionLocks::new(partitions, seed, self.config.workers);
+        for cell in made.iter() {
+            let mut state = cell.state.lock();
+            (state.invalidations, state.meter) =
+                (self.listeners.invalidations(), Arc::clone(&self.memory.data));
+        }
+        if let Some(journal) = &*self.durability.journal.read() {
+            journal.cluster(cluster_id, partitions);
+            for cell in made.iter() {
+                cell.state.lock().kept =
+                    Some(Kept::new(journal, &self.durability.awaiting, cell.id, partitions));
+            }
+        }
+        *cells = Arc::new(made);
+    }
+
+    /// Whether every member is at [`cluster::FeatureLevel::FLOW_CONTROL`].
+    #[inline]
+    pub(crate) fn has_flow_control(&self) -> bool {
+        self.topology.has_flow_control.load(Ordering::Relaxed)
+    }
+
+    /// Whether every member understands the messages and records of transactions.
+    #[inline]
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.topology.has_transactions.load(Ordering::Relaxed)
     }
 }
 

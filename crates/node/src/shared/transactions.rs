@@ -13,16 +13,11 @@ pub(super) fn no_partitions() -> Box<[AtomicU64]> {
 }
 
 impl Shared {
-    /// Whether every member understands the messages and records of transactions.
-    #[inline]
-    pub(crate) fn has_transactions(&self) -> bool {
-        self.has_transactions.load(Ordering::Relaxed)
-    }
-
     /// Whether a write to several partitions needs a transaction, lest a failure keep only part of it.
     pub(crate) fn needs_prepare(&self) -> bool {
         self.has_transactions()
-            && (!self.is_sole_member.load(Ordering::Acquire) || self.journal.read().is_some())
+            && (!self.serving.is_sole_member.load(Ordering::Acquire)
+                || self.durability.journal.read().is_some())
     }
 
     /// A partition has a branch or an outcome record. Its mutex must be held.

@@ -364,7 +364,7 @@ impl Clients {
     /// Records whether a client is blocked, for INFO, CLIENT LIST and CLIENT UNBLOCK.
     pub(super) fn note_blocked(&mut self, env: &Env, reply_to: ReplyTo, is_blocked: bool) {
         let Owner::Connection(key) = reply_to.owner else { return };
-        let mut all = env.shared.blocked.lock();
+        let mut all = env.shared.clients.blocked.lock();
         if is_blocked {
             all.insert((reply_to.worker, key));
         } else {

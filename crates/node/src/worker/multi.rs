@@ -29,7 +29,6 @@ use commands::table::lookup;
 use commands::{Args, Command, Run, transaction as texts};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
-use std::sync::atomic::Ordering;
 use stdx::PartitionId;
 
 /// What EXEC still has to do when its keyed commands have been run.
@@ -429,7 +428,7 @@ impl Env {
 
     /// Feeds the commands of a transaction to MONITOR clients.
     fn show_queue(&self, connection: &Connection, queue: &[Queued]) {
-        if !self.shared.is_monitored.load(Ordering::Acquire) {
+        if !self.shared.is_monitored() {
             return;
         }
         for Queued { command, db, words } in queue {

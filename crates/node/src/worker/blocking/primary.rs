@@ -50,7 +50,7 @@ impl LocalRunner<'_> {
 
     /// Wakes clients for data that the client woken earlier never fetched; its node may have failed.
     pub(crate) fn sweep_blocked(&mut self) {
-        if !self.env.shared.has_blocked.load(Ordering::Relaxed) {
+        if !self.env.shared.clients.has_blocked.load(Ordering::Relaxed) {
             return;
         }
         let (me, workers) = (self.env.index, self.env.shared.config.workers);
@@ -67,7 +67,7 @@ impl LocalRunner<'_> {
             }
         }
         if !any && workers == 1 {
-            self.env.shared.has_blocked.store(false, Ordering::Relaxed);
+            self.env.shared.clients.has_blocked.store(false, Ordering::Relaxed);
         }
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
     }

@@ -10,7 +10,7 @@ use crate::base::reply_to::Delivery;
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
 use crate::base::subscriptions::{Outgoing, Subscriber};
-use crate::shared::ClientRecord;
+use crate::shared::clients::ClientRecord;
 use crate::worker::client::Clients;
 use crate::worker::env::Env;
 use crate::worker::queues::Queues;
@@ -34,7 +34,7 @@ impl Worker {
     /// Accepts a client, or returns the error to send before closing it.
     pub fn accept(&mut self, addr: String, laddr: String, fd: i32) -> Result<SlabId, &'static [u8]> {
         let peer = addr.parse::<SocketAddr>();
-        let mut clients = self.env.shared.clients.lock();
+        let mut clients = self.env.shared.clients.records.lock();
         let refusal = match peer {
             Ok(peer) if self.env.shared.refuses(peer.ip()) => Some(PROTECTED),
             _ if clients.len() >= self.env.limits.clients_max => Some(MAX_CLIENTS_REACHED),
@@ -135,7 +135,7 @@ impl Worker {
             return self.forget_connection(conn_id);
         };
         (connection.is_gone, connection.leaving, connection.flow.taken_bytes) = (true, 0, 0);
-        self.env.shared.clients.lock().remove(&connection.session.id);
+        self.env.shared.clients.records.lock().remove(&connection.session.id);
         self.clients.departed.push(conn_id);
     }
 
@@ -151,7 +151,7 @@ impl Worker {
     /// Removes a connection and its subscriptions.
     fn forget_connection(&mut self, conn_id: SlabId) {
         let Some(Some(connection)) = self.clients.connections.remove(conn_id) else { return };
-        self.env.shared.clients.lock().remove(&connection.session.id);
+        self.env.shared.clients.records.lock().remove(&connection.session.id);
         let who = Subscriber {
             worker: u16::try_from(self.env.index).expect("workers are few"),
             connection: conn_id,
@@ -164,8 +164,8 @@ impl Worker {
         self.env.end_monitoring(conn_id);
         self.notify.stop_tracking(&self.env, &mut self.queues, &mut self.peers, conn_id);
         self.clients.waits.retain(|wait| wait.connection != conn_id);
-        self.env.shared.blocked.lock().remove(&(who.worker, conn_id));
-        if let Some(paused) = &mut *self.env.shared.paused.lock() {
+        self.env.shared.clients.blocked.lock().remove(&(who.worker, conn_id));
+        if let Some(paused) = &mut *self.env.shared.clients.paused.lock() {
             paused.clients.remove(&(who.worker, conn_id));
         }
         self.forget_blocked(conn_id);
@@ -253,7 +253,7 @@ impl Env {
     /// Updates one CLIENT LIST record now: the client is about to read the list, or has changed its entry.
     pub(crate) fn refresh_record(&self, connection: &mut Connection) {
         connection.session.buffers = buffers_of(connection);
-        if let Some(record) = self.shared.clients.lock().get_mut(&connection.session.id) {
+        if let Some(record) = self.shared.clients.records.lock().get_mut(&connection.session.id) {
             record.info = connection.session.describe(self.now);
             record.described = self.now;
             record.is_authenticated = connection.session.authenticated;

@@ -46,7 +46,7 @@ impl Env {
         };
         let replicas = number(2).ok().filter(|replicas| *replicas >= 0).ok_or(texts::NOT_POSITIVE)?;
         let timeout = timeout(3)?;
-        let position = self.shared.journal.read().as_ref().map(|journal| journal.position());
+        let position = self.shared.durability.journal.read().as_ref().map(|journal| journal.position());
         if own && position.is_none() {
             return Err(texts::NO_LOG.to_owned());
         }
@@ -64,9 +64,10 @@ impl Env {
         match wanted {
             Wanted::Replicas(_) => (false, in_sync()),
             Wanted::Logs { position, .. } => {
-                let durable = self.shared.durable_up_to.load(std::sync::atomic::Ordering::Acquire);
+                let durable = self.shared.durability.durable_up_to.load(std::sync::atomic::Ordering::Acquire);
                 // Only with `appendfsync always` does a replica's confirmation say that its log is on disk.
-                let confirms = self.shared.journal.read().as_ref().is_some_and(|journal| journal.confirms());
+                let confirms =
+                    self.shared.durability.journal.read().as_ref().is_some_and(|journal| journal.confirms());
                 (position <= durable, if confirms { in_sync() } else { 0 })
             }
         }

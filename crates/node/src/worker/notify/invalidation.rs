@@ -239,7 +239,8 @@ impl Clients {
         let Some(id) = tracking.redirect else {
             return self.send_invalidation(env, queues, client, &invalidated, false);
         };
-        let place = env.shared.clients.lock().get(&id).map(|record| (record.worker, record.connection));
+        let place =
+            env.shared.clients.records.lock().get(&id).map(|record| (record.worker, record.connection));
         match place {
             Some((worker, other)) if usize::from(worker) == env.index => {
                 self.send_invalidation(env, queues, other, &invalidated, true);

@@ -53,7 +53,7 @@ impl Sender<'_> {
 
     /// Sends the event setting to all other nodes: CONFIG SET on one node applies it to the cluster.
     pub(crate) fn tell_wanted_events(&mut self) {
-        let asked_at = self.env.shared.events_asked_at.lock();
+        let asked_at = self.env.shared.events.configured_at.lock();
         // Read the configuration itself: another worker may just have cached the previous value.
         let letters = self.env.shared.platform.limits().events.letters();
         let words = Argv::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
@@ -77,12 +77,12 @@ impl Sender<'_> {
     pub(crate) fn publish_events(&mut self) {
         let events = self.env.shared.events();
         if events.is_on() && self.env.index != PUBLISHER {
-            if !self.env.shared.happened.lock().is_empty() {
+            if !self.env.shared.events.unpublished.lock().is_empty() {
                 // The publisher checks for events at the end of its turn.
                 self.env.shared.post(PUBLISHER, Mail::Publish(Vec::new()));
             }
         } else if events.is_on() {
-            let happened = std::mem::take(&mut *self.env.shared.happened.lock());
+            let happened = std::mem::take(&mut *self.env.shared.events.unpublished.lock());
             for event in happened {
                 event.messages(events, &mut |channel, message| {
                     let receivers =
@@ -143,7 +143,8 @@ impl LocalRunner<'_> {
 impl Env {
     /// Applies another node's event setting. Of concurrent settings, the later one wins on every node.
     fn take_wanted_events(&self, args: Args<'_>) {
-        let (mut asked_at, ours) = (self.shared.events_asked_at.lock(), self.shared.platform.limits().events);
+        let (mut asked_at, ours) =
+            (self.shared.events.configured_at.lock(), self.shared.platform.limits().events);
         if args.get(1) == Some(UNLESS_SET) && ours.is_on() {
             return;
         }

@@ -25,20 +25,20 @@ impl Env {
         if std::mem::replace(&mut connection.session.monitoring, true) {
             return;
         }
-        let mut monitors = self.shared.monitors.lock();
+        let mut monitors = self.shared.clients.monitors.lock();
         monitors.push(self.subscriber(conn_id));
-        self.shared.is_monitored.store(true, Ordering::Release);
+        self.shared.clients.is_monitored.store(true, Ordering::Release);
     }
 
     /// Ends MONITOR mode for a connection.
     pub(crate) fn end_monitoring(&self, key: SlabId) {
-        if !self.shared.is_monitored.load(Ordering::Acquire) {
+        if !self.shared.is_monitored() {
             return;
         }
         let who = self.subscriber(key);
-        let mut monitors = self.shared.monitors.lock();
+        let mut monitors = self.shared.clients.monitors.lock();
         monitors.retain(|other| *other != who);
-        self.shared.is_monitored.store(!monitors.is_empty(), Ordering::Release);
+        self.shared.clients.is_monitored.store(!monitors.is_empty(), Ordering::Release);
     }
 
     /// Shows a command of this session to all MONITOR clients.
@@ -50,7 +50,7 @@ impl Env {
     /// Shows a script before it runs, so that the commands that it calls appear after it.
     #[inline]
     pub(crate) fn show_script(&self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
-        if matches!(command.run, Run::Script(_)) && self.shared.is_monitored.load(Ordering::Acquire) {
+        if matches!(command.run, Run::Script(_)) && self.shared.is_monitored() {
             self.shared.show_to_all(monitor::line(self.wall, db, &session.addr, args));
         }
     }

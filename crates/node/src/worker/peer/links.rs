@@ -273,7 +273,7 @@ impl Worker {
                 }
             }
         }
-        if self.env.shared.has_blocked.load(Ordering::Relaxed) {
+        if self.env.shared.clients.has_blocked.load(Ordering::Relaxed) {
             let worker = u16::try_from(self.env.index).expect("workers are few");
             self.env.cells.iter().for_each(|cell| cell.state.lock().blocked.forget_link(worker, link_id));
         }

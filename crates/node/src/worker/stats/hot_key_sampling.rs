@@ -84,7 +84,7 @@ impl Sampler {
     fn take_sample(&mut self, env: &mut Env, command: &Command, args: Args<'_>) {
         let stands_for = self.advance(env.now, &mut env.random);
         if let Some(key) = command.key_positions(args).next().and_then(|index| args.get(index)) {
-            env.shared.hot_keys[env.index].lock().add(key, stands_for as f64, env.now);
+            env.shared.telemetry.hot_keys[env.index].lock().add(key, stands_for as f64, env.now);
         }
     }
 }

@@ -38,7 +38,7 @@ impl Env {
 
     fn log_latency(&self, command: &Command, ms: u64) {
         let name = if command.flags.has(Flags::FAST) { "fast-command" } else { "command" };
-        let mut events = self.shared.latency_events.lock();
+        let mut events = self.shared.telemetry.latency_events.lock();
         let event = events.entry(name.to_owned()).or_insert_with(|| LatencyEvent {
             name: name.to_owned(),
             samples: Vec::new(),

@@ -58,7 +58,7 @@ impl Env {
         args: Args<'_>,
         connection: Option<(SlabId, &Connection)>,
     ) -> bool {
-        if !self.shared.is_paused.load(std::sync::atomic::Ordering::Acquire) {
+        if !self.shared.is_paused() {
             return false;
         }
         let is_write = |command: &Command, args: Args<'_>| {
@@ -71,7 +71,7 @@ impl Env {
         let queue = transaction.filter(|_| command.name == "exec");
         let writes = is_write(command, args)
             || queue.is_some_and(|transaction| transaction.queue.iter().any(is_queued_write));
-        let mut paused = self.shared.paused.lock();
+        let mut paused = self.shared.clients.paused.lock();
         let Some(paused) = paused.as_mut().filter(|paused| paused.until > self.now) else { return false };
         let holds = (paused.what == Pause::All || writes) && command.name != "client|unpause";
         if holds && let Some((key, _)) = connection {
@@ -154,9 +154,7 @@ impl Cron {
             Some(pubsub::refused_while_subscribed(command.name))
         } else if session.monitoring && !monitor::allows(command) {
             Some(monitor::NO_KEYS.to_owned())
-        } else if env.shared.is_loading.load(std::sync::atomic::Ordering::Acquire)
-            && !command.flags.has(Flags::LOADING)
-        {
+        } else if env.shared.is_loading() && !command.flags.has(Flags::LOADING) {
             Some("LOADING Redis is loading the dataset in memory".to_owned())
         } else if connection.needs_room(command) && self.is_out_of_memory(env, queues) {
             Some(OUT_OF_MEMORY.to_owned())

@@ -7,7 +7,6 @@ use commands::acl::{User, check_command};
 use commands::session::ReplyMode;
 use commands::{Args, FastOp, Flags};
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 
 /// With a slow log threshold below this, every command is timed individually.
 const TIMED_RUN_US: i64 = 1_000;
@@ -46,9 +45,9 @@ impl FastPath<'_> {
             && matches!(session.reply_mode, ReplyMode::On)
             && !session.restricted_by_subscription()
             && !(0..TIMED_RUN_US).contains(&slow_us)
-            && !self.env.shared.is_paused.load(Ordering::Acquire)
-            && !self.env.shared.is_loading.load(Ordering::Acquire)
-            && !self.env.shared.is_monitored.load(Ordering::Acquire)
+            && !self.env.shared.is_paused()
+            && !self.env.shared.is_loading()
+            && !self.env.shared.is_monitored()
             && !self.env.wanted_events().tells_misses()
             && session.tracking.is_none()
             && !self.env.may_lack_replicas

@@ -1,8 +1,13 @@
-//! Adds entries to the slow log.
+//! The slow log, latency events, and the counters of hot and big keys.
 
 use super::Shared;
-use commands::host::SlowlogEntry;
+use crate::shared::big_keys::BigKeys;
+use crate::shared::hot_keys::HotKeys;
+use commands::host::{LatencyEvent, SlowlogEntry};
 use commands::{Args, Command};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::AtomicU64;
 use stdx::Wall;
 
 /// As Redis's slow log: arguments beyond this are summed up in the last one.
@@ -10,6 +15,30 @@ const SLOWLOG_ARGUMENTS_MAX: usize = 32;
 
 /// As Redis's slow log: longer arguments are cut.
 const SLOWLOG_ARGUMENT_BYTES_MAX: usize = 128;
+
+/// The slow log.
+#[derive(Debug, Default)]
+pub(crate) struct Slowlog {
+    pub(crate) next_id: u64,
+    pub(crate) entries: VecDeque<SlowlogEntry>,
+}
+
+/// What is recorded of slow commands, and of hot and big keys.
+#[derive(Default)]
+pub(crate) struct Telemetry {
+    pub(crate) slowlog: Mutex<Slowlog>,
+    pub(crate) latency_events: Mutex<BTreeMap<String, LatencyEvent>>,
+    /// By worker; the last entry is for reads outside the workers, which `reads_outside` counts.
+    pub(crate) hot_keys: Vec<Mutex<HotKeys>>,
+    pub(super) reads_outside: AtomicU64,
+    pub(super) big_keys: Mutex<BigKeys>,
+}
+
+impl Telemetry {
+    pub(super) fn new(workers: usize) -> Telemetry {
+        Telemetry { hot_keys: (0..=workers).map(|_| Mutex::default()).collect(), ..Telemetry::default() }
+    }
+}
 
 impl Shared {
     /// Adds a command, with its time, duration and client, to the slow log of at most `len_max` entries.
@@ -38,7 +67,7 @@ impl Shared {
             }
             arguments.push(argument);
         }
-        let mut log = self.slowlog.lock();
+        let mut log = self.telemetry.slowlog.lock();
         let entry = SlowlogEntry {
             id: log.next_id,
             at,
