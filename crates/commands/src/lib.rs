@@ -7,7 +7,6 @@
 //! Must not know connections or disk.
 
 pub mod acl;
-pub mod across;
 pub mod agree;
 pub mod args;
 pub mod bitmap;
@@ -17,6 +16,7 @@ pub mod cluster_commands;
 pub mod config_commands;
 pub mod connection;
 pub mod context;
+pub mod cross_shard;
 mod distinct;
 pub mod docs;
 pub mod error;
