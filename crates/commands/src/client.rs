@@ -12,7 +12,7 @@ use crate::server::rows::{
     reply_help, subcommand_syntax_error,
 };
 use crate::session::{ReplyMode, SessionCtx};
-use crate::table::{Categories, Command, Group, Run};
+use crate::table::{Categories, Command, Group, Properties, Run};
 use protocol::Reply;
 use std::time::Duration;
 
@@ -20,8 +20,13 @@ use std::time::Duration;
 pub(crate) const INVALID_NAME: &str =
     "ERR Client names cannot contain spaces, newlines or special characters.";
 
-const BASE: Command =
-    Command { group: Group::Connection, categories: Categories::CONNECTION, flags: SESSION, ..EMPTY };
+const BASE: Command = Command {
+    group: Group::Connection,
+    categories: Categories::CONNECTION,
+    flags: SESSION,
+    properties: Properties::CLIENT_SUBCOMMAND.with(Properties::CHANGES_CLIENT_INFO),
+    ..EMPTY
+};
 
 /// The rows of this family.
 pub const COMMANDS: &[Command] = &[Command {
@@ -41,6 +46,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: 3,
         since: "6.0.0",
         summary: "Instructs the server whether to track the keys in the next request.",
+        properties: BASE.properties.with(Properties::CHANGES_TRACKING),
         run: Run::Session(tracking::caching),
         ..BASE
     },
@@ -165,6 +171,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "6.0.0",
         complexity: "O(1). Some options may introduce additional complexity.",
         summary: "Controls server-assisted client-side caching for the connection.",
+        properties: BASE.properties.with(Properties::CHANGES_TRACKING),
         run: Run::Session(tracking::tracking),
         ..BASE
     },
@@ -193,6 +200,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "6.2.0",
         complexity: "O(N) Where N is the number of paused clients",
         summary: "Resumes processing commands from paused clients.",
+        properties: BASE.properties.with(Properties::ENDS_PAUSE),
         run: Run::Session(unpause),
         ..BASE
     },

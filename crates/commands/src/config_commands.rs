@@ -10,7 +10,7 @@ use crate::server::rows::{
     ADMIN, ALL_NODES_SUCCEED, EMPTY, HELP_SUMMARY, LOADING_STALE, SYNTAX_ERROR, reply_help,
 };
 use crate::session::SessionCtx;
-use crate::table::{Command, Run};
+use crate::table::{Command, Properties, Run};
 use protocol::Reply;
 use std::collections::BTreeSet;
 
@@ -65,6 +65,8 @@ const SUBCOMMANDS: &[Command] = &[
         complexity: "O(N) when N is the number of configuration parameters provided",
         summary: "Sets configuration parameters in-flight.",
         tips: ALL_NODES_SUCCEED,
+        is_secret: is_credential,
+        properties: Properties::SETS_CONFIG,
         run: Run::Session(set),
         ..BASE
     },
@@ -142,4 +144,9 @@ fn rewrite(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
         Ok(()) => reply.ok(),
         Err(reason) => reply.error(&format!("ERR {reason}")),
     }
+}
+
+/// Whether an argument of CONFIG SET is the value of a directive that holds credentials.
+fn is_credential(args: Args<'_>, index: usize) -> bool {
+    index >= 3 && ["requirepass", "masterauth", "masteruser"].iter().any(|name| args.is(index - 1, name))
 }

@@ -10,7 +10,7 @@ use crate::client::{INVALID_NAME, list, valid_name};
 use crate::info::REDIS_VERSION;
 use crate::server::rows::{EMPTY, LOADING_STALE_FAST, NOT_AN_INTEGER, OPEN, SYNTAX_ERROR};
 use crate::session::{ChannelKind, ReplyMode, SessionCtx};
-use crate::table::{Categories, Command, Flags, Group, Run};
+use crate::table::{Categories, Command, Flags, Group, Properties, Run};
 use protocol::{Reply, Version};
 use std::sync::Arc;
 use stdx::limits::DATABASES;
@@ -38,6 +38,8 @@ pub const COMMANDS: &[Command] = &[
         flags: OPEN,
         since: "6.0.0",
         summary: "Handshakes with the Redis server.",
+        is_secret: is_hello_secret,
+        properties: Properties::CHANGES_CLIENT_INFO,
         run: Run::Session(hello),
         ..BASE
     },
@@ -48,6 +50,8 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N) where N is the number of passwords defined for the user",
         summary: "Authenticates the connection.",
+        is_secret: |_, index| index >= 1,
+        properties: Properties::CHANGES_CLIENT_INFO,
         run: Run::Session(auth),
         ..BASE
     },
@@ -58,6 +62,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Returns the server's liveliness response.",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
+        properties: Properties::ALLOWED_WHILE_SUBSCRIBED,
         run: Run::Session(ping),
         ..BASE
     },
@@ -76,6 +81,7 @@ pub const COMMANDS: &[Command] = &[
         flags: LOADING_STALE_FAST,
         since: "1.0.0",
         summary: "Changes the selected database.",
+        properties: Properties::CHANGES_CLIENT_INFO.with(Properties::SELECTS_DB),
         run: Run::Session(select),
         ..BASE
     },
@@ -85,6 +91,7 @@ pub const COMMANDS: &[Command] = &[
         flags: OPEN,
         since: "1.0.0",
         summary: "Closes the connection.",
+        properties: Properties::NOT_QUEUED.with(Properties::ALLOWED_WHILE_SUBSCRIBED),
         run: Run::Session(quit),
         ..BASE
     },
@@ -94,6 +101,11 @@ pub const COMMANDS: &[Command] = &[
         flags: OPEN,
         since: "6.2.0",
         summary: "Resets the connection.",
+        properties: Properties::NOT_QUEUED
+            .with(Properties::ALLOWED_WHILE_SUBSCRIBED)
+            .with(Properties::CHANGES_CLIENT_INFO)
+            .with(Properties::UNSUBSCRIBES)
+            .with(Properties::RESETS_CONNECTION),
         run: Run::Session(reset),
         ..BASE
     },
@@ -113,6 +125,7 @@ pub const COMMANDS: &[Command] = &[
         name: "asking",
         flags: Flags::FAST,
         summary: "Signals that a cluster client is following an -ASK redirect.",
+        properties: Properties::SETS_ASKING,
         run: Run::Session(asking),
         ..CLUSTER_BASE
     },
@@ -290,4 +303,9 @@ fn readwrite(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
 fn asking(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     ctx.session.asking = true;
     reply.ok();
+}
+
+/// Whether an argument of HELLO is the user name or the password after AUTH.
+fn is_hello_secret(args: Args<'_>, index: usize) -> bool {
+    (2..args.len()).any(|at| args.is(at, "auth") && (at + 1..=at + 2).contains(&index))
 }

@@ -6,11 +6,34 @@
 use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::CommandError;
-use crate::generic::rename::destination_of_copy;
 use crate::table::{Command, KeyFlags, lookup};
 use effect::RecordBuilder;
 use protocol::Reply;
 use std::collections::BTreeMap;
+
+/// How a command runs when its keys have several primaries, unless its [`crate::Run`] splits it.
+#[derive(Clone, Copy, Debug)]
+pub enum CrossShard {
+    /// On copies of its operands.
+    Copies,
+    /// On copies; the function gives the destination's database, if the arguments name one.
+    CopiesToDb(fn(Args<'_>) -> Option<u8>),
+    /// As this blocking command, key by key: see [`waiting_form`].
+    AsBlocking(&'static str),
+    /// Pops from the first list and pushes to the second.
+    ListMove(ListEnds),
+    /// Moves the member in argument 3 from the first set to the second.
+    SetMove,
+}
+
+/// Between which ends of two lists a command moves an element.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ListEnds {
+    /// Argument 3 names the source's end, and argument 4 the destination's.
+    InArguments,
+    /// From the right to the left.
+    RightToLeft,
+}
 
 /// A key that a command names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,7 +72,7 @@ pub struct Transfer {
 
 /// The distinct keys that a command names.
 pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a>> {
-    let other_db = if command.name == "copy" { destination_of_copy(args) } else { None };
+    let other_db = if let CrossShard::CopiesToDb(db_of) = command.cross_shard { db_of(args) } else { None };
     let mut all: BTreeMap<(u8, &[u8]), bool> = BTreeMap::new();
     for (at, flags) in command.keys_with_flags(args) {
         let Some(key) = args.get(at) else { continue };
@@ -64,12 +87,8 @@ pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a
 /// The blocking variant of this command, whose timeout is argument 1. Unlike this command, it can run on a
 /// subset of its keys.
 pub fn waiting_form(command: &Command) -> Option<&'static Command> {
-    let name: &[u8] = match command.name {
-        "lmpop" => b"blmpop",
-        "zmpop" => b"bzmpop",
-        _ => return None,
-    };
-    lookup(name)
+    let CrossShard::AsBlocking(name) = command.cross_shard else { return None };
+    lookup(name.as_bytes())
 }
 
 /// How a command moves an element, or what is wrong with its arguments; `None` if it moves none.
@@ -86,10 +105,12 @@ pub fn transfer(command: &Command, args: Args<'_>) -> Option<Result<Transfer, Co
         add: if pushes_left { b"LPUSH" } else { b"RPUSH" },
         take: if pops_left { b"LPOP" } else { b"RPOP" },
     };
-    Some(match command.name {
-        "lmove" | "blmove" => is_left(3).and_then(|pops_left| Ok(of_lists(pops_left, is_left(4)?))),
-        "rpoplpush" | "brpoplpush" => Ok(of_lists(false, true)),
-        "smove" => {
+    Some(match command.cross_shard {
+        CrossShard::ListMove(ListEnds::InArguments) => {
+            is_left(3).and_then(|pops_left| Ok(of_lists(pops_left, is_left(4)?)))
+        }
+        CrossShard::ListMove(ListEnds::RightToLeft) => Ok(of_lists(false, true)),
+        CrossShard::SetMove => {
             Ok(Transfer { look: b"SISMEMBER", index: None, len: b"SCARD", add: b"SADD", take: b"SREM" })
         }
         _ => return None,

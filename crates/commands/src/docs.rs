@@ -169,7 +169,7 @@ fn place(row: &Command) -> &'static str {
         Run::Read(_) | Run::Write(_) | Run::Blocking(_) if !may_name_several_keys(row) => "primary",
         Run::Read(_) | Run::Write(_) | Run::Blocking(_) | Run::Script(_) | Run::Fanout { .. } => "primaries",
         Run::Partitions { .. } | Run::Scan | Run::Nodes { .. } | Run::Agree(_) => "cluster",
-        Run::Session(_) | Run::Connection | Run::Container => "node",
+        Run::Session(_) | Run::Connection(_) | Run::Container => "node",
     }
 }
 

@@ -1,16 +1,20 @@
 //! Keyspace events: what a command has done to a key, by the names that Redis has for it.
 //!
 //! Events are derived from the command and its effects; handlers know nothing of them. Each changed key gets
-//! the command's event ([`name_of`]), then `del` if that removed the key. Some events have their own names
+//! the event in the row ([`EventRule`]), then `del` if that removed the key. Some events have their own names
 //! whatever the command: setting a TTL, expiry, eviction, new keys.
 
 mod before;
+mod rule;
 
 pub use before::Before;
+pub use rule::EventRule;
+pub(crate) use rule::{adds, list_event};
 
 use crate::args::Args;
-use crate::table::{Command, Group};
+use crate::table::{Command, Group, ListEnds};
 use effect::{Cause, Effect, StreamChange};
+use rule::Name;
 
 /// Which events are published, as bits (`notify-keyspace-events`).
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -180,10 +184,13 @@ pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Ve
         let mut push = |name, class| out.push(Event { db, key: key.to_vec(), name, class });
         match effect {
             // However it is done, an element that moves within one list is pushed and popped.
-            Effect::SpliceList { .. } if rotates(command, args) => {
+            Effect::SpliceList { .. }
+                if let Name::ListMove(ends) = command.event.name
+                    && args.at(1) == args.at(2) =>
+            {
                 if is_first {
-                    push(name_by_end(command, args, true), Events::LIST);
-                    push(name_by_end(command, args, false), Events::LIST);
+                    push(name_by_end(ends, args, true), Events::LIST);
+                    push(name_by_end(ends, args, false), Events::LIST);
                 }
             }
             Effect::Remove { cause: Cause::Expired, .. } => {
@@ -192,7 +199,7 @@ pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Ve
             }
             Effect::Remove { cause: Cause::Evicted, .. } => push("evicted", Events::EVICTED),
             Effect::Remove { .. } => match name_of(command, args, &effect) {
-                Some((name, class)) if takes_away(command) => {
+                Some((name, class)) if command.event.precedes_del => {
                     if is_first {
                         push(name, class);
                     }
@@ -210,7 +217,7 @@ pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Ve
             }
             _ => {
                 if let Some((name, class)) = name_of(command, args, &effect)
-                    && (is_first || matches!(command.name, "mset" | "msetnx"))
+                    && (is_first || command.event.repeats)
                 {
                     push(name, class);
                     if sets_deadline(command, args, &effect) {
@@ -222,125 +229,44 @@ pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Ve
     }
 }
 
-/// Whether it moves an element of a list to the same list.
-fn rotates(command: &Command, args: Args<'_>) -> bool {
-    matches!(command.name, "lmove" | "blmove" | "rpoplpush" | "brpoplpush") && args.at(1) == args.at(2)
-}
-
 /// Whether SET or a variant set a TTL, rather than kept one.
 fn sets_deadline(command: &Command, args: Args<'_>, effect: &Effect<'_>) -> bool {
     let kept = || args.tail(3).iter().any(|word| word.eq_ignore_ascii_case(b"keepttl"));
-    matches!(command.name, "set" | "setex" | "psetex")
-        && matches!(effect, Effect::SetString { expire_at: Some(_), .. })
-        && !kept()
-}
-
-/// Whether the command takes elements, so that its own event comes before `del`.
-fn takes_away(command: &Command) -> bool {
-    match command.group {
-        Group::List => !matches!(command.name, "lset"),
-        Group::Hash => command.name == "hdel" || expires_fields(command),
-        Group::Set => matches!(command.name, "srem" | "spop" | "smove"),
-        Group::SortedSet => command.name.starts_with("zrem") || command.name.contains("pop"),
-        _ => false,
-    }
-}
-
-/// Whether the command sets TTLs of hash fields; a time in the past deletes them.
-fn expires_fields(command: &Command) -> bool {
-    matches!(command.name, "hexpire" | "hexpireat" | "hpexpire" | "hpexpireat")
+    command.event.sets_ttl && matches!(effect, Effect::SetString { expire_at: Some(_), .. }) && !kept()
 }
 
 /// Name and class of the event of a command, for the key of this effect.
 fn name_of(command: &Command, args: Args<'_>, effect: &Effect<'_>) -> Option<(&'static str, u32)> {
-    let adds = match effect {
-        Effect::SpliceList { elements, .. } => !elements.is_empty(),
-        Effect::PutElements { .. } => true,
-        _ => false,
-    };
-    let name = match command.name {
-        "setex" | "psetex" | "setnx" | "mset" | "msetnx" | "getset" | "bitop" => "set",
-        "incr" | "decr" | "decrby" => "incrby",
-        "setbit" | "bitfield" => "setbit",
-        "pfmerge" => "pfadd",
-        "pfdebug" => return None,
-        "hmset" | "hsetnx" => "hset",
-        _ if expires_fields(command) => match effect {
-            Effect::ExpireFields { .. } => "hexpire",
-            _ => "hdel",
-        },
-        "lpushx" => "lpush",
-        "rpushx" => "rpush",
-        "blpop" => "lpop",
-        "brpop" => "rpop",
-        "lmpop" | "blmpop" | "lmove" | "blmove" | "rpoplpush" | "brpoplpush" => {
-            name_by_end(command, args, adds)
-        }
-        "smove" => {
-            if adds {
-                "sadd"
-            } else {
-                "srem"
-            }
-        }
-        "zadd" if args.tail(2).iter().any(|word| word.eq_ignore_ascii_case(b"incr")) => "zincr",
-        "zincrby" => "zincr",
-        "geoadd" => "zadd",
-        "bzpopmin" => "zpopmin",
-        "bzpopmax" => "zpopmax",
-        "zmpop" | "bzmpop" => {
-            if args.iter().any(|word| word.eq_ignore_ascii_case(b"MAX")) {
-                "zpopmax"
-            } else {
-                "zpopmin"
-            }
-        }
-        "georadius" | "georadiusbymember" => "georadiusstore",
-        "rename" | "renamenx" => match effect {
-            Effect::Remove { .. } => "rename_from",
-            _ => "rename_to",
-        },
-        "move" => match effect {
-            Effect::Remove { .. } => "move_from",
-            _ => "move_to",
-        },
-        "copy" => "copy_to",
-        "sort" => "sortstore",
-        name => name,
+    let name = match command.event.name {
+        Name::Own => command.name,
+        Name::Silent => return None,
+        Name::Fixed(name) => name,
+        Name::Computed(name) => name(args, effect),
+        Name::KeyMove(from, _) if matches!(effect, Effect::Remove { .. }) => from,
+        Name::KeyMove(_, to) => to,
+        Name::ListMove(ends) => name_by_end(ends, args, adds(effect)),
     };
     Some((name, class_of(command)?))
 }
 
-/// The event of a command on lists whose ends are given by its arguments.
-fn name_by_end(command: &Command, args: Args<'_>, adds: bool) -> &'static str {
-    let is_left = match command.name {
-        "lmove" | "blmove" => args.is(if adds { 4 } else { 3 }, "LEFT"),
-        "rpoplpush" | "brpoplpush" => adds,
-        _ => {
-            let is_end =
-                |word: &&[u8]| word.eq_ignore_ascii_case(b"LEFT") || word.eq_ignore_ascii_case(b"RIGHT");
-            args.iter().rfind(is_end).is_some_and(|word| word.eq_ignore_ascii_case(b"LEFT"))
-        }
-    };
-    match (adds, is_left) {
-        (true, true) => "lpush",
-        (true, false) => "rpush",
-        (false, true) => "lpop",
-        (false, false) => "rpop",
+/// The event of the push (`adds`) or of the pop that moves an element between lists.
+fn name_by_end(ends: ListEnds, args: Args<'_>, adds: bool) -> &'static str {
+    match ends {
+        ListEnds::InArguments => list_event(adds, args.is(if adds { 4 } else { 3 }, "LEFT")),
+        ListEnds::RightToLeft => list_event(adds, adds),
     }
 }
 
 /// The event for a stream change. The change does not show whether a consumer is new: see [`Before`].
 fn name_of_change(command: &Command, change: &StreamChange<'_>) -> Option<&'static str> {
-    Some(match (change, command.name) {
-        (StreamChange::Append { .. }, _) => "xadd",
-        (StreamChange::Delete { .. }, _) => "xdel",
-        (StreamChange::Trim { .. }, _) => "xtrim",
-        (StreamChange::SetId { .. }, _) => "xsetid",
-        (StreamChange::PutGroup { .. }, "xgroup|create") => "xgroup-create",
-        (StreamChange::PutGroup { .. }, "xgroup|setid") => "xgroup-setid",
-        (StreamChange::RemoveGroup { .. }, _) => "xgroup-destroy",
-        (StreamChange::RemoveConsumer { .. }, _) => "xgroup-delconsumer",
+    Some(match change {
+        StreamChange::Append { .. } => "xadd",
+        StreamChange::Delete { .. } => "xdel",
+        StreamChange::Trim { .. } => "xtrim",
+        StreamChange::SetId { .. } => "xsetid",
+        StreamChange::PutGroup { .. } => command.event.on_put_group?,
+        StreamChange::RemoveGroup { .. } => "xgroup-destroy",
+        StreamChange::RemoveConsumer { .. } => "xgroup-delconsumer",
         _ => return None,
     })
 }

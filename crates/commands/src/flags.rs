@@ -1,4 +1,4 @@
-//! The bit sets of a command row: flags, ACL categories and what a command does with its keys.
+//! The bit sets of a command row: flags, properties, ACL categories and what a command does with its keys.
 //!
 //! Bit sets with named constants rather than slices of enums, so that a row is built in a `const` and a test
 //! of a flag on the hot path is one AND. The names are those that COMMAND INFO prints; the order of the
@@ -6,15 +6,30 @@
 
 macro_rules! bit_set {
     ($(#[$doc:meta])* $name:ident($inner:ty) { $($(#[$bit_doc:meta])* $bit:ident = $text:literal,)* }) => {
+        bit_set! { $(#[$doc])* $name($inner) { $($(#[$bit_doc])* $bit,)* } }
+
+        impl $name {
+            /// Every bit with its printed name, in printing order.
+            pub const ALL: &'static [($name, &'static str)] = &[$(($name::$bit, $text)),*];
+
+            /// The printed names of the bits in this set, in printing order.
+            pub fn names(self) -> impl Iterator<Item = &'static str> {
+                $name::ALL.iter().filter(move |(bit, _)| self.has(*bit)).map(|(_, text)| *text)
+            }
+
+            /// The bit with this printed name, whatever its case.
+            pub fn from_name(name: &[u8]) -> Option<$name> {
+                $name::ALL.iter().find(|(_, text)| text.as_bytes().eq_ignore_ascii_case(name)).map(|(bit, _)| *bit)
+            }
+        }
+    };
+    ($(#[$doc:meta])* $name:ident($inner:ty) { $($(#[$bit_doc:meta])* $bit:ident,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
         pub struct $name($inner);
 
         impl $name {
             bit_set!(@bits $inner, 0; $($(#[$bit_doc])* $bit,)*);
-
-            /// Every bit with its printed name, in printing order.
-            pub const ALL: &'static [($name, &'static str)] = &[$(($name::$bit, $text)),*];
 
             /// No bit at all.
             pub const NONE: $name = $name(0);
@@ -39,16 +54,6 @@ macro_rules! bit_set {
             #[inline]
             pub const fn has_any(self, other: $name) -> bool {
                 self.0 & other.0 != 0
-            }
-
-            /// The printed names of the bits in this set, in printing order.
-            pub fn names(self) -> impl Iterator<Item = &'static str> {
-                $name::ALL.iter().filter(move |(bit, _)| self.has(*bit)).map(|(_, text)| *text)
-            }
-
-            /// The bit with this printed name, whatever its case.
-            pub fn from_name(name: &[u8]) -> Option<$name> {
-                $name::ALL.iter().find(|(_, text)| text.as_bytes().eq_ignore_ascii_case(name)).map(|(bit, _)| *bit)
             }
         }
     };
@@ -103,6 +108,59 @@ bit_set! {
         MOVABLE_KEYS = "movablekeys",
         /// Allowed while a script runs too long.
         ALLOW_BUSY = "allow_busy",
+    }
+}
+
+bit_set! {
+    /// What the server must know about a command besides its flags. COMMAND never shows these.
+    Properties(u32) {
+        /// Takes about constant time with the usual few arguments, although its complexity is not O(1). With
+        /// many, it merely ends the batch that shares a clock reading.
+        USUALLY_CONSTANT_TIME,
+        /// May wake a blocked client although its group and flags do not imply it.
+        WAKES_CLIENTS,
+        /// Appends a stream entry. Blocked readers are woken once after a run of such commands.
+        APPENDS_ENTRY,
+        /// Moves an element between two lists, and never blocks.
+        MOVES_LIST_ELEMENT,
+        /// Names one key, or an empty key and then a list of keys.
+        KEY_OR_KEY_LIST,
+        /// Runs at once inside MULTI.
+        NOT_QUEUED,
+        /// Allowed to a subscribed RESP2 client, which could not tell another reply from a message.
+        ALLOWED_WHILE_SUBSCRIBED,
+        /// Replies with subscription confirmations, which CLIENT REPLY does not suppress.
+        CONFIRMS_SUBSCRIPTION,
+        /// Ends subscriptions.
+        UNSUBSCRIBES,
+        /// Publishes to a shard channel.
+        PUBLISHES_TO_SHARD,
+        /// A subcommand of PUBSUB. A node that redirects clients answers it for itself only.
+        PUBSUB_SUBCOMMAND,
+        /// A subcommand of CLIENT. It sees an up-to-date client list, and does not use up CLIENT CACHING.
+        CLIENT_SUBCOMMAND,
+        /// May change what CLIENT LIST shows of its connection.
+        CHANGES_CLIENT_INFO,
+        /// Changes which of the following reads are tracked.
+        CHANGES_TRACKING,
+        /// Ends a CLIENT PAUSE, and so is never paused.
+        ENDS_PAUSE,
+        /// Selects the database in argument 1.
+        SELECTS_DB,
+        /// Sets the connection's ASKING flag, which any other command clears.
+        SETS_ASKING,
+        /// Resets the connection, including its watched keys.
+        RESETS_CONNECTION,
+        /// Changes directives.
+        SETS_CONFIG,
+        /// Adds the script in argument 2 to the script cache.
+        LOADS_SCRIPT,
+        /// Empties the script cache.
+        FLUSHES_SCRIPTS,
+        /// Needs `enable-debug-command`.
+        DEBUG,
+        /// A container that itself runs the subcommands that have no row.
+        PARSES_SUBCOMMANDS,
     }
 }
 

@@ -55,4 +55,4 @@ pub use args::Args;
 pub use context::{Access, Placed, ReadCtx, WriteCtx};
 pub use fast_op::FastOp;
 pub use gather::Gather;
-pub use table::{Command, FindError, Flags, Merge, Run, find, find_row};
+pub use table::{Command, ConnectionOp, FindError, Flags, Merge, Properties, Run, find, find_row};

@@ -5,7 +5,7 @@
 //! index under their full name (`client|kill`), so that one hash over the arguments finds either.
 
 use crate::args::Args;
-use crate::table::{Command, Run};
+use crate::table::{Command, Properties, Run};
 use crate::transaction::EXEC_REFUSED;
 use std::fmt;
 
@@ -76,7 +76,7 @@ pub fn find_row(name: &[u8], second: Option<&[u8]>, words: usize) -> Option<&'st
 /// To clients DEBUG is not a container: its row parses the subcommands itself, except those with a key.
 #[cold]
 fn itself(command: &'static Command) -> Option<&'static Command> {
-    (command.name == "debug").then_some(command)
+    command.has(Properties::PARSES_SUBCOMMANDS).then_some(command)
 }
 
 fn is_complete(command: &Command, words: usize) -> bool {

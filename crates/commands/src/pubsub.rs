@@ -10,19 +10,29 @@ use crate::glob;
 use crate::host::Host;
 use crate::server::rows::{EMPTY, HELP_SUMMARY, LOADING_STALE, SESSION, reply_help};
 use crate::session::{ChannelKind, SessionCtx};
-use crate::table::{Command, Flags, Group, KeyFlags, KeySpec, Keys, Merge, Run};
+use crate::table::{Command, Flags, Group, KeyFlags, KeySpec, Keys, Merge, Permission, Properties, Run};
 use protocol::Reply;
 
 /// Most names a connection may be subscribed to, all kinds together.
 pub const SUBSCRIPTIONS_MAX: usize = 1_000_000;
 
+/// The properties of the commands that subscribe or unsubscribe.
+const SUBSCRIPTION: Properties = Properties::ALLOWED_WHILE_SUBSCRIBED
+    .with(Properties::CONFIRMS_SUBSCRIPTION)
+    .with(Properties::CHANGES_CLIENT_INFO);
 const BASE: Command = Command { group: Group::PubSub, flags: SESSION.with(Flags::PUBSUB), ..EMPTY };
 const PUBLISH_BASE: Command = Command {
     arity: 3,
     flags: LOADING_STALE.with(Flags::FAST).with(Flags::PUBSUB).with(Flags::MAY_REPLICATE),
+    permission: Permission::Channel,
     ..BASE
 };
-const QUESTION: Command = Command { flags: LOADING_STALE.with(Flags::PUBSUB), since: "2.8.0", ..BASE };
+const QUESTION: Command = Command {
+    flags: LOADING_STALE.with(Flags::PUBSUB),
+    since: "2.8.0",
+    properties: Properties::PUBSUB_SUBCOMMAND,
+    ..BASE
+};
 
 /// The rows of this family.
 pub const COMMANDS: &[Command] = &[
@@ -32,6 +42,8 @@ pub const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N) where N is the number of channels to subscribe to.",
         summary: "Listens for messages published to channels.",
+        permission: Permission::Channels,
+        properties: SUBSCRIPTION,
         run: Run::Session(|ctx, args, reply| subscribe(ctx, ChannelKind::Channel, args, reply)),
         ..BASE
     },
@@ -41,6 +53,7 @@ pub const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N) where N is the number of channels to unsubscribe.",
         summary: "Stops listening to messages posted to channels.",
+        properties: SUBSCRIPTION.with(Properties::UNSUBSCRIBES),
         run: Run::Session(|ctx, args, reply| unsubscribe(ctx, ChannelKind::Channel, args, reply)),
         ..BASE
     },
@@ -50,6 +63,8 @@ pub const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N) where N is the number of patterns to subscribe to.",
         summary: "Listens for messages published to channels that match one or more patterns.",
+        permission: Permission::ChannelPatterns,
+        properties: SUBSCRIPTION,
         run: Run::Session(|ctx, args, reply| subscribe(ctx, ChannelKind::Pattern, args, reply)),
         ..BASE
     },
@@ -59,6 +74,7 @@ pub const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N) where N is the number of patterns to unsubscribe.",
         summary: "Stops listening to messages published to channels that match one or more patterns.",
+        properties: SUBSCRIPTION.with(Properties::UNSUBSCRIBES),
         run: Run::Session(|ctx, args, reply| unsubscribe(ctx, ChannelKind::Pattern, args, reply)),
         ..BASE
     },
@@ -69,6 +85,8 @@ pub const COMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: "O(N) where N is the number of shard channels to subscribe to.",
         summary: "Listens for messages published to shard channels.",
+        permission: Permission::Channels,
+        properties: SUBSCRIPTION,
         run: Run::Session(|ctx, args, reply| subscribe(ctx, ChannelKind::Shard, args, reply)),
         ..BASE
     },
@@ -79,6 +97,7 @@ pub const COMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: "O(N) where N is the number of shard channels to unsubscribe.",
         summary: "Stops listening to messages posted to shard channels.",
+        properties: SUBSCRIPTION.with(Properties::UNSUBSCRIBES),
         run: Run::Session(|ctx, args, reply| unsubscribe(ctx, ChannelKind::Shard, args, reply)),
         ..BASE
     },
@@ -97,6 +116,7 @@ pub const COMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: "O(N) where N is the number of clients subscribed to the receiving shard channel.",
         summary: "Post a message to a shard channel",
+        properties: Properties::PUBLISHES_TO_SHARD,
         run: Run::Nodes { local: spublish, merge: Merge::Sum },
         ..PUBLISH_BASE
     },
@@ -183,18 +203,7 @@ const HELP: &[&str] = &[
 
 /// Whether a subscribed RESP2 client may run a command: it could not tell another reply from a message.
 pub fn allowed_while_subscribed(command: &Command) -> bool {
-    matches!(
-        command.name,
-        "ping"
-            | "subscribe"
-            | "ssubscribe"
-            | "psubscribe"
-            | "unsubscribe"
-            | "sunsubscribe"
-            | "punsubscribe"
-            | "quit"
-            | "reset"
-    )
+    command.has(Properties::ALLOWED_WHILE_SUBSCRIBED)
 }
 
 /// The error when it may not; `name` is the command's full name.

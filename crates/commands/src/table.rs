@@ -1,12 +1,15 @@
 //! The command table: what a row says about a command.
 //!
 //! Every family's file holds its rows next to their functions; [`crate::lookup`] joins them into one table.
-//! What other servers keep in several places (routing, ACL categories, COMMAND INFO and DOCS, the
-//! documentation) is derived from the row. Subcommands are rows of their container.
+//! What other servers keep in several places (routing, ACL checks, keyspace events, COMMAND INFO and DOCS,
+//! the documentation) is derived from the row. Subcommands are rows of their container.
 
+pub use crate::acl::Permission;
 use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
-pub use crate::flags::{Categories, Flags, KeyFlags};
+pub use crate::cross_shard::{CrossShard, ListEnds};
+pub use crate::events::EventRule;
+pub use crate::flags::{Categories, Flags, KeyFlags, Properties};
 use crate::gather::Gather;
 use crate::host::Host;
 pub use crate::key_specs::{Find, KeyIter, KeySpec, Keys};
@@ -34,7 +37,9 @@ pub type SessionFn = fn(&mut SessionCtx<'_>, Args<'_>, &mut Reply<'_>);
 pub type ValidateFn = fn(Args<'_>) -> Result<(), String>;
 
 /// One row of the table.
+// The fields that every request reads come first, and `repr(C)` keeps them together.
 #[derive(Clone, Copy)]
+#[repr(C)]
 pub struct Command {
     /// Full name in lower case; a subcommand's is `container|subcommand`.
     pub name: &'static str,
@@ -45,10 +50,24 @@ pub struct Command {
     pub flags: Flags,
     /// Where the keys are.
     pub keys: Keys,
-    /// Categories that the flags do not imply; see [`Command::acl`].
-    pub categories: Categories,
+    /// What runs, and what it may touch.
+    pub run: Run,
+    /// Rows of its subcommands.
+    pub subcommands: &'static [Command],
+    /// What the server must know besides the flags.
+    pub properties: Properties,
     /// Group in COMMAND DOCS.
     pub group: Group,
+    /// Categories that the flags do not imply; see [`Command::acl`].
+    pub categories: Categories,
+    /// The ACL permissions that its arguments need.
+    pub permission: Permission,
+    /// Whether the argument at an index is, or may be, a secret that must not be logged.
+    pub is_secret: fn(Args<'_>, usize) -> bool,
+    /// Its keyspace events.
+    pub event: EventRule,
+    /// How it runs when its keys have several primaries.
+    pub cross_shard: CrossShard,
     /// First version of Redis that has it.
     pub since: &'static str,
     /// Cost in COMMAND DOCS.
@@ -57,10 +76,6 @@ pub struct Command {
     pub summary: &'static str,
     /// Command tips of COMMAND INFO.
     pub tips: &'static [&'static str],
-    /// Rows of its subcommands.
-    pub subcommands: &'static [Command],
-    /// What runs, and what it may touch.
-    pub run: Run,
 }
 
 /// What a command may touch, and the function that does it.
@@ -106,8 +121,8 @@ pub enum Run {
     Agree(PlanFn),
     /// Touches only the session and, through the host, the node.
     Session(SessionFn),
-    /// The connection itself handles it: MULTI, EXEC, DISCARD, WATCH, UNWATCH, WAIT.
-    Connection,
+    /// The connection itself handles it.
+    Connection(ConnectionOp),
     /// Only a container of subcommands; [`find`] never yields it.
     Container,
 }
@@ -123,6 +138,20 @@ impl Run {
     pub fn is_everywhere(&self) -> bool {
         matches!(self, Run::Partitions { .. } | Run::Scan)
     }
+}
+
+/// A command that needs the connection's state, and so is implemented by the node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "each variant is the command of that name")]
+pub enum ConnectionOp {
+    Multi,
+    Exec,
+    Discard,
+    Watch,
+    Unwatch,
+    Wait,
+    WaitAof,
+    Monitor,
 }
 
 /// How a script is given.
@@ -301,7 +330,24 @@ impl Command {
         tips: &[],
         subcommands: &[],
         run: Run::Container,
+        properties: Properties::NONE,
+        permission: Permission::Keys,
+        is_secret: |_, _| false,
+        event: EventRule::OWN,
+        cross_shard: CrossShard::Copies,
     };
+
+    /// Whether this is the given connection command.
+    #[inline]
+    pub fn is(&self, op: ConnectionOp) -> bool {
+        matches!(self.run, Run::Connection(own) if own == op)
+    }
+
+    /// Whether the row has all of these properties.
+    #[inline]
+    pub const fn has(&self, properties: Properties) -> bool {
+        self.properties.has(properties)
+    }
 
     /// The name without its container's.
     pub fn short_name(&self) -> &'static str {
@@ -344,9 +390,9 @@ impl Command {
         match self.group {
             Group::List | Group::SortedSet | Group::Geo => self.flags.has(Flags::DENYOOM),
             Group::Stream => self.flags.has(Flags::WRITE),
-            Group::Generic => self.flags.has(Flags::DENYOOM) || self.name == "move",
+            Group::Generic => self.flags.has(Flags::DENYOOM) || self.has(Properties::WAKES_CLIENTS),
             Group::PubSub => self.flags.has(Flags::MAY_REPLICATE),
-            _ => false,
+            _ => self.has(Properties::WAKES_CLIENTS),
         }
     }
 
@@ -381,41 +427,7 @@ impl Command {
         let one_key = matches!(self.keys.0, [KeySpec { first: 1, find: Find::Range { last: 1, .. }, .. }]);
         one_key
             && matches!(self.run, Run::Read(_) | Run::Write(_))
-            && (matches!(self.complexity.as_bytes(), b"O(1)") || self.is_quick())
-    }
-
-    /// Whether a collection command takes about constant time with the usual few arguments. With many, it
-    /// merely ends the batch that shares a clock reading.
-    const fn is_quick(&self) -> bool {
-        matches!(
-            self.name.as_bytes(),
-            b"append"
-                | b"pfadd"
-                | b"lpush"
-                | b"rpush"
-                | b"lpushx"
-                | b"rpushx"
-                | b"lpop"
-                | b"rpop"
-                | b"hset"
-                | b"hmset"
-                | b"hdel"
-                | b"hmget"
-                | b"sadd"
-                | b"srem"
-                | b"spop"
-                | b"srandmember"
-                | b"smismember"
-                | b"zadd"
-                | b"zincrby"
-                | b"zrem"
-                | b"zrank"
-                | b"zrevrank"
-                | b"zmscore"
-                | b"zpopmin"
-                | b"zpopmax"
-                | b"xadd"
-        )
+            && (matches!(self.complexity.as_bytes(), b"O(1)") || self.has(Properties::USUALLY_CONSTANT_TIME))
     }
 
     /// Whether the number of arguments is right.

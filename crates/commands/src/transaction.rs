@@ -4,7 +4,9 @@
 //! for replicas. The reply texts are kept here, next to the rows.
 
 use crate::server::rows::{EMPTY, SESSION};
-use crate::table::{Categories, Command, Flags, Group, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{
+    Categories, Command, ConnectionOp, Flags, Group, KeyFlags, KeySpec, Keys, Properties, Run,
+};
 
 /// Reply to a command that is queued for EXEC.
 pub const QUEUED: &str = "QUEUED";
@@ -33,13 +35,8 @@ pub const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
 pub const NO_LOG: &str = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 
 const TRANSACTION: Flags = SESSION.with(Flags::FAST).with(Flags::ALLOW_BUSY);
-const BASE: Command = Command {
-    group: Group::Transactions,
-    categories: Categories::TRANSACTION,
-    flags: TRANSACTION,
-    run: Run::Connection,
-    ..EMPTY
-};
+const BASE: Command =
+    Command { group: Group::Transactions, categories: Categories::TRANSACTION, flags: TRANSACTION, ..EMPTY };
 
 /// The rows of this family.
 pub const COMMANDS: &[Command] = &[
@@ -48,6 +45,8 @@ pub const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N), when N is the number of queued commands",
         summary: "Discards a transaction.",
+        properties: Properties::NOT_QUEUED,
+        run: Run::Connection(ConnectionOp::Discard),
         ..BASE
     },
     Command {
@@ -56,13 +55,23 @@ pub const COMMANDS: &[Command] = &[
         since: "1.2.0",
         complexity: "Depends on commands in the transaction",
         summary: "Executes all commands in a transaction.",
+        properties: Properties::NOT_QUEUED,
+        run: Run::Connection(ConnectionOp::Exec),
         ..BASE
     },
-    Command { name: "multi", since: "1.2.0", summary: "Starts a transaction.", ..BASE },
+    Command {
+        name: "multi",
+        since: "1.2.0",
+        summary: "Starts a transaction.",
+        properties: Properties::NOT_QUEUED,
+        run: Run::Connection(ConnectionOp::Multi),
+        ..BASE
+    },
     Command {
         name: "unwatch",
         since: "2.2.0",
         summary: "Forgets about watched keys of a transaction.",
+        run: Run::Connection(ConnectionOp::Unwatch),
         ..BASE
     },
     Command {
@@ -72,6 +81,8 @@ pub const COMMANDS: &[Command] = &[
         since: "2.2.0",
         complexity: "O(1) for every key.",
         summary: "Monitors changes to keys to determine the execution of a transaction.",
+        properties: Properties::NOT_QUEUED,
+        run: Run::Connection(ConnectionOp::Watch),
         ..BASE
     },
     Command {
@@ -84,6 +95,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Blocks until the asynchronous replication of all preceding write commands sent by the \
                   connection is completed.",
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
+        run: Run::Connection(ConnectionOp::Wait),
         ..BASE
     },
     Command {
@@ -96,6 +108,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Blocks until all of the preceding write commands sent by the connection are written to the \
                   append-only file of the master and/or replicas.",
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
+        run: Run::Connection(ConnectionOp::WaitAof),
         ..BASE
     },
 ];

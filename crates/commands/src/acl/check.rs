@@ -12,6 +12,25 @@ use crate::session::{ChannelKind, Subscriptions};
 use crate::table::Command;
 use smallvec::SmallVec;
 
+/// The ACL permissions that a command's arguments need.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Permission {
+    /// Those that the flags of its key specifications imply.
+    Keys,
+    /// Like `Keys`, but read access only with the option GET (SET).
+    ReadsWithGet,
+    /// Like `Keys`, but no write access if all its subcommands only read (BITFIELD).
+    WritesUnlessGets,
+    /// Like `Keys`, and read access to all keys for the patterns of BY and GET (SORT).
+    KeyPatterns,
+    /// The channel in argument 1.
+    Channel,
+    /// Every argument as a channel.
+    Channels,
+    /// Every argument as a channel pattern.
+    ChannelPatterns,
+}
+
 /// A command that is not allowed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Denial {
@@ -52,7 +71,7 @@ fn check(user: &User, command: &Command, args: Args<'_>) -> Result<(), Denial> {
 fn check_patterns(user: &User, command: &Command, args: Args<'_>) -> Result<(), Denial> {
     let reads_all =
         |selector: &Selector| selector.reads_all_keys() && selector.check(command, args, &[], &[]).is_ok();
-    if !matches!(command.name, "sort" | "sort_ro") || user.all_selectors().any(reads_all) {
+    if command.permission != Permission::KeyPatterns || user.all_selectors().any(reads_all) {
         return Ok(());
     }
     let mut at = 2;
@@ -88,18 +107,16 @@ fn keys_of(command: &Command, args: Args<'_>) -> SmallVec<[KeyUse; 4]> {
 /// The access that a key needs; for some commands it depends on the arguments.
 fn access_of(command: &Command, args: Args<'_>, flags: KeyFlags) -> Access {
     let mut access = Access::of(flags);
-    if flags.has(KeyFlags::VARIABLE_FLAGS) {
-        match command.name {
-            "set" => access.read = (3..args.len()).any(|at| args.is(at, "get")),
-            "bitfield" => access.write = !only_reads(args),
-            _ => {}
-        }
+    match command.permission {
+        Permission::ReadsWithGet => access.read = (3..args.len()).any(|at| args.is(at, "get")),
+        Permission::WritesUnlessGets => access.write = !only_reads(args),
+        _ => {}
     }
     access
 }
 
-/// Whether a BITFIELD has nothing but GET and OVERFLOW.
-fn only_reads(args: Args<'_>) -> bool {
+/// Whether a BITFIELD has nothing but well-formed GET and OVERFLOW (Redis's `bitfieldGetKeys`).
+pub(crate) fn only_reads(args: Args<'_>) -> bool {
     let mut at = 2;
     while at < args.len() {
         let more = args.len() - at - 1;
@@ -114,10 +131,10 @@ fn only_reads(args: Args<'_>) -> bool {
 
 /// The channels that a command publishes or subscribes to. Unsubscribing needs no permission.
 fn channels_of(command: &Command, args: Args<'_>) -> Vec<ChannelUse> {
-    match command.name {
-        "publish" | "spublish" => vec![(1, false)],
-        "subscribe" | "ssubscribe" => (1..args.len()).map(|index| (index, false)).collect(),
-        "psubscribe" => (1..args.len()).map(|index| (index, true)).collect(),
+    match command.permission {
+        Permission::Channel => vec![(1, false)],
+        Permission::Channels => (1..args.len()).map(|index| (index, false)).collect(),
+        Permission::ChannelPatterns => (1..args.len()).map(|index| (index, true)).collect(),
         _ => Vec::new(),
     }
 }
@@ -132,16 +149,7 @@ pub fn outlives_subscriptions(user: &User, subscriptions: &Subscriptions) -> boo
 
 /// Whether an argument of a command is, or may be, a secret that must not be logged.
 pub fn is_secret(command: &Command, args: Args<'_>, index: usize) -> bool {
-    match command.name {
-        "auth" => index >= 1,
-        "acl|setuser" => index >= 2,
-        "hello" => (2..args.len()).any(|at| args.is(at, "auth") && (at + 1..=at + 2).contains(&index)),
-        "config|set" => {
-            index >= 3
-                && ["requirepass", "masterauth", "masteruser"].iter().any(|name| args.is(index - 1, name))
-        }
-        _ => false,
-    }
+    (command.is_secret)(args, index)
 }
 
 impl Denial {

@@ -112,6 +112,7 @@ const SUBCOMMANDS: &[Command] = &[
         complexity: "O(N). Where N is the number of rules provided.",
         summary: "Creates and modifies an ACL user and its rules.",
         tips: ALL_NODES_SUCCEED,
+        is_secret: |_, index| index >= 2,
         run: Run::Agree(plan::set_user),
         ..OPERATOR
     },

@@ -27,7 +27,8 @@ mod show;
 mod user;
 mod users;
 
-pub use check::{Denial, check_command, is_secret, outlives_subscriptions};
+pub(crate) use check::only_reads;
+pub use check::{Denial, Permission, check_command, is_secret, outlives_subscriptions};
 pub(crate) use commands::ACL;
 pub use log::{AclLog, LogContext, Refused};
 pub use password::Digest;

@@ -4,7 +4,7 @@
 
 use super::rule::{RuleError, has_blanks};
 use crate::flags::Categories;
-use crate::table::{self, Command};
+use crate::table::{self, Command, Properties};
 
 const WORDS: usize = crate::lookup::ROWS_COUNT.div_ceil(64);
 
@@ -94,7 +94,7 @@ impl Permitted {
         }
         let row = table::lookup(name);
         // Redis treats whatever follows DEBUG as an argument; here some of those have their own rows.
-        if command.subcommands.is_empty() || command.name == "debug" && row.is_none() {
+        if command.subcommands.is_empty() || command.has(Properties::PARSES_SUBCOMMANDS) && row.is_none() {
             let entry = (command.index(), part.to_vec());
             let is_same =
                 |(index, kept): &(usize, Vec<u8>)| *index == entry.0 && kept.eq_ignore_ascii_case(part);

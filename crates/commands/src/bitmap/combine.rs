@@ -5,7 +5,7 @@ use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer_integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     since: "2.6.0",
     complexity: "O(N)",
     summary: "Performs bitwise operations on multiple strings, and stores the result.",
+    event: EventRule::OWN.named("set"),
     run: Run::Write(bitop),
     ..ROW
 }];

@@ -9,7 +9,7 @@ use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, check_length, string_of};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Permission, Run};
 use effect::Effect;
 use protocol::Reply;
 
@@ -26,6 +26,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "3.2.0",
         complexity: "O(1) for each subcommand specified",
         summary: "Performs arbitrary bitfield integer operations on strings.",
+        event: EventRule::OWN.named("setbit"),
+        permission: Permission::WritesUnlessGets,
         run: Run::Write(bitfield),
         ..ROW
     },

@@ -30,11 +30,10 @@ impl<'a> Before<'a> {
         let present = keys.iter().filter(|key| ctx.peek(key).is_some()).copied();
         let mut before =
             Before { present: wanted.tells_new().then(|| present.collect()), ..Before::default() };
-        if matches!(command.name, "xreadgroup" | "xclaim" | "xautoclaim" | "xgroup|createconsumer") {
+        if command.event.adds_consumer {
             before.consumers = keys.iter().map(|key| (*key, consumers_len(ctx, key))).collect();
         }
-        before.trimmed =
-            keys.first().copied().filter(|key| command.name == "ltrim" && ctx.peek(key).is_some());
+        before.trimmed = keys.first().copied().filter(|key| command.event.trims && ctx.peek(key).is_some());
         before
     }
 

@@ -7,7 +7,7 @@ use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::filter;
 use crate::string::{INTEGER_TEXT_BYTES_MAX, signed};
-use crate::table::{Categories, Command, Find, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Categories, Command, Find, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;
@@ -48,6 +48,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             instances is performed.",
         summary: "Atomically transfers a key from one instance to another.",
         tips: &["nondeterministic_output"],
+        properties: Properties::KEY_OR_KEY_LIST,
         run: Run::Session(|_, _, reply| reply.error(NO_MIGRATE)),
         ..ROW
     },

@@ -6,7 +6,7 @@ use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, copies, integer};
 use crate::string::INTEGER_TEXT_BYTES_MAX;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::{Cause, Effect, ElementsBuilder, Kind};
 use protocol::Reply;
 use stdx::{Wall, limits};
@@ -24,6 +24,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(1)",
         summary: "Renames a key and overwrites the destination.",
+        event: EventRule::key_move("rename_from", "rename_to"),
         run: Run::Write(rename),
         ..ROW
     },
@@ -38,6 +39,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(1)",
         summary: "Renames a key only when the target key name doesn't exist.",
+        event: EventRule::key_move("rename_from", "rename_to"),
         run: Run::Write(renamenx),
         ..ROW
     },
@@ -53,6 +55,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) worst case for collections, where N is the number of nested items. O(1) for \
             string values.",
         summary: "Copies the value of a key to a new key.",
+        event: EventRule::OWN.named("copy_to"),
+        cross_shard: CrossShard::CopiesToDb(destination_of_copy),
         run: Run::Write(copy),
         ..ROW
     },
@@ -64,6 +68,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(1)",
         summary: "Moves a key to another database.",
+        event: EventRule::key_move("move_from", "move_to"),
+        properties: Properties::WAKES_CLIENTS,
         run: Run::Write(move_key),
         ..ROW
     },

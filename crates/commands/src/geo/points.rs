@@ -7,7 +7,7 @@ use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::sorted_set::add::{Conditions, add};
 use crate::sorted_set::{Scored, sorted_set_of};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "3.2.0",
         complexity: "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
         summary: "Adds one or more members to a geospatial index. The key is created if it doesn't exist.",
+        event: EventRule::OWN.named("zadd"),
         run: Run::Write(geoadd),
         ..ROW
     },

@@ -8,7 +8,7 @@ use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
 use effect::Kind;
 use protocol::Reply;
 use std::collections::HashSet;
@@ -32,6 +32,7 @@ const BASE: Command = Command {
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
     since: "7.4.0",
     complexity: COST,
+    event: EventRule::TAKES.computed(expire_event),
     ..ROW
 };
 
@@ -65,6 +66,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         arity: -5,
         flags: Flags::WRITE.with(Flags::FAST),
         summary: "Removes the expiration time of fields of a hash.",
+        event: EventRule::OWN,
         run: Run::Write(hpersist),
         ..BASE
     },
@@ -192,4 +194,9 @@ fn persist(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<Vec<i64>> {
         ctx.expire_fields(key, &changed, None);
     }
     Ok(outcomes)
+}
+
+/// The keyspace event of HEXPIRE and its variants: a time in the past deletes the fields.
+fn expire_event(_: Args<'_>, effect: &effect::Effect<'_>) -> &'static str {
+    if matches!(effect, effect::Effect::ExpireFields { .. }) { "hexpire" } else { "hdel" }
 }

@@ -5,7 +5,7 @@ use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::Kind;
 use protocol::Reply;
 
@@ -18,6 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the command is called with multiple field/value pairs.",
         summary: "Creates or modifies the value of a field in a hash.",
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(hset),
         ..ROW
     },
@@ -29,6 +30,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N) where N is the number of fields being set.",
         summary: "Sets the values of multiple fields.",
+        event: EventRule::OWN.named("hset"),
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(hmset),
         ..ROW
     },
@@ -40,6 +43,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(1)",
         summary: "Sets the value of a field in a hash only when the field doesn't exist.",
+        event: EventRule::OWN.named("hset"),
         run: Run::Write(hsetnx),
         ..ROW
     },
@@ -51,6 +55,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N) where N is the number of fields to be removed.",
         summary: "Deletes one or more fields and their values from a hash. Deletes the hash if no fields remain.",
+        event: EventRule::TAKES,
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(hdel),
         ..ROW
     },

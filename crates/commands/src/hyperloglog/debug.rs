@@ -9,7 +9,7 @@ use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer};
 use crate::session::SessionCtx;
 use crate::string::INTEGER_TEXT_BYTES_MAX;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -20,6 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         keys: Keys(&[KeySpec::at(2, KeyFlags::RW.with(KeyFlags::ACCESS))]),
         complexity: "N/A",
         summary: "Internal commands for debugging HyperLogLog values.",
+        event: EventRule::SILENT,
         run: Run::Write(pfdebug),
         ..ROW
     },

@@ -7,7 +7,7 @@ use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{Outcome, answer, answer_integer};
 use crate::string::INTEGER_TEXT_BYTES_MAX;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;
@@ -20,6 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::INSERT))]),
         complexity: "O(1) to add every element.",
         summary: "Adds elements to a HyperLogLog key. Creates the key if it doesn't exist.",
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(pfadd),
         ..ROW
     },
@@ -33,6 +34,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         ]),
         complexity: "O(N) to merge N HyperLogLogs, but with high constant times.",
         summary: "Merges one or more HyperLogLog values into a single key.",
+        event: EventRule::OWN.named("pfadd"),
         run: Run::Write(pfmerge),
         ..ROW
     },

@@ -7,7 +7,9 @@ use crate::args::Args;
 use crate::blocking::{keys_then_timeout, null_array, on_some_counted, on_some_keys, timeout};
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{Outcome, answer};
-use crate::table::{Blocking, Command, Flags, KeyFlags, KeySpec, Keys, Run, Wait};
+use crate::table::{
+    Blocking, Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, ListEnds, Run, Wait,
+};
 use effect::Kind;
 use protocol::Reply;
 use store::ValueRef;
@@ -21,6 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N) where N is the number of provided keys.",
         summary: "Removes and returns the first element in a list. Blocks until an element is available otherwise. Deletes the list if the last element was popped.",
+        event: EventRule::TAKES.named("lpop"),
         run: Run::Blocking(&BLPOP),
         ..ROW
     },
@@ -32,6 +35,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N) where N is the number of provided keys.",
         summary: "Removes and returns the last element in a list. Blocks until an element is available otherwise. Deletes the list if the last element was popped.",
+        event: EventRule::TAKES.named("rpop"),
         run: Run::Blocking(&BRPOP),
         ..ROW
     },
@@ -46,6 +50,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         complexity: "O(1)",
         summary: "Pops an element from a list, pushes it to another list and returns it. Blocks until an element is available otherwise. Deletes the list if the last element was moved.",
+        event: EventRule::list_move(ListEnds::InArguments),
+        cross_shard: CrossShard::ListMove(ListEnds::InArguments),
         run: Run::Blocking(&BLMOVE),
         ..ROW
     },
@@ -60,6 +66,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.2.0",
         complexity: "O(1)",
         summary: "Pops an element from a list, pushes it to another list and returns it. Blocks until an element is available otherwise. Deletes the list if the last element was popped.",
+        event: EventRule::list_move(ListEnds::RightToLeft),
+        cross_shard: CrossShard::ListMove(ListEnds::RightToLeft),
         run: Run::Blocking(&BRPOPLPUSH),
         ..ROW
     },
@@ -71,6 +79,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
         summary: "Pops the first element from one of multiple lists. Blocks until an element is available otherwise. Deletes the list if the last element was popped.",
+        event: EventRule::TAKES.computed(super::ends::mpop_event),
         run: Run::Blocking(&BLMPOP),
         ..ROW
     },

@@ -4,7 +4,9 @@ use super::{End, Found, ROW, list_of};
 use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::events::{adds, list_event};
+use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use effect::Effect;
 use protocol::Reply;
 use store::ListRef;
 
@@ -14,6 +16,7 @@ const PUSH: Command = Command {
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::INSERT))]),
     complexity: "O(1) for each element added, so O(N) to add N elements when the command is called \
         with multiple arguments.",
+    properties: Properties::USUALLY_CONSTANT_TIME,
     ..ROW
 };
 
@@ -23,6 +26,7 @@ const POP: Command = Command {
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::DELETE))]),
     since: "1.0.0",
     complexity: "O(N) where N is the number of elements returned",
+    properties: Properties::USUALLY_CONSTANT_TIME,
     ..ROW
 };
 
@@ -45,6 +49,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         name: "lpushx",
         since: "2.2.0",
         summary: "Prepends one or more elements to a list only when the list exists.",
+        event: EventRule::TAKES.named("lpush"),
         run: Run::Write(lpushx),
         ..PUSH
     },
@@ -52,6 +57,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         name: "rpushx",
         since: "2.2.0",
         summary: "Appends an element to a list only when the list exists.",
+        event: EventRule::TAKES.named("rpush"),
         run: Run::Write(rpushx),
         ..PUSH
     },
@@ -78,6 +84,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
         summary: "Returns multiple elements from a list after removing them. Deletes the list if the last \
             element was popped.",
+        event: EventRule::TAKES.computed(mpop_event),
+        cross_shard: CrossShard::AsBlocking("blmpop"),
         run: Run::Write(lmpop),
         ..ROW
     },
@@ -235,4 +243,11 @@ impl<'a> PopFirst<'a> {
         };
         Ok(PopFirst { keys, end, count })
     }
+}
+
+/// The keyspace event of LMPOP and BLMPOP.
+pub(super) fn mpop_event(args: Args<'_>, effect: &Effect<'_>) -> &'static str {
+    let end =
+        args.iter().rfind(|word| word.eq_ignore_ascii_case(b"LEFT") || word.eq_ignore_ascii_case(b"RIGHT"));
+    list_event(adds(effect), end.is_some_and(|end| end.eq_ignore_ascii_case(b"LEFT")))
 }

@@ -4,7 +4,7 @@ use super::{Found, ROW, list_of, place, range};
 use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
 use protocol::Reply;
 use store::ListRef;
 
@@ -18,6 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) where N is the length of the list. Setting either the first or the last element \
             of the list is O(1).",
         summary: "Sets the value of an element in a list by its index.",
+        event: EventRule::OWN,
         run: Run::Write(lset),
         ..ROW
     },
@@ -53,6 +54,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N) where N is the number of elements to be removed by the operation.",
         summary: "Removes elements from both ends a list. Deletes the list if all elements were trimmed.",
+        event: EventRule { trims: true, ..EventRule::TAKES },
         run: Run::Write(ltrim),
         ..ROW
     },

@@ -11,13 +11,13 @@ pub mod transfer;
 
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome};
-use crate::table::{Categories, Command, Group};
+use crate::table::{Categories, Command, EventRule, Group};
 use effect::{Effect, Elements};
 use store::{EntryRef, ListRef, ValueRef};
 
 /// Defaults for every row of the family.
 pub(crate) const ROW: Command =
-    Command { categories: Categories::LIST, group: Group::List, ..Command::BLANK };
+    Command { categories: Categories::LIST, group: Group::List, event: EventRule::TAKES, ..Command::BLANK };
 
 /// The list that an entry holds, or WRONGTYPE; `None` for no entry.
 pub(crate) fn list_of<'e>(entry: Option<EntryRef<'e>>) -> Outcome<Option<ListRef<'e>>> {

@@ -4,7 +4,9 @@ use super::{End, Found, ROW, list_of};
 use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{Outcome, answer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{
+    Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, ListEnds, Properties, Run,
+};
 use protocol::Reply;
 
 const KEYS: Keys = Keys(&[
@@ -22,6 +24,9 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Returns an element after popping it from one list and pushing it to another. Deletes the \
             list if the last element was moved.",
+        event: EventRule::list_move(ListEnds::InArguments),
+        cross_shard: CrossShard::ListMove(ListEnds::InArguments),
+        properties: Properties::MOVES_LIST_ELEMENT,
         run: Run::Write(lmove),
         ..ROW
     },
@@ -34,6 +39,9 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Returns the last element of a list after removing and pushing it to another list. Deletes \
             the list if the last element was popped.",
+        event: EventRule::list_move(ListEnds::RightToLeft),
+        cross_shard: CrossShard::ListMove(ListEnds::RightToLeft),
+        properties: Properties::MOVES_LIST_ELEMENT,
         run: Run::Write(rpoplpush),
         ..ROW
     },

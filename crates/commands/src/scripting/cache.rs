@@ -5,7 +5,7 @@ use crate::args::Args;
 use crate::host::Host;
 use crate::server::rows::reply_help;
 use crate::session::SessionCtx;
-use crate::table::{Categories, Command, Flags, Merge, Run};
+use crate::table::{Categories, Command, Flags, Merge, Properties, Run};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
@@ -39,6 +39,7 @@ const SUBCOMMANDS: &[Command] = &[
         complexity: "O(N) with N being the number of scripts in cache",
         summary: "Removes all server-side Lua scripts from the script cache.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        properties: Properties::FLUSHES_SCRIPTS,
         run: Run::Nodes { local: flush, merge: Merge::Ok },
         ..ROW
     },
@@ -50,6 +51,7 @@ const SUBCOMMANDS: &[Command] = &[
         complexity: "O(N) with N being the length in bytes of the script body.",
         summary: "Loads a server-side Lua script to the script cache.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+        properties: Properties::LOADS_SCRIPT,
         run: Run::Nodes { local: load, merge: Merge::AnyOne },
         ..ROW
     },

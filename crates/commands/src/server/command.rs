@@ -7,12 +7,15 @@ use super::rows::{
     EMPTY, HELP_SUMMARY, LOADING_STALE, NONDETERMINISTIC_ORDER, SYNTAX_ERROR, reply_help,
     subcommand_syntax_error,
 };
+use crate::acl::only_reads;
 use crate::args::Args;
 use crate::flags::{Categories, Flags, KeyFlags};
 use crate::glob;
 use crate::session::SessionCtx;
 use crate::syntax;
-use crate::table::{self, Command, Find, KeySpec, Keys, Run, lookup, lookup_subcommand};
+use crate::table::{
+    self, Command, Find, KeySpec, Keys, Permission, Properties, Run, lookup, lookup_subcommand,
+};
 use protocol::Reply;
 
 const BASE: Command =
@@ -320,7 +323,7 @@ fn keys(args: Args<'_>, with_flags: bool, reply: &mut Reply<'_>) {
         })
         .collect();
     // MIGRATE names one key, or an empty key and a list after KEYS.
-    if command.name == "migrate" && found.len() > 1 {
+    if command.has(Properties::KEY_OR_KEY_LIST) && found.len() > 1 {
         let is_listed = words.at(3).is_empty();
         found = found.split_off(usize::from(is_listed));
         found.truncate(if is_listed { usize::MAX } else { 1 });
@@ -348,28 +351,15 @@ fn keys(args: Args<'_>, with_flags: bool, reply: &mut Reply<'_>) {
 
 /// What a command does to a key where that depends on its options.
 fn flags_of(command: &Command, words: Args<'_>, spec: &KeySpec) -> KeyFlags {
-    let has = |names: &[&str]| (2..words.len()).any(|at| names.iter().any(|name| words.is(at, name)));
-    match command.name {
-        "set" if !has(&["GET"]) => KeyFlags::OW.with(KeyFlags::UPDATE),
-        "set" => KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE),
-        "bitfield" if only_gets(words.tail(2)) => KeyFlags::RO.with(KeyFlags::ACCESS),
-        "bitfield" => KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE),
+    let has_get = || (2..words.len()).any(|at| words.is(at, "GET"));
+    match command.permission {
+        Permission::ReadsWithGet if !has_get() => KeyFlags::OW.with(KeyFlags::UPDATE),
+        Permission::WritesUnlessGets if only_reads(words) => KeyFlags::RO.with(KeyFlags::ACCESS),
+        Permission::ReadsWithGet | Permission::WritesUnlessGets => {
+            KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE)
+        }
         _ => spec.flags,
     }
-}
-
-/// Whether the subcommands of BITFIELD only read, as far as they are well formed (db.c: `bitfieldGetKeys`).
-fn only_gets(mut words: &[&[u8]]) -> bool {
-    while let Some((name, rest)) = words.split_first() {
-        let arguments = match () {
-            () if name.eq_ignore_ascii_case(b"get") => 2,
-            () if name.eq_ignore_ascii_case(b"overflow") => 1,
-            () => return false,
-        };
-        let Some(after) = rest.get(arguments..) else { return false };
-        words = after;
-    }
-    true
 }
 
 /// The row for the arguments of a command, whatever their number.

@@ -8,7 +8,7 @@ use crate::args::Args;
 use crate::context::ReadCtx;
 use crate::generic::dumped;
 use crate::session::{Session, SessionCtx};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use protocol::Reply;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub enum DebugAccess {
 /// Whether a client may send this command as far as DEBUG is concerned.
 pub fn is_allowed(command: &Command, access: DebugAccess, session: &Session) -> bool {
     let is_local = || session.addr.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback());
-    !command.name.starts_with("debug")
+    !command.has(Properties::DEBUG)
         || access == DebugAccess::Everybody
         || access == DebugAccess::Local && is_local()
 }
@@ -52,6 +52,7 @@ pub(super) const DEBUG: Command = Command {
     complexity: "Depends on subcommand.",
     summary: "A container for debugging commands.",
     subcommands: &[SUBCOMMAND_HELP, OBJECT],
+    properties: Properties::DEBUG.with(Properties::PARSES_SUBCOMMANDS),
     run: Run::Session(debug),
     ..EMPTY
 };
@@ -62,6 +63,7 @@ const SUBCOMMAND_HELP: Command = Command {
     flags: ADMIN,
     since: "1.0.0",
     summary: HELP_SUMMARY,
+    properties: Properties::DEBUG,
     run: Run::Session(|_, _, reply| reply_help(reply, "DEBUG", HELP)),
     ..EMPTY
 };
@@ -73,6 +75,7 @@ const OBJECT: Command = Command {
     keys: Keys(&[KeySpec::at(2, KeyFlags::RO)]),
     since: "1.0.0",
     summary: "Shows how a value is kept.",
+    properties: Properties::DEBUG,
     run: Run::Read(object),
     ..EMPTY
 };

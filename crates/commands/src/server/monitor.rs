@@ -2,7 +2,7 @@
 
 use super::rows::{ADMIN, EMPTY};
 use crate::args::Args;
-use crate::table::{Command, Flags, Run};
+use crate::table::{Command, ConnectionOp, Flags, Properties, Run};
 use std::io::Write;
 use stdx::Wall;
 
@@ -23,7 +23,8 @@ pub(super) const MONITOR: Command = Command {
     flags: ADMIN,
     since: "1.0.0",
     summary: "Listens for all requests received by the server in real-time.",
-    run: Run::Connection,
+    properties: Properties::CHANGES_CLIENT_INFO,
+    run: Run::Connection(ConnectionOp::Monitor),
     ..EMPTY
 };
 

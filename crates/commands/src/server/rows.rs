@@ -3,24 +3,12 @@
 //! Rows are written as struct literals over [`EMPTY`], so that a row states what is particular to it; the
 //! flag sets that Redis gives whole families are named here once.
 
-use crate::table::{Categories, Command, Flags, Group, Keys, Run};
+use crate::table::{Command, Flags, Group};
 use protocol::Reply;
 
 /// The default values of a row; never in the table itself.
-pub(crate) const EMPTY: Command = Command {
-    name: "",
-    arity: 1,
-    flags: Flags::NONE,
-    keys: Keys::NONE,
-    categories: Categories::NONE,
-    group: Group::Server,
-    since: "",
-    complexity: "O(1)",
-    summary: "",
-    tips: &[],
-    subcommands: &[],
-    run: Run::Container,
-};
+pub(crate) const EMPTY: Command =
+    Command { arity: 1, group: Group::Server, complexity: "O(1)", ..Command::BLANK };
 
 /// Always allowed, also while loading.
 pub(crate) const LOADING_STALE: Flags = Flags::LOADING.with(Flags::STALE);

@@ -5,7 +5,7 @@ use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer};
 use crate::sample::{Sample, count_of, places};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::Kind;
 use protocol::Reply;
 use std::collections::HashSet;
@@ -22,6 +22,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "Without the count argument O(1), otherwise O(N) where N is the absolute value of the passed count.",
         summary: "Gets one or multiple random members from a set.",
         tips: &["nondeterministic_output"],
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(srandmember),
         ..ROW
     },
@@ -34,6 +35,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "Without the count argument O(1), otherwise O(N) where N is the value of the passed count.",
         summary: "Returns one or more random members from a set after removing them. Deletes the set if the last member was popped.",
         tips: &["nondeterministic_output"],
+        event: EventRule::TAKES,
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(spop),
         ..ROW
     },

@@ -6,7 +6,7 @@ use crate::context::ReadCtx;
 use crate::error::{Outcome, answer, answer_integer};
 use crate::generic::scan::{parse_cursor, parse_options, reply_scan};
 use crate::glob;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -41,6 +41,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         complexity: "O(N) where N is the number of elements being checked for membership",
         summary: "Determines whether multiple members belong to a set.",
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(smismember),
         ..ROW
     },

@@ -5,7 +5,8 @@ use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::distinct::distinct;
 use crate::error::{Outcome, answer_integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::events::adds;
+use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::Kind;
 use protocol::Reply;
 
@@ -18,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments.",
         summary: "Adds one or more members to a set. Creates the key if it doesn't exist.",
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(sadd),
         ..ROW
     },
@@ -29,6 +31,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N) where N is the number of members to be removed.",
         summary: "Removes one or more members from a set. Deletes the set if the last member was removed.",
+        event: EventRule::TAKES,
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(srem),
         ..ROW
     },
@@ -43,6 +47,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(1)",
         summary: "Moves a member from one set to another.",
+        event: EventRule::TAKES.computed(|_, effect| if adds(effect) { "sadd" } else { "srem" }),
+        cross_shard: CrossShard::SetMove,
         run: Run::Write(smove),
         ..ROW
     },

@@ -6,7 +6,7 @@ use super::{ROW, Scored, put_scored, sorted_set_of};
 use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::collections::HashMap;
@@ -21,6 +21,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.2.0",
         complexity: "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
         summary: "Adds one or more members to a sorted set, or updates their scores. Creates the key if it doesn't exist.",
+        event: EventRule::OWN.computed(zadd_event),
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(zadd),
         ..ROW
     },
@@ -32,6 +34,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.2.0",
         complexity: "O(log(N)) where N is the number of elements in the sorted set.",
         summary: "Increments the score of a member in a sorted set.",
+        event: EventRule::OWN.named("zincr"),
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(zincrby),
         ..ROW
     },
@@ -228,4 +232,9 @@ pub(crate) fn add(
         put_scored(ctx, (key, exists), &changes);
     }
     Ok(added)
+}
+
+/// The keyspace event of ZADD.
+fn zadd_event(args: Args<'_>, _: &effect::Effect<'_>) -> &'static str {
+    if args.tail(2).iter().any(|word| word.eq_ignore_ascii_case(b"incr")) { "zincr" } else { "zadd" }
 }

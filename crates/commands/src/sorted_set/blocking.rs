@@ -6,7 +6,7 @@ use crate::args::Args;
 use crate::blocking::{keys_then_timeout, null_array, on_some_counted, on_some_keys, timeout};
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{Outcome, answer};
-use crate::table::{Blocking, Command, Flags, KeyFlags, KeySpec, Keys, Run, Wait};
+use crate::table::{Blocking, Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run, Wait};
 use effect::Kind;
 use protocol::Reply;
 use store::ValueRef;
@@ -20,6 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "5.0.0",
         complexity: "O(log(N)) with N being the number of elements in the sorted set.",
         summary: "Removes and returns the member with the lowest score from one or more sorted sets. Blocks until a member is available otherwise. Deletes the sorted set if the last element was popped.",
+        event: EventRule::TAKES.named("zpopmin"),
         run: Run::Blocking(&BZPOPMIN),
         ..ROW
     },
@@ -31,6 +32,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "5.0.0",
         complexity: "O(log(N)) with N being the number of elements in the sorted set.",
         summary: "Removes and returns the member with the highest score from one or more sorted sets. Blocks until a member is available otherwise. Deletes the sorted set if the last element was popped.",
+        event: EventRule::TAKES.named("zpopmax"),
         run: Run::Blocking(&BZPOPMAX),
         ..ROW
     },
@@ -42,6 +44,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of elements in the sorted set, and M being the number of elements popped.",
         summary: "Removes and returns a member by score from one or more sorted sets. Blocks until a member is available otherwise. Deletes the sorted set if the last element was popped.",
+        event: EventRule::TAKES.computed(super::remove::mpop_event),
         run: Run::Blocking(&BZMPOP),
         ..ROW
     },

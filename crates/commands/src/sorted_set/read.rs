@@ -7,7 +7,7 @@ use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::generic::scan::{parse_cursor, parse_options, reply_scan};
 use crate::glob;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use protocol::{Reply, format_double, format_long_double};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -41,6 +41,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         complexity: "O(N) where N is the number of members being requested.",
         summary: "Returns the score of one or more members in a sorted set.",
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(zmscore),
         ..ROW
     },
@@ -52,6 +53,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(log(N))",
         summary: "Returns the index of a member in a sorted set ordered by ascending scores.",
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(zrank),
         ..ROW
     },
@@ -63,6 +65,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(log(N))",
         summary: "Returns the index of a member in a sorted set ordered by descending scores.",
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(zrevrank),
         ..ROW
     },

@@ -6,7 +6,8 @@ use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use effect::Effect;
 use effect::Kind;
 use protocol::{Reply, Version};
 use std::ops::Range;
@@ -21,6 +22,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.2.0",
         complexity: "O(M*log(N)) with N being the number of elements in the sorted set and M the number of elements to be removed.",
         summary: "Removes one or more members from a sorted set. Deletes the sorted set if all members were removed.",
+        event: EventRule::TAKES,
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(zrem),
         ..ROW
     },
@@ -28,6 +31,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         name: "zremrangebyrank",
         since: "2.0.0",
         summary: "Removes members in a sorted set within a range of indexes. Deletes the sorted set if all members were removed.",
+        event: EventRule::TAKES,
         run: Run::Write(zremrangebyrank),
         ..REMOVE_RANGE
     },
@@ -35,6 +39,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         name: "zremrangebyscore",
         since: "1.2.0",
         summary: "Removes members in a sorted set within a range of scores. Deletes the sorted set if all members were removed.",
+        event: EventRule::TAKES,
         run: Run::Write(zremrangebyscore),
         ..REMOVE_RANGE
     },
@@ -42,18 +47,23 @@ pub(crate) const COMMANDS: &[Command] = &[
         name: "zremrangebylex",
         since: "2.8.9",
         summary: "Removes members in a sorted set within a lexicographical range. Deletes the sorted set if all members were removed.",
+        event: EventRule::TAKES,
         run: Run::Write(zremrangebylex),
         ..REMOVE_RANGE
     },
     Command {
         name: "zpopmin",
         summary: "Returns the lowest-scoring members from a sorted set after removing them. Deletes the sorted set if the last member was popped.",
+        event: EventRule::TAKES,
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(zpopmin),
         ..POP
     },
     Command {
         name: "zpopmax",
         summary: "Returns the highest-scoring members from a sorted set after removing them. Deletes the sorted set if the last member was popped.",
+        event: EventRule::TAKES,
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(zpopmax),
         ..POP
     },
@@ -65,6 +75,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of elements in the sorted set, and M being the number of elements popped.",
         summary: "Returns the highest- or lowest-scoring members from one or more sorted sets after removing them. Deletes the sorted set if the last member was popped.",
+        event: EventRule::TAKES.computed(mpop_event),
+        cross_shard: CrossShard::AsBlocking("bzmpop"),
         run: Run::Write(zmpop),
         ..ROW
     },
@@ -267,4 +279,9 @@ impl<'a> PopFirst<'a> {
 fn at_least(least: usize, word: &[u8], error: &'static str) -> Outcome<usize> {
     let number = protocol::parse_i64(word).and_then(|number| usize::try_from(number).ok());
     number.filter(|number| *number >= least).ok_or(CommandError::Other(error))
+}
+
+/// The keyspace event of ZMPOP and BZMPOP.
+pub(super) fn mpop_event(args: Args<'_>, _: &Effect<'_>) -> &'static str {
+    if args.iter().any(|word| word.eq_ignore_ascii_case(b"MAX")) { "zpopmax" } else { "zpopmin" }
 }

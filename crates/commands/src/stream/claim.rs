@@ -5,7 +5,7 @@ use super::{ROW, change, group_of, ids, reply_entry, reply_id};
 use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
 use effect::{Delivery, Items, StreamChange, StreamId};
 use protocol::Reply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Changes, or acquires, ownership of a message in a consumer group, as if the message was \
             delivered a consumer group member.",
         tips: &["nondeterministic_output"],
+        event: EventRule { adds_consumer: true, ..EventRule::OWN },
         run: Run::Write(xclaim),
         ..ROW
     },
@@ -36,6 +37,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Changes, or acquires, ownership of messages in a consumer group, as if the messages were \
             delivered to as consumer group member.",
         tips: &["nondeterministic_output"],
+        event: EventRule { adds_consumer: true, ..EventRule::OWN },
         run: Run::Write(xautoclaim),
         ..ROW
     },

@@ -5,7 +5,7 @@ use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::session::SessionCtx;
-use crate::table::{Categories, Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Categories, Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
 use effect::{StreamChange, StreamId};
 use protocol::Reply;
 use store::{Group, Stream};
@@ -31,6 +31,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "5.0.0",
         complexity: "O(1)",
         summary: "Creates a consumer group.",
+        event: EventRule { on_put_group: Some("xgroup-create"), ..EventRule::OWN },
         run: Run::Write(create),
         ..ROW
     },
@@ -42,6 +43,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "6.2.0",
         complexity: "O(1)",
         summary: "Creates a consumer in a consumer group.",
+        event: EventRule { adds_consumer: true, ..EventRule::OWN },
         run: Run::Write(create_consumer),
         ..ROW
     },
@@ -85,6 +87,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "5.0.0",
         complexity: "O(1)",
         summary: "Sets the last-delivered ID of a consumer group.",
+        event: EventRule { on_put_group: Some("xgroup-setid"), ..EventRule::OWN },
         run: Run::Write(set_id),
         ..ROW
     },

@@ -5,7 +5,9 @@ use crate::args::Args;
 use crate::blocking::{milliseconds, null_array, wait};
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::table::{BY_NOW, Beforehand, Blocking, Command, Flags, KeyFlags, KeySpec, Keys, Run, Wait};
+use crate::table::{
+    BY_NOW, Beforehand, Blocking, Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run, Wait,
+};
 use effect::{Delivery, Items, Kind, StreamChange, StreamId};
 use protocol::{Reply, Version};
 use stdx::Wall;
@@ -41,6 +43,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             blocked on the stream getting new data.",
         summary: "Returns new or historical messages from a stream for a consumer in a group. Blocks until a \
             message is available otherwise.",
+        event: EventRule { adds_consumer: true, ..EventRule::OWN },
         run: Run::Blocking(&XREADGROUP),
         ..ROW
     },

@@ -5,7 +5,7 @@ use super::{ROW, change, reply_id, stream_of};
 use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::{Elements, StreamChange, StreamId};
 use protocol::Reply;
 use store::{Stream, Trim};
@@ -21,6 +21,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) when adding a new entry, O(N) when trimming where N being the number of entries evicted.",
         summary: "Appends a new message to a stream. Creates the key if it doesn't exist.",
         tips: &["nondeterministic_output"],
+        properties: Properties::USUALLY_CONSTANT_TIME.with(Properties::APPENDS_ENTRY),
         run: Run::Write(xadd),
         ..ROW
     },

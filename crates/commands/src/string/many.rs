@@ -5,7 +5,7 @@ use super::{ROW, reply_string};
 use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer_integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Merge, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Merge, Run};
 use protocol::Reply;
 use store::EntryRef;
 
@@ -31,6 +31,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) where N is the number of keys to set.",
         summary: "Atomically creates or modifies the string values of one or more keys.",
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
+        event: EventRule { repeats: true, ..EventRule::OWN.named("set") },
         run: Run::Fanout { local: &Run::Write(mset), group: 2, merge: Merge::Ok },
         ..ROW
     },
@@ -43,6 +44,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) where N is the number of keys to set.",
         summary: "Atomically modifies the string values of one or more keys only when all keys don't \
             exist.",
+        event: EventRule { repeats: true, ..EventRule::OWN.named("set") },
         run: Run::Write(msetnx),
         ..ROW
     },

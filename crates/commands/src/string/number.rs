@@ -4,7 +4,7 @@ use super::{INTEGER_TEXT_BYTES_MAX, ROW, string_of};
 use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
 use protocol::{FloatError, Reply};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -17,6 +17,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Increments the integer value of a key by one. Uses 0 as initial value if the key \
             doesn't exist.",
+        event: EventRule::OWN.named("incrby"),
         run: Run::Write(incr),
         ..ROW
     },
@@ -29,6 +30,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Decrements the integer value of a key by one. Uses 0 as initial value if the key \
             doesn't exist.",
+        event: EventRule::OWN.named("incrby"),
         run: Run::Write(decr),
         ..ROW
     },
@@ -53,6 +55,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Decrements a number from the integer value of a key. Uses 0 as initial value if the \
             key doesn't exist.",
+        event: EventRule::OWN.named("incrby"),
         run: Run::Write(decrby),
         ..ROW
     },

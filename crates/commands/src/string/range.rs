@@ -4,7 +4,7 @@ use super::{INTEGER_TEXT_BYTES_MAX, ROW, check_length, string_of};
 use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::Effect;
 use protocol::Reply;
 
@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             and the already present value is of any size, since the dynamic string library used by \
             Redis will double the free space available on every reallocation.",
         summary: "Appends a string to the value of a key. Creates the key if it doesn't exist.",
+        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(append),
         ..ROW
     },

@@ -4,7 +4,7 @@ use super::{ROW, Unit, holds, reply_string};
 use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Permission, Run};
 use protocol::Reply;
 use stdx::Wall;
 use store::EntryRef;
@@ -23,6 +23,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Sets the string value of a key, ignoring its type. The key is created if it doesn't \
             exist.",
+        event: EventRule { sets_ttl: true, ..EventRule::OWN },
+        permission: Permission::ReadsWithGet,
         run: Run::Write(set),
         ..ROW
     },
@@ -34,6 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(1)",
         summary: "Set the string value of a key only when the key doesn't exist.",
+        event: EventRule::OWN.named("set"),
         run: Run::Write(setnx),
         ..ROW
     },
@@ -45,6 +48,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(1)",
         summary: "Sets the string value and expiration time of a key. Creates the key if it doesn't exist.",
+        event: EventRule { sets_ttl: true, ..EventRule::OWN.named("set") },
         run: Run::Write(setex),
         ..ROW
     },
@@ -57,6 +61,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Sets both string value and expiration time in milliseconds of a key. The key is \
             created if it doesn't exist.",
+        event: EventRule { sets_ttl: true, ..EventRule::OWN.named("set") },
         run: Run::Write(psetex),
         ..ROW
     },
@@ -68,6 +73,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(1)",
         summary: "Returns the previous string value of a key after setting it to a new value.",
+        event: EventRule::OWN.named("set"),
         run: Run::Write(getset),
         ..ROW
     },

@@ -2,7 +2,7 @@
 
 use super::{sort, sort_ro};
 use crate::generic::ROW;
-use crate::table::{Categories, Command, Find, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Categories, Command, EventRule, Find, Flags, KeyFlags, KeySpec, Keys, Permission, Run};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
@@ -14,6 +14,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: COST,
         summary: "Sorts the elements in a list, a set, or a sorted set, optionally storing the result.",
+        event: EventRule::OWN.named("sortstore"),
+        permission: Permission::KeyPatterns,
         run: Run::Write(sort),
         ..ROW
     },
@@ -26,6 +28,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: COST,
         summary: "Returns the sorted elements of a list, a set, or a sorted set.",
+        permission: Permission::KeyPatterns,
         run: Run::Read(sort_ro),
         ..ROW
     },

@@ -2,7 +2,7 @@
 
 use super::{georadius, georadius_ro, georadiusbymember, georadiusbymember_ro, geosearch, geosearchstore};
 use crate::geo::ROW;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
@@ -17,6 +17,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "3.2.0",
         complexity: RADIUS_COST,
         summary: "Queries a geospatial index for members within a distance from a coordinate, optionally stores the result.",
+        event: EventRule::OWN.named("georadiusstore"),
         run: Run::Write(georadius),
         ..ROW
     },
@@ -32,6 +33,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "3.2.0",
         complexity: RADIUS_COST,
         summary: "Queries a geospatial index for members within a distance from a member, optionally stores the result.",
+        event: EventRule::OWN.named("georadiusstore"),
         run: Run::Write(georadiusbymember),
         ..ROW
     },

@@ -1,0 +1,91 @@
+//! What a command's row says about its keyspace events.
+
+use crate::args::Args;
+use crate::cross_shard::ListEnds;
+use effect::Effect;
+
+/// The keyspace events of a command. Most rows keep the default, one event named after the command.
+#[derive(Clone, Copy, Debug)]
+pub struct EventRule {
+    pub(crate) name: Name,
+    /// It takes elements, so its own event comes before `del` when it takes the last.
+    pub(crate) precedes_del: bool,
+    /// A key that it sets twice in a row gets two events.
+    pub(crate) repeats: bool,
+    /// `expire` follows its event if it has set a TTL with the string.
+    pub(crate) sets_ttl: bool,
+    /// It may create a stream consumer.
+    pub(crate) adds_consumer: bool,
+    /// It publishes `ltrim` for an existing list even if it removes nothing.
+    pub(crate) trims: bool,
+    /// The event when it writes a consumer group's position.
+    pub(crate) on_put_group: Option<&'static str>,
+}
+
+/// Where the name of an event comes from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Name {
+    Own,
+    Silent,
+    Fixed(&'static str),
+    Computed(fn(Args<'_>, &Effect<'_>) -> &'static str),
+    /// The events of the key that is removed, and of the key that is set.
+    KeyMove(&'static str, &'static str),
+    ListMove(ListEnds),
+}
+
+impl EventRule {
+    /// The event has the command's name.
+    pub(crate) const OWN: EventRule = EventRule {
+        name: Name::Own,
+        precedes_del: false,
+        repeats: false,
+        sets_ttl: false,
+        adds_consumer: false,
+        trims: false,
+        on_put_group: None,
+    };
+    /// Like `OWN`, for a command that takes elements.
+    pub(crate) const TAKES: EventRule = EventRule { precedes_del: true, ..EventRule::OWN };
+    /// The command has no event of its own.
+    pub(crate) const SILENT: EventRule = EventRule { name: Name::Silent, ..EventRule::OWN };
+
+    /// The events of the source and the destination of a whole value.
+    pub(crate) const fn key_move(from: &'static str, to: &'static str) -> EventRule {
+        EventRule { name: Name::KeyMove(from, to), ..EventRule::OWN }
+    }
+
+    /// A pop at one end and a push at another.
+    pub(crate) const fn list_move(ends: ListEnds) -> EventRule {
+        EventRule { name: Name::ListMove(ends), ..EventRule::TAKES }
+    }
+
+    /// This rule with another name for the event.
+    pub(crate) const fn named(self, name: &'static str) -> EventRule {
+        EventRule { name: Name::Fixed(name), ..self }
+    }
+
+    /// This rule with a name that depends on the arguments or on the effect.
+    pub(crate) const fn computed(self, name: fn(Args<'_>, &Effect<'_>) -> &'static str) -> EventRule {
+        EventRule { name: Name::Computed(name), ..self }
+    }
+}
+
+/// Whether an effect adds elements.
+pub(crate) fn adds(effect: &Effect<'_>) -> bool {
+    match effect {
+        Effect::SpliceList { elements, .. } => !elements.is_empty(),
+        Effect::PutElements { .. } => true,
+        _ => false,
+    }
+}
+
+/// The event of a push to, or a pop from, one end of a list.
+pub(crate) fn list_event(adds: bool, is_left: bool) -> &'static str {
+    match (adds, is_left) {
+        (true, true) => "lpush",
+        (true, false) => "rpush",
+        (false, true) => "lpop",
+        (false, false) => "rpop",
+    }
+}
