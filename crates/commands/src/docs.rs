@@ -4,28 +4,6 @@
 use crate::syntax::syntax;
 use crate::table::{self, Command, Find, Group, Run};
 
-/// Groups in the order of the document.
-const GROUPS: &[(Group, &str)] = &[
-    (Group::Generic, "Keys"),
-    (Group::String, "Strings"),
-    (Group::Hash, "Hashes"),
-    (Group::List, "Lists"),
-    (Group::Set, "Sets"),
-    (Group::SortedSet, "Sorted sets"),
-    (Group::Stream, "Streams"),
-    (Group::Bitmap, "Bitmaps"),
-    (Group::HyperLogLog, "HyperLogLog"),
-    (Group::Geo, "Geographical indexes"),
-    (Group::Bloom, "Bloom filters"),
-    (Group::Cuckoo, "Cuckoo filters"),
-    (Group::PubSub, "Pub/sub"),
-    (Group::Transactions, "Transactions"),
-    (Group::Scripting, "Scripts and functions"),
-    (Group::Connection, "Connection"),
-    (Group::Server, "Server"),
-    (Group::Cluster, "Cluster"),
-];
-
 /// What a reader who knows Redis has to know of a group, after its table.
 const NOTES: &[(Group, &str)] = &[
     (
@@ -132,7 +110,7 @@ const HEADER: &str = "# Commands\n\n\
 /// The whole document.
 pub fn markdown() -> String {
     let mut text = String::from(HEADER);
-    for (group, title) in GROUPS {
+    for (group, title) in Group::ALL {
         let mut rows: Vec<&Command> =
             table::all().iter().filter(|row| row.group == *group && row.subcommands.is_empty()).collect();
         // COMMAND is both a command and a container.

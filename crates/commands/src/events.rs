@@ -12,7 +12,7 @@ pub use rule::EventRule;
 pub(crate) use rule::{adds, list_event};
 
 use crate::args::Args;
-use crate::table::{Command, Group, ListEnds};
+use crate::table::{Command, ListEnds};
 use effect::{Cause, Effect, StreamChange};
 use rule::Name;
 
@@ -39,16 +39,16 @@ const REST: &[(u8, u32)] =
 impl Events {
     const KEYSPACE: u32 = 1;
     const KEYEVENT: u32 = 1 << 1;
-    const GENERIC: u32 = 1 << 2;
-    const STRING: u32 = 1 << 3;
-    const LIST: u32 = 1 << 4;
-    const SET: u32 = 1 << 5;
-    const HASH: u32 = 1 << 6;
-    const SORTED_SET: u32 = 1 << 7;
+    pub(crate) const GENERIC: u32 = 1 << 2;
+    pub(crate) const STRING: u32 = 1 << 3;
+    pub(crate) const LIST: u32 = 1 << 4;
+    pub(crate) const SET: u32 = 1 << 5;
+    pub(crate) const HASH: u32 = 1 << 6;
+    pub(crate) const SORTED_SET: u32 = 1 << 7;
     const EXPIRED: u32 = 1 << 8;
     const EVICTED: u32 = 1 << 9;
-    const STREAM: u32 = 1 << 10;
-    const MODULE: u32 = 1 << 11;
+    pub(crate) const STREAM: u32 = 1 << 10;
+    pub(crate) const MODULE: u32 = 1 << 11;
     const KEY_MISS: u32 = 1 << 12;
     const NEW: u32 = 1 << 13;
     /// The letter `A`.
@@ -246,7 +246,7 @@ fn name_of(command: &Command, args: Args<'_>, effect: &Effect<'_>) -> Option<(&'
         Name::KeyMove(_, to) => to,
         Name::ListMove(ends) => name_by_end(ends, args, adds(effect)),
     };
-    Some((name, class_of(command)?))
+    Some((name, command.group.event_class()?))
 }
 
 /// The event of the push (`adds`) or of the pop that moves an element between lists.
@@ -267,20 +267,6 @@ fn name_of_change(command: &Command, change: &StreamChange<'_>) -> Option<&'stat
         StreamChange::PutGroup { .. } => command.event.on_put_group?,
         StreamChange::RemoveGroup { .. } => "xgroup-destroy",
         StreamChange::RemoveConsumer { .. } => "xgroup-delconsumer",
-        _ => return None,
-    })
-}
-
-fn class_of(command: &Command) -> Option<u32> {
-    Some(match command.group {
-        Group::Generic => Events::GENERIC,
-        Group::String | Group::Bitmap | Group::HyperLogLog => Events::STRING,
-        Group::List => Events::LIST,
-        Group::Set => Events::SET,
-        Group::Hash => Events::HASH,
-        Group::SortedSet | Group::Geo => Events::SORTED_SET,
-        Group::Stream => Events::STREAM,
-        Group::Bloom | Group::Cuckoo => Events::MODULE,
         _ => return None,
     })
 }

@@ -1,8 +1,10 @@
-//! The bit sets of a command row: flags, properties, ACL categories and what a command does with its keys.
+//! The bit sets of a command row: flags, properties and what a command does with its keys.
 //!
 //! Bit sets with named constants rather than slices of enums, so that a row is built in a `const` and a test
 //! of a flag on the hot path is one AND. The names are those that COMMAND INFO prints; the order of the
 //! constants is Redis 7.2's printing order.
+
+pub use crate::families::Categories;
 
 macro_rules! bit_set {
     ($(#[$doc:meta])* $name:ident($inner:ty) { $($(#[$bit_doc:meta])* $bit:ident = $text:literal,)* }) => {
@@ -64,6 +66,7 @@ macro_rules! bit_set {
     };
     (@bits $inner:ty, $at:expr;) => {};
 }
+pub(crate) use bit_set;
 
 bit_set! {
     /// The flags of a command, as COMMAND INFO prints them.
@@ -161,58 +164,6 @@ bit_set! {
         DEBUG,
         /// A container that itself runs the subcommands that have no row.
         PARSES_SUBCOMMANDS,
-    }
-}
-
-bit_set! {
-    /// ACL categories, printed with an `@` before the name.
-    Categories(u32) {
-        /// Works on keys whatever their type.
-        KEYSPACE = "keyspace",
-        /// Reads (implied by the flag).
-        READ = "read",
-        /// Writes (implied by the flag).
-        WRITE = "write",
-        /// Sets.
-        SET = "set",
-        /// Sorted sets.
-        SORTED_SET = "sortedset",
-        /// Lists.
-        LIST = "list",
-        /// Hashes.
-        HASH = "hash",
-        /// Strings.
-        STRING = "string",
-        /// Bitmaps.
-        BITMAP = "bitmap",
-        /// HyperLogLog.
-        HYPERLOGLOG = "hyperloglog",
-        /// Geographical indexes.
-        GEO = "geo",
-        /// Streams.
-        STREAM = "stream",
-        /// Pub/sub (implied by the flag).
-        PUBSUB = "pubsub",
-        /// Administration (implied by the flag).
-        ADMIN = "admin",
-        /// Fast (implied by the flag).
-        FAST = "fast",
-        /// Not fast (implied by the missing flag).
-        SLOW = "slow",
-        /// May block (implied by the flag).
-        BLOCKING = "blocking",
-        /// Can harm the service (implied by ADMIN).
-        DANGEROUS = "dangerous",
-        /// The connection itself.
-        CONNECTION = "connection",
-        /// Transactions.
-        TRANSACTION = "transaction",
-        /// Scripts and functions.
-        SCRIPTING = "scripting",
-        /// Bloom filters.
-        BLOOM = "bloom",
-        /// Cuckoo filters.
-        CUCKOO = "cuckoo",
     }
 }
 

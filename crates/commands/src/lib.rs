@@ -21,6 +21,7 @@ mod distinct;
 pub mod docs;
 pub mod error;
 pub mod events;
+mod families;
 pub mod fast_op;
 pub mod filter;
 pub mod flags;

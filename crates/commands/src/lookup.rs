@@ -5,6 +5,7 @@
 //! index under their full name (`client|kill`), so that one hash over the arguments finds either.
 
 use crate::args::Args;
+use crate::families::FAMILIES;
 use crate::table::{Command, Properties, Run};
 use crate::transaction::EXEC_REFUSED;
 use std::fmt;
@@ -133,82 +134,6 @@ pub(crate) fn index_of(command: &Command) -> usize {
     assert!(index < ROWS.len(), "a row of the joined table");
     index
 }
-
-const FAMILIES: &[&[Command]] = &[
-    crate::string::get::COMMANDS,
-    crate::string::set::COMMANDS,
-    crate::string::many::COMMANDS,
-    crate::string::number::COMMANDS,
-    crate::string::range::COMMANDS,
-    crate::string::lcs::COMMANDS,
-    crate::bitmap::bit::COMMANDS,
-    crate::bitmap::count::COMMANDS,
-    crate::bitmap::combine::COMMANDS,
-    crate::bitmap::field::COMMANDS,
-    crate::hyperloglog::write::COMMANDS,
-    crate::hyperloglog::read::COMMANDS,
-    crate::hyperloglog::debug::COMMANDS,
-    crate::generic::keys::COMMANDS,
-    crate::generic::expire::COMMANDS,
-    crate::generic::ttl::COMMANDS,
-    crate::generic::rename::COMMANDS,
-    crate::generic::dump::COMMANDS,
-    crate::generic::scan::COMMANDS,
-    crate::generic::object::COMMANDS,
-    crate::generic::sort::COMMANDS,
-    crate::generic::keyspace::COMMANDS,
-    crate::hash::write::COMMANDS,
-    crate::hash::number::COMMANDS,
-    crate::hash::read::COMMANDS,
-    crate::hash::random::COMMANDS,
-    crate::hash::expire::COMMANDS,
-    crate::hash::ttl::COMMANDS,
-    crate::list::ends::COMMANDS,
-    crate::list::inner::COMMANDS,
-    crate::list::read::COMMANDS,
-    crate::list::transfer::COMMANDS,
-    crate::list::blocking::COMMANDS,
-    crate::set::write::COMMANDS,
-    crate::set::read::COMMANDS,
-    crate::set::random::COMMANDS,
-    crate::set::algebra::COMMANDS,
-    crate::sorted_set::add::COMMANDS,
-    crate::sorted_set::read::COMMANDS,
-    crate::sorted_set::range::COMMANDS,
-    crate::sorted_set::remove::COMMANDS,
-    crate::sorted_set::blocking::COMMANDS,
-    crate::sorted_set::random::COMMANDS,
-    crate::sorted_set::algebra::COMMANDS,
-    crate::geo::points::COMMANDS,
-    crate::geo::search::COMMANDS,
-    crate::stream::write::COMMANDS,
-    crate::stream::edit::COMMANDS,
-    crate::stream::range::COMMANDS,
-    crate::stream::read::COMMANDS,
-    crate::stream::group::COMMANDS,
-    crate::stream::pending::COMMANDS,
-    crate::stream::claim::COMMANDS,
-    crate::stream::info::COMMANDS,
-    crate::filter::cuckoo_write::COMMANDS,
-    crate::filter::cuckoo_read::COMMANDS,
-    crate::filter::bloom_write::COMMANDS,
-    crate::filter::bloom_read::COMMANDS,
-    crate::filter::pieces::COMMANDS,
-    crate::scripting::COMMANDS,
-    crate::scripting::cache::COMMANDS,
-    crate::scripting::functions::COMMANDS,
-    crate::connection::COMMANDS,
-    crate::client::COMMANDS,
-    crate::pubsub::COMMANDS,
-    crate::transaction::COMMANDS,
-    crate::server::COMMANDS,
-    crate::server::refused::COMMANDS,
-    crate::config_commands::COMMANDS,
-    crate::slowlog::COMMANDS,
-    crate::top_keys::COMMANDS,
-    crate::latency::COMMANDS,
-    crate::cluster_commands::COMMANDS,
-];
 
 pub(crate) const ROWS_COUNT: usize = {
     let (mut total, mut family) = (0, 0);

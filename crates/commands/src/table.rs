@@ -9,7 +9,8 @@ use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
 pub use crate::cross_shard::{CrossShard, ListEnds};
 pub use crate::events::EventRule;
-pub use crate::flags::{Categories, Flags, KeyFlags, Properties};
+pub use crate::families::{Categories, Group};
+pub use crate::flags::{Flags, KeyFlags, Properties};
 use crate::gather::Gather;
 use crate::host::Host;
 pub use crate::key_specs::{Find, KeyIter, KeySpec, Keys};
@@ -246,73 +247,6 @@ pub enum Merge {
     Greatest(usize),
     /// One of the parts that are not null, at random.
     AnyOne,
-}
-
-/// The group of a command in COMMAND DOCS.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Group {
-    /// Keys whatever their type.
-    Generic,
-    /// Strings.
-    String,
-    /// Lists.
-    List,
-    /// Sets.
-    Set,
-    /// Sorted sets.
-    SortedSet,
-    /// Hashes.
-    Hash,
-    /// Pub/sub.
-    PubSub,
-    /// Transactions.
-    Transactions,
-    /// The connection.
-    Connection,
-    /// The server.
-    Server,
-    /// Scripts.
-    Scripting,
-    /// HyperLogLog.
-    HyperLogLog,
-    /// The cluster.
-    Cluster,
-    /// Geographical indexes.
-    Geo,
-    /// Streams.
-    Stream,
-    /// Bitmaps.
-    Bitmap,
-    /// Bloom filters.
-    Bloom,
-    /// Cuckoo filters.
-    Cuckoo,
-}
-
-impl Group {
-    /// The name that COMMAND DOCS prints.
-    pub fn name(self) -> &'static str {
-        match self {
-            Group::Generic => "generic",
-            Group::String => "string",
-            Group::List => "list",
-            Group::Set => "set",
-            Group::SortedSet => "sorted-set",
-            Group::Hash => "hash",
-            Group::PubSub => "pubsub",
-            Group::Transactions => "transactions",
-            Group::Connection => "connection",
-            Group::Server => "server",
-            Group::Scripting => "scripting",
-            Group::HyperLogLog => "hyperloglog",
-            Group::Cluster => "cluster",
-            Group::Geo => "geo",
-            Group::Stream => "stream",
-            Group::Bitmap => "bitmap",
-            Group::Bloom => "bf",
-            Group::Cuckoo => "cf",
-        }
-    }
 }
 
 impl Command {
