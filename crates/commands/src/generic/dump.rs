@@ -1,14 +1,13 @@
 //! DUMP and RESTORE, in Redis's RDB format (see [`super::payload`]), so keys can move to and from Redis.
 
 use super::ROW;
-use super::payload::{self, PayloadError, Restored};
+use super::payload::{self, PayloadError};
 use crate::args::Args;
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::filter;
 use crate::string::{INTEGER_TEXT_BYTES_MAX, signed};
 use crate::table::{Categories, Command, Find, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
-use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;
 use store::{Filter, Use, ValueRef};
@@ -185,14 +184,7 @@ fn restore_value(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         }
         return Ok(());
     }
-    let db = ctx.db;
-    ctx.emit(match &value {
-        Restored::String(value) => Effect::SetString { db, key, value, expire_at },
-        Restored::Filter(filter) => Effect::SetFilter { db, key, filter, expire_at },
-        Restored::Collection(kind, elements) => {
-            Effect::SetCollection { db, key, kind: *kind, elements: elements.elements(), expire_at }
-        }
-    });
+    ctx.emit(value.effect(ctx.db, key, expire_at));
     if let Some(used) = options.used {
         ctx.set_use(key, used);
     }

@@ -2,12 +2,13 @@
 //! whose key stays in its partition. Effects are final, so the value travels with them under its new name.
 
 use super::ROW;
+use super::payload::Restored;
 use crate::args::Args;
 use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, copies, integer};
 use crate::string::INTEGER_TEXT_BYTES_MAX;
 use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
-use effect::{Cause, Effect, ElementsBuilder, Kind};
+use effect::{Cause, Effect, Kind};
 use protocol::Reply;
 use stdx::{Wall, limits};
 use store::ValueRef;
@@ -77,15 +78,8 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 /// A value taken out of the store, to be set elsewhere.
 struct Taken {
-    value: Value,
+    value: Restored,
     expire_at: Option<Wall>,
-}
-
-/// The value: a filter is encoded.
-enum Value {
-    String(Vec<u8>),
-    Filter(Vec<u8>),
-    Collection(Kind, ElementsBuilder),
 }
 
 impl Taken {
@@ -95,10 +89,10 @@ impl Taken {
             ValueRef::Filter(filter) => {
                 let mut encoded = Vec::new();
                 filter.encode(&mut encoded);
-                Value::Filter(encoded)
+                Restored::Filter(encoded)
             }
             ValueRef::String(string) => {
-                Value::String(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]).to_vec())
+                Restored::String(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]).to_vec())
             }
             collection => {
                 let (kind, elements) = collection.elements().ok_or(CommandError::WrongType)?;
@@ -106,25 +100,18 @@ impl Taken {
                 if kind == Kind::Hash && elements.elements().is_empty() {
                     return Ok(None);
                 }
-                Value::Collection(kind, elements)
+                Restored::Collection(kind, elements)
             }
         };
         Ok(Some(Taken { value, expire_at: entry.expire_at() }))
     }
 
     fn set(&self, ctx: &mut WriteCtx<'_>, db: u8, key: &[u8]) -> Outcome<()> {
-        let expire_at = self.expire_at;
         copies(match &self.value {
-            Value::String(value) | Value::Filter(value) => value.len(),
-            Value::Collection(_, elements) => elements.elements().encoded_bytes(),
+            Restored::String(value) | Restored::Filter(value) => value.len(),
+            Restored::Collection(_, elements) => elements.elements().encoded_bytes(),
         })?;
-        ctx.emit(match &self.value {
-            Value::String(value) => Effect::SetString { db, key, value, expire_at },
-            Value::Filter(filter) => Effect::SetFilter { db, key, filter, expire_at },
-            Value::Collection(kind, elements) => {
-                Effect::SetCollection { db, key, kind: *kind, elements: elements.elements(), expire_at }
-            }
-        });
+        ctx.emit(self.value.effect(db, key, self.expire_at));
         Ok(())
     }
 }

@@ -27,7 +27,8 @@ pub use rdb::{RdbError, RdbReader, Record, payload_of, rdb_value};
 pub use streams::dump_stream;
 
 use crc::{CRC_64_REDIS, Crc, Table};
-use effect::{ElementsBuilder, Kind};
+use effect::{Effect, ElementsBuilder, Kind};
+use stdx::Wall;
 use stdx::limits::BULK_BYTES_MAX;
 use store::Filter;
 
@@ -82,15 +83,28 @@ pub fn finish(mut out: Vec<u8>) -> Vec<u8> {
     out
 }
 
-/// What a payload holds.
+/// A whole value outside the store, such as what a payload holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Restored {
     /// A string.
     String(Vec<u8>),
-    /// An encoded filter that is whole.
+    /// An encoded filter.
     Filter(Vec<u8>),
     /// A collection.
     Collection(Kind, ElementsBuilder),
+}
+
+impl Restored {
+    /// The effect that sets a key to this value.
+    pub(crate) fn effect<'a>(&'a self, db: u8, key: &'a [u8], expire_at: Option<Wall>) -> Effect<'a> {
+        match self {
+            Restored::String(value) => Effect::SetString { db, key, value, expire_at },
+            Restored::Filter(filter) => Effect::SetFilter { db, key, filter, expire_at },
+            Restored::Collection(kind, elements) => {
+                Effect::SetCollection { db, key, kind: *kind, elements: elements.elements(), expire_at }
+            }
+        }
+    }
 }
 
 /// The body of a payload, if its version and checksum are valid.
