@@ -1,7 +1,7 @@
 //! Shared by the blocking commands: timeouts, keys, and the reply on timeout.
 
 use crate::args::Args;
-use crate::error::{CommandError, Outcome};
+use crate::error::{CommandError, Outcome, at_least};
 use crate::table::Wait;
 use protocol::Reply;
 use std::time::Duration;
@@ -74,6 +74,36 @@ pub(crate) fn on_some_counted(args: Args<'_>, positions: &[usize]) -> Vec<Vec<u8
     let head = [args.name(), args.at(1), number.as_bytes()];
     let keys = positions.iter().map(|position| args.at(*position));
     head.into_iter().chain(keys).chain(options.iter().copied()).map(<[u8]>::to_vec).collect()
+}
+
+/// `numkeys key ... end [COUNT count]`: the arguments of LMPOP, ZMPOP and their blocking forms.
+pub(crate) struct PopFirst<'a, End> {
+    pub(crate) keys: &'a [&'a [u8]],
+    pub(crate) end: End,
+    pub(crate) count: usize,
+}
+
+impl<'a, End> PopFirst<'a, End> {
+    /// Parses the arguments after the name, or after the timeout.
+    pub(crate) fn parse(words: &'a [&'a [u8]], end_of: fn(&[u8]) -> Outcome<End>) -> Outcome<Self> {
+        let [keys_count, words @ ..] = words else { return Err(CommandError::Syntax) };
+        let keys_count = at_least(1, keys_count, "numkeys should be greater than 0")?;
+        let (keys, options) = words.split_at_checked(keys_count).ok_or(CommandError::Syntax)?;
+        let [end, options @ ..] = options else { return Err(CommandError::Syntax) };
+        let end = end_of(end)?;
+        let count = match options {
+            [] => 1,
+            [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"count") => {
+                let count = at_least(1, count, "count should be greater than 0")?;
+                if !rest.is_empty() {
+                    return Err(CommandError::Syntax);
+                }
+                count
+            }
+            _ => return Err(CommandError::Syntax),
+        };
+        Ok(PopFirst { keys, end, count })
+    }
 }
 
 #[cfg(test)]

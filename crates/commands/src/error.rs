@@ -106,3 +106,9 @@ pub(crate) fn answer_integer(reply: &mut Reply<'_>, outcome: Outcome<i64>) {
 pub(crate) fn integer(word: &[u8]) -> Outcome<i64> {
     protocol::parse_i64(word).ok_or(CommandError::NotInteger)
 }
+
+/// Parses a number of at least `least`; any failure gives `error`.
+pub(crate) fn at_least(least: usize, word: &[u8], error: &'static str) -> Outcome<usize> {
+    let number = protocol::parse_i64(word).and_then(|number| usize::try_from(number).ok());
+    number.filter(|number| *number >= least).ok_or(CommandError::Other(error))
+}

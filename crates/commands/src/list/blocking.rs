@@ -1,10 +1,10 @@
 //! The blocking list commands: BLPOP, BRPOP, BLMPOP, BLMOVE, BRPOPLPUSH.
 
-use super::ends::{PopFirst, pop_first, reply_popped};
+use super::ends::{pop_first, reply_popped};
 use super::transfer::move_element;
 use super::{End, Found, ROW, list_of};
 use crate::args::Args;
-use crate::blocking::{keys_then_timeout, null_array, on_some_counted, on_some_keys, timeout};
+use crate::blocking::{PopFirst, keys_then_timeout, null_array, on_some_counted, on_some_keys, timeout};
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{Outcome, answer};
 use crate::table::{
@@ -156,7 +156,7 @@ fn brpoplpush(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 /// The timeout is validated last.
 fn wait_of_blmpop(args: Args<'_>) -> Result<Wait, String> {
-    PopFirst::parse(args.tail(2)).map_err(|error| error.to_string())?;
+    PopFirst::parse(args.tail(2), End::parse).map_err(|error| error.to_string())?;
     timeout(args.at(1))
 }
 
@@ -178,7 +178,7 @@ fn any_key_ready(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> bool {
 
 fn any_counted_key_ready(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> bool {
     // Look up only the keys: the partitions of other arguments are not locked.
-    PopFirst::parse(args.tail(2)).is_ok_and(|pop| pop.keys.iter().any(|key| is_list(ctx, key)))
+    PopFirst::parse(args.tail(2), End::parse).is_ok_and(|pop| pop.keys.iter().any(|key| is_list(ctx, key)))
 }
 
 fn source_ready(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> bool {

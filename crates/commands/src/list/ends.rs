@@ -2,8 +2,9 @@
 
 use super::{End, Found, ROW, list_of};
 use crate::args::Args;
+use crate::blocking::PopFirst;
 use crate::context::WriteCtx;
-use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
+use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::events::{adds, list_event};
 use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::Effect;
@@ -194,7 +195,7 @@ fn lmpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 /// Pops from the first existing list, given `numkeys key ... LEFT|RIGHT [COUNT count]`. Returns false and
 /// writes nothing if none exists.
 pub(super) fn pop_first(ctx: &mut WriteCtx<'_>, words: &[&[u8]], reply: &mut Reply<'_>) -> Outcome<bool> {
-    let PopFirst { keys, end, count } = PopFirst::parse(words)?;
+    let PopFirst { keys, end, count } = PopFirst::parse(words, End::parse)?;
     for key in keys {
         let Some(list) = list_of(ctx.get(key))? else { continue };
         let (mut found, count) = (Found::of(&list), count.min(list.len()));
@@ -206,43 +207,6 @@ pub(super) fn pop_first(ctx: &mut WriteCtx<'_>, words: &[&[u8]], reply: &mut Rep
         return Ok(true);
     }
     Ok(false)
-}
-
-/// `numkeys key ... LEFT|RIGHT [COUNT count]`
-pub(super) struct PopFirst<'a> {
-    pub(super) keys: &'a [&'a [u8]],
-    end: End,
-    count: usize,
-}
-
-impl<'a> PopFirst<'a> {
-    /// Parses the arguments after the name, or after the timeout.
-    pub(super) fn parse(words: &'a [&'a [u8]]) -> Outcome<PopFirst<'a>> {
-        let positive = |word: &[u8], error| {
-            integer(word)
-                .ok()
-                .and_then(|number| usize::try_from(number).ok())
-                .filter(|number| *number > 0)
-                .ok_or(error)
-        };
-        let [keys_count, words @ ..] = words else { return Err(CommandError::Syntax) };
-        let keys_count = positive(keys_count, CommandError::Other("numkeys should be greater than 0"))?;
-        let (keys, options) = words.split_at_checked(keys_count).ok_or(CommandError::Syntax)?;
-        let [end, options @ ..] = options else { return Err(CommandError::Syntax) };
-        let end = End::parse(end)?;
-        let count = match options {
-            [] => 1,
-            [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"count") => {
-                let count = positive(count, CommandError::Other("count should be greater than 0"))?;
-                if !rest.is_empty() {
-                    return Err(CommandError::Syntax);
-                }
-                count
-            }
-            _ => return Err(CommandError::Syntax),
-        };
-        Ok(PopFirst { keys, end, count })
-    }
 }
 
 /// The keyspace event of LMPOP and BLMPOP.

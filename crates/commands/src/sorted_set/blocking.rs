@@ -1,9 +1,9 @@
 //! The blocking sorted set commands: BZPOPMIN, BZPOPMAX, BZMPOP.
 
-use super::remove::{End, PopFirst, pop_from_first, popped, show, take};
+use super::remove::{End, pop_from_first, popped, show, take};
 use super::{ROW, sorted_set_of};
 use crate::args::Args;
-use crate::blocking::{keys_then_timeout, null_array, on_some_counted, on_some_keys, timeout};
+use crate::blocking::{PopFirst, keys_then_timeout, null_array, on_some_counted, on_some_keys, timeout};
 use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{Outcome, answer};
 use crate::table::{Blocking, Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run, Wait};
@@ -66,7 +66,9 @@ const BZPOPMAX: Blocking = Blocking { attempt: Run::Write(bzpopmax), ..BZPOPMIN 
 const BZMPOP: Blocking = Blocking {
     attempt: Run::Write(bzmpop),
     wait: wait_of_bzmpop,
-    ready: |ctx, args| PopFirst::parse(args.tail(2)).is_ok_and(|pop| any_ready(ctx, pop.keys)),
+    ready: |ctx, args| {
+        PopFirst::parse(args.tail(2), super::remove::parse_end).is_ok_and(|pop| any_ready(ctx, pop.keys))
+    },
     on_some: Some(on_some_counted),
     ..BZPOPMIN
 };
@@ -97,7 +99,7 @@ fn pop_one(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, reply: &mut Reply<'
 
 /// The timeout is validated last.
 fn wait_of_bzmpop(args: Args<'_>) -> Result<Wait, String> {
-    PopFirst::parse(args.tail(2)).map_err(|error| error.to_string())?;
+    PopFirst::parse(args.tail(2), super::remove::parse_end).map_err(|error| error.to_string())?;
     timeout(args.at(1))
 }
 

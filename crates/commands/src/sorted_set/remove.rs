@@ -3,9 +3,10 @@
 use super::bounds::Selection;
 use super::{ROW, reply_element, sorted_set_of};
 use crate::args::Args;
+use crate::blocking::PopFirst;
 use crate::context::WriteCtx;
 use crate::distinct::distinct;
-use crate::error::{CommandError, Outcome, answer, answer_integer};
+use crate::error::{CommandError, Outcome, answer, answer_integer, at_least};
 use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::Effect;
 use effect::Kind;
@@ -228,7 +229,7 @@ pub(super) fn pop_from_first(
     words: &[&[u8]],
     reply: &mut Reply<'_>,
 ) -> Outcome<bool> {
-    let PopFirst { keys, end, count } = PopFirst::parse(words)?;
+    let PopFirst { keys, end, count } = PopFirst::parse(words, parse_end)?;
     for key in keys {
         let Some(set) = sorted_set_of(ctx.get(key))? else { continue };
         let (popped, len) = (popped(set, end, count), set.len());
@@ -242,43 +243,13 @@ pub(super) fn pop_from_first(
     Ok(false)
 }
 
-/// `numkeys key ... MIN|MAX [COUNT count]`
-pub(super) struct PopFirst<'a> {
-    pub(super) keys: &'a [&'a [u8]],
-    end: End,
-    count: usize,
-}
-
-impl<'a> PopFirst<'a> {
-    /// Parses the arguments after the name, or after the timeout.
-    pub(super) fn parse(words: &'a [&'a [u8]]) -> Outcome<PopFirst<'a>> {
-        let (keys_count, words) = words.split_first().ok_or(CommandError::Syntax)?;
-        let keys_count = at_least(1, keys_count, "numkeys should be greater than 0")?;
-        let (keys, options) = words.split_at_checked(keys_count).ok_or(CommandError::Syntax)?;
-        let (end, options) = match options.split_first() {
-            Some((word, options)) if word.eq_ignore_ascii_case(b"min") => (End::Lowest, options),
-            Some((word, options)) if word.eq_ignore_ascii_case(b"max") => (End::Highest, options),
-            _ => return Err(CommandError::Syntax),
-        };
-        let count = match options {
-            [] => 1,
-            [option, count, rest @ ..] if option.eq_ignore_ascii_case(b"count") => {
-                let count = at_least(1, count, "count should be greater than 0")?;
-                if !rest.is_empty() {
-                    return Err(CommandError::Syntax);
-                }
-                count
-            }
-            _ => return Err(CommandError::Syntax),
-        };
-        Ok(PopFirst { keys, end, count })
+/// Parses MIN or MAX.
+pub(super) fn parse_end(word: &[u8]) -> Outcome<End> {
+    match () {
+        () if word.eq_ignore_ascii_case(b"min") => Ok(End::Lowest),
+        () if word.eq_ignore_ascii_case(b"max") => Ok(End::Highest),
+        () => Err(CommandError::Syntax),
     }
-}
-
-/// Parses a number of at least `least`; any failure gives `error`.
-fn at_least(least: usize, word: &[u8], error: &'static str) -> Outcome<usize> {
-    let number = protocol::parse_i64(word).and_then(|number| usize::try_from(number).ok());
-    number.filter(|number| *number >= least).ok_or(CommandError::Other(error))
 }
 
 /// The keyspace event of ZMPOP and BZMPOP.
