@@ -8,8 +8,8 @@ pub mod tracking;
 use crate::args::Args;
 use crate::host::{Pause, Unblock};
 use crate::server::rows::{
-    ADMIN, EMPTY, HELP_SUMMARY, LOADING_STALE, NONDETERMINISTIC, NOT_AN_INTEGER, SESSION, SYNTAX_ERROR,
-    reply_help, subcommand_syntax_error,
+    ADMIN, EMPTY, NONDETERMINISTIC, NOT_AN_INTEGER, SESSION, SYNTAX_ERROR, reply_help,
+    subcommand_syntax_error,
 };
 use crate::session::{ReplyMode, SessionCtx};
 use crate::table::{Categories, Command, Group, Properties, Run};
@@ -66,15 +66,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(tracking::getredir),
         ..BASE
     },
-    Command {
-        name: "client|help",
-        arity: 2,
-        flags: LOADING_STALE,
-        since: "5.0.0",
-        summary: HELP_SUMMARY,
-        run: Run::Session(|_, _, reply| reply_help(reply, "CLIENT", HELP)),
-        ..BASE
-    },
+    BASE.help("client|help", "5.0.0", |_, _, reply| reply_help(reply, "CLIENT", HELP)),
     Command {
         name: "client|id",
         arity: 2,

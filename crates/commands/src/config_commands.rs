@@ -6,9 +6,7 @@
 use crate::args::Args;
 use crate::glob;
 use crate::host::ConfigError;
-use crate::server::rows::{
-    ADMIN, ALL_NODES_SUCCEED, EMPTY, HELP_SUMMARY, LOADING_STALE, SYNTAX_ERROR, reply_help,
-};
+use crate::server::rows::{ADMIN, ALL_NODES_SUCCEED, EMPTY, SYNTAX_ERROR, reply_help};
 use crate::session::SessionCtx;
 use crate::table::{Command, Properties, Run};
 use protocol::Reply;
@@ -36,14 +34,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(get),
         ..BASE
     },
-    Command {
-        name: "config|help",
-        flags: LOADING_STALE,
-        since: "5.0.0",
-        summary: HELP_SUMMARY,
-        run: Run::Session(|_, _, reply| reply_help(reply, "CONFIG", HELP)),
-        ..BASE
-    },
+    BASE.help("config|help", "5.0.0", |_, _, reply| reply_help(reply, "CONFIG", HELP)),
     Command {
         name: "config|resetstat",
         summary: "Resets the server's statistics.",

@@ -5,7 +5,7 @@ mod graph;
 use crate::args::Args;
 use crate::host::LatencyEvent;
 use crate::info::CommandStats;
-use crate::server::rows::{ADMIN, ALL_NODES_SPECIAL, EMPTY, HELP_SUMMARY, LOADING_STALE, reply_help};
+use crate::server::rows::{ADMIN, ALL_NODES_SPECIAL, EMPTY, reply_help};
 use crate::session::SessionCtx;
 use crate::table::{Command, Run};
 use protocol::Reply;
@@ -47,14 +47,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(graph),
         ..BASE
     },
-    Command {
-        name: "latency|help",
-        flags: LOADING_STALE,
-        summary: HELP_SUMMARY,
-        tips: &[],
-        run: Run::Session(|_, _, reply| reply_help(reply, "LATENCY", HELP)),
-        ..BASE
-    },
+    BASE.help("latency|help", "2.8.13", |_, _, reply| reply_help(reply, "LATENCY", HELP)),
     Command {
         name: "latency|histogram",
         arity: -2,

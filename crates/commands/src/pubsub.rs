@@ -8,7 +8,7 @@
 use crate::args::Args;
 use crate::glob;
 use crate::host::Host;
-use crate::server::rows::{EMPTY, HELP_SUMMARY, LOADING_STALE, SESSION, reply_help};
+use crate::server::rows::{EMPTY, LOADING_STALE, SESSION, reply_help};
 use crate::session::{ChannelKind, SessionCtx};
 use crate::table::{Command, Flags, Group, KeyFlags, KeySpec, Keys, Merge, Permission, Properties, Run};
 use protocol::Reply;
@@ -142,15 +142,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Nodes { local: channels, merge: Merge::Union },
         ..QUESTION
     },
-    Command {
-        name: "pubsub|help",
-        arity: 2,
-        flags: LOADING_STALE,
-        since: "6.2.0",
-        summary: HELP_SUMMARY,
-        run: Run::Session(|_, _, reply| reply_help(reply, "PUBSUB", HELP)),
-        ..QUESTION
-    },
+    QUESTION.help("pubsub|help", "6.2.0", |_, _, reply| reply_help(reply, "PUBSUB", HELP)),
     Command {
         name: "pubsub|numpat",
         arity: 2,

@@ -1,9 +1,7 @@
 //! SLOWLOG: the commands of this node that took longest.
 
 use crate::args::Args;
-use crate::server::rows::{
-    ALL_NODES_SUCCEED, EMPTY, HELP_SUMMARY, LOADING_STALE, reply_help, subcommand_syntax_error,
-};
+use crate::server::rows::{ALL_NODES_SUCCEED, EMPTY, LOADING_STALE, reply_help, subcommand_syntax_error};
 use crate::session::SessionCtx;
 use crate::table::{Command, Flags, Run};
 use protocol::Reply;
@@ -34,14 +32,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(get),
         ..BASE
     },
-    Command {
-        name: "slowlog|help",
-        flags: LOADING_STALE,
-        since: "6.2.0",
-        summary: HELP_SUMMARY,
-        run: Run::Session(|_, _, reply| reply_help(reply, "SLOWLOG", HELP)),
-        ..BASE
-    },
+    BASE.help("slowlog|help", "6.2.0", |_, _, reply| reply_help(reply, "SLOWLOG", HELP)),
     Command {
         name: "slowlog|len",
         summary: "Returns the number of entries in the slow log.",

@@ -271,6 +271,21 @@ impl Command {
         cross_shard: CrossShard::Copies,
     };
 
+    /// The row of a container's HELP, with the group and categories of this row.
+    pub(crate) const fn help(self, name: &'static str, since: &'static str, run: SessionFn) -> Command {
+        Command {
+            name,
+            arity: 2,
+            flags: Flags::LOADING.with(Flags::STALE),
+            since,
+            complexity: "O(1)",
+            summary: "Returns helpful text about the different subcommands.",
+            tips: &[],
+            run: Run::Session(run),
+            ..self
+        }
+    }
+
     /// Whether this is the given connection command.
     #[inline]
     pub fn is(&self, op: ConnectionOp) -> bool {

@@ -1,10 +1,7 @@
 //! The rows of ACL.
 
 use super::{plan, show};
-use crate::server::rows::{
-    ADMIN, ALL_NODES_SUCCEED, EMPTY, HELP_SUMMARY, LOADING_STALE, SESSION, reply_help,
-    subcommand_syntax_error,
-};
+use crate::server::rows::{ADMIN, ALL_NODES_SUCCEED, EMPTY, SESSION, reply_help, subcommand_syntax_error};
 use crate::table::{Command, Run};
 
 /// The container's row.
@@ -63,13 +60,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(show::get_user),
         ..OPERATOR
     },
-    Command {
-        name: "acl|help",
-        flags: LOADING_STALE,
-        summary: HELP_SUMMARY,
-        run: Run::Session(|_, _, reply| reply_help(reply, "ACL", HELP)),
-        ..BASE
-    },
+    BASE.help("acl|help", "6.0.0", |_, _, reply| reply_help(reply, "ACL", HELP)),
     Command {
         name: "acl|list",
         complexity: "O(N). Where N is the number of configured users.",

@@ -1,6 +1,6 @@
 //! The rows of CLUSTER. Redis's manual map edits are refused: here membership changes drive the map.
 
-use crate::server::rows::{EMPTY, HELP_SUMMARY, LOADING_STALE, NONDETERMINISTIC, reply_help};
+use crate::server::rows::{EMPTY, LOADING_STALE, NONDETERMINISTIC, reply_help};
 use crate::table::{Command, Flags, Group, Run};
 use stdx::crc16::slot_of;
 
@@ -133,14 +133,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(super::get_keys_in_slot),
         ..BASE
     },
-    Command {
-        name: "cluster|help",
-        flags: LOADING_STALE,
-        since: "5.0.0",
-        summary: HELP_SUMMARY,
-        run: Run::Session(|_, _, reply| reply_help(reply, "CLUSTER", HELP)),
-        ..BASE
-    },
+    BASE.help("cluster|help", "5.0.0", |_, _, reply| reply_help(reply, "CLUSTER", HELP)),
     Command {
         name: "cluster|info",
         summary: "Returns information about the state of a node.",

@@ -70,16 +70,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Read(refcount),
         ..ROW
     },
-    Command {
-        name: "object|help",
-        arity: 2,
-        flags: Flags::LOADING.with(Flags::STALE),
-        since: "6.2.0",
-        complexity: "O(1)",
-        summary: "Returns helpful text about the different subcommands.",
-        run: Run::Session(help),
-        ..ROW
-    },
+    ROW.help("object|help", "6.2.0", help),
 ];
 
 /// The row of MEMORY USAGE, for the MEMORY container.

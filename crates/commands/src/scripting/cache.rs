@@ -21,16 +21,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
 }];
 
 const SUBCOMMANDS: &[Command] = &[
-    Command {
-        name: "script|help",
-        arity: 2,
-        flags: Flags::LOADING.with(Flags::STALE),
-        since: "5.0.0",
-        complexity: "O(1)",
-        summary: "Returns helpful text about the different subcommands.",
-        run: Run::Session(help),
-        ..ROW
-    },
+    ROW.help("script|help", "5.0.0", help),
     Command {
         name: "script|flush",
         arity: -2,

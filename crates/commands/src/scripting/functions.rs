@@ -59,15 +59,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Agree(flush),
         ..CHANGES
     },
-    Command {
-        name: "function|help",
-        arity: 2,
-        flags: Flags::LOADING.with(Flags::STALE),
-        complexity: "O(1)",
-        summary: "Returns helpful text about the different subcommands.",
-        run: Run::Session(|_, _, reply| reply_help(reply, "FUNCTION", HELP)),
-        ..READS
-    },
+    READS.help("function|help", "7.0.0", |_, _, reply| reply_help(reply, "FUNCTION", HELP)),
     Command {
         name: "function|kill",
         arity: 2,

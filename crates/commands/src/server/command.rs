@@ -4,8 +4,7 @@
 //! though the table joins them flat. Descriptions of arguments (`arguments` of COMMAND DOCS) are not kept.
 
 use super::rows::{
-    EMPTY, HELP_SUMMARY, LOADING_STALE, NONDETERMINISTIC_ORDER, SYNTAX_ERROR, reply_help,
-    subcommand_syntax_error,
+    EMPTY, LOADING_STALE, NONDETERMINISTIC_ORDER, SYNTAX_ERROR, reply_help, subcommand_syntax_error,
 };
 use crate::acl::only_reads;
 use crate::args::Args;
@@ -70,14 +69,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(|_, args, reply| keys(args, true, reply)),
         ..BASE
     },
-    Command {
-        name: "command|help",
-        arity: 2,
-        since: "5.0.0",
-        summary: HELP_SUMMARY,
-        run: Run::Session(|_, _, reply| reply_help(reply, "COMMAND", HELP)),
-        ..BASE
-    },
+    BASE.help("command|help", "5.0.0", |_, _, reply| reply_help(reply, "COMMAND", HELP)),
     Command {
         name: "command|info",
         since: "2.8.13",

@@ -1,7 +1,7 @@
 //! MEMORY, except USAGE of a key, which reads the key and so stands with the generic commands.
 
 use super::info::ratio;
-use super::rows::{ALL_SHARDS_SPECIAL, EMPTY, HELP_SUMMARY, LOADING_STALE, reply_help};
+use super::rows::{ALL_SHARDS_SPECIAL, EMPTY, reply_help};
 use crate::args::Args;
 use crate::session::SessionCtx;
 use crate::table::{Command, Run};
@@ -51,13 +51,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(doctor),
         ..BASE
     },
-    Command {
-        name: "memory|help",
-        flags: LOADING_STALE,
-        summary: HELP_SUMMARY,
-        run: Run::Session(|_, _, reply| reply_help(reply, "MEMORY", HELP)),
-        ..BASE
-    },
+    BASE.help("memory|help", "4.0.0", |_, _, reply| reply_help(reply, "MEMORY", HELP)),
     Command {
         name: "memory|malloc-stats",
         complexity: "Depends on how much memory is allocated, could be slow",

@@ -3,7 +3,7 @@
 //! That helps a client or operator more than "unknown command". Primaries and replicas follow from the
 //! cluster's membership, so commands that name a master or a replica have no meaning.
 
-use super::rows::{ADMIN, EMPTY, HELP_SUMMARY, LOADING_STALE, reply_help};
+use super::rows::{ADMIN, EMPTY, reply_help};
 use crate::table::{Command, Flags, Run};
 
 const CONFIGURES: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE);
@@ -87,15 +87,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 const MODULE: &[Command] = &[
-    Command {
-        name: "module|help",
-        arity: 2,
-        flags: LOADING_STALE,
-        since: "5.0.0",
-        summary: HELP_SUMMARY,
-        run: Run::Session(|_, _, reply| reply_help(reply, "MODULE", HELP)),
-        ..EMPTY
-    },
+    EMPTY.help("module|help", "5.0.0", |_, _, reply| reply_help(reply, "MODULE", HELP)),
     Command {
         name: "module|list",
         arity: 2,

@@ -69,16 +69,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Write(destroy),
         ..ROW
     },
-    Command {
-        name: "xgroup|help",
-        arity: 2,
-        flags: Flags::LOADING.with(Flags::STALE),
-        since: "5.0.0",
-        complexity: "O(1)",
-        summary: "Returns helpful text about the different subcommands.",
-        run: Run::Session(help),
-        ..ROW
-    },
+    ROW.help("xgroup|help", "5.0.0", help),
     Command {
         name: "xgroup|setid",
         arity: -5,

@@ -48,16 +48,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Read(groups),
         ..ROW
     },
-    Command {
-        name: "xinfo|help",
-        arity: 2,
-        flags: Flags::LOADING.with(Flags::STALE),
-        since: "5.0.0",
-        complexity: "O(1)",
-        summary: "Returns helpful text about the different subcommands.",
-        run: Run::Session(help),
-        ..ROW
-    },
+    ROW.help("xinfo|help", "5.0.0", help),
     Command {
         name: "xinfo|stream",
         arity: -3,
