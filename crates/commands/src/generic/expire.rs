@@ -11,61 +11,54 @@ use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;
 
+/// What the rows of this file share, unless a row says otherwise.
+const BASE: Command = Command {
+    flags: Flags::WRITE.with(Flags::FAST),
+    keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
+    complexity: "O(1)",
+    ..ROW
+};
+
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "expire",
         arity: -3,
-        flags: Flags::WRITE.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         since: "1.0.0",
-        complexity: "O(1)",
         summary: "Sets the expiration time of a key in seconds.",
         run: Run::Write(expire),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "pexpire",
         arity: -3,
-        flags: Flags::WRITE.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         since: "2.6.0",
-        complexity: "O(1)",
         summary: "Sets the expiration time of a key in milliseconds.",
         run: Run::Write(pexpire),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "expireat",
         arity: -3,
-        flags: Flags::WRITE.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         since: "1.2.0",
-        complexity: "O(1)",
         summary: "Sets the expiration time of a key to a Unix timestamp.",
         run: Run::Write(expireat),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "pexpireat",
         arity: -3,
-        flags: Flags::WRITE.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         since: "2.6.0",
-        complexity: "O(1)",
         summary: "Sets the expiration time of a key to a Unix milliseconds timestamp.",
         run: Run::Write(pexpireat),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "persist",
         arity: 2,
-        flags: Flags::WRITE.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         since: "2.2.0",
-        complexity: "O(1)",
         summary: "Removes the expiration time of a key.",
         run: Run::Write(persist),
-        ..ROW
+        ..BASE
     },
 ];
 

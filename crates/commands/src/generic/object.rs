@@ -9,6 +9,17 @@ use crate::table::{Categories, Command, Flags, Group, KeyFlags, KeySpec, Keys, R
 use protocol::Reply;
 use store::ValueRef;
 
+/// What the rows of this file share, unless a row says otherwise.
+const BASE: Command = Command {
+    arity: 3,
+    flags: Flags::READONLY,
+    keys: Keys(&[KeySpec::at(2, KeyFlags::RO)]),
+    since: "2.2.3",
+    complexity: "O(1)",
+    tips: &["nondeterministic_output"],
+    ..ROW
+};
+
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "object",
     arity: -2,
@@ -24,51 +35,28 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
 const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "object|encoding",
-        arity: 3,
-        flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(2, KeyFlags::RO)]),
-        since: "2.2.3",
-        complexity: "O(1)",
         summary: "Returns the internal encoding of a Redis object.",
-        tips: &["nondeterministic_output"],
         run: Run::Read(encoding),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "object|freq",
-        arity: 3,
-        flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(2, KeyFlags::RO)]),
         since: "4.0.0",
-        complexity: "O(1)",
         summary: "Returns the logarithmic access frequency counter of a Redis object.",
-        tips: &["nondeterministic_output"],
         run: Run::Read(freq),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "object|idletime",
-        arity: 3,
-        flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(2, KeyFlags::RO)]),
-        since: "2.2.3",
-        complexity: "O(1)",
         summary: "Returns the time since the last access to a Redis object.",
-        tips: &["nondeterministic_output"],
         run: Run::Read(idletime),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "object|refcount",
-        arity: 3,
-        flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(2, KeyFlags::RO)]),
-        since: "2.2.3",
-        complexity: "O(1)",
         summary: "Returns the reference count of a value of a key.",
-        tips: &["nondeterministic_output"],
         run: Run::Read(refcount),
-        ..ROW
+        ..BASE
     },
     ROW.help("object|help", "6.2.0", help),
 ];

@@ -7,52 +7,45 @@ use crate::string::signed;
 use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
 use protocol::Reply;
 
+/// What the rows of this file share, unless a row says otherwise.
+const BASE: Command = Command {
+    arity: 2,
+    flags: Flags::READONLY.with(Flags::FAST),
+    keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
+    complexity: "O(1)",
+    ..ROW
+};
+
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "ttl",
-        arity: 2,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
         since: "1.0.0",
-        complexity: "O(1)",
         summary: "Returns the expiration time in seconds of a key.",
         tips: &["nondeterministic_output"],
         run: Run::Read(ttl),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "pttl",
-        arity: 2,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
         since: "2.6.0",
-        complexity: "O(1)",
         summary: "Returns the expiration time in milliseconds of a key.",
         tips: &["nondeterministic_output"],
         run: Run::Read(pttl),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "expiretime",
-        arity: 2,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
         since: "7.0.0",
-        complexity: "O(1)",
         summary: "Returns the expiration time of a key as a Unix timestamp.",
         run: Run::Read(expiretime),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "pexpiretime",
-        arity: 2,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
         since: "7.0.0",
-        complexity: "O(1)",
         summary: "Returns the expiration time of a key as a Unix milliseconds timestamp.",
         run: Run::Read(pexpiretime),
-        ..ROW
+        ..BASE
     },
 ];
 

@@ -9,110 +9,100 @@ use crate::glob;
 use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use protocol::Reply;
 
+/// What the rows of this file share, unless a row says otherwise.
+const BASE: Command = Command {
+    flags: Flags::READONLY.with(Flags::FAST),
+    keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
+    since: "2.0.0",
+    ..ROW
+};
+
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hget",
         arity: 3,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
-        since: "2.0.0",
         complexity: "O(1)",
         summary: "Returns the value of a field in a hash.",
         run: Run::Read(hget),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "hmget",
         arity: -3,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
-        since: "2.0.0",
         complexity: "O(N) where N is the number of fields being requested.",
         summary: "Returns the values of all fields in a hash.",
         properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(hmget),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "hgetall",
         arity: 2,
         flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
-        since: "2.0.0",
         complexity: "O(N) where N is the size of the hash.",
         summary: "Returns all fields and values in a hash.",
         tips: &["nondeterministic_output_order"],
         run: Run::Read(hgetall),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "hkeys",
         arity: 2,
         flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
-        since: "2.0.0",
         complexity: "O(N) where N is the size of the hash.",
         summary: "Returns all fields in a hash.",
         tips: &["nondeterministic_output_order"],
         run: Run::Read(hkeys),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "hvals",
         arity: 2,
         flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
-        since: "2.0.0",
         complexity: "O(N) where N is the size of the hash.",
         summary: "Returns all values in a hash.",
         tips: &["nondeterministic_output_order"],
         run: Run::Read(hvals),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "hlen",
         arity: 2,
-        flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
-        since: "2.0.0",
         complexity: "O(1)",
         summary: "Returns the number of fields in a hash.",
         run: Run::Read(hlen),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "hexists",
         arity: 3,
-        flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
-        since: "2.0.0",
         complexity: "O(1)",
         summary: "Determines whether a field exists in a hash.",
         run: Run::Read(hexists),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "hstrlen",
         arity: 3,
-        flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         since: "3.2.0",
         complexity: "O(1)",
         summary: "Returns the length of the value of a field.",
         run: Run::Read(hstrlen),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "hscan",
         arity: -3,
         flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
         since: "2.8.0",
         complexity: "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.",
         summary: "Iterates over fields and values of a hash.",
         tips: &["nondeterministic_output"],
         run: Run::Read(hscan),
-        ..ROW
+        ..BASE
     },
 ];
 

@@ -16,103 +16,78 @@ use crate::table::{Categories, Command, Flags, Group, KeyFlags, KeySpec, Keys, R
 pub(crate) const ROW: Command =
     Command { categories: Categories::SCRIPTING, group: Group::Scripting, ..Command::BLANK };
 
+/// What the reading commands of this file share, unless a row says otherwise.
+const READ: Command = Command {
+    arity: -3,
+    flags: Flags::READONLY
+        .with(Flags::NOSCRIPT)
+        .with(Flags::STALE)
+        .with(Flags::SKIP_MONITOR)
+        .with(Flags::NO_MANDATORY_KEYS)
+        .with(Flags::MOVABLE_KEYS),
+    keys: Keys(&[KeySpec::counted(2, KeyFlags::RO.with(KeyFlags::ACCESS))
+        .noted("We cannot tell how the keys will be used so we assume the worst, RO and ACCESS")]),
+    since: "7.0.0",
+    complexity: "Depends on the script that is executed.",
+    ..ROW
+};
+
+/// What the writing commands of this file share, unless a row says otherwise.
+const WRITE: Command = Command {
+    arity: -3,
+    flags: Flags::NOSCRIPT
+        .with(Flags::STALE)
+        .with(Flags::SKIP_MONITOR)
+        .with(Flags::NO_MANDATORY_KEYS)
+        .with(Flags::MOVABLE_KEYS),
+    keys: Keys(&[KeySpec::counted(2, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))
+        .noted("We cannot tell how the keys will be used so we assume the worst, RW and UPDATE")]),
+    since: "2.6.0",
+    complexity: "Depends on the script that is executed.",
+    ..ROW
+};
+
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "eval",
-        arity: -3,
-        flags: Flags::NOSCRIPT
-            .with(Flags::STALE)
-            .with(Flags::SKIP_MONITOR)
-            .with(Flags::NO_MANDATORY_KEYS)
-            .with(Flags::MOVABLE_KEYS),
-        keys: Keys(&[KeySpec::counted(2, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))
-            .noted("We cannot tell how the keys will be used so we assume the worst, RW and UPDATE")]),
-        since: "2.6.0",
-        complexity: "Depends on the script that is executed.",
         summary: "Executes a server-side Lua script.",
         run: Run::Script(Scripted::Eval),
-        ..ROW
+        ..WRITE
     },
     Command {
         name: "evalsha",
-        arity: -3,
-        flags: Flags::NOSCRIPT
-            .with(Flags::STALE)
-            .with(Flags::SKIP_MONITOR)
-            .with(Flags::NO_MANDATORY_KEYS)
-            .with(Flags::MOVABLE_KEYS),
         keys: Keys(&[KeySpec::counted(2, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
-        since: "2.6.0",
-        complexity: "Depends on the script that is executed.",
         summary: "Executes a server-side Lua script by SHA1 digest.",
         run: Run::Script(Scripted::EvalSha),
-        ..ROW
+        ..WRITE
     },
     Command {
         name: "eval_ro",
-        arity: -3,
-        flags: Flags::READONLY
-            .with(Flags::NOSCRIPT)
-            .with(Flags::STALE)
-            .with(Flags::SKIP_MONITOR)
-            .with(Flags::NO_MANDATORY_KEYS)
-            .with(Flags::MOVABLE_KEYS),
-        keys: Keys(&[KeySpec::counted(2, KeyFlags::RO.with(KeyFlags::ACCESS))
-            .noted("We cannot tell how the keys will be used so we assume the worst, RO and ACCESS")]),
-        since: "7.0.0",
-        complexity: "Depends on the script that is executed.",
         summary: "Executes a read-only server-side Lua script.",
         run: Run::Script(Scripted::EvalReadOnly),
-        ..ROW
+        ..READ
     },
     Command {
         name: "evalsha_ro",
-        arity: -3,
-        flags: Flags::READONLY
-            .with(Flags::NOSCRIPT)
-            .with(Flags::STALE)
-            .with(Flags::SKIP_MONITOR)
-            .with(Flags::NO_MANDATORY_KEYS)
-            .with(Flags::MOVABLE_KEYS),
         keys: Keys(&[KeySpec::counted(2, KeyFlags::RO.with(KeyFlags::ACCESS))]),
-        since: "7.0.0",
-        complexity: "Depends on the script that is executed.",
         summary: "Executes a read-only server-side Lua script by SHA1 digest.",
         run: Run::Script(Scripted::EvalShaReadOnly),
-        ..ROW
+        ..READ
     },
     Command {
         name: "fcall",
-        arity: -3,
-        flags: Flags::NOSCRIPT
-            .with(Flags::STALE)
-            .with(Flags::SKIP_MONITOR)
-            .with(Flags::NO_MANDATORY_KEYS)
-            .with(Flags::MOVABLE_KEYS),
-        keys: Keys(&[KeySpec::counted(2, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))
-            .noted("We cannot tell how the keys will be used so we assume the worst, RW and UPDATE")]),
         since: "7.0.0",
         complexity: "Depends on the function that is executed.",
         summary: "Invokes a function.",
         run: Run::Script(Scripted::Call),
-        ..ROW
+        ..WRITE
     },
     Command {
         name: "fcall_ro",
-        arity: -3,
-        flags: Flags::READONLY
-            .with(Flags::NOSCRIPT)
-            .with(Flags::STALE)
-            .with(Flags::SKIP_MONITOR)
-            .with(Flags::NO_MANDATORY_KEYS)
-            .with(Flags::MOVABLE_KEYS),
-        keys: Keys(&[KeySpec::counted(2, KeyFlags::RO.with(KeyFlags::ACCESS))
-            .noted("We cannot tell how the keys will be used so we assume the worst, RO and ACCESS")]),
-        since: "7.0.0",
         complexity: "Depends on the function that is executed.",
         summary: "Invokes a read-only function.",
         run: Run::Script(Scripted::CallReadOnly),
-        ..ROW
+        ..READ
     },
 ];
 

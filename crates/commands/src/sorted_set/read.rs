@@ -10,98 +10,87 @@ use crate::glob;
 use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use protocol::{Reply, format_double, format_long_double};
 
+/// What the rows of this file share, unless a row says otherwise.
+const BASE: Command = Command { flags: Flags::READONLY.with(Flags::FAST), keys: READ_KEY, ..ROW };
+
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "zcard",
         arity: 2,
-        flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         since: "1.2.0",
         complexity: "O(1)",
         summary: "Returns the number of members in a sorted set.",
         run: Run::Read(zcard),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "zscore",
         arity: 3,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: READ_KEY,
         since: "1.2.0",
         complexity: "O(1)",
         summary: "Returns the score of a member in a sorted set.",
         run: Run::Read(zscore),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "zmscore",
         arity: -3,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: READ_KEY,
         since: "6.2.0",
         complexity: "O(N) where N is the number of members being requested.",
         summary: "Returns the score of one or more members in a sorted set.",
         properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(zmscore),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "zrank",
         arity: -3,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: READ_KEY,
         since: "2.0.0",
         complexity: "O(log(N))",
         summary: "Returns the index of a member in a sorted set ordered by ascending scores.",
         properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(zrank),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "zrevrank",
         arity: -3,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: READ_KEY,
         since: "2.0.0",
         complexity: "O(log(N))",
         summary: "Returns the index of a member in a sorted set ordered by descending scores.",
         properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(zrevrank),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "zcount",
         arity: 4,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: READ_KEY,
         since: "2.0.0",
         complexity: "O(log(N)) with N being the number of elements in the sorted set.",
         summary: "Returns the count of members in a sorted set that have scores within a range.",
         run: Run::Read(zcount),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "zlexcount",
         arity: 4,
-        flags: Flags::READONLY.with(Flags::FAST),
-        keys: READ_KEY,
         since: "2.8.9",
         complexity: "O(log(N)) with N being the number of elements in the sorted set.",
         summary: "Returns the number of members in a sorted set within a lexicographical range.",
         run: Run::Read(zlexcount),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "zscan",
         arity: -3,
         flags: Flags::READONLY,
-        keys: READ_KEY,
         since: "2.8.0",
         complexity: "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.",
         summary: "Iterates over members and scores of a sorted set.",
         tips: &["nondeterministic_output"],
         run: Run::Read(zscan),
-        ..ROW
+        ..BASE
     },
 ];
 

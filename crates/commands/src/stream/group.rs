@@ -10,6 +10,9 @@ use effect::{StreamChange, StreamId};
 use protocol::Reply;
 use store::{Group, Stream};
 
+/// What the rows of this file share, unless a row says otherwise.
+const BASE: Command = Command { flags: Flags::WRITE, since: "5.0.0", complexity: "O(1)", ..ROW };
+
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "xgroup",
     arity: -2,
@@ -28,12 +31,10 @@ const SUBCOMMANDS: &[Command] = &[
         arity: -5,
         flags: Flags::WRITE.with(Flags::DENYOOM),
         keys: Keys(&[KeySpec::at(2, KeyFlags::RW.with(KeyFlags::INSERT))]),
-        since: "5.0.0",
-        complexity: "O(1)",
         summary: "Creates a consumer group.",
         event: EventRule { on_put_group: Some("xgroup-create"), ..EventRule::OWN },
         run: Run::Write(create),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "xgroup|createconsumer",
@@ -41,46 +42,37 @@ const SUBCOMMANDS: &[Command] = &[
         flags: Flags::WRITE.with(Flags::DENYOOM),
         keys: Keys(&[KeySpec::at(2, KeyFlags::RW.with(KeyFlags::INSERT))]),
         since: "6.2.0",
-        complexity: "O(1)",
         summary: "Creates a consumer in a consumer group.",
         event: EventRule { adds_consumer: true, ..EventRule::OWN },
         run: Run::Write(create_consumer),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "xgroup|delconsumer",
         arity: 5,
-        flags: Flags::WRITE,
         keys: Keys(&[KeySpec::at(2, KeyFlags::RW.with(KeyFlags::DELETE))]),
-        since: "5.0.0",
-        complexity: "O(1)",
         summary: "Deletes a consumer from a consumer group.",
         run: Run::Write(delete_consumer),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "xgroup|destroy",
         arity: 4,
-        flags: Flags::WRITE,
         keys: Keys(&[KeySpec::at(2, KeyFlags::RW.with(KeyFlags::DELETE))]),
-        since: "5.0.0",
         complexity: "O(N) where N is the number of entries in the group's pending entries list (PEL).",
         summary: "Destroys a consumer group.",
         run: Run::Write(destroy),
-        ..ROW
+        ..BASE
     },
     ROW.help("xgroup|help", "5.0.0", help),
     Command {
         name: "xgroup|setid",
         arity: -5,
-        flags: Flags::WRITE,
         keys: Keys(&[KeySpec::at(2, KeyFlags::RW.with(KeyFlags::UPDATE))]),
-        since: "5.0.0",
-        complexity: "O(1)",
         summary: "Sets the last-delivered ID of a consumer group.",
         event: EventRule { on_put_group: Some("xgroup-setid"), ..EventRule::OWN },
         run: Run::Write(set_id),
-        ..ROW
+        ..BASE
     },
 ];
 

@@ -12,6 +12,15 @@ use protocol::Reply;
 use stdx::Wall;
 use store::{Consumer, Group, Stream};
 
+/// What the rows of this file share, unless a row says otherwise.
+const BASE: Command = Command {
+    flags: Flags::READONLY,
+    keys: Keys(&[KeySpec::at(2, KeyFlags::RO.with(KeyFlags::ACCESS))]),
+    since: "5.0.0",
+    complexity: "O(1)",
+    ..ROW
+};
+
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "xinfo",
     arity: -2,
@@ -28,37 +37,25 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "xinfo|consumers",
         arity: 4,
-        flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(2, KeyFlags::RO.with(KeyFlags::ACCESS))]),
-        since: "5.0.0",
-        complexity: "O(1)",
         summary: "Returns a list of the consumers in a consumer group.",
         tips: &["nondeterministic_output"],
         run: Run::Read(consumers),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "xinfo|groups",
         arity: 3,
-        flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(2, KeyFlags::RO.with(KeyFlags::ACCESS))]),
-        since: "5.0.0",
-        complexity: "O(1)",
         summary: "Returns a list of the consumer groups of a stream.",
         run: Run::Read(groups),
-        ..ROW
+        ..BASE
     },
     ROW.help("xinfo|help", "5.0.0", help),
     Command {
         name: "xinfo|stream",
         arity: -3,
-        flags: Flags::READONLY,
-        keys: Keys(&[KeySpec::at(2, KeyFlags::RO.with(KeyFlags::ACCESS))]),
-        since: "5.0.0",
-        complexity: "O(1)",
         summary: "Returns information about a stream.",
         run: Run::Read(stream),
-        ..ROW
+        ..BASE
     },
 ];
 

@@ -7,69 +7,59 @@ use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
 use protocol::{FloatError, Reply};
 
+/// What the rows of this file share, unless a row says otherwise.
+const BASE: Command = Command {
+    flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
+    keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
+    since: "1.0.0",
+    complexity: "O(1)",
+    ..ROW
+};
+
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "incr",
         arity: 2,
-        flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
-        since: "1.0.0",
-        complexity: "O(1)",
         summary: "Increments the integer value of a key by one. Uses 0 as initial value if the key \
             doesn't exist.",
         event: EventRule::OWN.named("incrby"),
         run: Run::Write(incr),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "decr",
         arity: 2,
-        flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
-        since: "1.0.0",
-        complexity: "O(1)",
         summary: "Decrements the integer value of a key by one. Uses 0 as initial value if the key \
             doesn't exist.",
         event: EventRule::OWN.named("incrby"),
         run: Run::Write(decr),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "incrby",
         arity: 3,
-        flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
-        since: "1.0.0",
-        complexity: "O(1)",
         summary: "Increments the integer value of a key by a number. Uses 0 as initial value if the key \
             doesn't exist.",
         run: Run::Write(incrby),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "decrby",
         arity: 3,
-        flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
-        since: "1.0.0",
-        complexity: "O(1)",
         summary: "Decrements a number from the integer value of a key. Uses 0 as initial value if the \
             key doesn't exist.",
         event: EventRule::OWN.named("incrby"),
         run: Run::Write(decrby),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "incrbyfloat",
         arity: 3,
-        flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
-        keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
         since: "2.6.0",
-        complexity: "O(1)",
         summary: "Increment the floating point value of a key by a number. Uses 0 as initial value if \
             the key doesn't exist.",
         run: Run::Write(incrbyfloat),
-        ..ROW
+        ..BASE
     },
 ];
 

@@ -9,73 +9,66 @@ use protocol::Reply;
 use stdx::Wall;
 use store::EntryRef;
 
+/// What the rows of this file share, unless a row says otherwise.
+const BASE: Command =
+    Command { flags: Flags::WRITE.with(Flags::DENYOOM), since: "1.0.0", complexity: "O(1)", ..ROW };
+
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "set",
         arity: -3,
-        flags: Flags::WRITE.with(Flags::DENYOOM),
         keys: Keys(&[KeySpec::at(
             1,
             KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE).with(KeyFlags::VARIABLE_FLAGS),
         )
         .noted("RW and ACCESS due to the optional `GET` argument")]),
-        since: "1.0.0",
-        complexity: "O(1)",
         summary: "Sets the string value of a key, ignoring its type. The key is created if it doesn't \
             exist.",
         event: EventRule { sets_ttl: true, ..EventRule::OWN },
         permission: Permission::ReadsWithGet,
         run: Run::Write(set),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "setnx",
         arity: 3,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::OW.with(KeyFlags::INSERT))]),
-        since: "1.0.0",
-        complexity: "O(1)",
         summary: "Set the string value of a key only when the key doesn't exist.",
         event: EventRule::OWN.named("set"),
         run: Run::Write(setnx),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "setex",
         arity: 4,
-        flags: Flags::WRITE.with(Flags::DENYOOM),
         keys: Keys(&[KeySpec::at(1, KeyFlags::OW.with(KeyFlags::UPDATE))]),
         since: "2.0.0",
-        complexity: "O(1)",
         summary: "Sets the string value and expiration time of a key. Creates the key if it doesn't exist.",
         event: EventRule { sets_ttl: true, ..EventRule::OWN.named("set") },
         run: Run::Write(setex),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "psetex",
         arity: 4,
-        flags: Flags::WRITE.with(Flags::DENYOOM),
         keys: Keys(&[KeySpec::at(1, KeyFlags::OW.with(KeyFlags::UPDATE))]),
         since: "2.6.0",
-        complexity: "O(1)",
         summary: "Sets both string value and expiration time in milliseconds of a key. The key is \
             created if it doesn't exist.",
         event: EventRule { sets_ttl: true, ..EventRule::OWN.named("set") },
         run: Run::Write(psetex),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "getset",
         arity: 3,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
-        since: "1.0.0",
-        complexity: "O(1)",
         summary: "Returns the previous string value of a key after setting it to a new value.",
         event: EventRule::OWN.named("set"),
         run: Run::Write(getset),
-        ..ROW
+        ..BASE
     },
 ];
 
