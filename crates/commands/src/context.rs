@@ -332,12 +332,6 @@ impl WriteCtx<'_> {
         outcome
     }
 
-    /// Whether the partition of this key is among those of the command.
-    pub fn has_partition_of(&self, key: &[u8]) -> bool {
-        let id = PartitionId::of_key(key, self.set.partitions);
-        self.set.accesses.iter().any(|access| access.id == id)
-    }
-
     /// Runs `body` and visits the effects that it has had in each partition, encoded.
     pub fn noting_effects(&mut self, body: impl FnOnce(&mut Self), mut visit: impl FnMut(&[u8])) {
         let lens: Vec<usize> = self.set.accesses.iter().map(|access| access.record.bytes().len()).collect();

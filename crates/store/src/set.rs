@@ -114,11 +114,6 @@ impl<'a> SetRef<'a> {
         }
     }
 
-    /// Whether all members are kept as integers.
-    pub fn is_integers(&self) -> bool {
-        matches!(self.0, Repr::Integers(_))
-    }
-
     /// OBJECT ENCODING as Redis answers it: `intset`, `listpack` or `hashtable`.
     pub fn encoding(&self) -> &'static str {
         match self.0 {
