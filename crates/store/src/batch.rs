@@ -7,7 +7,7 @@
 //! Performance through Prefetching", 2004).
 
 use crate::entry::{EntryRef, is_expired};
-use crate::node::KeyRecord;
+use crate::key_record::KeyRecord;
 use crate::partition::Partition;
 use crate::segment::{Segment, mark_of};
 use stdx::Wall;

@@ -8,10 +8,10 @@ mod undo;
 
 use crate::garbage::Remains;
 use crate::hash::{self, ExpiringHash, HashRef};
+use crate::key_record::KeyRecord;
 use crate::list::{self, List, ListRef};
 use crate::members::Members;
 use crate::memory::allocation_bytes;
-use crate::node::KeyRecord;
 use crate::set::{self, SetRef};
 use crate::sorted_set::{self, SortedSet, SortedSetRef};
 use crate::stream::{self, Stream};

@@ -5,7 +5,7 @@
 //! which those are. Elements of large collections, filters and tables are not moved.
 
 use crate::Partition;
-use crate::node::KeyRecord;
+use crate::key_record::KeyRecord;
 use crate::raw::LargeValue;
 use stdx::allocator::CLASSED_BYTES_MAX;
 use stdx::limits::DATABASES;

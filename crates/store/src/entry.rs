@@ -2,7 +2,7 @@
 
 use crate::access::seconds_of;
 use crate::deadlines::TICKET_BYTES;
-use crate::node::KeyRecord;
+use crate::key_record::KeyRecord;
 use crate::segment::SLOT_BYTES;
 use crate::snapshot::with_effect;
 use crate::value::ValueRef;

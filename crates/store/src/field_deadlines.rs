@@ -3,8 +3,8 @@
 //! Other keys cost nothing here. Entries track the records exactly, so a removed hash leaves none behind.
 
 use crate::Partition;
+use crate::key_record::KeyRecord;
 use crate::memory::allocation_bytes;
-use crate::node::KeyRecord;
 use std::collections::BTreeSet;
 use stdx::Wall;
 use stdx::limits::DATABASES;

@@ -3,7 +3,7 @@
 //! Walking all keys would give the same numbers but block the caller.
 
 use crate::filter::{Filter, FilterKind};
-use crate::node::KeyRecord;
+use crate::key_record::KeyRecord;
 use crate::value::ValueRef;
 use std::ops::{AddAssign, SubAssign};
 

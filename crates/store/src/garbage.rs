@@ -2,9 +2,9 @@
 
 use crate::cuckoo::SubFilter;
 use crate::database::Database;
+use crate::key_record::KeyRecord;
 use crate::list::Dropped;
 use crate::memory::allocation_bytes;
-use crate::node::KeyRecord;
 use crate::stream::StreamParts;
 
 /// Freeing this many allocations takes a few hundred microseconds.

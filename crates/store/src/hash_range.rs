@@ -9,7 +9,7 @@
 
 use crate::Partition;
 use crate::database::Database;
-use crate::node::KeyRecord;
+use crate::key_record::KeyRecord;
 use crate::segment::{MARK_BITS, mark_of};
 use crate::snapshot::{entry_digest, with_effect};
 use crate::table::POSITIONS;

@@ -4,8 +4,8 @@
 //! growth. A member takes one block and one slot.
 
 use crate::garbage::Remains;
+use crate::key_record::KeyRecord;
 use crate::locator::Locator;
-use crate::node::KeyRecord;
 use crate::raw::{Alias, PACKED_BYTES_MAX};
 use crate::segment::mark_of;
 use crate::table::{POSITIONS, Table};

@@ -1,7 +1,7 @@
 //! Large values that get another key: the value itself moves, whatever its size.
 
 use crate::collection::Collection;
-use crate::node::KeyRecord;
+use crate::key_record::KeyRecord;
 use crate::raw::LargeValue;
 use crate::snapshot::with_effect;
 use crate::{Locator, Partition};

@@ -8,9 +8,9 @@
 //! Filters are sent whole. List elements have no names; `list::copies` describes how lists are sent.
 
 use crate::hash::HashRef;
+use crate::key_record::KeyRecord;
 use crate::list::{List, ListRef, PART};
 use crate::members::Members;
-use crate::node::KeyRecord;
 use crate::snapshot::with_effect;
 use crate::stream::Stream;
 use crate::table::POSITIONS;

@@ -11,8 +11,8 @@
 //! its home; removal and growth only move slots. A split needs one more bit of every hash, so it rehashes the
 //! keys, prefetching the records.
 
+use crate::key_record::KeyRecord;
 use crate::memory::{filling_len, slice_bytes};
-use crate::node::KeyRecord;
 use crate::raw::WINDOW_SLOTS;
 use std::ops::{ControlFlow, Range};
 use stdx::prefetch::prefetch_address;

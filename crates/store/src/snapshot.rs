@@ -8,7 +8,7 @@
 
 use crate::Partition;
 use crate::hash_range::{place, place_of};
-use crate::node::KeyRecord;
+use crate::key_record::KeyRecord;
 use crate::parts::copy_part;
 use crate::segment::mark_of;
 use crate::table::POSITIONS;

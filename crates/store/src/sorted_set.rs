@@ -19,8 +19,8 @@ mod packed;
 mod tests;
 
 use crate::garbage::Remains;
+use crate::key_record::KeyRecord;
 use crate::members::Members;
-use crate::node::KeyRecord;
 use std::cmp::Ordering;
 
 pub use entries::{SortedSetEntries, SortedSetRef};

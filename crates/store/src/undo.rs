@@ -24,7 +24,7 @@ use crate::collection::CollectionUndo;
 use crate::database::Database;
 use crate::filter::FilterUndo;
 use crate::garbage::{Garbage, Remains};
-use crate::node::{KeyRecord, SpliceUndo};
+use crate::key_record::{KeyRecord, SpliceUndo};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use stdx::Wall;

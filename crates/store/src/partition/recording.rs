@@ -3,8 +3,8 @@
 use super::Partition;
 use crate::collection::Change;
 use crate::garbage::Remains;
+use crate::key_record::KeyRecord;
 use crate::locator::Locator;
-use crate::node::KeyRecord;
 use crate::undo::{Entry, Inverse, Undo};
 use effect::Effect;
 use stdx::Wall;
