@@ -37,7 +37,7 @@ pub fn get_many<'p>(
     loop {
         let mut batch: [Option<Wanted<'p>>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
         let mut homes: [Option<(&Segment, u32)>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
-        let mut nodes: [Option<&KeyRecord>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
+        let mut records: [Option<&KeyRecord>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
         let mut len = 0;
         while len < BATCH_KEYS_MAX
             && let Some(wanted) = keys.next()
@@ -51,16 +51,17 @@ pub fn get_many<'p>(
         for (segment, mark) in homes[..len].iter().flatten() {
             segment.prefetch_home(*mark);
         }
-        for (node, home) in nodes.iter_mut().zip(&homes[..len]) {
-            *node = home.and_then(|(segment, mark)| segment.node_if_any(segment.prefetch_node(mark)?));
+        for (record, home) in records.iter_mut().zip(&homes[..len]) {
+            *record = home.and_then(|(segment, mark)| segment.record_if_any(segment.prefetch_record(mark)?));
         }
-        for ((wanted, home), node) in batch[..len].iter().flatten().zip(&homes).zip(&nodes) {
-            let node = node.filter(|node| node.has_key(wanted.key)).or_else(|| search(*home, wanted.key));
-            let node = node.filter(|node| !is_expired(node.expire_at(), now));
-            visit(node.map(|node| EntryRef::new(node, now)));
+        for ((wanted, home), record) in batch[..len].iter().flatten().zip(&homes).zip(&records) {
+            let record =
+                record.filter(|record| record.has_key(wanted.key)).or_else(|| search(*home, wanted.key));
+            let record = record.filter(|record| !is_expired(record.expire_at(), now));
+            visit(record.map(|record| EntryRef::new(record, now)));
             // Done last: reading a whole header right after a partial write to it is slow.
             if touch {
-                wanted.partition.note_use(db, wanted.hash, node, now);
+                wanted.partition.note_use(db, wanted.hash, record, now);
             }
         }
         if len < BATCH_KEYS_MAX {
@@ -73,7 +74,7 @@ pub fn get_many<'p>(
 #[inline(never)]
 fn search<'p>(home: Option<(&'p Segment, u32)>, key: &[u8]) -> Option<&'p KeyRecord> {
     let (segment, mark) = home?;
-    segment.node(segment.find(mark, key)?)
+    segment.record(segment.find(mark, key)?)
 }
 
 #[cfg(test)]

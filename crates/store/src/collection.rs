@@ -96,26 +96,26 @@ pub(crate) fn packed_ref(kind: Kind, packed: &[u8]) -> ValueRef<'_> {
 
 /// Changes the collection of a record; one of another kind stays as it is.
 pub(crate) fn change(
-    node: &mut KeyRecord,
+    record: &mut KeyRecord,
     kind: Kind,
     change: Change<'_>,
     hash_seed: u64,
     remains: &mut Vec<Remains>,
 ) {
-    if node.collection_kind() != Some(kind) {
+    if record.collection_kind() != Some(kind) {
         return;
     }
-    if let Some(collection) = node.collection_mut() {
+    if let Some(collection) = record.collection_mut() {
         return collection.change(change, remains);
     }
     if let (Kind::Hash, Change::Put(fields)) = (kind, change)
-        && hash::overwrite_packed(node.stored_mut(), fields)
+        && hash::overwrite_packed(record.stored_mut(), fields)
     {
         return;
     }
-    let mut packed = node.stored().to_vec();
+    let mut packed = record.stored().to_vec();
     if change_packed(kind, &mut packed, change) {
-        return node.set_packed(packed);
+        return record.set_packed(packed);
     }
     // Elements that were already put are put again, which is harmless.
     let mut collection = match change {
@@ -126,7 +126,7 @@ pub(crate) fn change(
         _ => Collection::from_packed(kind, &packed, hash_seed),
     };
     collection.change(change, remains);
-    node.set_collection(collection);
+    record.set_collection(collection);
 }
 
 /// Changes a packed collection; false if not all of it fits.

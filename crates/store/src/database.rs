@@ -28,7 +28,7 @@ use stdx::hash::hash64;
 pub(crate) struct Database {
     table: Table,
     hash_seed: u64,
-    node_bytes: usize,
+    record_bytes: usize,
     deadlines: Deadlines,
     /// Expiry times of hash fields.
     field_deadlines: FieldDeadlines,
@@ -51,13 +51,13 @@ impl<'a> Keys<'a> {
         start: (Wall, u32),
         end: Option<(Wall, u32)>,
     ) -> impl Iterator<Item = (&'a KeyRecord, Wall, u64)> {
-        self.table.with_tag_of(mark).filter_map(move |node| {
-            let at = node.expire_at()?;
+        self.table.with_tag_of(mark).filter_map(move |record| {
+            let at = record.expire_at()?;
             if (at, mark) < start || end.is_some_and(|end| (at, mark) >= end) {
                 return None;
             }
-            let hash = hash64(self.hash_seed, node.key());
-            (mark_of(hash) == mark).then_some((node, at, hash))
+            let hash = hash64(self.hash_seed, record.key());
+            (mark_of(hash) == mark).then_some((record, at, hash))
         })
     }
 
@@ -67,15 +67,15 @@ impl<'a> Keys<'a> {
             self.table.segment(mark).prefetch_home(mark);
         }
         for &mark in marks {
-            self.table.segment(mark).prefetch_node(mark);
+            self.table.segment(mark).prefetch_record(mark);
         }
     }
 
     /// The tickets that the index should hold.
     #[cfg(test)]
     pub(crate) fn tickets(self) -> impl Iterator<Item = (Wall, u32)> {
-        let mark = move |node: &KeyRecord| mark_of(hash64(self.hash_seed, node.key()));
-        self.table.iter().filter_map(move |node| Some((node.expire_at()?, mark(node))))
+        let mark = move |record: &KeyRecord| mark_of(hash64(self.hash_seed, record.key()));
+        self.table.iter().filter_map(move |record| Some((record.expire_at()?, mark(record))))
     }
 }
 
@@ -85,7 +85,7 @@ impl Database {
         Database {
             table: Table::new(),
             hash_seed,
-            node_bytes: 0,
+            record_bytes: 0,
             deadlines: Deadlines::default(),
             field_deadlines: FieldDeadlines::default(),
             filters: FilterTotals::default(),
@@ -118,17 +118,17 @@ impl Database {
 
     /// The record that a token leads to, and the hash of its key.
     pub(crate) fn find_token(&self, token: Token) -> Option<(&KeyRecord, u64)> {
-        let mut nodes = self.table.with_tag_of(token.mark());
-        nodes.find_map(|node| {
-            let hash = hash64(self.hash_seed, node.key());
-            token.is_of(hash).then_some((node, hash))
+        let mut records = self.table.with_tag_of(token.mark());
+        records.find_map(|record| {
+            let hash = hash64(self.hash_seed, record.key());
+            token.is_of(hash).then_some((record, hash))
         })
     }
 
     /// Like `find_token`, only for updating access data.
     pub(crate) fn find_token_mut(&mut self, token: Token) -> Option<&mut KeyRecord> {
         let hash_seed = self.hash_seed;
-        self.table.find_where(token.mark(), |node| token.is_of(hash64(hash_seed, node.key())))
+        self.table.find_where(token.mark(), |record| token.is_of(hash64(hash_seed, record.key())))
     }
 
     /// Total memory, including the struct itself.
@@ -137,7 +137,7 @@ impl Database {
             + self.table.bytes()
             + self.deadlines.bytes()
             + self.field_deadlines.bytes()
-            + self.node_bytes
+            + self.record_bytes
     }
 
     /// Sets a whole value; returns the old record if its allocation could not be reused.
@@ -151,17 +151,17 @@ impl Database {
         now: Moment,
     ) -> Option<KeyRecord> {
         let value = StringRef::of(value);
-        let Some(node) = self.table.find_mut(at, key) else {
+        let Some(record) = self.table.find_mut(at, key) else {
             self.insert(at.mark(), KeyRecord::new(key, value, expire_at, Access::begun(now)));
             return None;
         };
-        let deadline = node.expire_at();
-        node.set_access(node.access().at(now));
-        let former = node.set(value, expire_at);
+        let deadline = record.expire_at();
+        record.set_access(record.access().at(now));
+        let former = record.set(value, expire_at);
         if let Some(former) = &former {
-            self.node_bytes = self.node_bytes - former.bytes() + node.bytes();
-            self.filters.remove_node(former);
-            self.field_deadlines.remove_node(former);
+            self.record_bytes = self.record_bytes - former.bytes() + record.bytes();
+            self.filters.remove_record(former);
+            self.field_deadlines.remove_record(former);
         }
         self.move_deadline(at.mark(), deadline, expire_at);
         former
@@ -169,42 +169,42 @@ impl Database {
 
     /// Overwrites part of a value; a missing key counts as empty.
     pub(crate) fn splice(&mut self, at: Locator, key: &[u8], offset: usize, part: &[u8], now: Moment) {
-        let Some(node) = self.table.find_mut(at, key) else {
-            let mut node = KeyRecord::new(key, StringRef::raw(b""), None, Access::begun(now));
-            node.splice(offset, part);
-            self.insert(at.mark(), node);
+        let Some(record) = self.table.find_mut(at, key) else {
+            let mut record = KeyRecord::new(key, StringRef::raw(b""), None, Access::begun(now));
+            record.splice(offset, part);
+            self.insert(at.mark(), record);
             return;
         };
-        let bytes = node.bytes();
-        node.set_access(node.access().at(now));
-        node.splice(offset, part);
-        self.node_bytes = self.node_bytes - bytes + node.bytes();
+        let bytes = record.bytes();
+        record.set_access(record.access().at(now));
+        record.splice(offset, part);
+        self.record_bytes = self.record_bytes - bytes + record.bytes();
     }
 
     /// Sets a non-string value to the record that `make` builds from the access data; returns the old one.
-    pub(crate) fn set_node(
+    pub(crate) fn set_record(
         &mut self,
         at: Locator,
         key: &[u8],
         now: Moment,
         make: impl FnOnce(Access) -> KeyRecord,
     ) -> Option<KeyRecord> {
-        let Some(node) = self.table.find_mut(at, key) else {
-            let node = make(Access::begun(now));
-            self.filters.add_node(&node);
-            self.field_deadlines.add_node(&node);
-            self.insert(at.mark(), node);
+        let Some(record) = self.table.find_mut(at, key) else {
+            let record = make(Access::begun(now));
+            self.filters.add_record(&record);
+            self.field_deadlines.add_record(&record);
+            self.insert(at.mark(), record);
             return None;
         };
-        let deadline = node.expire_at();
-        let new = make(node.access().at(now));
+        let deadline = record.expire_at();
+        let new = make(record.access().at(now));
         let expire_at = new.expire_at();
-        self.filters.add_node(&new);
-        let former = node.replace(new);
-        self.filters.remove_node(&former);
-        self.field_deadlines.remove_node(&former);
-        self.field_deadlines.add_node(node);
-        self.node_bytes = self.node_bytes - former.bytes() + node.bytes();
+        self.filters.add_record(&new);
+        let former = record.replace(new);
+        self.filters.remove_record(&former);
+        self.field_deadlines.remove_record(&former);
+        self.field_deadlines.add_record(record);
+        self.record_bytes = self.record_bytes - former.bytes() + record.bytes();
         self.move_deadline(at.mark(), deadline, expire_at);
         Some(former)
     }
@@ -219,19 +219,19 @@ impl Database {
         now: Moment,
         remains: &mut Vec<Remains>,
     ) {
-        let Some(node) = self.table.find_mut(at, key) else {
+        let Some(record) = self.table.find_mut(at, key) else {
             if change.makes(kind) {
-                let mut node = KeyRecord::of_packed(key, kind, &[], None, Access::begun(now));
-                collection::change(&mut node, kind, change, self.hash_seed, remains);
-                self.insert(at.mark(), node);
+                let mut record = KeyRecord::of_packed(key, kind, &[], None, Access::begun(now));
+                collection::change(&mut record, kind, change, self.hash_seed, remains);
+                self.insert(at.mark(), record);
             }
             return;
         };
-        let (bytes, due) = (node.bytes(), node.next_field_deadline());
-        node.set_access(node.access().at(now));
-        collection::change(node, kind, change, self.hash_seed, remains);
-        self.field_deadlines.change(key, due, node.next_field_deadline());
-        self.node_bytes = self.node_bytes - bytes + node.bytes();
+        let (bytes, due) = (record.bytes(), record.next_field_deadline());
+        record.set_access(record.access().at(now));
+        collection::change(record, kind, change, self.hash_seed, remains);
+        self.field_deadlines.change(key, due, record.next_field_deadline());
+        self.record_bytes = self.record_bytes - bytes + record.bytes();
     }
 
     /// Changes a filter; `None` if the key holds none.
@@ -242,50 +242,50 @@ impl Database {
         now: Moment,
         change: impl FnOnce(&mut Filter) -> T,
     ) -> Option<T> {
-        let node = self.table.find_mut(at, key)?;
-        let bytes = node.bytes();
-        let filter = node.filter_mut()?;
+        let record = self.table.find_mut(at, key)?;
+        let bytes = record.bytes();
+        let filter = record.filter_mut()?;
         self.filters.remove(filter);
         let changed = change(filter);
         self.filters.add(filter);
-        node.set_access(node.access().at(now));
-        self.node_bytes = self.node_bytes - bytes + node.bytes();
+        record.set_access(record.access().at(now));
+        self.record_bytes = self.record_bytes - bytes + record.bytes();
         Some(changed)
     }
 
     /// Changes a value of any kind, but not its expiry time; `None` if the key is missing.
-    pub(crate) fn change_node<T>(
+    pub(crate) fn change_record<T>(
         &mut self,
         at: Locator,
         key: &[u8],
         change: impl FnOnce(&mut KeyRecord) -> T,
     ) -> Option<T> {
-        let node = self.table.find_mut(at, key)?;
-        let (bytes, due) = (node.bytes(), node.next_field_deadline());
-        self.filters.remove_node(node);
-        let changed = change(node);
-        self.filters.add_node(node);
-        self.field_deadlines.change(key, due, node.next_field_deadline());
-        self.node_bytes = self.node_bytes - bytes + node.bytes();
+        let record = self.table.find_mut(at, key)?;
+        let (bytes, due) = (record.bytes(), record.next_field_deadline());
+        self.filters.remove_record(record);
+        let changed = change(record);
+        self.filters.add_record(record);
+        self.field_deadlines.change(key, due, record.next_field_deadline());
+        self.record_bytes = self.record_bytes - bytes + record.bytes();
         Some(changed)
     }
 
     /// Changes a key's expiry time; a missing key stays missing.
     pub(crate) fn expire_at(&mut self, at: Locator, key: &[u8], to: Option<Wall>) {
-        let Some(node) = self.table.find_mut(at, key) else { return };
-        let (bytes, deadline) = (node.bytes(), node.expire_at());
-        node.set_expire_at(to);
-        self.node_bytes = self.node_bytes - bytes + node.bytes();
+        let Some(record) = self.table.find_mut(at, key) else { return };
+        let (bytes, deadline) = (record.bytes(), record.expire_at());
+        record.set_expire_at(to);
+        self.record_bytes = self.record_bytes - bytes + record.bytes();
         self.move_deadline(at.mark(), deadline, to);
     }
 
     pub(crate) fn remove(&mut self, mark: u32, key: &[u8]) -> Option<KeyRecord> {
-        let node = self.table.remove(mark, key)?;
-        self.node_bytes -= node.bytes();
-        self.filters.remove_node(&node);
-        self.field_deadlines.remove_node(&node);
-        self.move_deadline(mark, node.expire_at(), None);
-        Some(node)
+        let record = self.table.remove(mark, key)?;
+        self.record_bytes -= record.bytes();
+        self.filters.remove_record(&record);
+        self.field_deadlines.remove_record(&record);
+        self.move_deadline(mark, record.expire_at(), None);
+        Some(record)
     }
 
     /// The earliest expiry time, and the hash of the key that has it.
@@ -303,16 +303,16 @@ impl Database {
     pub(crate) fn due_fields(&self, now: Wall) -> impl Iterator<Item = (&[u8], u64, &ExpiringHash)> {
         self.field_deadlines.due(now).filter_map(|key| {
             let hash = hash64(self.hash_seed, key);
-            let node = self.table.find(Locator::from(hash), key)?;
-            Some((key, hash, node.expiring_hash()?))
+            let record = self.table.find(Locator::from(hash), key)?;
+            Some((key, hash, record.expiring_hash()?))
         })
     }
 
-    fn insert(&mut self, mark: u32, node: KeyRecord) {
+    fn insert(&mut self, mark: u32, record: KeyRecord) {
         let hash_seed = self.hash_seed;
-        let expire_at = node.expire_at();
-        self.node_bytes += node.bytes();
-        self.table.insert(mark, node, |key| mark_of(hash64(hash_seed, key)));
+        let expire_at = record.expire_at();
+        self.record_bytes += record.bytes();
+        self.table.insert(mark, record, |key| mark_of(hash64(hash_seed, key)));
         self.move_deadline(mark, None, expire_at);
     }
 
@@ -327,14 +327,14 @@ impl Database {
     /// Recounts, to verify [`bytes`](Self::bytes) and the expiry index.
     #[cfg(test)]
     pub(crate) fn check(&self) {
-        assert_eq!(self.node_bytes, self.table.iter().map(KeyRecord::bytes).sum::<usize>());
+        assert_eq!(self.record_bytes, self.table.iter().map(KeyRecord::bytes).sum::<usize>());
         assert_eq!(self.table.len(), self.table.iter().count() as u64);
-        let expiring = self.table.iter().filter(|node| node.expire_at().is_some()).count();
+        let expiring = self.table.iter().filter(|record| record.expire_at().is_some()).count();
         assert_eq!(self.deadlines.len(), expiring as u64);
         self.deadlines.check(Keys { table: &self.table, hash_seed: self.hash_seed });
         let mut filters = FilterTotals::default();
-        for node in self.table.iter() {
-            if let crate::ValueRef::Filter(filter) = node.value() {
+        for record in self.table.iter() {
+            if let crate::ValueRef::Filter(filter) = record.value() {
                 filters.add(filter);
             }
         }

@@ -121,10 +121,10 @@ impl Deadlines {
                     continue;
                 }
                 let visited_before = visited;
-                for (node, at, hash) in keys.with_mark(mark, start, end) {
+                for (record, at, hash) in keys.with_mark(mark, start, end) {
                     earliest = earliest.min(at);
                     if at <= now && visited < budget {
-                        visit(node.key(), hash);
+                        visit(record.key(), hash);
                         visited += 1;
                     }
                 }
@@ -280,7 +280,7 @@ impl Deadlines {
         for &mark in &marks {
             tickets.extend(keys.with_mark(mark, start, end).map(|(_, at, _)| (at, mark)));
         }
-        debug_assert_eq!(tickets.len(), count, "every ticket has its node");
+        debug_assert_eq!(tickets.len(), count, "every ticket has its record");
         tickets.sort_unstable();
         tickets
     }

@@ -35,8 +35,8 @@ impl Partition {
                     DefragCursor { segment: at.segment + 1, slot: 0, ..at }
                 }
                 Some(segment) => {
-                    if let Some(node) = segment.node_mut(at.slot) {
-                        (keys, cost) = (keys + 1, cost + relocate(node));
+                    if let Some(record) = segment.record_mut(at.slot) {
+                        (keys, cost) = (keys + 1, cost + relocate(record));
                     }
                     DefragCursor { slot: at.slot + 1, ..at }
                 }
@@ -47,10 +47,12 @@ impl Partition {
 }
 
 /// Moves a record to new blocks of the same sizes; returns the bytes copied.
-fn relocate(node: &mut KeyRecord) -> usize {
-    let (kind, expire_at, access) = (node.kind(), node.expire_at(), node.access());
-    let Some(large) = node.as_large_mut() else {
-        return node.replace(KeyRecord::packed(node.key(), kind, node.stored(), expire_at, access)).bytes();
+fn relocate(record: &mut KeyRecord) -> usize {
+    let (kind, expire_at, access) = (record.kind(), record.expire_at(), record.access());
+    let Some(large) = record.as_large_mut() else {
+        return record
+            .replace(KeyRecord::packed(record.key(), kind, record.stored(), expire_at, access))
+            .bytes();
     };
     let (value, copied) = match std::mem::replace(&mut large.value, LargeValue::Bytes(Vec::new())) {
         // Longer values have pages of their own.
@@ -61,6 +63,6 @@ fn relocate(node: &mut KeyRecord) -> usize {
         }
         other => (other, 0),
     };
-    node.replace(KeyRecord::large(node.key(), kind, value, expire_at, access));
-    copied + node.key().len()
+    record.replace(KeyRecord::large(record.key(), kind, value, expire_at, access));
+    copied + record.key().len()
 }

@@ -12,20 +12,20 @@ use stdx::Wall;
 /// A key's value and what is known about the key, borrowed from the partition.
 #[derive(Clone, Copy, Debug)]
 pub struct EntryRef<'a> {
-    node: &'a KeyRecord,
+    record: &'a KeyRecord,
     now: Wall,
 }
 
 impl<'a> EntryRef<'a> {
     #[inline]
-    pub(crate) fn new(node: &'a KeyRecord, now: Wall) -> EntryRef<'a> {
-        EntryRef { node, now }
+    pub(crate) fn new(record: &'a KeyRecord, now: Wall) -> EntryRef<'a> {
+        EntryRef { record, now }
     }
 
     /// The value; for a hash, without its expired fields.
     #[inline]
     pub fn value(&self) -> ValueRef<'a> {
-        match self.node.value() {
+        match self.record.value() {
             ValueRef::Hash(hash) => ValueRef::Hash(hash.at(self.now)),
             value => value,
         }
@@ -34,34 +34,34 @@ impl<'a> EntryRef<'a> {
     /// The bytes of a short, raw string: the common case of [`EntryRef::value`], detected by a single check.
     #[inline(always)]
     pub fn plain(&self) -> Option<&'a [u8]> {
-        self.node.plain()
+        self.record.plain()
     }
 
     /// When the key expires, if ever.
     #[inline]
     pub fn expire_at(&self) -> Option<Wall> {
-        self.node.expire_at()
+        self.record.expire_at()
     }
 
     /// Visits the effect that sets the key, in this database.
     pub fn with_effect(&self, db: u8, visit: &mut dyn FnMut(Effect<'_>)) {
-        with_effect(db, self.node, visit);
+        with_effect(db, self.record, visit);
     }
 
     /// Whole seconds since the key was last read or written.
     pub fn idle_seconds(&self, now: Wall) -> u64 {
-        u64::from(self.node.access().idle_seconds(seconds_of(now)))
+        u64::from(self.record.access().idle_seconds(seconds_of(now)))
     }
 
     /// Logarithmic frequency of use as OBJECT FREQ answers it, as of the time of the look-up.
     pub fn frequency(&self) -> u8 {
-        self.node.access().frequency(seconds_of(self.now))
+        self.record.access().frequency(seconds_of(self.now))
     }
 
     /// Memory that the key takes: its allocations, its table slot and its entry in the expiry index.
     pub fn memory_bytes(&self) -> u64 {
-        let ticket_bytes = if self.node.expire_at().is_some() { TICKET_BYTES } else { 0 };
-        (self.node.bytes() + SLOT_BYTES + ticket_bytes) as u64
+        let ticket_bytes = if self.record.expire_at().is_some() { TICKET_BYTES } else { 0 };
+        (self.record.bytes() + SLOT_BYTES + ticket_bytes) as u64
     }
 }
 

@@ -1,4 +1,4 @@
-//! Eviction hooks (unrelated to WATCH): what a partition reports to the evictor, and how a token finds a key.
+//! Eviction hooks: what a partition reports to the evictor, and how a token finds a key.
 
 use crate::Partition;
 use crate::access::{Counting, Moment, Use, seconds_of};
@@ -21,7 +21,7 @@ const SAMPLE_KEYS_MAX: usize = 8;
 
 /// A partition's connection to an evictor's access clock.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct EvictionHooks {
     access_clock: Arc<AccessClock>,
     /// The partition's id.
     id: PartitionId,
@@ -31,7 +31,7 @@ pub(crate) struct Watch {
     enrolled: Cell<u64>,
 }
 
-impl Watch {
+impl EvictionHooks {
     #[inline]
     pub(crate) fn is_sampled(&self, hash: u64) -> bool {
         self.access_clock.is_sampled(hash)
@@ -56,9 +56,9 @@ impl Watch {
         self.use_at(seconds)
     }
 
-    fn inserted(&self, db: u8, hash: u64, node: &KeyRecord) {
-        let token = self.token(db, hash).with_tick(node.access().uses() >> 2);
-        self.access_clock.note(Note::Inserted(token, bytes_of(node)));
+    fn inserted(&self, db: u8, hash: u64, record: &KeyRecord) {
+        let token = self.token(db, hash).with_tick(record.access().uses() >> 2);
+        self.access_clock.note(Note::Inserted(token, bytes_of(record)));
     }
 
     fn token(&self, db: u8, hash: u64) -> Token {
@@ -78,7 +78,7 @@ impl Partition {
         (0..DATABASES).for_each(|db| self.note_flush(db));
         let access_clock = access_clock.filter(|(access_clock, _)| access_clock.tracked().is_some());
         let enrolled = if self.is_empty() { PLACE_END } else { 0 };
-        self.set_watch(access_clock.map(|(access_clock, id)| Watch {
+        self.set_hooks(access_clock.map(|(access_clock, id)| EvictionHooks {
             access_clock,
             id,
             uses: Cell::new(0),
@@ -88,32 +88,32 @@ impl Partition {
 
     /// Whether all existing keys have been reported to the evictor.
     pub fn is_enrolled(&self) -> bool {
-        self.watched().is_none_or(|watch| watch.enrolled.get() == PLACE_END)
+        self.hooks().is_none_or(|hooks| hooks.enrolled.get() == PLACE_END)
     }
 
     /// Reports up to about `keys_max` more existing keys to the evictor. Call until the partition [is
     /// enrolled](Partition::is_enrolled); it may change in any way in between.
     pub fn enrol(&mut self, keys_max: usize) {
-        let Some((watch, scope)) =
-            self.watched().and_then(|watch| Some((watch, watch.access_clock.tracked()?)))
+        let Some((hooks, scope)) =
+            self.hooks().and_then(|hooks| Some((hooks, hooks.access_clock.tracked()?)))
         else {
             return;
         };
         let mut seen = 0;
         while seen < keys_max {
-            let Some((db, database, from)) = self.database_from(watch.enrolled.get()) else {
-                return watch.enrolled.set(PLACE_END);
+            let Some((db, database, from)) = self.database_from(hooks.enrolled.get()) else {
+                return hooks.enrolled.set(PLACE_END);
             };
-            let next = database.table().walk(from % POSITIONS..POSITIONS, |node| {
-                let hash = self.hash(node.key());
+            let next = database.table().walk(from % POSITIONS..POSITIONS, |record| {
+                let hash = self.hash(record.key());
                 // Homes shift when the table is resized, so the first may start before `from`.
-                if place_of(db, hash) >= from && is_in(scope, node) {
-                    watch.inserted(db, hash, node);
+                if place_of(db, hash) >= from && is_in(scope, record) {
+                    hooks.inserted(db, hash, record);
                 }
                 seen += 1;
                 if seen < keys_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });
-            watch.enrolled.set(place(db, next));
+            hooks.enrolled.set(place(db, next));
             // Empty segments take time as well.
             seen += 1;
         }
@@ -121,34 +121,34 @@ impl Partition {
 
     /// The key that a token leads to, and its hash.
     pub fn key_of(&self, token: Token) -> Option<(&[u8], u64)> {
-        let (node, hash) = self.database(token.db())?.find_token(token)?;
-        Some((node.key(), hash))
+        let (record, hash) = self.database(token.db())?.find_token(token)?;
+        Some((record.key(), hash))
     }
 
     /// The facts about the key that a token leads to; `None` if there is no such key.
     pub fn facts(&self, token: Token, now: Wall) -> Option<Facts> {
-        let (node, _) = self.database(token.db())?.find_token(token)?;
-        Some(facts_of(node, now))
+        let (record, _) = self.database(token.db())?.find_token(token)?;
+        Some(facts_of(record, now))
     }
 
     /// Sets the use counter byte of the key that a token leads to.
     pub fn set_bits(&mut self, token: Token, bits: u8) {
         let database = self.database_mut_if_any(token.db());
-        if let Some(node) = database.and_then(|database| database.find_token_mut(token)) {
-            node.set_access(node.access().with_uses(bits));
+        if let Some(record) = database.and_then(|database| database.find_token_mut(token)) {
+            record.set_access(record.access().with_uses(bits));
         }
     }
 
     /// Sets a restored key's idle time or frequency.
     pub fn set_use(&mut self, db: u8, key: &[u8], at: Locator, used: Use, now: Wall) {
         let counting =
-            self.watched().map_or(Counting::Logarithmic, |watch| watch.access_clock.moment(0).counting);
+            self.hooks().map_or(Counting::Logarithmic, |hooks| hooks.access_clock.moment(0).counting);
         let database = self.database_mut_if_any(db);
-        let Some(node) = database.and_then(|database| database.find_mut(at, key)) else { return };
-        node.set_access(match used {
-            Use::Idle { seconds } => node.access().idle_for(seconds, seconds_of(now)),
+        let Some(record) = database.and_then(|database| database.find_mut(at, key)) else { return };
+        record.set_access(match used {
+            Use::Idle { seconds } => record.access().idle_for(seconds, seconds_of(now)),
             Use::Frequency(frequency) if counting == Counting::Logarithmic => {
-                node.access().with_uses(frequency)
+                record.access().with_uses(frequency)
             }
             Use::Frequency(_) => return,
         });
@@ -179,12 +179,12 @@ impl Partition {
             return;
         };
         // All are asked for before the first is read, so that their cache misses overlap.
-        let mut nodes = [None; SAMPLE_KEYS_MAX];
-        for node in nodes.iter_mut().take(count) {
-            *node = database.table().random(random, |_| true).inspect(|node| node.prefetch());
+        let mut records = [None; SAMPLE_KEYS_MAX];
+        for record in records.iter_mut().take(count) {
+            *record = database.table().random(random, |_| true).inspect(|record| record.prefetch());
         }
-        for node in nodes.into_iter().flatten() {
-            visit(Token::new(id, db, self.hash(node.key())), facts_of(node, now));
+        for record in records.into_iter().flatten() {
+            visit(Token::new(id, db, self.hash(record.key())), facts_of(record, now));
         }
     }
 
@@ -199,8 +199,8 @@ impl Partition {
 
     /// Tracked keys of a database. A change of this count shows that one was added or removed.
     #[inline]
-    pub(crate) fn watched_len(&self, db: u8) -> u64 {
-        match self.watched().and_then(|watch| watch.access_clock.tracked()) {
+    pub(crate) fn tracked_len(&self, db: u8) -> u64 {
+        match self.hooks().and_then(|hooks| hooks.access_clock.tracked()) {
             None => 0,
             Some(Scope::All) => self.len(db),
             Some(Scope::Volatile) => self.expires_len(db),
@@ -210,70 +210,70 @@ impl Partition {
     /// Reports an effect's change to the evictor; `before` is the earlier `watched_len`.
     #[inline(never)]
     pub(crate) fn note_change(&self, effect: &Effect<'_>, at: Locator, before: u64) {
-        let Some(watch) = self.watched() else { return };
+        let Some(hooks) = self.hooks() else { return };
         let db = effect.db();
         let Some(key) = effect.key() else { return self.note_flush(db) };
-        if place_of(db, at.hash()) >= watch.enrolled.get() {
+        if place_of(db, at.hash()) >= hooks.enrolled.get() {
             return;
         }
-        let after = self.watched_len(db);
-        let token = watch.token(db, at.hash());
+        let after = self.tracked_len(db);
+        let token = hooks.token(db, at.hash());
         if after < before {
-            watch.access_clock.note(Note::Removed(token));
+            hooks.access_clock.note(Note::Removed(token));
         } else if after > before {
-            let node = self.database(db).and_then(|database| database.table().find(at, key));
-            let Some(node) = node else { return };
-            watch.inserted(db, at.hash(), node);
-        } else if watch.is_sampled(at.hash())
+            let record = self.database(db).and_then(|database| database.table().find(at, key));
+            let Some(record) = record else { return };
+            hooks.inserted(db, at.hash(), record);
+        } else if hooks.is_sampled(at.hash())
             && !matches!(effect, Effect::ExpireAt { .. } | Effect::Remove { .. })
         {
-            watch.access_clock.note(Note::Written(token));
+            hooks.access_clock.note(Note::Written(token));
         }
     }
 
     /// Reports that a rollback has restored all keys of a database.
     pub(crate) fn note_restored(&self, db: u8) {
         self.note_flush(db);
-        let Some((watch, scope)) =
-            self.watched().and_then(|watch| Some((watch, watch.access_clock.tracked()?)))
+        let Some((hooks, scope)) =
+            self.hooks().and_then(|hooks| Some((hooks, hooks.access_clock.tracked()?)))
         else {
             return;
         };
-        let nodes = self.database(db).into_iter().flat_map(|database| database.table().iter());
-        for node in nodes.filter(|node| is_in(scope, node)) {
-            let hash = self.hash(node.key());
-            if place_of(db, hash) < watch.enrolled.get() {
-                watch.inserted(db, hash, node);
+        let records = self.database(db).into_iter().flat_map(|database| database.table().iter());
+        for record in records.filter(|record| is_in(scope, record)) {
+            let hash = self.hash(record.key());
+            if place_of(db, hash) < hooks.enrolled.get() {
+                hooks.inserted(db, hash, record);
             }
         }
     }
 
     /// Reports that a database is empty.
     pub(crate) fn note_flush(&self, db: u8) {
-        if let Some(watch) = self.watched() {
-            watch.access_clock.note(Note::Flushed(watch.token(db, 0)));
+        if let Some(hooks) = self.hooks() {
+            hooks.access_clock.note(Note::Flushed(hooks.token(db, 0)));
         }
     }
 }
 
-fn is_in(scope: Scope, node: &KeyRecord) -> bool {
-    scope == Scope::All || node.expire_at().is_some()
+fn is_in(scope: Scope, record: &KeyRecord) -> bool {
+    scope == Scope::All || record.expire_at().is_some()
 }
 
-fn facts_of(node: &KeyRecord, now: Wall) -> Facts {
-    let access = node.access();
+fn facts_of(record: &KeyRecord, now: Wall) -> Facts {
+    let access = record.access();
     Facts {
         bits: access.uses(),
         frequency: access.frequency(seconds_of(now)),
         idle_seconds: access.idle_seconds(seconds_of(now)),
-        bytes: u64::from(bytes_of(node)),
-        expires: node.expire_at().is_some(),
+        bytes: u64::from(bytes_of(record)),
+        expires: record.expire_at().is_some(),
     }
 }
 
-fn bytes_of(node: &KeyRecord) -> u32 {
-    let ticket_bytes = if node.expire_at().is_some() { TICKET_BYTES } else { 0 };
-    u32::try_from(node.bytes() + SLOT_BYTES + ticket_bytes).unwrap_or(u32::MAX)
+fn bytes_of(record: &KeyRecord) -> u32 {
+    let ticket_bytes = if record.expire_at().is_some() { TICKET_BYTES } else { 0 };
+    u32::try_from(record.bytes() + SLOT_BYTES + ticket_bytes).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

@@ -45,14 +45,14 @@ impl FieldDeadlines {
 
     /// Notes what a new record holds.
     #[inline]
-    pub(crate) fn add_node(&mut self, node: &KeyRecord) {
-        self.change(node.key(), None, node.next_field_deadline());
+    pub(crate) fn add_record(&mut self, record: &KeyRecord) {
+        self.change(record.key(), None, record.next_field_deadline());
     }
 
     /// Forgets a record that is gone.
     #[inline]
-    pub(crate) fn remove_node(&mut self, node: &KeyRecord) {
-        self.change(node.key(), node.next_field_deadline(), None);
+    pub(crate) fn remove_record(&mut self, record: &KeyRecord) {
+        self.change(record.key(), record.next_field_deadline(), None);
     }
 
     /// Keys with fields that are due, the earliest first.
@@ -81,9 +81,9 @@ impl FieldDeadlines {
 
     /// Verifies the entries against all records.
     #[cfg(test)]
-    pub(crate) fn check<'a>(&self, nodes: impl Iterator<Item = &'a KeyRecord>) {
+    pub(crate) fn check<'a>(&self, records: impl Iterator<Item = &'a KeyRecord>) {
         let expected: BTreeSet<(Wall, Box<[u8]>)> =
-            nodes.filter_map(|node| Some((node.next_field_deadline()?, node.key().into()))).collect();
+            records.filter_map(|record| Some((record.next_field_deadline()?, record.key().into()))).collect();
         assert_eq!(self.keys, expected);
         assert_eq!(self.bytes == 0, self.keys.is_empty());
     }

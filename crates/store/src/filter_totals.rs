@@ -53,9 +53,9 @@ impl FilterTotals {
 
     /// Counts what a new record holds, if that is a filter.
     #[inline]
-    pub(crate) fn add_node(&mut self, node: &KeyRecord) {
-        if node.is_large()
-            && let ValueRef::Filter(filter) = node.value()
+    pub(crate) fn add_record(&mut self, record: &KeyRecord) {
+        if record.is_large()
+            && let ValueRef::Filter(filter) = record.value()
         {
             self.add(filter);
         }
@@ -63,9 +63,9 @@ impl FilterTotals {
 
     /// Subtracts what a removed record held, if that was a filter.
     #[inline]
-    pub(crate) fn remove_node(&mut self, node: &KeyRecord) {
-        if node.is_large()
-            && let ValueRef::Filter(filter) = node.value()
+    pub(crate) fn remove_record(&mut self, record: &KeyRecord) {
+        if record.is_large()
+            && let ValueRef::Filter(filter) = record.value()
         {
             self.remove(filter);
         }

@@ -63,7 +63,7 @@ impl Remains {
     /// Roughly how many allocations there are.
     fn allocations(&self) -> usize {
         match self {
-            Remains::KeyRecord(node) => node.value().elements_len().unwrap_or(1),
+            Remains::KeyRecord(record) => record.value().elements_len().unwrap_or(1),
             Remains::Pieces(_) | Remains::SubFilter(_) => 1,
             Remains::ListParts(parts) => parts.memory_bytes() / LIST_CHUNK_BYTES,
             Remains::StreamParts(parts) => parts.allocations(),
@@ -72,7 +72,7 @@ impl Remains {
 
     fn bytes(&self) -> usize {
         match self {
-            Remains::KeyRecord(node) => node.bytes(),
+            Remains::KeyRecord(record) => record.bytes(),
             Remains::Pieces(bytes) => allocation_bytes(bytes.capacity()),
             Remains::SubFilter(part) => part.memory_bytes(),
             Remains::ListParts(parts) => parts.memory_bytes(),

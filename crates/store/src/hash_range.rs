@@ -60,17 +60,17 @@ impl Partition {
         let first = mix64(self.hash_seed() ^ mix64(salt));
         let seeds = [first, mix64(first)];
         let mut hash_range = HashRange { to: from, digest: [0; 2], keys: 0, bytes: 0, has_large: false };
-        while let Some((db, nodes, next)) = self.home_between(hash_range.to, to) {
-            for node in nodes {
-                if node.bytes() > COMPARED_BYTES_MAX {
-                    let digest = mix64(self.hash(node.key()));
+        while let Some((db, records, next)) = self.home_between(hash_range.to, to) {
+            for record in records {
+                if record.bytes() > COMPARED_BYTES_MAX {
+                    let digest = mix64(self.hash(record.key()));
                     hash_range.digest = hash_range.digest.map(|sum| sum.wrapping_add(digest));
                     (hash_range.keys, hash_range.bytes) =
-                        (hash_range.keys + 1, hash_range.bytes + node.key().len());
+                        (hash_range.keys + 1, hash_range.bytes + record.key().len());
                     hash_range.has_large = true;
                     continue;
                 }
-                with_effect(db, node, &mut |effect| {
+                with_effect(db, record, &mut |effect| {
                     for (sum, seed) in hash_range.digest.iter_mut().zip(seeds) {
                         *sum = sum.wrapping_add(entry_digest(seed, &effect));
                     }
@@ -89,8 +89,8 @@ impl Partition {
     /// Pushes exactly what is from place `from` up to `to`, expired keys included, as effects.
     pub fn snapshot_range(&self, from: u64, to: u64, out: &mut RecordBuilder) {
         let mut at = from;
-        while let Some((db, nodes, next)) = self.home_between(at, to) {
-            nodes.for_each(|node| with_effect(db, node, &mut |effect| out.push(&effect)));
+        while let Some((db, records, next)) = self.home_between(at, to) {
+            records.for_each(|record| with_effect(db, record, &mut |effect| out.push(&effect)));
             at = next;
         }
     }
@@ -99,8 +99,8 @@ impl Partition {
     pub fn clear_range(&mut self, from: u64, to: u64, now: Wall) {
         let mut keys: Vec<(u8, Vec<u8>)> = Vec::new();
         let mut at = from;
-        while let Some((db, nodes, next)) = self.home_between(at, to) {
-            keys.extend(nodes.map(|node| (db, node.key().to_vec())));
+        while let Some((db, records, next)) = self.home_between(at, to) {
+            keys.extend(records.map(|record| (db, record.key().to_vec())));
             at = next;
         }
         for (db, key) in &keys {
@@ -113,11 +113,11 @@ impl Partition {
     /// the next place; `None` if there is no home slot before `to`.
     fn home_between(&self, at: u64, to: u64) -> Option<(u8, impl Iterator<Item = &KeyRecord>, u64)> {
         let (db, database, at) = self.database_from(at).filter(|(_, _, at)| *at < to)?;
-        let (nodes, next) = database.table().home_at(at % POSITIONS);
+        let (records, next) = database.table().home_at(at % POSITIONS);
         let next = place(db, next).min(to);
         // A home may begin before `at`, and end behind `to`: tables of other sizes have other homes.
-        let within = move |node: &&KeyRecord| (at..to).contains(&place_of(db, self.hash(node.key())));
-        Some((db, nodes.filter(within), next))
+        let within = move |record: &&KeyRecord| (at..to).contains(&place_of(db, self.hash(record.key())));
+        Some((db, records.filter(within), next))
     }
 
     /// The first existing database at or after place `at`, with `at` or that database's first place.

@@ -123,7 +123,7 @@ impl KeyRecord {
     /// A collection whose elements are packed.
     #[inline(never)]
     fn packed_collection(&self) -> ValueRef<'_> {
-        let kind = self.collection_kind().expect("the caller has seen that the node holds a collection");
+        let kind = self.collection_kind().expect("the caller has seen that the record holds a collection");
         packed_ref(kind, self.stored())
     }
 
@@ -163,7 +163,7 @@ impl KeyRecord {
         if fits(self.key().len(), packed.len()) && self.overwrite(kind, &packed, expire_at) {
             return;
         }
-        let kind = self.collection_kind().expect("the caller has seen that the node holds a collection");
+        let kind = self.collection_kind().expect("the caller has seen that the record holds a collection");
         self.replace(KeyRecord::of_packed(self.key(), kind, &packed, expire_at, self.access()));
     }
 
@@ -371,25 +371,25 @@ mod tests {
     const SECONDS: u32 = 77;
     const TAG: u16 = 0xfedc;
 
-    fn string(node: &KeyRecord) -> StringRef<'_> {
-        match node.value() {
+    fn string(record: &KeyRecord) -> StringRef<'_> {
+        match record.value() {
             ValueRef::String(string) => string,
             other => panic!("not a string: {other:?}"),
         }
     }
 
     #[track_caller]
-    fn check(node: &KeyRecord, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
-        assert_eq!(node.key(), key);
-        assert_eq!(string(node).as_bytes(&mut [0; 20]), value);
-        assert_eq!((node.expire_at(), node.access()), (expire_at, Access::new(SECONDS)));
-        assert_eq!(node.is_large(), !fits(key.len(), Stored::of(string(node)).bytes().len()));
-        assert_eq!(node.tag(), TAG, "whatever happens to the node, its slot stays the same");
+    fn check(record: &KeyRecord, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
+        assert_eq!(record.key(), key);
+        assert_eq!(string(record).as_bytes(&mut [0; 20]), value);
+        assert_eq!((record.expire_at(), record.access()), (expire_at, Access::new(SECONDS)));
+        assert_eq!(record.is_large(), !fits(key.len(), Stored::of(string(record)).bytes().len()));
+        assert_eq!(record.tag(), TAG, "whatever happens to the record, its slot stays the same");
     }
 
-    fn tagged(mut node: KeyRecord) -> KeyRecord {
-        node.set_tag(TAG);
-        node
+    fn tagged(mut record: KeyRecord) -> KeyRecord {
+        record.set_tag(TAG);
+        record
     }
 
     /// Every transition from one size, kind and expiry time to another.
@@ -406,14 +406,14 @@ mod tests {
                         (Some(Wall(2)), None),
                         (Some(Wall(3)), Some(Wall(4))),
                     ] {
-                        let mut node =
+                        let mut record =
                             tagged(KeyRecord::new(key, StringRef::of(from), at, Access::new(SECONDS)));
-                        check(&node, key, from, at);
-                        node.set_expire_at(then);
-                        check(&node, key, from, then);
-                        let former = node.set(StringRef::of(to), at);
-                        check(&node, key, to, at);
-                        assert!(former.is_some() || !node.is_large());
+                        check(&record, key, from, at);
+                        record.set_expire_at(then);
+                        check(&record, key, from, then);
+                        let former = record.set(StringRef::of(to), at);
+                        check(&record, key, to, at);
+                        assert!(former.is_some() || !record.is_large());
                     }
                 }
             }
@@ -422,49 +422,49 @@ mod tests {
 
     #[test]
     fn a_long_key_keeps_a_number_recognisable() {
-        let node = KeyRecord::new(&[b'k'; 5_000], StringRef::of(b"17"), None, Access::new(SECONDS));
-        assert!(node.is_large());
-        assert_eq!((string(&node).encoding(), string(&node).as_integer()), ("int", Some(17)));
+        let record = KeyRecord::new(&[b'k'; 5_000], StringRef::of(b"17"), None, Access::new(SECONDS));
+        assert!(record.is_large());
+        assert_eq!((string(&record).encoding(), string(&record).as_integer()), ("int", Some(17)));
     }
 
     #[test]
     fn a_splice_is_remembered_by_the_encoding() {
-        let mut node = tagged(KeyRecord::new(b"k", StringRef::of(b"1x"), None, Access::new(SECONDS)));
-        assert_eq!((string(&node).encoding(), string(&node).as_integer()), ("embstr", None));
-        node.splice(1, b"7");
-        assert_eq!((string(&node).encoding(), string(&node).as_integer()), ("raw", Some(17)));
-        assert!(node.set(StringRef::of(b"xy"), None).is_none(), "same size, same place");
-        assert_eq!(string(&node).encoding(), "embstr");
+        let mut record = tagged(KeyRecord::new(b"k", StringRef::of(b"1x"), None, Access::new(SECONDS)));
+        assert_eq!((string(&record).encoding(), string(&record).as_integer()), ("embstr", None));
+        record.splice(1, b"7");
+        assert_eq!((string(&record).encoding(), string(&record).as_integer()), ("raw", Some(17)));
+        assert!(record.set(StringRef::of(b"xy"), None).is_none(), "same size, same place");
+        assert_eq!(string(&record).encoding(), "embstr");
     }
 
     #[test]
     fn splice_crosses_forms() {
-        let mut node =
+        let mut record =
             tagged(KeyRecord::new(b"k", StringRef::of(b"12"), Some(Wall(5)), Access::new(SECONDS)));
-        node.splice(2, b"3");
-        check(&node, b"k", b"123", Some(Wall(5)));
-        assert_eq!((string(&node).encoding(), string(&node).as_integer()), ("raw", Some(123)));
-        node.splice(0, b"9");
-        check(&node, b"k", b"923", Some(Wall(5)));
-        node.splice(5, b"x");
-        check(&node, b"k", b"923\0\0x", Some(Wall(5)));
-        node.splice(5_000, b"end");
+        record.splice(2, b"3");
+        check(&record, b"k", b"123", Some(Wall(5)));
+        assert_eq!((string(&record).encoding(), string(&record).as_integer()), ("raw", Some(123)));
+        record.splice(0, b"9");
+        check(&record, b"k", b"923", Some(Wall(5)));
+        record.splice(5, b"x");
+        check(&record, b"k", b"923\0\0x", Some(Wall(5)));
+        record.splice(5_000, b"end");
         let mut expected = vec![0; 5_003];
         expected[..6].copy_from_slice(b"923\0\0x");
         expected[5_000..].copy_from_slice(b"end");
-        check(&node, b"k", &expected, Some(Wall(5)));
+        check(&record, b"k", &expected, Some(Wall(5)));
         for (offset, part) in
             [(5_002, &b"overlap"[..]), (0, b"front"), (6_000, b"gap"), (6_003, b"append"), (1, b"")]
         {
-            node.splice(offset, part);
+            record.splice(offset, part);
             expected.resize(expected.len().max(offset + part.len()), 0);
             expected[offset..offset + part.len()].copy_from_slice(part);
-            check(&node, b"k", &expected, Some(Wall(5)));
+            check(&record, b"k", &expected, Some(Wall(5)));
         }
     }
 
-    fn set_filter(node: &mut KeyRecord, filter: Filter, expire_at: Option<Wall>) -> KeyRecord {
-        node.replace(KeyRecord::of_filter(node.key(), filter, expire_at, node.access()))
+    fn set_filter(record: &mut KeyRecord, filter: Filter, expire_at: Option<Wall>) -> KeyRecord {
+        record.replace(KeyRecord::of_filter(record.key(), filter, expire_at, record.access()))
     }
 
     /// The life of a filter's record: set over every form, changed, given a TTL, replaced by every form.
@@ -474,30 +474,30 @@ mod tests {
         let large = vec![b'v'; 5_000];
         for key in [&b""[..], b"key", &[b'k'; 3_000]] {
             for value in [&b""[..], b"12", b"abcdefgh", &large] {
-                let mut node =
+                let mut record =
                     tagged(KeyRecord::new(key, StringRef::of(value), Some(Wall(3)), Access::new(SECONDS)));
-                let string_bytes = node.bytes();
-                let former = set_filter(&mut node, filter(100).unwrap(), Some(Wall(4)));
+                let string_bytes = record.bytes();
+                let former = set_filter(&mut record, filter(100).unwrap(), Some(Wall(4)));
                 assert_eq!(
-                    (former.bytes(), node.key(), node.expire_at()),
+                    (former.bytes(), record.key(), record.expire_at()),
                     (string_bytes, key, Some(Wall(4)))
                 );
-                assert!(node.is_large() && matches!(node.value(), ValueRef::Filter(_)));
-                let bytes = node.bytes();
-                let former = set_filter(&mut node, filter(1_000).unwrap(), None);
+                assert!(record.is_large() && matches!(record.value(), ValueRef::Filter(_)));
+                let bytes = record.bytes();
+                let former = set_filter(&mut record, filter(1_000).unwrap(), None);
                 assert!(
-                    former.bytes() == bytes && node.bytes() > bytes,
+                    former.bytes() == bytes && record.bytes() > bytes,
                     "the larger filter is accounted for"
                 );
-                node.splice(2, b"no string");
-                node.set_expire_at(Some(Wall(5)));
-                assert!(matches!(node.value(), ValueRef::Filter(_)) && node.filter_mut().is_some());
-                assert!(node.stored().is_empty() && node.stored_mut().is_empty());
+                record.splice(2, b"no string");
+                record.set_expire_at(Some(Wall(5)));
+                assert!(matches!(record.value(), ValueRef::Filter(_)) && record.filter_mut().is_some());
+                assert!(record.stored().is_empty() && record.stored_mut().is_empty());
                 let former =
-                    node.set(StringRef::of(value), None).expect("a filter's memory is not used again");
+                    record.set(StringRef::of(value), None).expect("a filter's memory is not used again");
                 assert!(former.is_large() && former.bytes() > 1_000);
-                check(&node, key, value, None);
-                assert!(node.filter_mut().is_none());
+                check(&record, key, value, None);
+                assert!(record.filter_mut().is_none());
             }
         }
     }

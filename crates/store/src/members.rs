@@ -20,31 +20,31 @@ const SCAN_HOMES_PER_MEMBER: usize = 10;
 pub(crate) struct Members {
     table: Table,
     hash_seed: u64,
-    node_bytes: usize,
+    record_bytes: usize,
 }
 
 /// A member as it was before a change.
 #[derive(Debug)]
 pub(crate) struct FormerMember {
-    node: KeyRecord,
+    record: KeyRecord,
     /// If not, the record only has its name.
     was_member: bool,
 }
 
 impl FormerMember {
     pub(crate) fn name(&self) -> &[u8] {
-        self.node.key()
+        self.record.key()
     }
 
     /// Leaves it in `remains` if it may take long to free.
     pub(crate) fn discard(self, remains: &mut Vec<Remains>) {
-        remains.extend(Some(self.node).filter(KeyRecord::is_large).map(Remains::KeyRecord));
+        remains.extend(Some(self.record).filter(KeyRecord::is_large).map(Remains::KeyRecord));
     }
 }
 
 impl Members {
     pub(crate) fn new(hash_seed: u64) -> Members {
-        Members { table: Table::new(), hash_seed, node_bytes: 0 }
+        Members { table: Table::new(), hash_seed, record_bytes: 0 }
     }
 
     pub(crate) fn hash_seed(&self) -> u64 {
@@ -63,16 +63,16 @@ impl Members {
     /// Adds a member, or replaces its bytes. A large replaced record goes to `remains`.
     pub(crate) fn put(&mut self, member: &[u8], bytes: &[u8], remains: &mut Vec<Remains>) {
         let at = self.locator(member);
-        let Some(node) = self.table.find_mut(at, member) else {
+        let Some(record) = self.table.find_mut(at, member) else {
             self.add_at(at, member, bytes);
             return;
         };
-        if node.stored() == bytes {
+        if record.stored() == bytes {
             return;
         }
-        let former_bytes = node.bytes();
-        let former = node.set_member_value(bytes);
-        self.node_bytes = self.node_bytes - former_bytes + node.bytes();
+        let former_bytes = record.bytes();
+        let former = record.set_member_value(bytes);
+        self.record_bytes = self.record_bytes - former_bytes + record.bytes();
         remains.extend(former.filter(KeyRecord::is_large).map(Remains::KeyRecord));
     }
 
@@ -82,16 +82,16 @@ impl Members {
     }
 
     /// The record of a member, if any, for overwriting its bytes at the same length.
-    pub(crate) fn node_mut(&mut self, member: &[u8]) -> Option<&mut KeyRecord> {
+    pub(crate) fn record_mut(&mut self, member: &[u8]) -> Option<&mut KeyRecord> {
         self.table.find_mut(self.locator(member), member)
     }
 
     /// Removes a member, if it is one.
     pub(crate) fn drop(&mut self, member: &[u8], remains: &mut Vec<Remains>) {
         let mark = self.locator(member).mark();
-        if let Some(node) = self.table.remove(mark, member) {
-            self.node_bytes -= node.bytes();
-            remains.extend(Some(node).filter(KeyRecord::is_large).map(Remains::KeyRecord));
+        if let Some(record) = self.table.remove(mark, member) {
+            self.record_bytes -= record.bytes();
+            remains.extend(Some(record).filter(KeyRecord::is_large).map(Remains::KeyRecord));
         }
     }
 
@@ -100,26 +100,26 @@ impl Members {
         let bytes = self.get(member);
         if bytes.is_none_or(|bytes| bytes.len() <= PACKED_BYTES_MAX) {
             return FormerMember {
-                node: KeyRecord::of_member(member, bytes.unwrap_or_default()),
+                record: KeyRecord::of_member(member, bytes.unwrap_or_default()),
                 was_member: bytes.is_some(),
             };
         }
-        let node = self.table.remove(self.locator(member).mark(), member).expect("it was just found");
-        self.node_bytes -= node.bytes();
-        FormerMember { node, was_member: true }
+        let record = self.table.remove(self.locator(member).mark(), member).expect("it was just found");
+        self.record_bytes -= record.bytes();
+        FormerMember { record, was_member: true }
     }
 
     /// Restores a member's saved state.
     pub(crate) fn restore(&mut self, former: FormerMember, remains: &mut Vec<Remains>) {
         self.drop(former.name(), remains);
         if former.was_member {
-            self.insert(self.locator(former.name()), former.node);
+            self.insert(self.locator(former.name()), former.record);
         }
     }
 
     /// All members with their bytes.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.table.iter().map(|node| (node.key(), node.stored()))
+        self.table.iter().map(|record| (record.key(), record.stored()))
     }
 
     /// Visits about `count` members from `cursor` on and gives the next cursor, 0 at the end, as
@@ -128,10 +128,10 @@ impl Members {
         let (mut position, mut met, mut homes) = (cursor, 0, 0);
         let count = count.max(1);
         while position < POSITIONS && met < count && homes < count.saturating_mul(SCAN_HOMES_PER_MEMBER) {
-            let (nodes, next) = self.table.home_at(position);
-            for node in nodes {
+            let (records, next) = self.table.home_at(position);
+            for record in records {
                 met += 1;
-                visit(node.key(), node.stored());
+                visit(record.key(), record.stored());
             }
             homes += 1;
             position = next;
@@ -144,10 +144,10 @@ impl Members {
     pub(crate) fn walk(&self, from: u64, bytes_max: usize, visit: &mut dyn FnMut(&[u8], &[u8])) -> u64 {
         let (mut position, mut bytes) = (from, 0);
         while position < POSITIONS && bytes < bytes_max.max(1) {
-            let (nodes, next) = self.table.home_at(position);
-            for node in nodes {
-                bytes += node.key().len() + node.stored().len();
-                visit(node.key(), node.stored());
+            let (records, next) = self.table.home_at(position);
+            for record in records {
+                bytes += record.key().len() + record.stored().len();
+                visit(record.key(), record.stored());
             }
             position = next;
         }
@@ -156,25 +156,25 @@ impl Members {
 
     /// A random member, each about equally likely; `None` if there is none.
     pub(crate) fn random(&self, random: &mut Random) -> Option<(&[u8], &[u8])> {
-        self.table.random(random, |_| true).map(|node| (node.key(), node.stored()))
+        self.table.random(random, |_| true).map(|record| (record.key(), record.stored()))
     }
 
     /// Heap bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.table.bytes() + self.node_bytes
+        self.table.bytes() + self.record_bytes
     }
 
     fn add_at(&mut self, at: Locator, member: &[u8], bytes: &[u8]) -> Alias {
-        let node = KeyRecord::of_member(member, bytes);
-        let alias = node.alias();
-        self.insert(at, node);
+        let record = KeyRecord::of_member(member, bytes);
+        let alias = record.alias();
+        self.insert(at, record);
         alias
     }
 
-    fn insert(&mut self, at: Locator, node: KeyRecord) {
-        self.node_bytes += node.bytes();
+    fn insert(&mut self, at: Locator, record: KeyRecord) {
+        self.record_bytes += record.bytes();
         let hash_seed = self.hash_seed;
-        self.table.insert(at.mark(), node, |key| mark_of(hash64(hash_seed, key)));
+        self.table.insert(at.mark(), record, |key| mark_of(hash64(hash_seed, key)));
     }
 
     fn locator(&self, member: &[u8]) -> Locator {

@@ -27,28 +27,28 @@ impl Partition {
         if self.is_recording() || !self.database(db)?.table().find(at, key)?.is_large() {
             return None;
         }
-        let before = self.watched_len(db);
-        let node = self.unlink(db, key, at.mark())?;
+        let before = self.tracked_len(db);
+        let record = self.unlink(db, key, at.mark())?;
         self.note_change(&Effect::Remove { db, key, cause: Cause::Deleted }, at, before);
-        Some(Moved(node))
+        Some(Moved(record))
     }
 
     /// Stores a large value, with its expiry time, replacing the key's value. [`Partition::with_key`] gives
     /// the effect to log.
     pub fn put_large(&mut self, db: u8, key: &[u8], at: Locator, moved: Moved, now: Wall) {
-        let Moved(mut node) = moved;
-        let (kind, expire_at) = (node.kind(), node.expire_at());
-        let Some(large) = node.as_large_mut() else { return };
+        let Moved(mut record) = moved;
+        let (kind, expire_at) = (record.kind(), record.expire_at());
+        let Some(large) = record.as_large_mut() else { return };
         let mut value = std::mem::replace(&mut large.value, LargeValue::Bytes(Vec::new()));
         if let LargeValue::Collection(collection) = &mut value
             && let Collection::List(list) = &mut **collection
         {
             list.forget_copies();
         }
-        let before = self.watched_len(db);
+        let before = self.tracked_len(db);
         self.replacing(db, key, at, |partition| {
             partition
-                .set_node(db, key, at, now, |access| KeyRecord::large(key, kind, value, expire_at, access));
+                .set_record(db, key, at, now, |access| KeyRecord::large(key, kind, value, expire_at, access));
             true
         });
         self.note_change(&Effect::SetString { db, key, value: b"", expire_at }, at, before);
@@ -56,8 +56,8 @@ impl Partition {
 
     /// Visits the effect that sets this key as it is, if it is there.
     pub fn with_key(&self, db: u8, key: &[u8], at: Locator, visit: &mut dyn FnMut(Effect<'_>)) {
-        if let Some(node) = self.database(db).and_then(|database| database.table().find(at, key)) {
-            with_effect(db, node, visit);
+        if let Some(record) = self.database(db).and_then(|database| database.table().find(at, key)) {
+            with_effect(db, record, visit);
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::access::{Access, Moment, seconds_of};
 use crate::collection::{self, Change, Collection, Splice};
 use crate::database::Database;
 use crate::entry::{EntryRef, is_expired};
-use crate::eviction_hooks::Watch;
+use crate::eviction_hooks::EvictionHooks;
 use crate::filter::{Filter, FilterMut, FilterUndo};
 use crate::filter_totals::FilterTotals;
 use crate::garbage::{Garbage, Remains};
@@ -33,14 +33,14 @@ const DATABASES_LEN: usize = DATABASES as usize;
 /// Home slots that one SCAN step looks at per key asked for, as Redis's limit of empty buckets.
 const SCAN_HOMES_PER_KEY: usize = 10;
 
-const _: () = assert!(size_of::<Partition>() <= 1024, "a node has hundreds of empty partitions");
+const _: () = assert!(size_of::<Partition>() <= 1024, "a record has hundreds of empty partitions");
 
 /// The data of one partition.
 // What a look-up in the first database needs is within one cache line.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub struct Partition {
-    watch: Option<Watch>,
+    hooks: Option<EvictionHooks>,
     /// State of the random numbers that frequencies need.
     noise: Cell<u64>,
     /// Changes append their inverses to `undo`.
@@ -66,7 +66,7 @@ impl Partition {
             databases: [const { None }; DATABASES_LEN],
             databases_end: 0,
             garbage: Garbage::default(),
-            watch: None,
+            hooks: None,
             is_recording: false,
             undo: Undo::default(),
             transactions: Transactions::default(),
@@ -92,23 +92,23 @@ impl Partition {
     #[inline(always)]
     pub fn get(&self, db: u8, key: &[u8], locator: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {
         let locator = locator.into();
-        let node = self.database(db).and_then(|database| database.table().find(locator, key));
-        let node = node.filter(|node| !is_expired(node.expire_at(), now));
-        self.note_use(db, locator.hash(), node, now);
-        node.map(|node| EntryRef::new(node, now))
+        let record = self.database(db).and_then(|database| database.table().find(locator, key));
+        let record = record.filter(|record| !is_expired(record.expire_at(), now));
+        self.note_use(db, locator.hash(), record, now);
+        record.map(|record| EntryRef::new(record, now))
     }
 
-    /// Records a read of a key; `node` is `None` on a miss.
+    /// Records a read of a key; `record` is `None` on a miss.
     #[inline(always)]
-    pub(crate) fn note_use(&self, db: u8, hash: u64, node: Option<&KeyRecord>, now: Wall) {
-        let moment = match &self.watch {
+    pub(crate) fn note_use(&self, db: u8, hash: u64, record: Option<&KeyRecord>, now: Wall) {
+        let moment = match &self.hooks {
             None => Moment::plain(seconds_of(now)),
-            Some(watch) => watch.read_at(db, hash, node.is_some(), seconds_of(now)),
+            Some(hooks) => hooks.read_at(db, hash, record.is_some(), seconds_of(now)),
         };
-        if let Some(node) = node {
+        if let Some(record) = record {
             // The hash is random enough; the counter makes uses of one key differ.
             let noise = ((self.next_noise() ^ hash).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32) as u32;
-            node.set_access(node.access().touched(moment, noise));
+            record.set_access(record.access().touched(moment, noise));
         }
     }
 
@@ -121,15 +121,15 @@ impl Partition {
 
     /// Whether a key has expired but has not been removed yet.
     pub fn is_overdue(&self, db: u8, key: &[u8], at: Locator, now: Wall) -> bool {
-        let node = self.database(db).and_then(|database| database.table().find(at, key));
-        node.is_some_and(|node| is_expired(node.expire_at(), now))
+        let record = self.database(db).and_then(|database| database.table().find(at, key));
+        record.is_some_and(|record| is_expired(record.expire_at(), now))
     }
 
     /// Looks a key up without counting the use. An expired key is not there.
     #[inline]
     pub fn peek(&self, db: u8, key: &[u8], locator: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {
-        let node = self.database(db)?.table().find(locator.into(), key)?;
-        (!is_expired(node.expire_at(), now)).then(|| EntryRef::new(node, now))
+        let record = self.database(db)?.table().find(locator.into(), key)?;
+        (!is_expired(record.expire_at(), now)).then(|| EntryRef::new(record, now))
     }
 
     /// First prefetch stage for an upcoming look-up: prefetches the key's home slot and returns its location.
@@ -145,7 +145,7 @@ impl Partition {
     #[inline(always)]
     pub fn prefetch_entry(&self, db: u8, place: Locator) -> Locator {
         match self.database(db) {
-            Some(database) => database.table().prefetch_node(place),
+            Some(database) => database.table().prefetch_record(place),
             None => place,
         }
     }
@@ -173,9 +173,9 @@ impl Partition {
 
     #[inline]
     fn apply_unrecorded(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
-        let (moment, before) = match self.watch {
+        let (moment, before) = match self.hooks {
             None => (Moment::plain(seconds_of(now)), 0),
-            Some(_) => (self.moment(now), self.watched_len(effect.db())),
+            Some(_) => (self.moment(now), self.tracked_len(effect.db())),
         };
         match *effect {
             Effect::SetString { db, key, value, expire_at } => {
@@ -223,7 +223,7 @@ impl Partition {
                 }
             }
         }
-        if self.watch.is_some() {
+        if self.hooks.is_some() {
             self.note_change(effect, at, before);
         }
         true
@@ -252,14 +252,14 @@ impl Partition {
         moment: Moment,
     ) {
         let hash_seed = self.hash_seed;
-        let former = self.database_mut(db).set_node(at, key, moment, |access| {
+        let former = self.database_mut(db).set_record(at, key, moment, |access| {
             if kind == Kind::ExpiringHash {
                 let hash = Collection::Expiring(Box::new(ExpiringHash::of_elements(elements, hash_seed)));
                 return KeyRecord::of_collection(key, hash, expire_at, access);
             }
-            let mut node = KeyRecord::of_packed(key, kind, &[], expire_at, access);
-            collection::change(&mut node, kind, Change::Whole(elements), hash_seed, &mut Vec::new());
-            node
+            let mut record = KeyRecord::of_packed(key, kind, &[], expire_at, access);
+            collection::change(&mut record, kind, Change::Whole(elements), hash_seed, &mut Vec::new());
+            record
         });
         self.discard(former);
     }
@@ -286,7 +286,7 @@ impl Partition {
             _ => return true,
         };
         let Ok(filter) = filter else { return false };
-        self.set_node(db, key, at, now, |access| KeyRecord::of_filter(key, filter, expire_at, access));
+        self.set_record(db, key, at, now, |access| KeyRecord::of_filter(key, filter, expire_at, access));
         true
     }
 
@@ -386,11 +386,11 @@ impl Partition {
         let (mut met, mut homes) = (0, 0);
         // Count expired keys too: a run of them must not make one step long.
         while position < POSITIONS && met < count && homes < count.saturating_mul(SCAN_HOMES_PER_KEY) {
-            let (nodes, next) = database.table().home_at(position);
-            for node in nodes {
+            let (records, next) = database.table().home_at(position);
+            for record in records {
                 met += 1;
-                if !is_expired(node.expire_at(), now) {
-                    visit(node.key(), EntryRef::new(node, now));
+                if !is_expired(record.expire_at(), now) {
+                    visit(record.key(), EntryRef::new(record, now));
                 }
             }
             homes += 1;
@@ -401,9 +401,9 @@ impl Partition {
 
     /// Visits all keys. It costs half of what [`Partition::scan`] does for them, and cannot be interrupted.
     pub fn visit_all(&self, db: u8, now: Wall, visit: &mut dyn FnMut(&[u8], EntryRef<'_>)) {
-        let nodes = self.database(db).into_iter().flat_map(|database| database.table().iter());
-        for node in nodes.filter(|node| !is_expired(node.expire_at(), now)) {
-            visit(node.key(), EntryRef::new(node, now));
+        let records = self.database(db).into_iter().flat_map(|database| database.table().iter());
+        for record in records.filter(|record| !is_expired(record.expire_at(), now)) {
+            visit(record.key(), EntryRef::new(record, now));
         }
     }
 
@@ -411,7 +411,7 @@ impl Partition {
     /// bounded time among many expired ones.
     pub fn random_key(&self, db: u8, random: &mut Random, now: Wall) -> Option<&[u8]> {
         let table = self.database(db)?.table();
-        table.random(random, |node| !is_expired(node.expire_at(), now)).map(KeyRecord::key)
+        table.random(random, |record| !is_expired(record.expire_at(), now)).map(KeyRecord::key)
     }
 
     /// Visits up to `budget` expired keys (database, key, hash) and returns the count; within a database
@@ -449,18 +449,18 @@ impl Partition {
         self.databases.get(usize::from(db))?.as_deref()
     }
 
-    pub(crate) fn watched(&self) -> Option<&Watch> {
-        self.watch.as_ref()
+    pub(crate) fn hooks(&self) -> Option<&EvictionHooks> {
+        self.hooks.as_ref()
     }
 
-    pub(crate) fn set_watch(&mut self, watch: Option<Watch>) {
-        self.watch = watch;
+    pub(crate) fn set_hooks(&mut self, hooks: Option<EvictionHooks>) {
+        self.hooks = hooks;
     }
 
     /// Counts a use, and returns what to record in the entry.
     fn moment(&self, now: Wall) -> Moment {
         let seconds = seconds_of(now);
-        self.watch.as_ref().map_or(Moment::plain(seconds), |watch| watch.use_at(seconds))
+        self.hooks.as_ref().map_or(Moment::plain(seconds), |hooks| hooks.use_at(seconds))
     }
 
     #[inline]
@@ -493,7 +493,7 @@ impl Partition {
     }
 
     /// Replaces the key's record by the one that `make` builds from the access data.
-    pub(crate) fn set_node(
+    pub(crate) fn set_record(
         &mut self,
         db: u8,
         key: &[u8],
@@ -502,7 +502,7 @@ impl Partition {
         make: impl FnOnce(Access) -> KeyRecord,
     ) {
         let moment = self.moment(now);
-        let former = self.database_mut(db).set_node(at, key, moment, make);
+        let former = self.database_mut(db).set_record(at, key, moment, make);
         self.discard(former);
     }
 
@@ -511,11 +511,11 @@ impl Partition {
     }
 
     #[inline]
-    fn discard(&mut self, node: Option<KeyRecord>) {
-        if let Some(node) = node
-            && node.is_large()
+    fn discard(&mut self, record: Option<KeyRecord>) {
+        if let Some(record) = record
+            && record.is_large()
         {
-            self.garbage.remains.push(Remains::KeyRecord(node));
+            self.garbage.remains.push(Remains::KeyRecord(record));
         }
     }
 }

@@ -33,13 +33,13 @@ struct Key<'a> {
 /// Pushes about `bytes_max` bytes of a value, starting at `from`; returns where the next part begins, if any.
 pub(crate) fn copy_part(
     db: u8,
-    node: &KeyRecord,
+    record: &KeyRecord,
     from: From,
     bytes_max: usize,
     out: &mut RecordBuilder,
 ) -> Option<From> {
-    let key = Key { db, key: node.key(), expire_at: node.expire_at(), is_new: from == (0, 0) };
-    let value = node.value();
+    let key = Key { db, key: record.key(), expire_at: record.expire_at(), is_new: from == (0, 0) };
+    let value = record.value();
     let (kind, members) = match &value {
         ValueRef::String(string) => {
             let scratch = &mut [0; INTEGER_CHARS_MAX];
@@ -60,7 +60,7 @@ pub(crate) fn copy_part(
             copy_members(&key, (kind, members, deadlines), from.0, bytes_max, out)
         }
         None => {
-            with_effect(db, node, &mut |effect| out.push(&effect));
+            with_effect(db, record, &mut |effect| out.push(&effect));
             None
         }
     }

@@ -52,7 +52,7 @@ const SHAPE: u8 = INTEGER | RAW | KIND_MASK;
 const HEADER_BYTES: usize = size_of::<Header>();
 const DEADLINE_BYTES: usize = 8;
 /// Blocks are allocated unaligned: nothing here needs alignment, and padding for it can cost a size class.
-const NODE_ALIGN: usize = 1;
+const RECORD_ALIGN: usize = 1;
 const TAG_SHIFT: u32 = 48;
 const ADDRESS_MASK: usize = (1 << TAG_SHIFT) - 1;
 const LINE_BYTES: usize = 64;
@@ -127,7 +127,7 @@ unsafe impl Send for Alias {}
 impl Alias {
     /// The record, which is still owned by its table (see the type).
     #[inline]
-    pub(crate) fn node(&self) -> &KeyRecord {
+    pub(crate) fn record(&self) -> &KeyRecord {
         // SAFETY: both types are transparent over the same pointer, copied with its provenance from a record
         // that lives as long as its set keeps the alias. The set is borrowed as long as this reference is, so
         // none of its records is borrowed mutably or dropped meanwhile.
@@ -165,14 +165,14 @@ impl KeyRecord {
         let header = Header {
             access: access.bits(),
             flags: kind & SHAPE | if expire_at.is_some() { EXPIRES } else { 0 },
-            key_len: u8::try_from(key.len()).expect("the caller makes a long key a large node"),
-            value_len: u16::try_from(value.len()).expect("the caller makes a long value a large node"),
+            key_len: u8::try_from(key.len()).expect("the caller makes a long key a large record"),
+            value_len: u16::try_from(value.len()).expect("the caller makes a long value a large record"),
         };
         let layout = header.layout();
         // SAFETY: the layout is not empty, it has a header at least.
         let block = unsafe { alloc(layout) };
         let Some(block) = NonNull::new(block) else { handle_alloc_error(layout) };
-        let node = KeyRecord::untagged(block);
+        let record = KeyRecord::untagged(block);
         // SAFETY: the block is new and as long as the lengths in the header ask for; expiry time, key and
         // value come one after the other behind it. The sources cannot lie in it.
         unsafe {
@@ -183,7 +183,7 @@ impl KeyRecord {
             ptr::copy_nonoverlapping(key.as_ptr(), block.add(header.key_start()).as_ptr(), key.len());
             ptr::copy_nonoverlapping(value.as_ptr(), block.add(header.value_start()).as_ptr(), value.len());
         }
-        node
+        record
     }
 
     /// A large record.
@@ -249,7 +249,7 @@ impl KeyRecord {
     fn tagged_one_by_one(window: &[Option<KeyRecord>; WINDOW_SLOTS], tag: u16) -> u32 {
         window.iter().enumerate().fold(0, |found, (place, slot)| {
             // An empty slot is the word zero: see the layout of `Option<NonNull>`.
-            let word = slot.as_ref().map_or(0, |node| node.0.addr().get());
+            let word = slot.as_ref().map_or(0, |record| record.0.addr().get());
             found | u32::from(word >> TAG_SHIFT == usize::from(tag)) << place
         })
     }
@@ -527,7 +527,7 @@ impl Header {
     #[inline]
     fn layout(self) -> Layout {
         let bytes = allocation_bytes(self.value_start() + usize::from(self.value_len));
-        Layout::from_size_align(bytes, NODE_ALIGN).expect("lengths of two bytes are far from the limit")
+        Layout::from_size_align(bytes, RECORD_ALIGN).expect("lengths of two bytes are far from the limit")
     }
 }
 
@@ -543,9 +543,9 @@ mod tests {
             // Few tags, with the extremes and their neighbours, so most windows have duplicates.
             let tags = [0, 1, 0x7fff, 0x8000, 0xfffe, u16::MAX, random.next_u64() as u16];
             let window: [Option<KeyRecord>; WINDOW_SLOTS] = std::array::from_fn(|_| {
-                let mut node = KeyRecord::packed(b"key", 0, b"value", None, Access::new(0));
-                node.set_tag(tags[random.below(tags.len() as u64) as usize]);
-                (random.below(4) > 0).then_some(node)
+                let mut record = KeyRecord::packed(b"key", 0, b"value", None, Access::new(0));
+                record.set_tag(tags[random.below(tags.len() as u64) as usize]);
+                (random.below(4) > 0).then_some(record)
             });
             for tag in tags {
                 assert_eq!(KeyRecord::tagged(&window, tag), KeyRecord::tagged_one_by_one(&window, tag));

@@ -92,10 +92,10 @@ impl Segment {
         let mut slot = self.home(tag);
         let mut steps = 0;
         loop {
-            let node = self.slots[slot].as_ref()?;
-            let here = node.tag();
+            let record = self.slots[slot].as_ref()?;
+            let here = record.tag();
             if here == tag {
-                if node.has_key(key) {
+                if record.has_key(key) {
                     return Some(slot);
                 }
             } else if self.displacement(here, slot) < steps {
@@ -122,11 +122,11 @@ impl Segment {
     /// Compares a whole window at once, including slots before the home, which never have this tag. The
     /// displacement is random, so a loop with an early exit would mispredict for every other key.
     #[inline]
-    pub(crate) fn prefetch_node(&self, mark: u32) -> Option<usize> {
+    pub(crate) fn prefetch_record(&self, mark: u32) -> Option<usize> {
         self.prefetch_from(self.home(self.tag(mark)), mark)
     }
 
-    /// Like `prefetch_node`, given the home slot.
+    /// Like `prefetch_record`, given the home slot.
     #[inline(always)]
     pub(crate) fn prefetch_from(&self, home: usize, mark: u32) -> Option<usize> {
         let tag = self.tag(mark);
@@ -137,7 +137,7 @@ impl Segment {
             let found = KeyRecord::tagged(window, tag);
             if found != 0 {
                 let slot = start + found.trailing_zeros() as usize;
-                self.node_if_any(slot)?.prefetch();
+                self.record_if_any(slot)?.prefetch();
                 return Some(slot);
             }
             start += WINDOW_SLOTS;
@@ -147,38 +147,38 @@ impl Segment {
 
     /// The record in `slot`, if one is there.
     #[inline]
-    pub(crate) fn node(&self, slot: usize) -> Option<&KeyRecord> {
+    pub(crate) fn record(&self, slot: usize) -> Option<&KeyRecord> {
         self.slots[slot].as_ref()
     }
 
-    /// Like `node`, but `slot` may be out of range.
+    /// Like `record`, but `slot` may be out of range.
     #[inline]
-    pub(crate) fn node_if_any(&self, slot: usize) -> Option<&KeyRecord> {
+    pub(crate) fn record_if_any(&self, slot: usize) -> Option<&KeyRecord> {
         self.slots.get(slot)?.as_ref()
     }
 
-    /// Like `node_mut`, but `slot` may be out of range.
+    /// Like `record_mut`, but `slot` may be out of range.
     #[inline]
-    pub(crate) fn node_mut_if_any(&mut self, slot: usize) -> Option<&mut KeyRecord> {
+    pub(crate) fn record_mut_if_any(&mut self, slot: usize) -> Option<&mut KeyRecord> {
         self.slots.get_mut(slot)?.as_mut()
     }
 
     #[inline]
-    pub(crate) fn node_mut(&mut self, slot: usize) -> Option<&mut KeyRecord> {
+    pub(crate) fn record_mut(&mut self, slot: usize) -> Option<&mut KeyRecord> {
         self.slots[slot].as_mut()
     }
 
     /// Adds a record with a new key; the caller has made room. Returns whether records are crowding here.
-    pub(crate) fn insert(&mut self, mark: u32, mut node: KeyRecord) -> bool {
+    pub(crate) fn insert(&mut self, mark: u32, mut record: KeyRecord) -> bool {
         debug_assert!(self.len() < self.slots());
-        node.set_tag(self.tag(mark));
-        self.insert_tagged(node) > CROWD_STEPS
+        record.set_tag(self.tag(mark));
+        self.insert_tagged(record) > CROWD_STEPS
     }
 
     /// Whether the segment will overflow if records with higher marks keep arriving at the same density.
     pub(crate) fn will_overflow(&self) -> bool {
         let is_low =
-            |node: &KeyRecord| (usize::from(node.tag()) + 1) * SEGMENT_LEN_MAX < self.len() << TAG_BITS;
+            |record: &KeyRecord| (usize::from(record.tag()) + 1) * SEGMENT_LEN_MAX < self.len() << TAG_BITS;
         // The highest are at the end: where marks are random the first look settles it.
         self.slots.iter().rev().flatten().all(is_low)
     }
@@ -189,8 +189,8 @@ impl Segment {
         self.len -= 1;
         let mut gap = slot;
         let mut next = self.after(gap);
-        while let Some(node) = &self.slots[next]
-            && self.displacement(node.tag(), next) > 0
+        while let Some(record) = &self.slots[next]
+            && self.displacement(record.tag(), next) > 0
         {
             self.slots.swap(gap, next);
             gap = next;
@@ -213,7 +213,7 @@ impl Segment {
 
     /// How many records have the bit after the shared prefix set: those that a split would move.
     pub(crate) fn upper_len(&self) -> usize {
-        self.iter().filter(|node| is_upper(node.tag())).count()
+        self.iter().filter(|record| is_upper(record.tag())).count()
     }
 
     /// Keeps the records whose next bit is zero and moves the rest to a new segment. `mark_of_key` rehashes.
@@ -225,10 +225,10 @@ impl Segment {
             if let Some(Some(ahead)) = self.slots.get(slot + SLOTS_AHEAD) {
                 ahead.prefetch();
             }
-            if let Some(node) = self.slots[slot].take() {
-                let mark = mark_of_key(node.key());
-                let half = if is_upper(node.tag()) { &mut upper } else { &mut lower };
-                half.insert(mark, node);
+            if let Some(record) = self.slots[slot].take() {
+                let mark = mark_of_key(record.key());
+                let half = if is_upper(record.tag()) { &mut upper } else { &mut lower };
+                half.insert(mark, record);
             }
         }
         *self = lower;
@@ -251,7 +251,7 @@ impl Segment {
         if let Some(Some(ahead)) = self.slots.get(home + SLOTS_AHEAD) {
             ahead.prefetch();
         }
-        self.probe(home).filter(move |node| self.home(node.tag()) == home)
+        self.probe(home).filter(move |record| self.home(record.tag()) == home)
     }
 
     /// Visits these homes' records in order, finishing the home where `visit` breaks; returns the next home.
@@ -268,13 +268,13 @@ impl Segment {
                 let len = end.saturating_sub(at).min(WALK_SLOTS);
                 self.slots[slot..].iter().take(len).flatten().for_each(KeyRecord::prefetch);
             }
-            let node = self.slots[slot].as_ref();
-            let steps = node.map_or(0, |node| self.displacement(node.tag(), slot));
+            let record = self.slots[slot].as_ref();
+            let steps = record.map_or(0, |record| self.displacement(record.tag(), slot));
             let Some(home) = at.checked_sub(steps).filter(|home| *home >= start) else { continue };
             if home >= end {
                 break;
             }
-            if node.is_some_and(|node| visit(node).is_break()) {
+            if record.is_some_and(|record| visit(record).is_break()) {
                 end = home + 1;
             }
         }
@@ -285,24 +285,24 @@ impl Segment {
     #[inline]
     pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &KeyRecord> {
         let tag = self.tag(mark);
-        self.probe(self.home(tag)).filter(move |node| node.tag() == tag)
+        self.probe(self.home(tag)).filter(move |record| record.tag() == tag)
     }
 
     /// The slot of a record whose tag is that of this mark and which is accepted.
     pub(crate) fn find_where(&self, mark: u32, accept: impl Fn(&KeyRecord) -> bool) -> Option<usize> {
         let tag = self.tag(mark);
         let home = self.home(tag);
-        let steps = self.probe(home).position(|node| node.tag() == tag && accept(node))?;
+        let steps = self.probe(home).position(|record| record.tag() == tag && accept(record))?;
         Some((home + steps) % self.slots())
     }
 
     /// All records, with prefetching.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &KeyRecord> {
-        self.slots.iter().enumerate().filter_map(|(slot, node)| {
+        self.slots.iter().enumerate().filter_map(|(slot, record)| {
             if let Some(Some(ahead)) = self.slots.get(slot + SLOTS_AHEAD) {
                 ahead.prefetch();
             }
-            node.as_ref()
+            record.as_ref()
         })
     }
 
@@ -312,13 +312,13 @@ impl Segment {
         let mut slot = home;
         let mut steps = 0;
         std::iter::from_fn(move || {
-            let node = self.slots[slot].as_ref()?;
-            if self.displacement(node.tag(), slot) < steps {
+            let record = self.slots[slot].as_ref()?;
+            if self.displacement(record.tag(), slot) < steps {
                 return None;
             }
             slot = self.after(slot);
             steps += 1;
-            Some(node)
+            Some(record)
         })
     }
 
@@ -328,15 +328,15 @@ impl Segment {
 
     fn rebuild(&mut self, slots: usize) {
         let mut rebuilt = Segment::with_slots(self.depth, slots);
-        self.slots.iter_mut().filter_map(Option::take).for_each(|node| {
-            rebuilt.insert_tagged(node);
+        self.slots.iter_mut().filter_map(Option::take).for_each(|record| {
+            rebuilt.insert_tagged(record);
         });
         *self = rebuilt;
     }
 
     /// Inserts a record last in its home, shifting higher homes by one slot. Returns its displacement.
-    fn insert_tagged(&mut self, node: KeyRecord) -> usize {
-        let mut slot = self.home(node.tag());
+    fn insert_tagged(&mut self, record: KeyRecord) -> usize {
+        let mut slot = self.home(record.tag());
         let mut steps = 0;
         while let Some(here) = &self.slots[slot]
             && self.displacement(here.tag(), slot) >= steps
@@ -344,7 +344,7 @@ impl Segment {
             slot = self.after(slot);
             steps += 1;
         }
-        let mut displaced = self.slots[slot].replace(node);
+        let mut displaced = self.slots[slot].replace(record);
         while displaced.is_some() {
             slot = self.after(slot);
             std::mem::swap(&mut self.slots[slot], &mut displaced);
@@ -414,7 +414,7 @@ mod tests {
         u32::from_le_bytes(*key.first_chunk().expect("eight bytes"))
     }
 
-    fn node(key: &[u8]) -> KeyRecord {
+    fn record(key: &[u8]) -> KeyRecord {
         KeyRecord::new(key, StringRef::of(b"v"), None, Access::new(0))
     }
 
@@ -426,13 +426,14 @@ mod tests {
         for key in keys {
             let mark = mark_of_key(key);
             let slot = segment.find(mark, key).expect("it was inserted");
-            assert_eq!(segment.node(slot).expect("found").key(), key);
-            assert_eq!(segment.with_tag_of(mark).filter(|node| node.key() == key).count(), 1);
+            assert_eq!(segment.record(slot).expect("found").key(), key);
+            assert_eq!(segment.with_tag_of(mark).filter(|record| record.key() == key).count(), 1);
             assert_eq!(segment.find(mark, b"no such key"), None);
         }
         for slot in 0..segment.slots() {
             let after = segment.after(slot);
-            let of = |slot: usize| segment.node(slot).map(|node| segment.displacement(node.tag(), slot));
+            let of =
+                |slot: usize| segment.record(slot).map(|record| segment.displacement(record.tag(), slot));
             if let Some(displacement) = of(after).filter(|&displacement| displacement > 0) {
                 assert!(of(slot).is_some_and(|former| displacement <= former + 1), "out of order at {slot}");
             }
@@ -441,14 +442,18 @@ mod tests {
         assert_eq!(by_home, keys.len());
         let in_order: Vec<Vec<u8>> = (0..segment.slots())
             .flat_map(|home| segment.at_home(home))
-            .map(|node| node.key().to_vec())
+            .map(|record| record.key().to_vec())
             .collect();
-        for (homes, nodes) in [(1, usize::MAX), (7, 3), (usize::MAX, 5), (usize::MAX, usize::MAX)] {
+        for (homes, records) in [(1, usize::MAX), (7, 3), (usize::MAX, 5), (usize::MAX, usize::MAX)] {
             let (mut home, mut walked) = (0, Vec::new());
             while home < segment.slots() {
-                home = segment.walk(home..home.saturating_add(homes).min(segment.slots()), |node| {
-                    walked.push(node.key().to_vec());
-                    if walked.len() % nodes == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                home = segment.walk(home..home.saturating_add(homes).min(segment.slots()), |record| {
+                    walked.push(record.key().to_vec());
+                    if walked.len() % records == 0 {
+                        ControlFlow::Break(())
+                    } else {
+                        ControlFlow::Continue(())
+                    }
                 });
             }
             assert_eq!(walked, in_order);
@@ -456,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_stay_reachable_through_growth_removal_and_split() {
+    fn records_stay_reachable_through_growth_removal_and_split() {
         let (seeds, steps) = if cfg!(miri) { (2, 200) } else { (20, 600) };
         for seed in 0..seeds {
             let mut random = Random::seeded(seed);
@@ -472,7 +477,7 @@ mod tests {
                         segment.grow();
                     }
                     let key = key(mark, step);
-                    segment.insert(mark, node(&key));
+                    segment.insert(mark, record(&key));
                     keys.push(key);
                 } else if !keys.is_empty() {
                     let key = keys.swap_remove(random.below(keys.len() as u64) as usize);

@@ -30,8 +30,8 @@ impl Partition {
     /// Every key as the effect that sets it, in no particular order.
     pub fn for_each(&self, visit: &mut dyn FnMut(Effect<'_>)) {
         for db in 0..DATABASES {
-            let nodes = self.database(db).into_iter().flat_map(|database| database.table().iter());
-            nodes.for_each(|node| with_effect(db, node, visit));
+            let records = self.database(db).into_iter().flat_map(|database| database.table().iter());
+            records.for_each(|record| with_effect(db, record, visit));
         }
     }
 
@@ -71,21 +71,23 @@ impl Partition {
     ) -> Option<Cursor> {
         let (db, database, from) = self.database_from(places.start)?;
         let mut large = None;
-        let next = database.table().walk(from % POSITIONS..places.end.saturating_sub(place(db, 0)), |node| {
-            if node.bytes() <= bytes_max {
-                with_effect(db, node, &mut |effect| out.push(&effect));
-            } else {
-                let hash = self.hash(node.key());
-                if (from..places.end).contains(&place_of(db, hash)) && large.is_none_or(|first| hash < first)
-                {
-                    large = Some(hash);
+        let next =
+            database.table().walk(from % POSITIONS..places.end.saturating_sub(place(db, 0)), |record| {
+                if record.bytes() <= bytes_max {
+                    with_effect(db, record, &mut |effect| out.push(&effect));
+                } else {
+                    let hash = self.hash(record.key());
+                    if (from..places.end).contains(&place_of(db, hash))
+                        && large.is_none_or(|first| hash < first)
+                    {
+                        large = Some(hash);
+                    }
                 }
-            }
-            match large.is_some() || out.bytes().len() >= end {
-                true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(()),
-            }
-        });
+                match large.is_some() || out.bytes().len() >= end {
+                    true => ControlFlow::Break(()),
+                    false => ControlFlow::Continue(()),
+                }
+            });
         let part = large.map(|hash| Part { db, hash, from: (0, 0) });
         Some(Cursor { place: place(db, next), part })
     }
@@ -95,15 +97,15 @@ impl Partition {
     fn copy_large(&self, part: Part, to: u64, bytes_max: usize, out: &mut RecordBuilder) -> Option<Part> {
         let Part { db, hash, from } = part;
         let table = self.database(db)?.table();
-        let node = table.with_tag_of(mark_of(hash)).find(|node| self.hash(node.key()) == hash);
-        if let Some(from) = node.and_then(|node| copy_part(db, node, from, bytes_max, out)) {
+        let record = table.with_tag_of(mark_of(hash)).find(|record| self.hash(record.key()) == hash);
+        if let Some(from) = record.and_then(|record| copy_part(db, record, from, bytes_max, out)) {
             return Some(Part { from, ..part });
         }
         let mut at = place_of(db, hash);
         while at < to && at < place(db, POSITIONS) {
-            let (nodes, next) = table.home_at(at % POSITIONS);
-            let behind = nodes
-                .map(|node| self.hash(node.key()))
+            let (records, next) = table.home_at(at % POSITIONS);
+            let behind = records
+                .map(|record| self.hash(record.key()))
                 .filter(|other| *other > hash && place_of(db, *other) < to);
             if let Some(hash) = behind.min() {
                 return Some(Part { db, hash, from: (0, 0) });
@@ -117,13 +119,13 @@ impl Partition {
     /// `None` if it takes more than `bytes_max`.
     pub fn digest_of(&self, db: u8, key: &[u8], now: Wall, bytes_max: usize) -> Option<u64> {
         let hash = self.hash(key);
-        let node = self.database(db).and_then(|database| database.table().find(hash.into(), key));
-        let Some(node) = node.filter(|_| self.peek(db, key, hash, now).is_some()) else { return Some(0) };
-        if node.bytes() > bytes_max {
+        let record = self.database(db).and_then(|database| database.table().find(hash.into(), key));
+        let Some(record) = record.filter(|_| self.peek(db, key, hash, now).is_some()) else { return Some(0) };
+        if record.bytes() > bytes_max {
             return None;
         }
         let mut digest = 0;
-        with_effect(db, node, &mut |effect| digest = entry_digest(DIGEST_SEED, &effect));
+        with_effect(db, record, &mut |effect| digest = entry_digest(DIGEST_SEED, &effect));
         Some(digest.max(1))
     }
 
@@ -178,9 +180,9 @@ fn elements_digest(seed: u64, kind: Kind, elements: Elements<'_>) -> u64 {
 }
 
 /// Visits the effect that sets this key.
-pub(crate) fn with_effect(db: u8, node: &KeyRecord, visit: &mut dyn FnMut(Effect<'_>)) {
-    let (key, expire_at) = (node.key(), node.expire_at());
-    match node.value() {
+pub(crate) fn with_effect(db: u8, record: &KeyRecord, visit: &mut dyn FnMut(Effect<'_>)) {
+    let (key, expire_at) = (record.key(), record.expire_at());
+    match record.value() {
         ValueRef::String(value) => {
             let scratch = &mut [0; INTEGER_CHARS_MAX];
             visit(Effect::SetString { db, key, value: value.as_bytes(scratch), expire_at });

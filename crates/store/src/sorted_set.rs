@@ -60,16 +60,16 @@ impl SortedSet {
     pub(crate) fn put(&mut self, score: f64, member: &[u8]) {
         let score = unsigned_zero(score);
         let bytes = score.to_le_bytes();
-        let Some(node) = self.members.node_mut(member) else {
+        let Some(record) = self.members.record_mut(member) else {
             let alias = self.members.add(member, &bytes);
             return self.order.insert(alias);
         };
-        let former = score_of(node);
+        let former = score_of(record);
         if former.to_bits() == score.to_bits() {
             return;
         }
         let alias = self.order.remove(former, member);
-        node.stored_mut().copy_from_slice(&bytes);
+        record.stored_mut().copy_from_slice(&bytes);
         self.order.insert(alias);
     }
 
@@ -95,8 +95,8 @@ type Entry<'a> = (f64, &'a [u8]);
 
 /// The score that an element's record has for its value.
 #[inline]
-fn score_of(node: &KeyRecord) -> f64 {
-    score_from(node.stored())
+fn score_of(record: &KeyRecord) -> f64 {
+    score_from(record.stored())
 }
 
 #[inline]

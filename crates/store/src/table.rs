@@ -81,11 +81,11 @@ impl Table {
     #[inline(always)]
     pub(crate) fn find(&self, at: Locator, key: &[u8]) -> Option<&KeyRecord> {
         let (index, slot) = at.guess();
-        if let Some(node) = self.at(index, slot, key) {
-            return Some(node);
+        if let Some(record) = self.at(index, slot, key) {
+            return Some(record);
         }
         let (index, slot) = self.search(at.mark(), key)?;
-        self.segments[index].node(slot)
+        self.segments[index].record(slot)
     }
 
     #[inline(always)]
@@ -93,16 +93,16 @@ impl Table {
         let (index, slot) = at.guess();
         // Looked up twice to satisfy the borrow checker; the compiler merges the two.
         if self.at(index, slot, key).is_some() {
-            return self.segments.get_mut(index)?.node_mut_if_any(slot);
+            return self.segments.get_mut(index)?.record_mut_if_any(slot);
         }
         let (index, slot) = self.search(at.mark(), key)?;
-        self.segments[index].node_mut(slot)
+        self.segments[index].record_mut(slot)
     }
 
     /// The record of a key, if it is in this slot of this segment.
     #[inline(always)]
     fn at(&self, index: usize, slot: usize, key: &[u8]) -> Option<&KeyRecord> {
-        self.segments.get(index)?.node_if_any(slot).filter(|node| node.has_key(key))
+        self.segments.get(index)?.record_if_any(slot).filter(|record| record.has_key(key))
     }
 
     #[inline(never)]
@@ -112,12 +112,12 @@ impl Table {
     }
 
     /// Adds a record with a new key. `mark_of_key` rehashes other keys for a split.
-    pub(crate) fn insert(&mut self, mark: u32, node: KeyRecord, mark_of_key: impl Fn(&[u8]) -> u32) {
+    pub(crate) fn insert(&mut self, mark: u32, record: KeyRecord, mark_of_key: impl Fn(&[u8]) -> u32) {
         loop {
             let index = self.index(mark);
             if self.segments[index].has_room() {
                 self.len += 1;
-                if self.segments[index].insert(mark, node) {
+                if self.segments[index].insert(mark, record) {
                     self.relieve(mark, &mark_of_key);
                 }
                 return;
@@ -158,11 +158,11 @@ impl Table {
         let segment = &mut self.segments[index];
         let slot = segment.find(mark, key)?;
         self.segment_bytes -= segment.bytes();
-        let node = segment.remove(slot);
+        let record = segment.remove(slot);
         segment.shrink_if_sparse();
         self.segment_bytes += segment.bytes();
         self.len -= 1;
-        node
+        record
     }
 
     /// The records of the home that `position` falls into, and the position after that home.
@@ -212,7 +212,7 @@ impl Table {
     ) -> Option<&mut KeyRecord> {
         let index = self.index(mark);
         let slot = self.segments[index].find_where(mark, accept)?;
-        self.segments[index].node_mut(slot)
+        self.segments[index].record_mut(slot)
     }
 
     /// A record that is accepted, each about equally likely; `None` if none is met in bounded time.
@@ -225,22 +225,22 @@ impl Table {
         for _ in 0..RANDOM_TRIES_MAX {
             let segment = self.segment(random.next_u64() as u32);
             let tries = if segment.len() == 0 { 0 } else { RANDOM_TRIES_MAX };
-            let slot = (0..tries).find_map(|_| segment.node(random.below(segment.slots() as u64) as usize));
-            if let Some(node) = slot.filter(|node| accept(node)) {
-                return Some(node);
+            let slot = (0..tries).find_map(|_| segment.record(random.below(segment.slots() as u64) as usize));
+            if let Some(record) = slot.filter(|record| accept(record)) {
+                return Some(record);
             }
         }
         let mut position = random.below(POSITIONS);
         for _ in 0..RANDOM_WALK_MAX {
-            let (mut nodes, next) = self.home_at(position);
-            if let Some(node) = nodes.find(|node| accept(node)) {
-                return Some(node);
+            let (mut records, next) = self.home_at(position);
+            if let Some(record) = records.find(|record| accept(record)) {
+                return Some(record);
             }
             position = next % POSITIONS;
         }
         // Only a few of many are left: take the first.
         let left = self.segments.iter().filter(|segment| segment.len() > 0).flat_map(Segment::iter);
-        left.take(RANDOM_WALK_MAX).find(|node| accept(node))
+        left.take(RANDOM_WALK_MAX).find(|record| accept(record))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &KeyRecord> {
@@ -257,7 +257,7 @@ impl Table {
 
     /// Prefetches the record after `prefetch_home`, and returns its location.
     #[inline(always)]
-    pub(crate) fn prefetch_node(&self, at: Locator) -> Locator {
+    pub(crate) fn prefetch_record(&self, at: Locator) -> Locator {
         let (index, home) = at.guess();
         let segment = self.segments.get(index);
         match segment.and_then(|segment| segment.prefetch_from(home, at.mark())) {
@@ -320,7 +320,7 @@ mod tests {
     use crate::value::StringRef;
     use stdx::hash::hash64;
 
-    fn node(key: &[u8]) -> KeyRecord {
+    fn record(key: &[u8]) -> KeyRecord {
         KeyRecord::new(key, StringRef::of(b"1"), None, Access::new(0))
     }
 
@@ -342,7 +342,7 @@ mod tests {
 
     fn filled(count: u32) -> Table {
         let mut table = Table::new();
-        (0..count).for_each(|i| table.insert(mark(i), node(&key(i)), mark_of_key));
+        (0..count).for_each(|i| table.insert(mark(i), record(&key(i)), mark_of_key));
         table
     }
 
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_survive_splits() {
+    fn records_survive_splits() {
         let mut table = filled(1_000);
         assert!(table.is_big());
         assert!((0..1_000).all(|i| table.find_mut(at(i), &key(i)).is_some()));
@@ -382,17 +382,17 @@ mod tests {
     #[cfg_attr(miri, ignore)]
     fn warming_up_finds_nearly_every_key_and_misleads_about_none() {
         let prefetch_key =
-            |table: &Table, i: u32| table.prefetch_node(table.prefetch_home(hash64(3, &key(i))));
+            |table: &Table, i: u32| table.prefetch_record(table.prefetch_home(hash64(3, &key(i))));
         let mut table = filled(20_000);
         let seen = |i: &u32| {
             let (index, slot) = prefetch_key(&table, *i).guess();
-            let node = table.segments.get(index).and_then(|segment| segment.node_if_any(slot));
-            node.is_some_and(|node| node.has_key(&key(*i)))
+            let record = table.segments.get(index).and_then(|segment| segment.record_if_any(slot));
+            record.is_some_and(|record| record.has_key(&key(*i)))
         };
         let count = (0..20_000).filter(seen).count();
         assert!(count > 19_800, "{count}");
         let prefetched: Vec<Locator> = (0..20_000).map(|i| prefetch_key(&table, i)).collect();
-        (20_000..40_000).for_each(|i| table.insert(mark(i), node(&key(i)), mark_of_key));
+        (20_000..40_000).for_each(|i| table.insert(mark(i), record(&key(i)), mark_of_key));
         assert!((0..20_000).step_by(2).all(|i| table.remove(mark(i), &key(i)).is_some()));
         for (i, at) in (0..).zip(prefetched) {
             let found = table.find(at, &key(i)).map(KeyRecord::key);
@@ -403,12 +403,12 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore)]
-    fn a_walk_by_position_meets_every_node_once() {
+    fn a_walk_by_position_meets_every_record_once() {
         let table = filled(20_000);
         let (mut position, mut met) = (0, 0);
         while position < POSITIONS {
-            let (nodes, next) = table.home_at(position);
-            met += nodes.count();
+            let (records, next) = table.home_at(position);
+            met += records.count();
             assert!(next > position);
             position = next;
         }
@@ -421,7 +421,7 @@ mod tests {
         let mut keys: Vec<u32> = (0..50_000).collect();
         keys.sort_by_key(|&i| mark(i));
         let mut table = Table::new();
-        keys.iter().for_each(|&i| table.insert(mark(i), node(&key(i)), mark_of_key));
+        keys.iter().for_each(|&i| table.insert(mark(i), record(&key(i)), mark_of_key));
         assert!(table.segments.iter().all(|segment| segment.slots() <= SEGMENT_SLOTS_MAX));
         assert!(table.directory.len() <= 256, "{}", table.directory.len());
         let random = filled(50_000);
@@ -438,10 +438,10 @@ mod tests {
         let mark = |i: u32| if i < 5_000 { 0x1234_5678 } else { mark(i) };
         let mark_of_key = |key: &[u8]| mark(u32::from_le_bytes(*key.first_chunk().expect("four bytes")));
         let mut table = Table::new();
-        (0..5_000).for_each(|i| table.insert(mark(i), node(&key(i)), mark_of_key));
+        (0..5_000).for_each(|i| table.insert(mark(i), record(&key(i)), mark_of_key));
         assert!(table.directory.len() <= 1 << LOPSIDED_DEPTH_MAX);
         assert_eq!(table.with_tag_of(0x1234_5678).count(), 5_000);
-        (5_000..10_000).for_each(|i| table.insert(mark(i), node(&key(i)), mark_of_key));
+        (5_000..10_000).for_each(|i| table.insert(mark(i), record(&key(i)), mark_of_key));
         assert!(table.directory.len() <= 1 << LOPSIDED_DEPTH_MAX, "{}", table.directory.len());
         assert!(
             (0..10_000)
@@ -451,13 +451,13 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore)]
-    fn random_nodes_are_about_uniform() {
+    fn random_records_are_about_uniform() {
         let table = filled(3_000);
         let mut random = Random::seeded(9);
         let mut met = vec![0u32; 3_000];
         for _ in 0..300_000 {
-            let node = table.random(&mut random, |_| true).expect("the table is not empty");
-            met[u32::from_le_bytes(node.key().try_into().expect("four bytes")) as usize] += 1;
+            let record = table.random(&mut random, |_| true).expect("the table is not empty");
+            met[u32::from_le_bytes(record.key().try_into().expect("four bytes")) as usize] += 1;
         }
         // 100 expected of each.
         assert!(met.iter().all(|&n| (30..260).contains(&n)), "{:?} {:?}", met.iter().min(), met.iter().max());
@@ -465,12 +465,13 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore)]
-    fn random_finds_the_last_node_of_a_sparse_table() {
+    fn random_finds_the_last_record_of_a_sparse_table() {
         let mut table = filled(50_000);
         (1..50_000).for_each(|i| assert!(table.remove(mark(i), &key(i)).is_some()));
         let mut random = Random::seeded(1);
         assert!(
-            (0..100).all(|_| table.random(&mut random, |_| true).is_some_and(|node| node.key() == key(0)))
+            (0..100)
+                .all(|_| table.random(&mut random, |_| true).is_some_and(|record| record.key() == key(0)))
         );
         assert!(table.random(&mut random, |_| false).is_none());
     }

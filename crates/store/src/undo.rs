@@ -72,7 +72,7 @@ impl Undo {
     }
 
     pub(crate) fn push(&mut self, db: u8, key: &[u8], hash: u64, inverse: Inverse) {
-        if matches!(&inverse, Inverse::Key(Some(node)) if node.bytes() >= REMEMBERED_BYTES_MIN) {
+        if matches!(&inverse, Inverse::Key(Some(record)) if record.bytes() >= REMEMBERED_BYTES_MIN) {
             self.whole.insert((db, hash), self.entries.len());
         }
         let start = self.keys.len();
@@ -91,8 +91,8 @@ impl Undo {
         for entry in self.entries {
             match entry.inverse {
                 Inverse::Database(database) => databases.extend(database.map(|database| *database)),
-                Inverse::Key(node) => {
-                    remains.extend(node.filter(KeyRecord::is_large).map(Remains::KeyRecord));
+                Inverse::Key(record) => {
+                    remains.extend(record.filter(KeyRecord::is_large).map(Remains::KeyRecord));
                 }
                 Inverse::Deadline(_) | Inverse::Splice(_) => {}
                 Inverse::Collection(undo) => undo.discard(remains),

@@ -65,8 +65,8 @@ impl Partition {
         let Some(key) = effect.key().filter(|key| self.needs_inverse(db, key, at)) else {
             return self.apply_unrecorded(effect, at, now);
         };
-        let node = self.database(db).and_then(|database| database.table().find(at, key));
-        let inverse = match (*effect, node) {
+        let record = self.database(db).and_then(|database| database.table().find(at, key));
+        let inverse = match (*effect, record) {
             (
                 Effect::SetString { .. }
                 | Effect::SetFilter { .. }
@@ -80,15 +80,15 @@ impl Partition {
                 None
             }
             (_, None) => Some(Inverse::Key(None)),
-            (Effect::ExpireAt { .. }, Some(node)) => Some(Inverse::Deadline(node.expire_at())),
-            (_, Some(node)) if node.is_packed() => Some(Inverse::Key(Some(node.copy_packed()))),
-            (Effect::Splice { offset, bytes, .. }, Some(node)) => {
-                node.before_splice(offset, bytes.len()).map(Inverse::Splice)
+            (Effect::ExpireAt { .. }, Some(record)) => Some(Inverse::Deadline(record.expire_at())),
+            (_, Some(record)) if record.is_packed() => Some(Inverse::Key(Some(record.copy_packed()))),
+            (Effect::Splice { offset, bytes, .. }, Some(record)) => {
+                record.before_splice(offset, bytes.len()).map(Inverse::Splice)
             }
-            (_, Some(node)) => match Change::of(effect) {
-                Some((kind, change)) if node.collection_kind() == Some(kind) => {
+            (_, Some(record)) => match Change::of(effect) {
+                Some((kind, change)) if record.collection_kind() == Some(kind) => {
                     self.change_large_collection(db, key, at, change, now);
-                    self.note_change(effect, at, self.watched_len(db));
+                    self.note_change(effect, at, self.tracked_len(db));
                     return true;
                 }
                 _ => None,
@@ -112,17 +112,17 @@ impl Partition {
         if !self.needs_inverse(db, key, at) {
             return replace(self);
         }
-        let node = self.database(db).and_then(|database| database.table().find(at, key));
-        let is_large = node.is_some_and(KeyRecord::is_large);
-        let mut former = node.filter(|_| !is_large).map(KeyRecord::copy_packed);
+        let record = self.database(db).and_then(|database| database.table().find(at, key));
+        let is_large = record.is_some_and(KeyRecord::is_large);
+        let mut former = record.filter(|_| !is_large).map(KeyRecord::copy_packed);
         if !replace(self) {
             return false;
         }
         if is_large {
-            let Some(Remains::KeyRecord(node)) = self.garbage.remains.pop() else {
-                unreachable!("a large node that is replaced or removed is the newest garbage");
+            let Some(Remains::KeyRecord(record)) = self.garbage.remains.pop() else {
+                unreachable!("a large record that is replaced or removed is the newest garbage");
             };
-            former = Some(node);
+            former = Some(record);
         }
         self.undo.push(db, key, at.hash(), Inverse::Key(former));
         true
@@ -130,9 +130,9 @@ impl Partition {
 
     fn change_large_collection(&mut self, db: u8, key: &[u8], at: Locator, change: Change<'_>, now: Wall) {
         let moment = self.moment(now);
-        let undo = self.change_node(db, key, at, |node, remains| {
-            node.set_access(node.access().at(moment));
-            node.collection_mut()?.change_recorded(change, remains)
+        let undo = self.change_record(db, key, at, |record, remains| {
+            record.set_access(record.access().at(moment));
+            record.collection_mut()?.change_recorded(change, remains)
         });
         if let Some(undo) = undo {
             self.undo.push(db, key, at.hash(), Inverse::Collection(undo));
@@ -140,7 +140,7 @@ impl Partition {
     }
 
     fn restore(&mut self, db: u8, key: &[u8], at: Locator, inverse: Inverse, now: Wall) {
-        let before = self.watched_len(db);
+        let before = self.tracked_len(db);
         match inverse {
             Inverse::Database(former) => {
                 self.flush(db);
@@ -148,14 +148,14 @@ impl Partition {
                 return self.note_restored(db);
             }
             Inverse::Key(None) => self.remove(db, key, at.mark()),
-            Inverse::Key(Some(node)) => self.set_node(db, key, at, now, |_| node),
+            Inverse::Key(Some(record)) => self.set_record(db, key, at, now, |_| record),
             Inverse::Deadline(deadline) => self.database_mut(db).expire_at(at, key, deadline),
-            Inverse::Splice(undo) => self.change_node(db, key, at, |node, _| node.undo_splice(&undo)),
-            Inverse::Collection(undo) => self.change_node(db, key, at, |node, remains| {
-                node.collection_mut().expect("the key holds what the change left").roll_back(undo, remains);
+            Inverse::Splice(undo) => self.change_record(db, key, at, |record, _| record.undo_splice(&undo)),
+            Inverse::Collection(undo) => self.change_record(db, key, at, |record, remains| {
+                record.collection_mut().expect("the key holds what the change left").roll_back(undo, remains);
             }),
-            Inverse::Filter(undo) => self.change_node(db, key, at, |node, remains| {
-                undo.roll_back(node.filter_mut().expect("the key holds what the change left"), remains);
+            Inverse::Filter(undo) => self.change_record(db, key, at, |record, remains| {
+                undo.roll_back(record.filter_mut().expect("the key holds what the change left"), remains);
             }),
         }
         // Reported like a TTL change: the evictor sees the key come or go, but no write.
@@ -163,7 +163,7 @@ impl Partition {
     }
 
     /// Changes the value of a key that is there.
-    fn change_node<T>(
+    fn change_record<T>(
         &mut self,
         db: u8,
         key: &[u8],
@@ -173,7 +173,7 @@ impl Partition {
         let remains = &mut self.garbage.remains;
         let database = self.databases[usize::from(db)].as_mut();
         let changed =
-            database.and_then(|database| database.change_node(at, key, |node| change(node, remains)));
+            database.and_then(|database| database.change_record(at, key, |record| change(record, remains)));
         changed.expect("nobody else removes a key of an undo log")
     }
 }

@@ -77,7 +77,7 @@ impl<'a> SortedSetRef<'a> {
             Form::Large(set) => {
                 let score = set.score(member)?;
                 let before = |here, alias: &Alias| {
-                    compare_scores(here, score).then_with(|| alias.node().key().cmp(member)).is_lt()
+                    compare_scores(here, score).then_with(|| alias.record().key().cmp(member)).is_lt()
                 };
                 Some((set.order.partition_point(before), score))
             }
@@ -106,7 +106,7 @@ impl<'a> SortedSetRef<'a> {
         };
         match self.0 {
             Form::Packed(packed) => packed::walk(packed).take_while(|(_, member)| is_below(member)).count(),
-            Form::Large(set) => set.order.partition_point(|_, alias| is_below(alias.node().key())),
+            Form::Large(set) => set.order.partition_point(|_, alias| is_below(alias.record().key())),
         }
     }
 
@@ -182,7 +182,7 @@ impl<'a> Iterator for SortedSetEntries<'a> {
                     *front = leaf.get(place..).unwrap_or_default();
                 }
                 if let Some(ahead) = front.get(AHEAD) {
-                    ahead.node().prefetch();
+                    ahead.record().prefetch();
                 }
                 let (alias, rest) = front.split_first()?;
                 *front = rest;
@@ -207,7 +207,7 @@ impl<'a> DoubleEndedIterator for SortedSetEntries<'a> {
                     *back = leaf.get(..=place).unwrap_or_default();
                 }
                 if let Some(ahead) = back.len().checked_sub(1 + AHEAD).and_then(|place| back.get(place)) {
-                    ahead.node().prefetch();
+                    ahead.record().prefetch();
                 }
                 let (alias, rest) = back.split_last()?;
                 *back = rest;
@@ -220,6 +220,6 @@ impl<'a> DoubleEndedIterator for SortedSetEntries<'a> {
 impl ExactSizeIterator for SortedSetEntries<'_> {}
 
 fn entry(alias: &Alias) -> (f64, &[u8]) {
-    let node = alias.node();
-    (super::score_of(node), node.key())
+    let record = alias.record();
+    (super::score_of(record), record.key())
 }

@@ -24,7 +24,7 @@ const ASKED_MAX: usize = if cfg!(miri) { 3 } else { 12 };
 
 const _: () = assert!(LEAF_MAX >= 4, "no leaf but the root is empty");
 const _: () =
-    assert!(CHILDREN_MAX >= 8, "every inner node has two children at least: a sparse one has a neighbour");
+    assert!(CHILDREN_MAX >= 8, "every inner record has two children at least: a sparse one has a neighbour");
 
 /// Aliases of elements in their order.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl Order {
     /// Builds the tree from elements in any order.
     pub(super) fn of(mut elements: Vec<Alias>) -> Order {
         // Most come in order, which the sort sees.
-        elements.sort_by(|a, b| compare_alias(a, score_of(b.node()), b.node().key()));
+        elements.sort_by(|a, b| compare_alias(a, score_of(b.record()), b.record().key()));
         let mut bytes = 0;
         let leaves = parts_of(elements, LEAF_MAX, &mut bytes);
         let mut level: Vec<Branch> = leaves.into_iter().map(Branch::Leaf).collect();
@@ -109,7 +109,7 @@ impl Order {
         loop {
             match branch {
                 Branch::Leaf(leaf) => {
-                    return rank + search(leaf, |alias| is_before(score_of(alias.node()), alias));
+                    return rank + search(leaf, |alias| is_before(score_of(alias.record()), alias));
                 }
                 Branch::Inner(children) => {
                     let behind = children.partition_point(|child| is_before(child.score, &child.first));
@@ -148,8 +148,8 @@ impl Order {
 impl Branch {
     /// Adds an element; what was split off to make room for it.
     fn insert(&mut self, alias: Alias, bytes: &mut Bytes) -> Option<Branch> {
-        let node = alias.node();
-        let (score, member) = (score_of(node), node.key());
+        let record = alias.record();
+        let (score, member) = (score_of(record), record.key());
         match self {
             Branch::Leaf(leaf) => {
                 let place = search(leaf, |here| compare_alias(here, score, member).is_lt());
@@ -214,7 +214,7 @@ impl Child {
             }
         };
         let first = *first.expect("only the root may be empty, and it is no child");
-        Child { len, first, score: score_of(first.node()), branch }
+        Child { len, first, score: score_of(first.record()), branch }
     }
 
     /// Recomputes the summary after the branch was split, merged or rebalanced.
@@ -228,10 +228,10 @@ impl Child {
         match &self.branch {
             Branch::Leaf(leaf) => {
                 let first = *leaf.first().expect("a leaf that lost its last element was relieved");
-                (self.first, self.score) = (first, score_of(first.node()));
+                (self.first, self.score) = (first, score_of(first.record()));
             }
             Branch::Inner(children) => {
-                let first = children.first().expect("an inner node has two children at least");
+                let first = children.first().expect("an inner record has two children at least");
                 (self.first, self.score) = (first.first, first.score);
             }
         }
@@ -247,7 +247,7 @@ fn search(leaf: &[Alias], is_before: impl Fn(&Alias) -> bool) -> usize {
     while end - start > ASKED_MAX {
         let step = (end - start).div_ceil(ASKED_MAX);
         let places = || (start + step..end).step_by(step);
-        places().for_each(|place| leaf[place].node().prefetch());
+        places().for_each(|place| leaf[place].record().prefetch());
         let (mut low, mut high) = (0, places().len());
         while low < high {
             let middle = low.midpoint(high);
@@ -259,22 +259,22 @@ fn search(leaf: &[Alias], is_before: impl Fn(&Alias) -> bool) -> usize {
         }
         end = end.min(from + step * (low + 1));
     }
-    leaf[start..end].iter().for_each(|alias| alias.node().prefetch());
+    leaf[start..end].iter().for_each(|alias| alias.record().prefetch());
     start + leaf[start..end].partition_point(is_before)
 }
 
 /// The order of an element in a leaf and another one.
 #[inline]
 fn compare_alias(alias: &Alias, score: f64, member: &[u8]) -> Ordering {
-    let node = alias.node();
-    compare_scores(score_of(node), score).then_with(|| node.key().cmp(member))
+    let record = alias.record();
+    compare_scores(score_of(record), score).then_with(|| record.key().cmp(member))
 }
 
 /// The child that an element belongs to: the last that begins with it or before it, or the first.
 #[inline]
 fn child_of(children: &[Child], score: f64, member: &[u8]) -> usize {
     let behind = children.partition_point(|child| {
-        compare_scores(child.score, score).then_with(|| child.first.node().key().cmp(member)).is_le()
+        compare_scores(child.score, score).then_with(|| child.first.record().key().cmp(member)).is_le()
     });
     behind.saturating_sub(1)
 }
@@ -437,8 +437,8 @@ impl Child {
             Branch::Leaf(leaf) => (leaf.len(), leaf[0]),
             Branch::Inner(children) => (children.iter().map(|child| child.len).sum(), children[0].first),
         };
-        assert_eq!((self.len, self.first.node().key()), (len, first.node().key()));
-        assert_eq!(compare_scores(self.score, score_of(self.first.node())), Ordering::Equal);
+        assert_eq!((self.len, self.first.record().key()), (len, first.record().key()));
+        assert_eq!(compare_scores(self.score, score_of(self.first.record())), Ordering::Equal);
         self.branch.check(false, bytes)
     }
 }

@@ -31,26 +31,26 @@ fn state(partition: &Partition) -> Vec<String> {
         vec![format!("{:?} {:?}", partition.filter_totals(), partition.expired_fields(NOW, usize::MAX))];
     for (db, database) in (0..2).filter_map(|db| Some((db, partition.database(db)?))) {
         database.check();
-        for node in database.table().iter() {
-            let value = node.value();
-            let mut line = format!("{db} {} {}", node.key().escape_ascii(), value.encoding());
-            let has_tables_or_chunks = !node.is_packed()
+        for record in database.table().iter() {
+            let value = record.value();
+            let mut line = format!("{db} {} {}", record.key().escape_ascii(), value.encoding());
+            let has_tables_or_chunks = !record.is_packed()
                 && matches!(
                     value,
                     ValueRef::Hash(_) | ValueRef::Set(_) | ValueRef::SortedSet(_) | ValueRef::List(_)
                 );
             if !has_tables_or_chunks {
-                line += &format!(" {} bytes, stored {}", node.bytes(), hash64(0, node.stored()));
+                line += &format!(" {} bytes, stored {}", record.bytes(), hash64(0, record.stored()));
             }
             if let ValueRef::String(_) = value {
                 // The encoding of a long string does not tell whether it was changed in place.
-                line += &format!(" kind {}", node.kind());
+                line += &format!(" kind {}", record.kind());
             }
             if let ValueRef::Stream(stream) = value {
                 let trimmed = stream.trimmed(Trim::Length(stream.len() / 2), true, None);
                 line += &format!(" {} {:?} {trimmed:?}", stream.blocks_len(), stream.newest_id());
             }
-            with_effect(db, node, &mut |effect| line += &format!(" digest {}", entry_digest(1, &effect)));
+            with_effect(db, record, &mut |effect| line += &format!(" digest {}", entry_digest(1, &effect)));
             lines.push(line);
         }
     }
@@ -168,9 +168,9 @@ fn set<'a>(key: &'a [u8], value: &'a [u8]) -> Effect<'a> {
 
 /// Where the bytes of a string are.
 fn address(partition: &Partition, key: &[u8]) -> *const u8 {
-    let node =
+    let record =
         partition.database(0).and_then(|database| database.table().find(partition.hash(key).into(), key));
-    node.expect("it is there").stored().as_ptr()
+    record.expect("it is there").stored().as_ptr()
 }
 
 #[test]
