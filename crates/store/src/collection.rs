@@ -1,4 +1,4 @@
-//! Collections: what their kinds have in common, how they change and how they are serialized.
+//! The value types: how each is read, changed and serialized. A new type is registered here and in [`undo`].
 //!
 //! A small collection is packed into its key's record in its kind's format (`hash`, `set`) and copied on
 //! change, which size limits keep cheap. A larger one is a [`Collection`], whose changes do not scale with
@@ -6,6 +6,7 @@
 
 mod undo;
 
+use crate::filter::Filter;
 use crate::garbage::Remains;
 use crate::hash::{self, ExpiringHash, HashRef};
 use crate::key_record::KeyRecord;
@@ -15,10 +16,58 @@ use crate::memory::allocation_bytes;
 use crate::set::{self, SetRef};
 use crate::sorted_set::{self, SortedSet, SortedSetRef};
 use crate::stream::{self, Stream};
-use crate::value::ValueRef;
+use crate::value::StringRef;
 use effect::{Effect, Elements, ElementsBuilder, Kind, StreamChange};
 use stdx::Wall;
 pub(crate) use undo::CollectionUndo;
+
+/// A value of any type.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum ValueRef<'a> {
+    /// A string.
+    String(StringRef<'a>),
+    /// A filter.
+    Filter(&'a Filter),
+    /// A hash.
+    Hash(HashRef<'a>),
+    /// A list.
+    List(ListRef<'a>),
+    /// A set.
+    Set(SetRef<'a>),
+    /// A sorted set.
+    SortedSet(SortedSetRef<'a>),
+    /// A stream.
+    Stream(&'a Stream),
+}
+
+impl ValueRef<'_> {
+    /// The type's name as TYPE answers it.
+    pub fn type_name(&self) -> &'static str {
+        match self {
+            ValueRef::String(_) => "string",
+            ValueRef::Filter(filter) => filter.kind().type_name(),
+            ValueRef::Hash(_) => "hash",
+            ValueRef::List(_) => "list",
+            ValueRef::Set(_) => "set",
+            ValueRef::SortedSet(_) => "zset",
+            ValueRef::Stream(_) => "stream",
+        }
+    }
+
+    /// OBJECT ENCODING as Redis answers it.
+    pub fn encoding(&self) -> &'static str {
+        match self {
+            ValueRef::String(string) => string.encoding(),
+            ValueRef::Filter(_) => "raw",
+            ValueRef::Hash(hash) => hash.encoding(),
+            ValueRef::List(list) => list.encoding(),
+            ValueRef::Set(set) => set.encoding(),
+            ValueRef::SortedSet(set) => set.encoding(),
+            ValueRef::Stream(_) => "stream",
+        }
+    }
+}
 
 /// The large form of a collection.
 #[derive(Debug)]
@@ -56,6 +105,7 @@ pub(crate) struct Splice<'a> {
 
 impl<'a> Change<'a> {
     /// The change that an effect makes within a collection, and the collection's kind.
+    #[inline]
     pub(crate) fn of(effect: &Effect<'a>) -> Option<(Kind, Change<'a>)> {
         Some(match *effect {
             Effect::PutElements { kind, elements, .. } => (kind, Change::Put(elements)),
@@ -90,7 +140,7 @@ pub(crate) fn packed_ref(kind: Kind, packed: &[u8]) -> ValueRef<'_> {
         Kind::Set => ValueRef::Set(SetRef::packed(packed)),
         Kind::SortedSet => ValueRef::SortedSet(SortedSetRef::packed(packed)),
         Kind::Stream => ValueRef::Stream(&stream::EMPTY),
-        _ => ValueRef::Hash(HashRef::packed(packed)),
+        Kind::Hash | Kind::ExpiringHash => ValueRef::Hash(HashRef::packed(packed)),
     }
 }
 
@@ -181,7 +231,7 @@ impl Collection {
             Kind::Stream => Collection::Stream(Box::new(Stream::new())),
             Kind::Set => Collection::Set(set::unpacked(packed, hash_seed)),
             Kind::SortedSet => Collection::SortedSet(SortedSet::from_packed(packed, hash_seed)),
-            _ => Collection::Hash(hash::unpacked(packed, hash_seed)),
+            Kind::Hash | Kind::ExpiringHash => Collection::Hash(hash::unpacked(packed, hash_seed)),
         }
     }
 

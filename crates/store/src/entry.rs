@@ -1,11 +1,11 @@
 //! What a reader sees of a key.
 
 use crate::access::seconds_of;
+use crate::collection::ValueRef;
 use crate::deadlines::TICKET_BYTES;
 use crate::key_record::KeyRecord;
 use crate::segment::SLOT_BYTES;
 use crate::snapshot::with_effect;
-use crate::value::ValueRef;
 use effect::Effect;
 use stdx::Wall;
 

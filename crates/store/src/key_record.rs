@@ -6,12 +6,12 @@
 //! hand on. `raw` shows the memory layout of both.
 
 use crate::access::Access;
-use crate::collection::{Collection, packed_ref, place};
+use crate::collection::{Collection, ValueRef, packed_ref, place};
 use crate::filter::Filter;
 use crate::hash::ExpiringHash;
 pub(crate) use crate::raw::KeyRecord;
 use crate::raw::{INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, RAW, shape_of};
-use crate::value::{INTEGER_CHARS_MAX, Repr, StringRef, ValueRef};
+use crate::value::{INTEGER_CHARS_MAX, Repr, StringRef};
 use effect::Kind;
 use stdx::{Wall, copying};
 

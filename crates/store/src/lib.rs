@@ -60,6 +60,7 @@ mod varint;
 
 pub use access::Use;
 pub use batch::{Wanted, get_many};
+pub use collection::ValueRef;
 pub use defrag::DefragCursor;
 pub use entry::EntryRef;
 pub use field_deadlines::DueFields;
@@ -78,4 +79,4 @@ pub use stream::{
     Consumer, Group, Pending, Stream, StreamEntry, StreamRange, StreamRangeBack, Trim, Trimmed,
 };
 pub use undo::Undo;
-pub use value::{StringRef, ValueRef};
+pub use value::StringRef;

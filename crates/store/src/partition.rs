@@ -10,7 +10,7 @@ mod tests;
 mod transactions;
 
 use crate::access::{Access, Moment, seconds_of};
-use crate::collection::{self, Change, Collection, Splice};
+use crate::collection::{self, Change, Collection};
 use crate::database::Database;
 use crate::entry::{EntryRef, is_expired};
 use crate::eviction_hooks::EvictionHooks;
@@ -194,22 +194,6 @@ impl Partition {
                 }
             }
             Effect::Flush { db } => self.flush(db),
-            Effect::PutElements { db, key, kind, elements } => {
-                self.change_collection(db, key, at, (kind, Change::Put(elements)), moment);
-            }
-            Effect::DropElements { db, key, kind, elements } => {
-                self.change_collection(db, key, at, (kind, Change::Drop(elements)), moment);
-            }
-            Effect::ExpireFields { db, key, at: deadline, fields } => {
-                self.change_collection(db, key, at, (Kind::Hash, Change::Expire(fields, deadline)), moment);
-            }
-            Effect::SpliceList { db, key, revision, index, removed, elements } => {
-                let splice = Splice { revision, index, removed, elements };
-                self.change_collection(db, key, at, (Kind::List, Change::Splice(splice)), moment);
-            }
-            Effect::ChangeStream { db, key, change } => {
-                self.change_collection(db, key, at, (Kind::Stream, Change::Stream(change)), moment);
-            }
             Effect::SetCollection { db, key, kind, elements, expire_at } => {
                 self.set_collection(db, key, at, (kind, elements), expire_at, moment);
             }
@@ -218,7 +202,9 @@ impl Partition {
                 return true;
             }
             _ => {
-                if !self.apply_to_filter(effect, at, now) {
+                if let (Some(change), Some(key)) = (Change::of(effect), effect.key()) {
+                    self.change_collection(effect.db(), key, at, change, moment);
+                } else if !self.apply_to_filter(effect, at, now) {
                     return false;
                 }
             }

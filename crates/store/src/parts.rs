@@ -5,8 +5,10 @@
 //! keep the elements before the cursor correct; later elements may be wrong or missing until their part
 //! arrives.
 //!
-//! Filters are sent whole. List elements have no names; `list::copies` describes how lists are sent.
+//! Filters, and any type not named here, are sent whole. List elements have no names; `list::copies`
+//! describes how lists are sent.
 
+use crate::collection::ValueRef;
 use crate::hash::HashRef;
 use crate::key_record::KeyRecord;
 use crate::list::{List, ListRef, PART};
@@ -14,7 +16,7 @@ use crate::members::Members;
 use crate::snapshot::with_effect;
 use crate::stream::Stream;
 use crate::table::POSITIONS;
-use crate::value::{INTEGER_CHARS_MAX, ValueRef};
+use crate::value::INTEGER_CHARS_MAX;
 use effect::{Delivery, Effect, Elements, ElementsBuilder, Kind, RecordBuilder, StreamChange, StreamId};
 use stdx::Wall;
 
@@ -52,7 +54,7 @@ pub(crate) fn copy_part(
         ValueRef::List(list) if let Some(list) = list.as_large() => {
             return copy_list(&key, list, from, bytes_max, out);
         }
-        ValueRef::List(_) | ValueRef::Filter(_) => (Kind::List, None),
+        _ => (Kind::List, None),
     };
     match members {
         Some(members) => {

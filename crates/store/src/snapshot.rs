@@ -7,12 +7,13 @@
 //! several chunks (see `parts`). Left out: access data, which is local to a node.
 
 use crate::Partition;
+use crate::collection::ValueRef;
 use crate::hash_range::{place, place_of};
 use crate::key_record::KeyRecord;
 use crate::parts::copy_part;
 use crate::segment::mark_of;
 use crate::table::POSITIONS;
-use crate::value::{INTEGER_CHARS_MAX, ValueRef};
+use crate::value::INTEGER_CHARS_MAX;
 use effect::{Effect, Elements, Kind, RecordBuilder};
 use std::ops::{ControlFlow, Range};
 use stdx::hash::{hash64, mix64};
@@ -173,9 +174,7 @@ fn elements_digest(seed: u64, kind: Kind, elements: Elements<'_>) -> u64 {
         Kind::Hash | Kind::SortedSet => elements
             .pairs()
             .fold(0, |sum, (first, second)| sum.wrapping_add(mix64(hash64(hash64(seed, first), second)))),
-        Kind::List | Kind::Stream => {
-            elements.iter().fold(seed, |digest, element| mix64(hash64(digest, element)))
-        }
+        _ => elements.iter().fold(seed, |digest, element| mix64(hash64(digest, element))),
     }
 }
 

@@ -1,67 +1,12 @@
-//! What a reader sees of a value, whatever its layout in memory.
+//! What a reader sees of a string, whatever its layout in memory.
 //!
 //! A string that is the shortest decimal form of a 64-bit integer is kept as that integer (Redis's
 //! `string2ll`), and is rendered into the reader's scratch space when its bytes are asked for.
-
-use crate::filter::Filter;
-use crate::hash::HashRef;
-use crate::list::ListRef;
-use crate::set::SetRef;
-use crate::sorted_set::SortedSetRef;
-use crate::stream::Stream;
 
 /// Longest decimal form of an `i64`: that of the least.
 pub(crate) const INTEGER_CHARS_MAX: usize = 20;
 /// Longest string that Redis calls `embstr` (`OBJ_ENCODING_EMBSTR_SIZE_LIMIT`).
 const EMBSTR_BYTES_MAX: usize = 44;
-
-/// A value of any type.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub enum ValueRef<'a> {
-    /// A string.
-    String(StringRef<'a>),
-    /// A filter.
-    Filter(&'a Filter),
-    /// A hash.
-    Hash(HashRef<'a>),
-    /// A list.
-    List(ListRef<'a>),
-    /// A set.
-    Set(SetRef<'a>),
-    /// A sorted set.
-    SortedSet(SortedSetRef<'a>),
-    /// A stream.
-    Stream(&'a Stream),
-}
-
-impl ValueRef<'_> {
-    /// The type's name as TYPE answers it.
-    pub fn type_name(&self) -> &'static str {
-        match self {
-            ValueRef::String(_) => "string",
-            ValueRef::Filter(filter) => filter.kind().type_name(),
-            ValueRef::Hash(_) => "hash",
-            ValueRef::List(_) => "list",
-            ValueRef::Set(_) => "set",
-            ValueRef::SortedSet(_) => "zset",
-            ValueRef::Stream(_) => "stream",
-        }
-    }
-
-    /// OBJECT ENCODING as Redis answers it.
-    pub fn encoding(&self) -> &'static str {
-        match self {
-            ValueRef::String(string) => string.encoding(),
-            ValueRef::Filter(_) => "raw",
-            ValueRef::Hash(hash) => hash.encoding(),
-            ValueRef::List(list) => list.encoding(),
-            ValueRef::Set(set) => set.encoding(),
-            ValueRef::SortedSet(set) => set.encoding(),
-            ValueRef::Stream(_) => "stream",
-        }
-    }
-}
 
 /// A string value.
 #[derive(Clone, Copy, Debug)]
