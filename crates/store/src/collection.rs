@@ -16,7 +16,7 @@ use crate::memory::allocation_bytes;
 use crate::set::{self, SetRef};
 use crate::sorted_set::{self, SortedSet, SortedSetRef};
 use crate::stream::{self, Stream};
-use crate::value::StringRef;
+use crate::string::StringRef;
 use effect::{Effect, Elements, ElementsBuilder, Kind, StreamChange};
 use stdx::Wall;
 pub(crate) use undo::CollectionUndo;

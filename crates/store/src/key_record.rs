@@ -11,7 +11,7 @@ use crate::filter::Filter;
 use crate::hash::ExpiringHash;
 pub(crate) use crate::raw::KeyRecord;
 use crate::raw::{INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, RAW, shape_of};
-use crate::value::{INTEGER_CHARS_MAX, Repr, StringRef};
+use crate::string::{INTEGER_CHARS_MAX, Repr, StringRef};
 use effect::Kind;
 use stdx::{Wall, copying};
 

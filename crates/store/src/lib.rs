@@ -53,9 +53,9 @@ mod set;
 mod snapshot;
 mod sorted_set;
 mod stream;
+mod string;
 mod table;
 mod undo;
-mod value;
 mod varint;
 
 pub use access::Use;
@@ -78,5 +78,5 @@ pub use sorted_set::{SortedSetEntries, SortedSetRef};
 pub use stream::{
     Consumer, Group, Pending, Stream, StreamEntry, StreamRange, StreamRangeBack, Trim, Trimmed,
 };
+pub use string::StringRef;
 pub use undo::Undo;
-pub use value::StringRef;

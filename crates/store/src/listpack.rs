@@ -2,7 +2,7 @@
 //!
 //! Source: listpack.c, `lpEncodeGetType` and `lpEncodeBacklen`.
 
-use crate::value::parse_integer;
+use crate::string::parse_integer;
 
 /// Header and end of a listpack.
 pub(crate) const FRAME_BYTES: usize = 7;

@@ -15,8 +15,8 @@ use crate::list::{List, ListRef, PART};
 use crate::members::Members;
 use crate::snapshot::with_effect;
 use crate::stream::Stream;
+use crate::string::INTEGER_CHARS_MAX;
 use crate::table::POSITIONS;
-use crate::value::INTEGER_CHARS_MAX;
 use effect::{Delivery, Effect, Elements, ElementsBuilder, Kind, RecordBuilder, StreamChange, StreamId};
 use stdx::Wall;
 

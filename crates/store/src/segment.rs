@@ -400,7 +400,7 @@ fn slots_from(slots: usize) -> usize {
 mod tests {
     use super::*;
     use crate::access::Access;
-    use crate::value::StringRef;
+    use crate::string::StringRef;
     use stdx::Random;
 
     /// A key that encodes its own mark, in place of a hash.

@@ -10,7 +10,7 @@
 
 use crate::members::Members;
 use crate::packed;
-use crate::value::{INTEGER_CHARS_MAX, parse_integer, render_integer};
+use crate::string::{INTEGER_CHARS_MAX, parse_integer, render_integer};
 use effect::Elements;
 use stdx::Random;
 

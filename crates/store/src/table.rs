@@ -317,7 +317,7 @@ impl Table {
 mod tests {
     use super::*;
     use crate::access::Access;
-    use crate::value::StringRef;
+    use crate::string::StringRef;
     use stdx::hash::hash64;
 
     fn record(key: &[u8]) -> KeyRecord {
