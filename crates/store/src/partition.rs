@@ -33,7 +33,7 @@ const DATABASES_LEN: usize = DATABASES as usize;
 /// Home slots that one SCAN step looks at per key asked for, as Redis's limit of empty buckets.
 const SCAN_HOMES_PER_KEY: usize = 10;
 
-const _: () = assert!(size_of::<Partition>() <= 1024, "a record has hundreds of empty partitions");
+const _: () = assert!(size_of::<Partition>() <= 1024, "a node has hundreds of empty partitions");
 
 /// The data of one partition.
 // What a look-up in the first database needs is within one cache line.

@@ -24,7 +24,7 @@ const ASKED_MAX: usize = if cfg!(miri) { 3 } else { 12 };
 
 const _: () = assert!(LEAF_MAX >= 4, "no leaf but the root is empty");
 const _: () =
-    assert!(CHILDREN_MAX >= 8, "every inner record has two children at least: a sparse one has a neighbour");
+    assert!(CHILDREN_MAX >= 8, "every inner node has two children at least: a sparse one has a neighbour");
 
 /// Aliases of elements in their order.
 #[derive(Debug)]
@@ -231,7 +231,7 @@ impl Child {
                 (self.first, self.score) = (first, score_of(first.record()));
             }
             Branch::Inner(children) => {
-                let first = children.first().expect("an inner record has two children at least");
+                let first = children.first().expect("an inner node has two children at least");
                 (self.first, self.score) = (first.first, first.score);
             }
         }
