@@ -26,7 +26,6 @@ mod config;
 #[cfg(test)]
 mod tests;
 
-pub use codec::BloomDecodeError;
 pub(crate) use codec::FORMAT;
 pub use config::{BloomConfig, BloomConfigError, CAPACITY_MAX, EXPANSION_MAX};
 

@@ -33,7 +33,6 @@ mod sub_filter;
 #[cfg(test)]
 mod tests;
 
-pub use codec::CuckooDecodeError;
 pub(crate) use codec::FORMAT;
 pub use config::{BUCKETS_MAX, CuckooConfig, CuckooConfigError, FINGERPRINT_BITS_MAX, FINGERPRINT_BITS_MIN};
 

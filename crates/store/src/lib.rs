@@ -64,7 +64,7 @@ pub use collection::ValueRef;
 pub use defrag::DefragCursor;
 pub use entry::EntryRef;
 pub use field_deadlines::DueFields;
-pub use filter::{Added, Filter, FilterKind, FilterMut, Loading, NoFilter};
+pub use filter::{Added, Filter, FilterDecodeError, FilterKind, FilterMut, Loading, NoFilter};
 pub use filter_totals::{FilterFigures, FilterTotals};
 pub use garbage::Garbage;
 pub use hash::HashRef;

@@ -5,38 +5,12 @@
 
 use super::config::{BloomConfig, Shape};
 use super::{BloomFilter, ENCODED_BYTES_MAX, SUB_FILTERS_MAX, SubFilter};
-use std::fmt;
+use crate::FilterDecodeError;
 
 /// First byte of every encoded Bloom filter.
 pub(crate) const FORMAT: u8 = 0x41;
 /// Bytes before the first array.
 pub(super) const HEADER_BYTES: usize = 25;
-
-/// Why decoding failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BloomDecodeError {
-    /// A format that this version does not know.
-    Format(u8),
-    /// The bytes end before the filter does.
-    Truncated,
-    /// Bytes follow after the end of the filter.
-    Trailing,
-    /// The named field has an invalid value.
-    Invalid(&'static str),
-}
-
-impl fmt::Display for BloomDecodeError {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BloomDecodeError::Format(format) => write!(out, "unknown filter format {format}"),
-            BloomDecodeError::Truncated => out.write_str("the filter is cut short"),
-            BloomDecodeError::Trailing => out.write_str("bytes after the end of the filter"),
-            BloomDecodeError::Invalid(field) => write!(out, "no filter has this {field}"),
-        }
-    }
-}
-
-impl std::error::Error for BloomDecodeError {}
 
 impl BloomConfig {
     /// The header of an empty filter with this configuration; enough to create it on any node.
@@ -78,17 +52,17 @@ impl BloomFilter {
     ///
     /// # Errors
     /// When the bytes are invalid. Corruption that leaves a valid filter is not detected here.
-    pub fn decode(bytes: &[u8]) -> Result<BloomFilter, BloomDecodeError> {
+    pub fn decode(bytes: &[u8]) -> Result<BloomFilter, FilterDecodeError> {
         let (header, mut rest) = Header::read(bytes)?;
         let needed = header.data_len();
         if rest.len() != needed {
             let short = rest.len() < needed;
-            return Err(if short { BloomDecodeError::Truncated } else { BloomDecodeError::Trailing });
+            return Err(if short { FilterDecodeError::Truncated } else { FilterDecodeError::Trailing });
         }
         let mut sub_filters = Vec::with_capacity(header.shapes.len());
         let mut capacity = 0;
         for shape in header.shapes {
-            let (bits, after) = rest.split_at_checked(shape.bytes).ok_or(BloomDecodeError::Truncated)?;
+            let (bits, after) = rest.split_at_checked(shape.bytes).ok_or(FilterDecodeError::Truncated)?;
             rest = after;
             capacity += shape.capacity;
             sub_filters.push(SubFilter { bits: bits.into(), shape });
@@ -100,13 +74,13 @@ impl BloomFilter {
     ///
     /// # Errors
     /// When the bytes are not exactly the header of an empty filter.
-    pub(crate) fn decode_empty(bytes: &[u8]) -> Result<BloomFilter, BloomDecodeError> {
+    pub(crate) fn decode_empty(bytes: &[u8]) -> Result<BloomFilter, FilterDecodeError> {
         let (header, rest) = Header::read(bytes)?;
         if !rest.is_empty() {
-            return Err(BloomDecodeError::Trailing);
+            return Err(FilterDecodeError::Trailing);
         }
         if header.shapes.len() > 1 || header.items > 0 {
-            return Err(BloomDecodeError::Invalid("number of items"));
+            return Err(FilterDecodeError::Invalid("number of items"));
         }
         Ok(BloomFilter::new(header.config))
     }
@@ -115,7 +89,7 @@ impl BloomFilter {
     ///
     /// # Errors
     /// When the bytes do not begin with a header.
-    pub(crate) fn encoded_lens(bytes: &[u8]) -> Result<(usize, usize), BloomDecodeError> {
+    pub(crate) fn encoded_lens(bytes: &[u8]) -> Result<(usize, usize), FilterDecodeError> {
         let (header, _) = Header::read(bytes)?;
         Ok((HEADER_BYTES, HEADER_BYTES + header.data_len()))
     }
@@ -146,11 +120,11 @@ struct Header {
 }
 
 impl Header {
-    fn read(mut bytes: &[u8]) -> Result<(Header, &[u8]), BloomDecodeError> {
+    fn read(mut bytes: &[u8]) -> Result<(Header, &[u8]), FilterDecodeError> {
         let input = &mut bytes;
         let [format] = array(input)?;
         if format != FORMAT {
-            return Err(BloomDecodeError::Format(format));
+            return Err(FilterDecodeError::Format(format));
         }
         let expansion = u16::from_le_bytes(array(input)?);
         let bits_per_item = u32::from_le_bytes(array(input)?);
@@ -158,16 +132,17 @@ impl Header {
         let sub_filters = usize::from(u16::from_le_bytes(array(input)?));
         let items = u64::from_le_bytes(array(input)?);
         let config = BloomConfig::from_parts(capacity, bits_per_item, expansion)
-            .ok_or(BloomDecodeError::Invalid("size"))?;
+            .ok_or(FilterDecodeError::Invalid("size"))?;
         if !(1..=SUB_FILTERS_MAX).contains(&sub_filters) {
-            return Err(BloomDecodeError::Invalid("number of sub-filters"));
+            return Err(FilterDecodeError::Invalid("number of sub-filters"));
         }
-        let shapes = shapes(config, sub_filters).ok_or(BloomDecodeError::Invalid("number of sub-filters"))?;
+        let shapes =
+            shapes(config, sub_filters).ok_or(FilterDecodeError::Invalid("number of sub-filters"))?;
         // All but the newest are full, and the newest has an item unless it is the only one.
         let capacity: u64 = shapes.iter().map(|shape| shape.capacity).sum();
         let older = capacity - shapes.last().map_or(0, |newest| newest.capacity);
         if items > capacity || items < older || (sub_filters > 1 && items == older) {
-            return Err(BloomDecodeError::Invalid("number of items"));
+            return Err(FilterDecodeError::Invalid("number of items"));
         }
         Ok((Header { config, items, shapes }, bytes))
     }
@@ -194,8 +169,8 @@ fn shapes(config: BloomConfig, sub_filters: usize) -> Option<Vec<Shape>> {
     Some(shapes)
 }
 
-fn array<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], BloomDecodeError> {
-    let (taken, rest) = input.split_first_chunk().ok_or(BloomDecodeError::Truncated)?;
+fn array<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], FilterDecodeError> {
+    let (taken, rest) = input.split_first_chunk().ok_or(FilterDecodeError::Truncated)?;
     *input = rest;
     Ok(*taken)
 }

@@ -1,6 +1,7 @@
 //! Filter guarantees: no false negatives, the configured rate after any growth, deterministic bytes.
 
 use super::*;
+use crate::FilterDecodeError;
 use stdx::Random;
 
 fn item(number: u64) -> [u8; 8] {
@@ -152,15 +153,15 @@ fn bytes_that_are_no_filter_are_refused() {
     let bytes = encoded(&filter);
     assert_eq!(filter.sub_filters(), 3);
     for len in 0..bytes.len() {
-        assert_eq!(refusal(&bytes[..len]), BloomDecodeError::Truncated);
+        assert_eq!(refusal(&bytes[..len]), FilterDecodeError::Truncated);
     }
-    assert_eq!(refusal(&[bytes.as_slice(), &[0]].concat()), BloomDecodeError::Trailing);
+    assert_eq!(refusal(&[bytes.as_slice(), &[0]].concat()), FilterDecodeError::Trailing);
     let changed = |at: usize, field: &[u8]| {
         let mut bytes = bytes.clone();
         bytes[at..at + field.len()].copy_from_slice(field);
         bytes
     };
-    assert_eq!(refusal(&changed(0, &[1])), BloomDecodeError::Format(1));
+    assert_eq!(refusal(&changed(0, &[1])), FilterDecodeError::Format(1));
     for (at, field, what) in [
         (1, &40_000u16.to_le_bytes()[..], "size"),
         (1, &0u16.to_le_bytes(), "number of sub-filters"),
@@ -174,7 +175,7 @@ fn bytes_that_are_no_filter_are_refused() {
         (17, &71u64.to_le_bytes(), "number of items"),
         (17, &u64::MAX.to_le_bytes(), "number of items"),
     ] {
-        assert_eq!(refusal(&changed(at, field)), BloomDecodeError::Invalid(what), "byte {at}");
+        assert_eq!(refusal(&changed(at, field)), FilterDecodeError::Invalid(what), "byte {at}");
     }
 }
 

@@ -7,7 +7,7 @@ use super::buckets::Buckets;
 use super::config::{BUCKETS_MAX, CuckooConfig, FINGERPRINT_BITS_MAX, FINGERPRINT_BITS_MIN};
 use super::sub_filter::SubFilter;
 use super::{CuckooFilter, ENCODED_BYTES_MAX, SUB_FILTERS_MAX, extra_bits};
-use std::fmt;
+use crate::FilterDecodeError;
 
 /// First byte of every encoded cuckoo filter.
 pub(crate) const FORMAT: u8 = 1;
@@ -15,32 +15,6 @@ pub(crate) const FORMAT: u8 = 1;
 const COUNT_BYTES: usize = size_of::<u32>();
 /// Limit of the delete counter: never reached in practice, and far from overflow.
 const DELETED_MAX: u64 = 1 << 60;
-
-/// Why decoding failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CuckooDecodeError {
-    /// A format that this version does not know.
-    Format(u8),
-    /// The bytes end before the filter does.
-    Truncated,
-    /// Bytes follow after the end of the filter.
-    Trailing,
-    /// The named field has an invalid value.
-    Invalid(&'static str),
-}
-
-impl fmt::Display for CuckooDecodeError {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            CuckooDecodeError::Format(format) => write!(out, "unknown filter format {format}"),
-            CuckooDecodeError::Truncated => out.write_str("the filter is cut short"),
-            CuckooDecodeError::Trailing => out.write_str("bytes after the end of the filter"),
-            CuckooDecodeError::Invalid(field) => write!(out, "no filter has this {field}"),
-        }
-    }
-}
-
-impl std::error::Error for CuckooDecodeError {}
 
 impl CuckooFilter {
     /// Bytes that [`CuckooFilter::encode`] appends.
@@ -75,19 +49,19 @@ impl CuckooFilter {
     ///
     /// # Errors
     /// When the bytes are invalid. Corruption that leaves a valid filter is not detected here.
-    pub fn decode(bytes: &[u8]) -> Result<CuckooFilter, CuckooDecodeError> {
+    pub fn decode(bytes: &[u8]) -> Result<CuckooFilter, FilterDecodeError> {
         let (header, mut rest) = Header::read(bytes)?;
         let base_bits = header.config.fingerprint_bits;
         let needed = header.data_len();
         if rest.len() != needed {
             let short = rest.len() < needed;
-            return Err(if short { CuckooDecodeError::Truncated } else { CuckooDecodeError::Trailing });
+            return Err(if short { FilterDecodeError::Truncated } else { FilterDecodeError::Trailing });
         }
         let mut sub_filters = Vec::with_capacity(header.buckets.len());
         for (extra_bits, buckets) in header.sub_filters() {
             let data = take(&mut rest, Buckets::data_bytes(buckets, base_bits + extra_bits))?;
             let part = SubFilter::from_data(data, buckets, base_bits, extra_bits)
-                .ok_or(CuckooDecodeError::Invalid("fingerprint"))?;
+                .ok_or(FilterDecodeError::Invalid("fingerprint"))?;
             sub_filters.push(part);
         }
         Ok(CuckooFilter { config: header.config, sub_filters, deleted: header.deleted })
@@ -97,13 +71,13 @@ impl CuckooFilter {
     ///
     /// # Errors
     /// When the bytes are not exactly the header of an empty filter.
-    pub(crate) fn decode_empty(bytes: &[u8]) -> Result<CuckooFilter, CuckooDecodeError> {
+    pub(crate) fn decode_empty(bytes: &[u8]) -> Result<CuckooFilter, FilterDecodeError> {
         let (header, rest) = Header::read(bytes)?;
         if !rest.is_empty() {
-            return Err(CuckooDecodeError::Trailing);
+            return Err(FilterDecodeError::Trailing);
         }
         if header.buckets.len() > 1 || header.deleted > 0 {
-            return Err(CuckooDecodeError::Invalid("number of sub-filters"));
+            return Err(FilterDecodeError::Invalid("number of sub-filters"));
         }
         Ok(CuckooFilter::new(header.config))
     }
@@ -112,7 +86,7 @@ impl CuckooFilter {
     ///
     /// # Errors
     /// When the bytes do not begin with a header.
-    pub(crate) fn encoded_lens(bytes: &[u8]) -> Result<(usize, usize), CuckooDecodeError> {
+    pub(crate) fn encoded_lens(bytes: &[u8]) -> Result<(usize, usize), FilterDecodeError> {
         let (header, rest) = Header::read(bytes)?;
         let header_len = bytes.len() - rest.len();
         Ok((header_len, header_len + header.data_len()))
@@ -154,25 +128,25 @@ struct Header {
 }
 
 impl Header {
-    fn read(mut bytes: &[u8]) -> Result<(Header, &[u8]), CuckooDecodeError> {
+    fn read(mut bytes: &[u8]) -> Result<(Header, &[u8]), FilterDecodeError> {
         let whole_len = bytes.len();
         let input = &mut bytes;
         let [format] = array(input)?;
         if format != FORMAT {
-            return Err(CuckooDecodeError::Format(format));
+            return Err(FilterDecodeError::Format(format));
         }
         let [bits, sub_filters] = array(input)?.map(u32::from);
         if !(FINGERPRINT_BITS_MIN..=FINGERPRINT_BITS_MAX).contains(&bits) {
-            return Err(CuckooDecodeError::Invalid("width of fingerprints"));
+            return Err(FilterDecodeError::Invalid("width of fingerprints"));
         }
         let sub_filters = sub_filters as usize;
         if !(1..=SUB_FILTERS_MAX).contains(&sub_filters) {
-            return Err(CuckooDecodeError::Invalid("number of sub-filters"));
+            return Err(FilterDecodeError::Invalid("number of sub-filters"));
         }
         let expansion = u16::from_le_bytes(array(input)?);
         let deleted = u64::from_le_bytes(array(input)?);
         if deleted > DELETED_MAX {
-            return Err(CuckooDecodeError::Invalid("number of deletes"));
+            return Err(FilterDecodeError::Invalid("number of deletes"));
         }
         let mut buckets: Vec<u32> = Vec::with_capacity(sub_filters);
         let mut total = 0u64;
@@ -187,15 +161,15 @@ impl Header {
             };
             total += u64::from(count);
             if !follows || total > u64::from(BUCKETS_MAX) {
-                return Err(CuckooDecodeError::Invalid("number of buckets"));
+                return Err(FilterDecodeError::Invalid("number of buckets"));
             }
             buckets.push(count);
         }
-        let first = buckets.first().copied().ok_or(CuckooDecodeError::Truncated)?;
+        let first = buckets.first().copied().ok_or(FilterDecodeError::Truncated)?;
         let config = CuckooConfig { buckets: first, fingerprint_bits: bits, expansion };
         let header = Header { config, deleted, buckets };
         if whole_len - bytes.len() + header.data_len() > ENCODED_BYTES_MAX {
-            return Err(CuckooDecodeError::Invalid("number of buckets"));
+            return Err(FilterDecodeError::Invalid("number of buckets"));
         }
         Ok((header, bytes))
     }
@@ -213,14 +187,14 @@ impl Header {
     }
 }
 
-fn take<'a>(input: &mut &'a [u8], len: usize) -> Result<&'a [u8], CuckooDecodeError> {
-    let (taken, rest) = input.split_at_checked(len).ok_or(CuckooDecodeError::Truncated)?;
+fn take<'a>(input: &mut &'a [u8], len: usize) -> Result<&'a [u8], FilterDecodeError> {
+    let (taken, rest) = input.split_at_checked(len).ok_or(FilterDecodeError::Truncated)?;
     *input = rest;
     Ok(taken)
 }
 
-fn array<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], CuckooDecodeError> {
-    let (taken, rest) = input.split_first_chunk().ok_or(CuckooDecodeError::Truncated)?;
+fn array<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], FilterDecodeError> {
+    let (taken, rest) = input.split_first_chunk().ok_or(FilterDecodeError::Truncated)?;
     *input = rest;
     Ok(*taken)
 }

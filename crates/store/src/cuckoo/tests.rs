@@ -1,6 +1,7 @@
 //! Filter guarantees, checked against a multiset: no lost items, the configured rate, deterministic bytes.
 
 use super::*;
+use crate::FilterDecodeError;
 use std::collections::HashMap;
 use stdx::Random;
 
@@ -256,15 +257,15 @@ fn bytes_that_are_no_filter_are_refused() {
     let bytes = encoded(&filter);
     assert_eq!(filter.stats().sub_filters, 3);
     for len in 0..bytes.len() {
-        assert_eq!(refusal(&bytes[..len]), CuckooDecodeError::Truncated);
+        assert_eq!(refusal(&bytes[..len]), FilterDecodeError::Truncated);
     }
-    assert_eq!(refusal(&[bytes.as_slice(), &[0]].concat()), CuckooDecodeError::Trailing);
+    assert_eq!(refusal(&[bytes.as_slice(), &[0]].concat()), FilterDecodeError::Trailing);
     let changed = |at: usize, byte: u8| {
         let mut bytes = bytes.clone();
         bytes[at] = byte;
         bytes
     };
-    assert_eq!(refusal(&changed(0, 2)), CuckooDecodeError::Format(2));
+    assert_eq!(refusal(&changed(0, 2)), FilterDecodeError::Format(2));
     for (at, byte, field) in [
         (1, 3, "width of fingerprints"),
         (1, 33, "width of fingerprints"),
@@ -275,15 +276,15 @@ fn bytes_that_are_no_filter_are_refused() {
         (16, 0x20, "number of buckets"),
         (17, 5, "number of buckets"),
     ] {
-        assert_eq!(refusal(&changed(at, byte)), CuckooDecodeError::Invalid(field), "byte {at}");
+        assert_eq!(refusal(&changed(at, byte)), FilterDecodeError::Invalid(field), "byte {at}");
     }
     // The first sub-filter has 15 half bytes: the last is unused.
-    assert_eq!(refusal(&changed(13 + 12 + 7, 0xf0)), CuckooDecodeError::Invalid("fingerprint"));
+    assert_eq!(refusal(&changed(13 + 12 + 7, 0xf0)), FilterDecodeError::Invalid("fingerprint"));
     // The last has 7 bits, two of them appended: 0000001 begins with no fingerprint of five.
     let mut empty_base = bytes.clone();
     let last = empty_base.len() - 1;
     empty_base[last] = 0x02;
-    assert_eq!(refusal(&empty_base), CuckooDecodeError::Invalid("fingerprint"));
+    assert_eq!(refusal(&empty_base), FilterDecodeError::Invalid("fingerprint"));
 }
 
 /// Corrupt bytes are rejected or decode to a working filter, with no panic and no allocation larger than the
