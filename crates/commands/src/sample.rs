@@ -1,6 +1,8 @@
 //! Random sampling, shared by HRANDFIELD, SRANDMEMBER, SPOP and ZRANDMEMBER.
 
+use crate::args::Args;
 use crate::error::{CommandError, Outcome, integer};
+use std::collections::HashSet;
 use stdx::Random;
 
 /// Drawing one by one until all are different takes few attempts as long as fewer than this share are asked
@@ -19,6 +21,18 @@ pub(crate) fn count_of(word: &[u8]) -> Outcome<i64> {
         count if count < -REPEATED_MAX => Err(CommandError::Other("value is out of range")),
         count => Ok(count),
     }
+}
+
+/// `count [option]` from argument 2 on: the count, and whether the option, which doubles the reply, is given.
+pub(crate) fn count_and_option(args: Args<'_>, option: &str) -> Outcome<(i64, bool)> {
+    let (count, has_option) = (count_of(args.at(2))?, args.is(3, option));
+    if args.len() > 4 || (args.len() == 4 && !has_option) {
+        return Err(CommandError::Syntax);
+    }
+    if has_option && count.unsigned_abs() > i64::MAX.unsigned_abs() / 2 {
+        return Err(CommandError::Other("value is out of range"));
+    }
+    Ok((count, has_option))
 }
 
 /// How elements are best chosen.
@@ -43,6 +57,30 @@ impl Sample {
             Ok(count) if count >= len => Sample::All,
             Ok(count) if count.saturating_mul(FEW_SHARE) <= len => Sample::Few(count),
             Ok(count) => Sample::Many(count),
+        }
+    }
+
+    /// Chooses among the `len` elements of `all`. `one` draws any element, and `name` tells elements apart.
+    pub(crate) fn draw<'a, T>(
+        self,
+        (all, len): (impl Iterator<Item = T>, usize),
+        one: impl Fn(&mut Random) -> Option<T>,
+        name: impl Fn(&T) -> &'a [u8],
+        random: &mut Random,
+    ) -> Vec<T> {
+        match self {
+            Sample::Repeated(count) => (0..count).filter_map(|_| one(random)).collect(),
+            Sample::All => all.collect(),
+            Sample::Few(count) => {
+                let (mut seen, mut drawn) = (HashSet::with_capacity(count), Vec::with_capacity(count));
+                while drawn.len() < count {
+                    drawn.extend(one(random).filter(|element| seen.insert(name(element))));
+                }
+                drawn
+            }
+            Sample::Many(count) => {
+                all.zip(places(count, len, random)).filter(|(_, chosen)| *chosen).map(|(it, _)| it).collect()
+            }
         }
     }
 }

@@ -3,8 +3,8 @@
 use super::{ROW, hash_of};
 use crate::args::Args;
 use crate::context::ReadCtx;
-use crate::error::{CommandError, Outcome, answer};
-use crate::sample::{Sample, count_of, places};
+use crate::error::{Outcome, answer};
+use crate::sample::{Sample, count_and_option};
 use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
 use protocol::{Reply, Version};
 use stdx::Random;
@@ -38,14 +38,7 @@ fn one(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<
 }
 
 fn several(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let count = count_of(args.at(2))?;
-    let with_values = args.is(3, "WITHVALUES");
-    if args.len() > 4 || (args.len() == 4 && !with_values) {
-        return Err(CommandError::Syntax);
-    }
-    if with_values && count.unsigned_abs() > i64::MAX.unsigned_abs() / 2 {
-        return Err(CommandError::Other("value is out of range"));
-    }
+    let (count, with_values) = count_and_option(args, "WITHVALUES")?;
     let mut random = ctx.random(args.at(1));
     let Some(hash) = hash_of(ctx.get(args.at(1)))? else {
         reply.array(0);
@@ -69,41 +62,12 @@ fn several(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
 /// `count` random fields with their values; a negative count allows repeats.
 fn sampled<'h>(hash: HashRef<'h>, count: i64, random: &mut Random) -> Vec<(&'h [u8], &'h [u8])> {
     let sample = Sample::of(count, hash.len());
-    if hash.has_many_due() {
-        return sampled_of(&hash.iter().collect::<Vec<_>>(), sample, random);
+    if !hash.has_many_due() {
+        return sample.draw((hash.iter(), hash.len()), |random| hash.random(random), |pair| pair.0, random);
     }
-    match sample {
-        Sample::Repeated(count) => (0..count).filter_map(|_| hash.random(random)).collect(),
-        Sample::All => hash.iter().collect(),
-        Sample::Few(count) => {
-            let mut fields: Vec<(&[u8], &[u8])> = Vec::with_capacity(count);
-            let mut seen = std::collections::HashSet::with_capacity(count);
-            while fields.len() < count {
-                fields.extend(hash.random(random).filter(|(field, _)| seen.insert(*field)));
-            }
-            fields
-        }
-        Sample::Many(count) => {
-            let chosen = places(count, hash.len(), random);
-            hash.iter().zip(chosen).filter(|(_, chosen)| *chosen).map(|(pair, _)| pair).collect()
-        }
-    }
-}
-
-/// Like `sampled`, from fields that are already collected.
-fn sampled_of<'h>(
-    fields: &[(&'h [u8], &'h [u8])],
-    sample: Sample,
-    random: &mut Random,
-) -> Vec<(&'h [u8], &'h [u8])> {
-    match sample {
-        Sample::Repeated(count) => (0..count)
-            .filter_map(|_| fields.get(random.below(fields.len() as u64) as usize).copied())
-            .collect(),
-        Sample::All => fields.to_vec(),
-        Sample::Few(count) | Sample::Many(count) => {
-            let chosen = places(count, fields.len(), random);
-            fields.iter().zip(chosen).filter(|(_, chosen)| *chosen).map(|(pair, _)| *pair).collect()
-        }
-    }
+    // Drawing from the hash would mostly meet expired fields, so the live ones are collected first.
+    let fields: Vec<_> = hash.iter().collect();
+    let sample = if let Sample::Few(count) = sample { Sample::Many(count) } else { sample };
+    let one = |random: &mut Random| fields.get(random.below(fields.len() as u64) as usize).copied();
+    sample.draw((fields.iter().copied(), fields.len()), one, |pair| pair.0, random)
 }
