@@ -86,7 +86,7 @@ pub(crate) type Outcome<T> = Result<T, CommandError>;
 
 /// Writes the error reply, if there is one; the handler has written the rest.
 #[inline]
-pub(crate) fn answer(reply: &mut Reply<'_>, outcome: Outcome<()>) {
+pub(crate) fn answer(outcome: Outcome<()>, reply: &mut Reply<'_>) {
     if let Err(error) = outcome {
         reply.error(&error.to_string());
     }
@@ -94,7 +94,7 @@ pub(crate) fn answer(reply: &mut Reply<'_>, outcome: Outcome<()>) {
 
 /// Writes an integer or the error.
 #[inline]
-pub(crate) fn answer_integer(reply: &mut Reply<'_>, outcome: Outcome<i64>) {
+pub(crate) fn answer_integer(outcome: Outcome<i64>, reply: &mut Reply<'_>) {
     match outcome {
         Ok(number) => reply.integer(number),
         Err(error) => reply.error(&error.to_string()),

@@ -37,7 +37,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 const BAD_BIT: CommandError = CommandError::Other("bit is not an integer or out of range");
 
 fn setbit(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, set_bit(ctx, args).map(i64::from));
+    answer_integer(set_bit(ctx, args).map(i64::from), reply);
 }
 
 /// Sets a bit and returns its old value.
@@ -73,7 +73,7 @@ fn place(offset: u64) -> (usize, u8) {
 }
 
 fn getbit(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, bit_at(ctx, args).map(i64::from));
+    answer_integer(bit_at(ctx, args).map(i64::from), reply);
 }
 
 fn bit_at(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<bool> {

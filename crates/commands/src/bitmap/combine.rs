@@ -66,7 +66,7 @@ impl Operation {
 }
 
 fn bitop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, store_combined(ctx, args));
+    answer_integer(store_combined(ctx, args), reply);
 }
 
 fn store_combined(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

@@ -83,7 +83,7 @@ impl Part {
 }
 
 fn bitcount(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, count(ctx, args));
+    answer_integer(count(ctx, args), reply);
 }
 
 fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -107,7 +107,7 @@ fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn bitpos(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, position(ctx, args));
+    answer_integer(position(ctx, args), reply);
 }
 
 fn position(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {

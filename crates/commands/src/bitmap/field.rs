@@ -153,7 +153,7 @@ fn parse_overflow(word: &[u8]) -> Outcome<Overflow> {
 
 fn bitfield_ro(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = read_fields(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn read_fields(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -176,7 +176,7 @@ fn read_fields(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
 
 fn bitfield(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = run_all(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn run_all(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

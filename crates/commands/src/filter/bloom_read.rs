@@ -75,7 +75,7 @@ fn card(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         Err(error) if error == NOT_FOUND => Ok(0),
         Err(error) => Err(error),
     };
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn signed(number: u64) -> i64 {
@@ -84,7 +84,7 @@ fn signed(number: u64) -> i64 {
 
 fn info(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = describe(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// The lines of BF.INFO: option, name.

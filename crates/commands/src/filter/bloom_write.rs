@@ -86,7 +86,7 @@ impl Making {
 
 fn reserve(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reserve_filter(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reserve_filter(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
@@ -130,14 +130,14 @@ fn add_one(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         first => Ok(first == Some(&Added::New)),
     });
     let outcome = outcome.map(|is_new| reply.boolean(is_new));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn add_many(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let key = args.at(1);
     let outcome = add_items(ctx, key, args.tail(2), Some(&Making::default()));
     let outcome = outcome.map(|added| reply_each(ctx, key, &added, reply));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -146,7 +146,7 @@ fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         add_items(ctx, key, items, may_create.then_some(&making))
     });
     let outcome = outcome.map(|added| reply_each(ctx, key, &added, reply));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// The arguments of BF.INSERT.

@@ -78,7 +78,7 @@ fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 fn info(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = describe(ctx, args.at(1), reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn describe(ctx: &mut ReadCtx<'_>, key: &[u8], reply: &mut Reply<'_>) -> Outcome<()> {

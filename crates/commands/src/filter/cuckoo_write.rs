@@ -92,7 +92,7 @@ const EXPANSIONS_REACHED: CommandError = CommandError::Bare("Maximum expansions 
 
 fn reserve(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reserve_filter(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reserve_filter(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
@@ -165,12 +165,12 @@ fn header(capacity: i64, bucket_size: i64, expansion: i64) -> Option<Vec<u8>> {
 
 fn add_one(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = add_item(ctx, args, false).map(|is_new| reply.boolean(is_new));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn add_one_absent(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = add_item(ctx, args, true).map(|is_new| reply.boolean(is_new));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn add_item(ctx: &mut WriteCtx<'_>, args: Args<'_>, only_absent: bool) -> Outcome<bool> {
@@ -209,13 +209,13 @@ fn add_items(
 fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = insert_items(ctx, args, "cf.insert", false);
     let outcome = outcome.map(|added| reply_each(&added, reply, reply.version() == Version::Resp3));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn insert_absent(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = insert_items(ctx, args, "cf.insertnx", true);
     let outcome = outcome.map(|added| reply_each(&added, reply, false));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// One answer for each item. CF.INSERTNX has three of them, which booleans cannot tell apart.
@@ -264,7 +264,7 @@ fn insert_items(
 
 fn delete(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = delete_item(ctx, args.at(1), args.at(2)).map(|deleted| reply.boolean(deleted));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn delete_item(ctx: &mut WriteCtx<'_>, key: &[u8], item: &[u8]) -> Outcome<bool> {

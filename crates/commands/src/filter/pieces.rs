@@ -78,7 +78,7 @@ fn cf_scandump(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         }
         Ok(())
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn bf_scandump(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -89,7 +89,7 @@ fn bf_scandump(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         reply_piece(reply, next, &bytes);
         Ok(())
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reply_piece(reply: &mut Reply<'_>, next: i64, bytes: &[u8]) {
@@ -113,7 +113,7 @@ fn piece(filter: &Filter, position: i64) -> Option<(i64, Vec<u8>)> {
 
 fn cf_loadchunk(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = load_cuckoo(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn load_cuckoo(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
@@ -134,7 +134,7 @@ fn load_cuckoo(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
 
 fn bf_loadchunk(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = load_bloom(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn load_bloom(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {

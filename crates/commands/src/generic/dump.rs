@@ -89,7 +89,7 @@ const NO_MIGRATE: &str = "ERR MIGRATE is not supported: partitions move by thems
 
 fn dump(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = dump_value(ctx, args.at(1), reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn dump_value(ctx: &mut ReadCtx<'_>, key: &[u8], reply: &mut Reply<'_>) -> Outcome<()> {
@@ -154,7 +154,7 @@ impl Options {
 
 fn restore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = restore_value(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn restore_value(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {

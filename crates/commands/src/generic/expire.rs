@@ -110,19 +110,19 @@ impl Conditions {
 }
 
 fn expire(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, set_deadline(ctx, args, Unit::Seconds, "expire"));
+    answer_integer(set_deadline(ctx, args, Unit::Seconds, "expire"), reply);
 }
 
 fn pexpire(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, set_deadline(ctx, args, Unit::Milliseconds, "pexpire"));
+    answer_integer(set_deadline(ctx, args, Unit::Milliseconds, "pexpire"), reply);
 }
 
 fn expireat(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, set_deadline(ctx, args, Unit::UnixSeconds, "expireat"));
+    answer_integer(set_deadline(ctx, args, Unit::UnixSeconds, "expireat"), reply);
 }
 
 fn pexpireat(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, set_deadline(ctx, args, Unit::UnixMilliseconds, "pexpireat"));
+    answer_integer(set_deadline(ctx, args, Unit::UnixMilliseconds, "pexpireat"), reply);
 }
 
 /// Unlike SET's, these expiry times may be negative: that is a way to remove a key.

@@ -156,7 +156,7 @@ fn usage(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         None => reply.null(),
         Some(entry) => reply.integer(i64::try_from(entry.memory_bytes()).unwrap_or(i64::MAX)),
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// SAMPLES is only validated: the size of an entry is known without sampling.

@@ -118,12 +118,12 @@ impl Taken {
 
 fn rename(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = rename_key(ctx, args, false).map(|_| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn renamenx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = rename_key(ctx, args, true).map(i64::from);
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 /// Whether the key has its new name; with `only_free`, a name that is taken is left alone.
@@ -141,7 +141,7 @@ fn rename_key(ctx: &mut WriteCtx<'_>, args: Args<'_>, only_free: bool) -> Outcom
 }
 
 fn copy(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, copy_key(ctx, args).map(i64::from));
+    answer_integer(copy_key(ctx, args).map(i64::from), reply);
 }
 
 /// The database that COPY copies to, if its arguments say so.
@@ -175,7 +175,7 @@ fn copy_key(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
 }
 
 fn move_key(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, move_to(ctx, args).map(i64::from));
+    answer_integer(move_to(ctx, args).map(i64::from), reply);
 }
 
 fn move_to(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {

@@ -57,7 +57,7 @@ const READ: Command = Command {
 };
 
 fn geoadd(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, add_positions(ctx, args));
+    answer_integer(add_positions(ctx, args), reply);
 }
 
 fn add_positions(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -89,7 +89,7 @@ fn add_positions(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 
 fn geodist(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = show_distance(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn show_distance(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -112,7 +112,7 @@ fn geohash(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         Some(position) => reply.bulk(&cell::text_of(position)),
         None => reply.null(),
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn geopos(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -120,7 +120,7 @@ fn geopos(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         Some(position) => reply_position(reply, position),
         None => reply.null_array(),
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn show_each(

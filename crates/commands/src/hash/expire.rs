@@ -110,7 +110,7 @@ impl Condition {
 
 fn expire(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>, unit: Unit, command: &'static str) {
     let outcome = set_deadlines(ctx, args, unit, command).map(|outcomes| reply_numbers(reply, &outcomes));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 pub(super) fn reply_numbers(reply: &mut Reply<'_>, numbers: &[i64]) {
@@ -174,7 +174,7 @@ fn set_deadlines(
 
 fn hpersist(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = persist(ctx, args).map(|outcomes| reply_numbers(reply, &outcomes));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// `HPERSIST key FIELDS count field ...`: what became of each field.

@@ -35,7 +35,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn hincrby(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, add(ctx, args));
+    answer_integer(add(ctx, args), reply);
 }
 
 fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -70,7 +70,7 @@ fn change(
 
 fn hincrbyfloat(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = add_float(ctx, args).map(|sum| reply.bulk(&sum));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn add_float(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<Vec<u8>> {

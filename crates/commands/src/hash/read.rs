@@ -109,7 +109,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 fn hget(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = hash_of(ctx.get(args.at(1)));
     let outcome = outcome.map(|hash| reply_value(reply, hash.and_then(|hash| hash.get(args.at(2)))));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reply_value(reply: &mut Reply<'_>, value: Option<&[u8]>) {
@@ -127,7 +127,7 @@ fn hmget(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             reply_value(reply, hash.and_then(|hash| hash.get(field)));
         }
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn hgetall(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -138,17 +138,17 @@ fn hgetall(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             reply.bulk(value);
         }
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn hkeys(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_each(ctx, args, reply, |(field, _)| field);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn hvals(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_each(ctx, args, reply, |(_, value)| value);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// A field and its value.
@@ -168,24 +168,24 @@ fn reply_each(
 
 fn hlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = hash_of(ctx.get(args.at(1))).map(|hash| hash.map_or(0, |hash| hash.len()) as i64);
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn hexists(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = hash_of(ctx.get(args.at(1)))
         .map(|hash| i64::from(hash.is_some_and(|hash| hash.get(args.at(2)).is_some())));
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn hstrlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = hash_of(ctx.get(args.at(1)))
         .map(|hash| hash.and_then(|hash| hash.get(args.at(2))).map_or(0, <[u8]>::len) as i64);
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn hscan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = scan(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn scan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

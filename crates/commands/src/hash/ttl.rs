@@ -65,7 +65,7 @@ pub(super) fn fields_at<'a>(
 /// `HTTL key FIELDS count field ...` and its variants, rounded up to `unit` milliseconds.
 fn ttl(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>, (unit, is_relative): (u64, bool)) {
     let outcome = times(ctx, args, unit, is_relative).map(|times| reply_numbers(reply, &times));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn times(ctx: &mut ReadCtx<'_>, args: Args<'_>, unit: u64, is_relative: bool) -> Outcome<Vec<i64>> {

@@ -63,12 +63,12 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn hset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, set_fields(ctx, args, "hset"));
+    answer_integer(set_fields(ctx, args, "hset"), reply);
 }
 
 fn hmset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = set_fields(ctx, args, "hmset").map(|_| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// Sets all fields; how many of them are new.
@@ -88,7 +88,7 @@ fn set_fields(ctx: &mut WriteCtx<'_>, args: Args<'_>, command: &'static str) -> 
 }
 
 fn hsetnx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, set_new_field(ctx, args).map(i64::from));
+    answer_integer(set_new_field(ctx, args).map(i64::from), reply);
 }
 
 fn set_new_field(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
@@ -103,7 +103,7 @@ fn set_new_field(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
 }
 
 fn hdel(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, delete_fields(ctx, args));
+    answer_integer(delete_fields(ctx, args), reply);
 }
 
 fn delete_fields(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

@@ -42,7 +42,7 @@ const SELFTEST_SEED: u64 = 1;
 
 fn pfdebug(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = debug(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn debug(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -103,5 +103,5 @@ fn decode(runs: &[u8]) -> Outcome<String> {
 
 fn pfselftest(_ctx: &mut SessionCtx<'_>, _args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = selftest::run(SELFTEST_SEED).map(|()| reply.ok());
-    answer(reply, outcome.map_err(CommandError::Echo));
+    answer(outcome.map_err(CommandError::Echo), reply);
 }

@@ -25,7 +25,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
 
 fn pfcount(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = if args.len() == 2 { count_one(ctx, args.at(1)) } else { count_union(ctx, args) };
-    answer_integer(reply, outcome.map(|count| count as i64));
+    answer_integer(outcome.map(|count| count as i64), reply);
 }
 
 fn count_one(ctx: &mut ReadCtx<'_>, key: &[u8]) -> Outcome<u64> {

@@ -44,7 +44,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 const BLOCK_BYTES: usize = 32;
 
 fn pfadd(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, add(ctx, args).map(i64::from));
+    answer_integer(add(ctx, args).map(i64::from), reply);
 }
 
 /// Adds the elements; whether anything has changed.
@@ -76,7 +76,7 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
 
 fn pfmerge(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = merge(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn merge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {

@@ -116,12 +116,12 @@ const BRPOPLPUSH: Blocking = Blocking { attempt: Run::Write(brpoplpush), wait: k
 
 fn blpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop_one(ctx, args, End::Left, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn brpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop_one(ctx, args, End::Right, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// Pops one element from the first list that exists.
@@ -140,18 +140,18 @@ fn pop_one(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, reply: &mut Reply<'
 
 fn blmpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop_first(ctx, args.tail(2), reply).map(|_| ());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn blmove(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let ends = End::parse(args.at(3)).and_then(|from| Ok((from, End::parse(args.at(4))?)));
     let outcome = ends.and_then(|ends| move_element(ctx, (args.at(1), args.at(2)), ends, reply));
-    answer(reply, outcome.map(|_| ()));
+    answer(outcome.map(|_| ()), reply);
 }
 
 fn brpoplpush(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = move_element(ctx, (args.at(1), args.at(2)), (End::Right, End::Left), reply);
-    answer(reply, outcome.map(|_| ()));
+    answer(outcome.map(|_| ()), reply);
 }
 
 /// The timeout is validated last.

@@ -93,19 +93,19 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn lpush(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, push(ctx, args, End::Left, true));
+    answer_integer(push(ctx, args, End::Left, true), reply);
 }
 
 fn rpush(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, push(ctx, args, End::Right, true));
+    answer_integer(push(ctx, args, End::Right, true), reply);
 }
 
 fn lpushx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, push(ctx, args, End::Left, false));
+    answer_integer(push(ctx, args, End::Left, false), reply);
 }
 
 fn rpushx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, push(ctx, args, End::Right, false));
+    answer_integer(push(ctx, args, End::Right, false), reply);
 }
 
 fn push(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, makes: bool) -> Outcome<i64> {
@@ -121,12 +121,12 @@ fn push(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, makes: bool) -> Outcom
 
 fn lpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop(ctx, args, (End::Left, "lpop"), reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn rpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop(ctx, args, (End::Right, "rpop"), reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn pop(
@@ -189,7 +189,7 @@ fn lmpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             reply.null_array();
         }
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// Pops from the first existing list, given `numkeys key ... LEFT|RIGHT [COUNT count]`. Returns false and

@@ -62,7 +62,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 fn lset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = set(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
@@ -74,7 +74,7 @@ fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
 }
 
 fn linsert(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, insert(ctx, args));
+    answer_integer(insert(ctx, args), reply);
 }
 
 fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -92,7 +92,7 @@ fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn lrem(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, remove(ctx, args));
+    answer_integer(remove(ctx, args), reply);
 }
 
 fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -140,7 +140,7 @@ fn runs_of(list: &ListRef<'_>, count: i64, element: &[u8]) -> Vec<(usize, usize)
 
 fn ltrim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = trim(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn trim(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {

@@ -62,12 +62,12 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 fn llen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = list_of(ctx.get(args.at(1))).map(|list| list.map_or(0, |list| list.len() as i64));
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn lrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_range(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -84,7 +84,7 @@ fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
 
 fn lindex(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_element(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reply_element(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -102,7 +102,7 @@ fn reply_element(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -
 
 fn lpos(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_positions(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// The options of LPOS.

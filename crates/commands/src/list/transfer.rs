@@ -64,7 +64,7 @@ fn answer_null(reply: &mut Reply<'_>, outcome: Outcome<bool>) {
             reply.null();
         }
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// Moves an element and answers with it; false if there is none, and nothing is written.

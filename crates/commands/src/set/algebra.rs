@@ -114,29 +114,29 @@ enum Operation {
 
 fn sinter(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = show(ctx, args, Operation::Intersection, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn sunion(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = show(ctx, args, Operation::Union, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn sdiff(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = show(ctx, args, Operation::Difference, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn sinterstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, store(ctx, args, Operation::Intersection));
+    answer_integer(store(ctx, args, Operation::Intersection), reply);
 }
 
 fn sunionstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, store(ctx, args, Operation::Union));
+    answer_integer(store(ctx, args, Operation::Union), reply);
 }
 
 fn sdiffstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, store(ctx, args, Operation::Difference));
+    answer_integer(store(ctx, args, Operation::Difference), reply);
 }
 
 fn show(ctx: &mut ReadCtx<'_>, args: Args<'_>, operation: Operation, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -171,7 +171,7 @@ fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>, operation: Operation) -> Outcom
 }
 
 fn sintercard(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, count_intersection(ctx, args));
+    answer_integer(count_intersection(ctx, args), reply);
 }
 
 fn count_intersection(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {

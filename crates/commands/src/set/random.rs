@@ -44,7 +44,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 fn srandmember(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = if args.len() == 2 { show_one(ctx, args, reply) } else { show_several(ctx, args, reply) };
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn show_one(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -73,7 +73,7 @@ fn show_several(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) ->
 
 fn spop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = if args.len() == 2 { take_one(ctx, args, reply) } else { take_several(ctx, args, reply) };
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn take_one(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -77,13 +77,13 @@ fn smembers(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             set.for_each(&mut |member| reply.bulk(member));
         }
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn sismember(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome =
         set_of(ctx.get(args.at(1))).map(|set| i64::from(set.is_some_and(|set| set.contains(args.at(2)))));
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn smismember(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -94,17 +94,17 @@ fn smismember(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             reply.integer(i64::from(set.is_some_and(|set| set.contains(member))));
         }
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn scard(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = set_of(ctx.get(args.at(1))).map(|set| set.map_or(0, |set| set.len()) as i64);
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn sscan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = scan(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn scan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -55,7 +55,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn sadd(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, add(ctx, args));
+    answer_integer(add(ctx, args), reply);
 }
 
 fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -70,7 +70,7 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn srem(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, remove(ctx, args));
+    answer_integer(remove(ctx, args), reply);
 }
 
 fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -85,7 +85,7 @@ fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn smove(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, move_member(ctx, args).map(i64::from));
+    answer_integer(move_member(ctx, args).map(i64::from), reply);
 }
 
 fn move_member(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {

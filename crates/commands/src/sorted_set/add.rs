@@ -142,12 +142,12 @@ impl<'a> Request<'a> {
 
 fn zadd(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = run(ctx, args, false, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn zincrby(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = run(ctx, args, true, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn run(ctx: &mut WriteCtx<'_>, args: Args<'_>, increments: bool, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -75,12 +75,12 @@ const BZMPOP: Blocking = Blocking {
 
 fn bzpopmin(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop_one(ctx, args, End::Lowest, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn bzpopmax(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop_one(ctx, args, End::Highest, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// Pops one member from the first sorted set that exists.
@@ -105,7 +105,7 @@ fn wait_of_bzmpop(args: Args<'_>) -> Result<Wait, String> {
 
 fn bzmpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop_from_first(ctx, args.tail(2), reply).map(|_| ());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn any_ready(ctx: &ReadCtx<'_>, keys: &[&[u8]]) -> bool {

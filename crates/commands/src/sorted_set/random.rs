@@ -23,7 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
 
 fn zrandmember(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = if args.len() == 2 { one(ctx, args, reply) } else { several(ctx, args, reply) };
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn one(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

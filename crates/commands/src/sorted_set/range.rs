@@ -160,7 +160,7 @@ impl<'a> Request<'a> {
 
 fn zrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = show(ctx, args, Fixed::default(), reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn zrevrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -186,7 +186,7 @@ fn zrevrangebylex(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) 
 fn show_fixed(ctx: &mut ReadCtx<'_>, args: Args<'_>, (by, reverse): (By, bool), reply: &mut Reply<'_>) {
     let fixed = Fixed { by: Some(by), reverse: Some(reverse), store: false };
     let outcome = show(ctx, args, fixed, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn show(ctx: &mut ReadCtx<'_>, args: Args<'_>, fixed: Fixed, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -205,7 +205,7 @@ fn show(ctx: &mut ReadCtx<'_>, args: Args<'_>, fixed: Fixed, reply: &mut Reply<'
 }
 
 fn zrangestore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, store(ctx, args));
+    answer_integer(store(ctx, args), reply);
 }
 
 fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

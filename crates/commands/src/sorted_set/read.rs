@@ -99,13 +99,13 @@ const READ_KEY: Keys = Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS)
 
 fn zcard(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = sorted_set_of(ctx.get(args.at(1))).map(|set| set.map_or(0, |set| set.len()) as i64);
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn zscore(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = sorted_set_of(ctx.get(args.at(1)))
         .map(|set| reply_score(reply, set.and_then(|set| set.score(args.at(2)))));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn zmscore(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -116,7 +116,7 @@ fn zmscore(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             reply_score(reply, set.and_then(|set| set.score(member)));
         }
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reply_score(reply: &mut Reply<'_>, score: Option<f64>) {
@@ -128,12 +128,12 @@ fn reply_score(reply: &mut Reply<'_>, score: Option<f64>) {
 
 fn zrank(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = rank(ctx, args, "zrank", reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn zrevrank(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = rank(ctx, args, "zrevrank", reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn rank(ctx: &mut ReadCtx<'_>, args: Args<'_>, command: &'static str, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -167,12 +167,12 @@ fn rank(ctx: &mut ReadCtx<'_>, args: Args<'_>, command: &'static str, reply: &mu
 
 fn zcount(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Selection::scores(args.at(2), args.at(3));
-    answer_integer(reply, outcome.and_then(|selection| count(ctx, args.at(1), selection)));
+    answer_integer(outcome.and_then(|selection| count(ctx, args.at(1), selection)), reply);
 }
 
 fn zlexcount(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Selection::members(args.at(2), args.at(3));
-    answer_integer(reply, outcome.and_then(|selection| count(ctx, args.at(1), selection)));
+    answer_integer(outcome.and_then(|selection| count(ctx, args.at(1), selection)), reply);
 }
 
 fn count(ctx: &mut ReadCtx<'_>, key: &[u8], selection: Selection<'_>) -> Outcome<i64> {
@@ -182,7 +182,7 @@ fn count(ctx: &mut ReadCtx<'_>, key: &[u8], selection: Selection<'_>) -> Outcome
 
 fn zscan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = scan(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn scan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

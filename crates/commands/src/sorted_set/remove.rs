@@ -100,7 +100,7 @@ const POP: Command = Command {
 };
 
 fn zrem(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, remove(ctx, args));
+    answer_integer(remove(ctx, args), reply);
 }
 
 fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -116,17 +116,17 @@ fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 
 fn zremrangebyrank(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Selection::ranks(args.at(2), args.at(3));
-    answer_integer(reply, outcome.and_then(|selection| remove_range(ctx, args.at(1), selection)));
+    answer_integer(outcome.and_then(|selection| remove_range(ctx, args.at(1), selection)), reply);
 }
 
 fn zremrangebyscore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Selection::scores(args.at(2), args.at(3));
-    answer_integer(reply, outcome.and_then(|selection| remove_range(ctx, args.at(1), selection)));
+    answer_integer(outcome.and_then(|selection| remove_range(ctx, args.at(1), selection)), reply);
 }
 
 fn zremrangebylex(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Selection::members(args.at(2), args.at(3));
-    answer_integer(reply, outcome.and_then(|selection| remove_range(ctx, args.at(1), selection)));
+    answer_integer(outcome.and_then(|selection| remove_range(ctx, args.at(1), selection)), reply);
 }
 
 fn remove_range(ctx: &mut WriteCtx<'_>, key: &[u8], selection: Selection<'_>) -> Outcome<i64> {
@@ -164,12 +164,12 @@ impl End {
 
 fn zpopmin(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop(ctx, args, End::Lowest, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn zpopmax(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop(ctx, args, End::Highest, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn pop(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -219,7 +219,7 @@ fn zmpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             reply.null_array();
         }
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// Pops from the first existing sorted set, given `numkeys key ... MIN|MAX [COUNT count]`. Returns false and

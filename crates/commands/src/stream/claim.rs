@@ -139,7 +139,7 @@ fn idle_min(args: Args<'_>, error: &'static str) -> Outcome<i64> {
 
 fn xclaim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = claim(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn claim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -206,7 +206,7 @@ fn claim_each(stream: &Stream, group: &Group, options: &Options, now: Wall, repl
 
 fn xautoclaim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = claim_next(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn claim_next(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -34,7 +34,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn xdel(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, delete(ctx, args));
+    answer_integer(delete(ctx, args), reply);
 }
 
 fn delete(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -53,7 +53,7 @@ fn delete(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 
 fn xsetid(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = set_id(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn set_id(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {

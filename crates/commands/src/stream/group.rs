@@ -126,7 +126,7 @@ pub(super) fn no_such_group(key: &[u8], group: &[u8]) -> CommandError {
 
 fn create(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = create_group(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn create_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
@@ -156,7 +156,7 @@ fn create_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
 
 fn set_id(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = set_group_id(ctx, args).map(|()| reply.ok());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn set_group_id(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
@@ -176,7 +176,7 @@ fn set_group_id(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
 }
 
 fn destroy(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, destroy_group(ctx, args));
+    answer_integer(destroy_group(ctx, args), reply);
 }
 
 fn destroy_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -189,7 +189,7 @@ fn destroy_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn create_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, add_consumer(ctx, args));
+    answer_integer(add_consumer(ctx, args), reply);
 }
 
 fn add_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -203,7 +203,7 @@ fn add_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn delete_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, remove_consumer(ctx, args));
+    answer_integer(remove_consumer(ctx, args), reply);
 }
 
 fn remove_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

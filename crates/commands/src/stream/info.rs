@@ -69,7 +69,7 @@ fn existing<'c>(ctx: &'c mut ReadCtx<'_>, key: &[u8]) -> Outcome<&'c Stream> {
 
 fn consumers(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_consumers(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reply_consumers(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -105,7 +105,7 @@ fn groups(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             reply_progress(reply, stream, group);
         }
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// Writes a group's progress.
@@ -125,7 +125,7 @@ fn reply_progress(reply: &mut Reply<'_>, stream: &Stream, group: &Group) {
 
 fn stream(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_stream(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reply_stream(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -41,7 +41,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn xack(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, acknowledge(ctx, args));
+    answer_integer(acknowledge(ctx, args), reply);
 }
 
 fn acknowledge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -60,7 +60,7 @@ fn acknowledge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 
 fn xpending(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_pending(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// Which pending entries XPENDING is to list.

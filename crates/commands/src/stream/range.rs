@@ -47,17 +47,17 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 fn xlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = stream_of(ctx.get(args.at(1))).map(|stream| stream.map_or(0, |stream| stream.len() as i64));
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn xrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_range(ctx, args, false, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn xrevrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_range(ctx, args, true, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, is_back: bool, reply: &mut Reply<'_>) -> Outcome<()> {

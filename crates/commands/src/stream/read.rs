@@ -200,7 +200,7 @@ impl Streams {
 
 fn xread(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = read(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn read(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -240,7 +240,7 @@ fn newest(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         start_of(stream_of(ctx.peek(key))?, BY_NOW)
     });
     let outcome = newest.map(|id| reply_id(reply, id));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn xread_ready(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> bool {
@@ -294,12 +294,12 @@ fn checked(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         From::checked(ctx.peek(key), (key, request.group), id).map(|_| id)
     });
     let outcome = id.map(|id| reply.bulk(id));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn xreadgroup(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = read_group(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn read_group(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -145,7 +145,7 @@ impl Options {
 
 fn xadd(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = add(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -204,5 +204,5 @@ fn xtrim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         stream_of(ctx.get(args.at(1)))?;
         options.trim(ctx, args.at(1))
     });
-    answer_integer(reply, outcome.map(|count| count as i64));
+    answer_integer(outcome.map(|count| count as i64), reply);
 }

@@ -65,7 +65,7 @@ pub(crate) fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) 
 #[inline]
 pub(crate) fn reply_entry(reply: &mut Reply<'_>, entry: Option<EntryRef<'_>>) {
     let outcome = reply_string(reply, entry);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn getdel(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -75,11 +75,11 @@ fn getdel(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     if found && outcome.is_ok() {
         ctx.remove(args.at(1));
     }
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn delifeq(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, delete_if_equal(ctx, args.at(1), args.at(2)).map(i64::from));
+    answer_integer(delete_if_equal(ctx, args.at(1), args.at(2)).map(i64::from), reply);
 }
 
 fn delete_if_equal(ctx: &mut WriteCtx<'_>, key: &[u8], expected: &[u8]) -> Outcome<bool> {
@@ -124,7 +124,7 @@ impl<'a> Change<'a> {
 
 fn getex(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Change::parse(args).and_then(|change| get_and_expire(ctx, args.at(1), change, reply));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn get_and_expire(

@@ -73,7 +73,7 @@ fn mset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn msetnx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, set_pairs_if_free(ctx, args));
+    answer_integer(set_pairs_if_free(ctx, args), reply);
 }
 
 fn set_pairs_if_free(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

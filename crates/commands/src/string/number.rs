@@ -64,23 +64,23 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn incr(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, add(ctx, args.at(1), 1));
+    answer_integer(add(ctx, args.at(1), 1), reply);
 }
 
 fn decr(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, add(ctx, args.at(1), -1));
+    answer_integer(add(ctx, args.at(1), -1), reply);
 }
 
 fn incrby(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = integer(args.at(2)).and_then(|by| add(ctx, args.at(1), by));
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn decrby(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = integer(args.at(2))
         .and_then(|by| by.checked_neg().ok_or(CommandError::Other("decrement would overflow")))
         .and_then(|by| add(ctx, args.at(1), by));
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 /// Adds `by` to the integer at `key` (0 if missing); the TTL stays.
@@ -104,7 +104,7 @@ fn add(ctx: &mut WriteCtx<'_>, key: &[u8], by: i64) -> Outcome<i64> {
 
 fn incrbyfloat(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = add_float(ctx, args.at(1), args.at(2)).map(|sum| reply.bulk(&sum));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn add_float(ctx: &mut WriteCtx<'_>, key: &[u8], by: &[u8]) -> Outcome<Vec<u8>> {

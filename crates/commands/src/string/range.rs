@@ -77,7 +77,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn append(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, append_bytes(ctx, args.at(1), args.at(2)));
+    answer_integer(append_bytes(ctx, args.at(1), args.at(2)), reply);
 }
 
 fn append_bytes(ctx: &mut WriteCtx<'_>, key: &[u8], bytes: &[u8]) -> Outcome<i64> {
@@ -104,11 +104,11 @@ fn strlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         None => Ok(0),
         Some(entry) => string_of(&entry).map(|string| string.len() as i64),
     };
-    answer_integer(reply, outcome);
+    answer_integer(outcome, reply);
 }
 
 fn setrange(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, overwrite(ctx, args));
+    answer_integer(overwrite(ctx, args), reply);
 }
 
 fn overwrite(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -129,7 +129,7 @@ fn overwrite(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 
 fn getrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_range(ctx, args, reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -148,7 +148,7 @@ pub(crate) fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>)
         return;
     }
     let outcome = Options::parse(args).and_then(|options| set_with(ctx, args, &options, reply));
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn set_with(
@@ -207,7 +207,7 @@ fn set_until(ctx: &mut WriteCtx<'_>, args: Args<'_>, deadline: Outcome<Wall>, re
         ctx.set_string(args.at(1), args.at(3), Some(at));
         reply.ok();
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn getset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -215,5 +215,5 @@ fn getset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     if outcome.is_ok() {
         ctx.set_string(args.at(1), args.at(2), None);
     }
-    answer(reply, outcome);
+    answer(outcome, reply);
 }

@@ -45,7 +45,7 @@ fn sort(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         reply.integer(store(ctx, key, &stored)?);
         Ok(())
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn sort_ro(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -60,7 +60,7 @@ fn sort_ro(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             show(&sorted, &request, look, reply);
             Ok(())
         });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// Stores the list, and gives its length; without elements the key is gone.

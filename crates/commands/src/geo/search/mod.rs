@@ -58,7 +58,7 @@ fn geosearch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 fn read(ctx: &mut ReadCtx<'_>, args: Args<'_>, form: Form, reply: &mut Reply<'_>) {
     let outcome = search(ctx.get(args.at(form.source())), args, form, reply).map(|_| ());
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn write(ctx: &mut WriteCtx<'_>, args: Args<'_>, form: Form, reply: &mut Reply<'_>) {
@@ -69,7 +69,7 @@ fn write(ctx: &mut WriteCtx<'_>, args: Args<'_>, form: Form, reply: &mut Reply<'
         }
         Ok(())
     });
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 /// Writes what is found, unless it is to be stored.

@@ -103,17 +103,17 @@ fn inputs<'e>(
 
 fn zunion(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = show(ctx, args, ("zunion", shown(Operation::Union)), reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn zinter(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = show(ctx, args, ("zinter", shown(Operation::Intersection)), reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn zdiff(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = show(ctx, args, ("zdiff", shown(Operation::Difference)), reply);
-    answer(reply, outcome);
+    answer(outcome, reply);
 }
 
 fn show(
@@ -134,7 +134,7 @@ fn show(
 }
 
 fn zintercard(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, count(ctx, args));
+    answer_integer(count(ctx, args), reply);
 }
 
 fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -151,15 +151,15 @@ fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn zunionstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, store(ctx, args, "zunionstore", stored(Operation::Union)));
+    answer_integer(store(ctx, args, "zunionstore", stored(Operation::Union)), reply);
 }
 
 fn zinterstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, store(ctx, args, "zinterstore", stored(Operation::Intersection)));
+    answer_integer(store(ctx, args, "zinterstore", stored(Operation::Intersection)), reply);
 }
 
 fn zdiffstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(reply, store(ctx, args, "zdiffstore", stored(Operation::Difference)));
+    answer_integer(store(ctx, args, "zdiffstore", stored(Operation::Difference)), reply);
 }
 
 fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>, command: &str, form: Form) -> Outcome<i64> {
