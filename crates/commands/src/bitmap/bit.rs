@@ -18,7 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.2.0",
         complexity: "O(1)",
         summary: "Sets or clears the bit at offset of the string value. Creates the key if it doesn't exist.",
-        run: Run::Write(setbit),
+        run: Run::Write(|ctx, args, reply| answer_integer(set_bit(ctx, args).map(i64::from), reply)),
         ..ROW
     },
     Command {
@@ -29,16 +29,12 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.2.0",
         complexity: "O(1)",
         summary: "Returns a bit value by offset.",
-        run: Run::Read(getbit),
+        run: Run::Read(|ctx, args, reply| answer_integer(bit_at(ctx, args).map(i64::from), reply)),
         ..ROW
     },
 ];
 
 const BAD_BIT: CommandError = CommandError::Other("bit is not an integer or out of range");
-
-fn setbit(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(set_bit(ctx, args).map(i64::from), reply);
-}
 
 /// Sets a bit and returns its old value.
 fn set_bit(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
@@ -70,10 +66,6 @@ fn set_bit(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
 /// The index of the byte that holds a bit, and the bit's mask.
 fn place(offset: u64) -> (usize, u8) {
     ((offset / 8) as usize, 128 >> (offset % 8))
-}
-
-fn getbit(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(bit_at(ctx, args).map(i64::from), reply);
 }
 
 fn bit_at(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<bool> {

@@ -20,7 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     complexity: "O(N)",
     summary: "Performs bitwise operations on multiple strings, and stores the result.",
     event: EventRule::OWN.named("set"),
-    run: Run::Write(bitop),
+    run: Run::Write(|ctx, args, reply| answer_integer(store_combined(ctx, args), reply)),
     ..ROW
 }];
 
@@ -63,10 +63,6 @@ impl Operation {
             Operation::Not => pairs.for_each(|(byte, other)| *byte = !other),
         }
     }
-}
-
-fn bitop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(store_combined(ctx, args), reply);
 }
 
 fn store_combined(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

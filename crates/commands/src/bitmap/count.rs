@@ -18,7 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.6.0",
         complexity: "O(N)",
         summary: "Counts the number of set bits (population counting) in a string.",
-        run: Run::Read(bitcount),
+        run: Run::Read(|ctx, args, reply| answer_integer(count(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -29,7 +29,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.8.7",
         complexity: "O(N)",
         summary: "Finds the first set (1) or clear (0) bit in a string.",
-        run: Run::Read(bitpos),
+        run: Run::Read(|ctx, args, reply| answer_integer(position(ctx, args), reply)),
         ..ROW
     },
 ];
@@ -82,10 +82,6 @@ impl Part {
     }
 }
 
-fn bitcount(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(count(ctx, args), reply);
-}
-
 fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let Some(entry) = ctx.get(args.at(1)) else { return Ok(0) };
     let string = string_of(&entry)?;
@@ -104,10 +100,6 @@ fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let mut text = [0; INTEGER_TEXT_BYTES_MAX];
     let bytes = string.as_bytes(&mut text);
     Ok(part.range(bytes).map_or(0, |range| bits::count(bytes, range) as i64))
-}
-
-fn bitpos(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(position(ctx, args), reply);
 }
 
 fn position(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {

@@ -28,7 +28,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Performs arbitrary bitfield integer operations on strings.",
         event: EventRule::OWN.named("setbit"),
         permission: Permission::WritesUnlessGets,
-        run: Run::Write(bitfield),
+        run: Run::Write(|ctx, args, reply| answer(run_all(ctx, args, reply), reply)),
         ..ROW
     },
     Command {
@@ -39,7 +39,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "6.0.0",
         complexity: "O(1) for each subcommand specified",
         summary: "Performs arbitrary read-only bitfield integer operations on strings.",
-        run: Run::Read(bitfield_ro),
+        run: Run::Read(|ctx, args, reply| answer(read_fields(ctx, args, reply), reply)),
         ..ROW
     },
 ];
@@ -151,11 +151,6 @@ fn parse_overflow(word: &[u8]) -> Outcome<Overflow> {
     }
 }
 
-fn bitfield_ro(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = read_fields(ctx, args, reply);
-    answer(outcome, reply);
-}
-
 fn read_fields(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let operations = parse(args)?;
     if operations.iter().any(|operation| operation.writes()) {
@@ -172,11 +167,6 @@ fn read_fields(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
         reply.integer(operation.read(Window::of(bytes, operation.at())));
     }
     Ok(())
-}
-
-fn bitfield(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = run_all(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 fn run_all(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

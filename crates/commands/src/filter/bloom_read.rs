@@ -44,7 +44,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         flags: READING,
         complexity: "O(1)",
         summary: "Returns information about a Bloom Filter",
-        run: Run::Read(info),
+        run: Run::Read(|ctx, args, reply| answer(describe(ctx, args, reply), reply)),
         ..BLOOM_ROW
     },
 ];
@@ -80,11 +80,6 @@ fn card(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
-}
-
-fn info(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = describe(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 /// The lines of BF.INFO: option, name.

@@ -58,7 +58,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Copies the value of a key to a new key.",
         event: EventRule::OWN.named("copy_to"),
         cross_shard: CrossShard::CopiesToDb(destination_of_copy),
-        run: Run::Write(copy),
+        run: Run::Write(|ctx, args, reply| answer_integer(copy_key(ctx, args).map(i64::from), reply)),
         ..ROW
     },
     Command {
@@ -71,7 +71,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Moves a key to another database.",
         event: EventRule::key_move("move_from", "move_to"),
         properties: Properties::WAKES_CLIENTS,
-        run: Run::Write(move_key),
+        run: Run::Write(|ctx, args, reply| answer_integer(move_to(ctx, args).map(i64::from), reply)),
         ..ROW
     },
 ];
@@ -140,10 +140,6 @@ fn rename_key(ctx: &mut WriteCtx<'_>, args: Args<'_>, only_free: bool) -> Outcom
     Ok(true)
 }
 
-fn copy(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(copy_key(ctx, args).map(i64::from), reply);
-}
-
 /// The database that COPY copies to, if its arguments say so.
 pub(crate) fn destination_of_copy(args: Args<'_>) -> Option<u8> {
     let at = args.tail(3).iter().position(|word| word.eq_ignore_ascii_case(b"db"))?;
@@ -172,10 +168,6 @@ fn copy_key(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     }
     taken.set(ctx, db, to)?;
     Ok(true)
-}
-
-fn move_key(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(move_to(ctx, args).map(i64::from), reply);
 }
 
 fn move_to(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {

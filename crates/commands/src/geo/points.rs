@@ -20,7 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
         summary: "Adds one or more members to a geospatial index. The key is created if it doesn't exist.",
         event: EventRule::OWN.named("zadd"),
-        run: Run::Write(geoadd),
+        run: Run::Write(|ctx, args, reply| answer_integer(add_positions(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -28,7 +28,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         arity: -4,
         complexity: "O(1)",
         summary: "Returns the distance between two members of a geospatial index.",
-        run: Run::Read(geodist),
+        run: Run::Read(|ctx, args, reply| answer(show_distance(ctx, args, reply), reply)),
         ..READ
     },
     Command {
@@ -56,10 +56,6 @@ const READ: Command = Command {
     ..ROW
 };
 
-fn geoadd(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(add_positions(ctx, args), reply);
-}
-
 fn add_positions(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (mut conditions, mut with_changed) = (Conditions::default(), false);
     let mut words = args.tail(2);
@@ -85,11 +81,6 @@ fn add_positions(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         elements.push((cell::score_of(position), triple[2]));
     }
     Ok(add(ctx, args.at(1), &elements, conditions)?.count(with_changed))
-}
-
-fn geodist(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = show_distance(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 fn show_distance(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

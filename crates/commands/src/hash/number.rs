@@ -18,7 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(1)",
         summary: "Increments the integer value of a field in a hash by a number. Uses 0 as initial value if the field doesn't exist.",
-        run: Run::Write(hincrby),
+        run: Run::Write(|ctx, args, reply| answer_integer(add(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -33,10 +33,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         ..ROW
     },
 ];
-
-fn hincrby(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(add(ctx, args), reply);
-}
 
 fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (key, field, by) = (args.at(1), args.at(2), integer(args.at(3))?);

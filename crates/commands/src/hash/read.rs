@@ -101,7 +101,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.",
         summary: "Iterates over fields and values of a hash.",
         tips: &["nondeterministic_output"],
-        run: Run::Read(hscan),
+        run: Run::Read(|ctx, args, reply| answer(scan(ctx, args, reply), reply)),
         ..BASE
     },
 ];
@@ -181,11 +181,6 @@ fn hstrlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = hash_of(ctx.get(args.at(1)))
         .map(|hash| hash.and_then(|hash| hash.get(args.at(2))).map_or(0, <[u8]>::len) as i64);
     answer_integer(outcome, reply);
-}
-
-fn hscan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = scan(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 fn scan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -19,7 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the command is called with multiple field/value pairs.",
         summary: "Creates or modifies the value of a field in a hash.",
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Write(hset),
+        run: Run::Write(|ctx, args, reply| answer_integer(set_fields(ctx, args, "hset"), reply)),
         ..ROW
     },
     Command {
@@ -44,7 +44,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Sets the value of a field in a hash only when the field doesn't exist.",
         event: EventRule::OWN.named("hset"),
-        run: Run::Write(hsetnx),
+        run: Run::Write(|ctx, args, reply| answer_integer(set_new_field(ctx, args).map(i64::from), reply)),
         ..ROW
     },
     Command {
@@ -57,14 +57,10 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Deletes one or more fields and their values from a hash. Deletes the hash if no fields remain.",
         event: EventRule::TAKES,
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Write(hdel),
+        run: Run::Write(|ctx, args, reply| answer_integer(delete_fields(ctx, args), reply)),
         ..ROW
     },
 ];
-
-fn hset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(set_fields(ctx, args, "hset"), reply);
-}
 
 fn hmset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = set_fields(ctx, args, "hmset").map(|_| reply.ok());
@@ -87,10 +83,6 @@ fn set_fields(ctx: &mut WriteCtx<'_>, args: Args<'_>, command: &'static str) -> 
     Ok(created as i64)
 }
 
-fn hsetnx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(set_new_field(ctx, args).map(i64::from), reply);
-}
-
 fn set_new_field(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let (key, field) = (args.at(1), args.at(2));
     let hash = hash_of(ctx.get(key))?;
@@ -100,10 +92,6 @@ fn set_new_field(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let exists = hash.is_some();
     ctx.put_elements(key, (Kind::Hash, exists), args.tail(2));
     Ok(true)
-}
-
-fn hdel(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(delete_fields(ctx, args), reply);
 }
 
 fn delete_fields(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

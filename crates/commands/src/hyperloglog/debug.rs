@@ -21,7 +21,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "N/A",
         summary: "Internal commands for debugging HyperLogLog values.",
         event: EventRule::SILENT,
-        run: Run::Write(pfdebug),
+        run: Run::Write(|ctx, args, reply| answer(debug(ctx, args, reply), reply)),
         ..ROW
     },
     Command {
@@ -39,11 +39,6 @@ const NO_SUCH_KEY: CommandError = CommandError::Other("The specified key does no
 const NOT_SPARSE: CommandError = CommandError::Other("HLL encoding is not sparse");
 /// Arbitrary but fixed, so that a failure can be reproduced.
 const SELFTEST_SEED: u64 = 1;
-
-fn pfdebug(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = debug(ctx, args, reply);
-    answer(outcome, reply);
-}
 
 fn debug(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let key = args.at(2);

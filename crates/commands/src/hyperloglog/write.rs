@@ -21,7 +21,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) to add every element.",
         summary: "Adds elements to a HyperLogLog key. Creates the key if it doesn't exist.",
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Write(pfadd),
+        run: Run::Write(|ctx, args, reply| answer_integer(add(ctx, args).map(i64::from), reply)),
         ..ROW
     },
     Command {
@@ -42,10 +42,6 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 /// Differences that are closer than this go into one splice.
 const BLOCK_BYTES: usize = 32;
-
-fn pfadd(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(add(ctx, args).map(i64::from), reply);
-}
 
 /// Adds the elements; whether anything has changed.
 fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {

@@ -86,7 +86,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 const BLPOP: Blocking = Blocking {
-    attempt: Run::Write(blpop),
+    attempt: Run::Write(|ctx, args, reply| answer(pop_one(ctx, args, End::Left, reply), reply)),
     wait: keys_then_timeout,
     ready: any_key_ready,
     nothing: null_array,
@@ -113,11 +113,6 @@ const BLMOVE: Blocking = Blocking {
     ..BLPOP
 };
 const BRPOPLPUSH: Blocking = Blocking { attempt: Run::Write(brpoplpush), wait: keys_then_timeout, ..BLMOVE };
-
-fn blpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = pop_one(ctx, args, End::Left, reply);
-    answer(outcome, reply);
-}
 
 fn brpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop_one(ctx, args, End::Right, reply);

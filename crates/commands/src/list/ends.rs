@@ -36,14 +36,14 @@ pub(crate) const COMMANDS: &[Command] = &[
         name: "lpush",
         since: "1.0.0",
         summary: "Prepends one or more elements to a list. Creates the key if it doesn't exist.",
-        run: Run::Write(lpush),
+        run: Run::Write(|ctx, args, reply| answer_integer(push(ctx, args, End::Left, true), reply)),
         ..PUSH
     },
     Command {
         name: "rpush",
         since: "1.0.0",
         summary: "Appends one or more elements to a list. Creates the key if it doesn't exist.",
-        run: Run::Write(rpush),
+        run: Run::Write(|ctx, args, reply| answer_integer(push(ctx, args, End::Right, true), reply)),
         ..PUSH
     },
     Command {
@@ -51,7 +51,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.2.0",
         summary: "Prepends one or more elements to a list only when the list exists.",
         event: EventRule::TAKES.named("lpush"),
-        run: Run::Write(lpushx),
+        run: Run::Write(|ctx, args, reply| answer_integer(push(ctx, args, End::Left, false), reply)),
         ..PUSH
     },
     Command {
@@ -59,7 +59,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.2.0",
         summary: "Appends an element to a list only when the list exists.",
         event: EventRule::TAKES.named("rpush"),
-        run: Run::Write(rpushx),
+        run: Run::Write(|ctx, args, reply| answer_integer(push(ctx, args, End::Right, false), reply)),
         ..PUSH
     },
     Command {
@@ -91,22 +91,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         ..ROW
     },
 ];
-
-fn lpush(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(push(ctx, args, End::Left, true), reply);
-}
-
-fn rpush(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(push(ctx, args, End::Right, true), reply);
-}
-
-fn lpushx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(push(ctx, args, End::Left, false), reply);
-}
-
-fn rpushx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(push(ctx, args, End::Right, false), reply);
-}
 
 fn push(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, makes: bool) -> Outcome<i64> {
     let key = args.at(1);

@@ -32,7 +32,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             means that inserting somewhere on the left end on the list (head) can be considered O(1) and \
             inserting somewhere on the right end (tail) is O(N).",
         summary: "Inserts an element before or after another element in a list.",
-        run: Run::Write(linsert),
+        run: Run::Write(|ctx, args, reply| answer_integer(insert(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -43,7 +43,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N+M) where N is the length of the list and M is the number of elements removed.",
         summary: "Removes elements from a list. Deletes the list if the last element was removed.",
-        run: Run::Write(lrem),
+        run: Run::Write(|ctx, args, reply| answer_integer(remove(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -73,10 +73,6 @@ fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     Ok(())
 }
 
-fn linsert(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(insert(ctx, args), reply);
-}
-
 fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (key, pivot, element) = (args.at(1), args.at(3), args.at(4));
     let behind = match args.at(2) {
@@ -89,10 +85,6 @@ fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let mut found = Found::of(&list);
     found.splice(ctx, key, (index + behind, 0), &[element]);
     Ok(found.len as i64)
-}
-
-fn lrem(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(remove(ctx, args), reply);
 }
 
 fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

@@ -30,7 +30,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(S+N) where S is the distance of start offset from HEAD for small lists, from nearest \
             end (HEAD or TAIL) for large lists; and N is the number of elements in the specified range.",
         summary: "Returns a range of elements from a list.",
-        run: Run::Read(lrange),
+        run: Run::Read(|ctx, args, reply| answer(reply_range(ctx, args, reply), reply)),
         ..ROW
     },
     Command {
@@ -42,7 +42,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) where N is the number of elements to traverse to get to the element at index. \
             This makes asking for the first or the last element of the list O(1).",
         summary: "Returns an element from a list by its index.",
-        run: Run::Read(lindex),
+        run: Run::Read(|ctx, args, reply| answer(reply_element(ctx, args, reply), reply)),
         ..ROW
     },
     Command {
@@ -55,7 +55,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             searching for elements near the head or the tail of the list, or when the MAXLEN option is \
             provided, the command may run in constant time.",
         summary: "Returns the index of matching elements in a list.",
-        run: Run::Read(lpos),
+        run: Run::Read(|ctx, args, reply| answer(reply_positions(ctx, args, reply), reply)),
         ..ROW
     },
 ];
@@ -63,11 +63,6 @@ pub(crate) const COMMANDS: &[Command] = &[
 fn llen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = list_of(ctx.get(args.at(1))).map(|list| list.map_or(0, |list| list.len() as i64));
     answer_integer(outcome, reply);
-}
-
-fn lrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = reply_range(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -82,11 +77,6 @@ fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
     Ok(())
 }
 
-fn lindex(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = reply_element(ctx, args, reply);
-    answer(outcome, reply);
-}
-
 fn reply_element(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let Some(list) = list_of(ctx.get(args.at(1)))? else {
         reply.null();
@@ -98,11 +88,6 @@ fn reply_element(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -
         Some(element) => reply.bulk(element),
     }
     Ok(())
-}
-
-fn lpos(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = reply_positions(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 /// The options of LPOS.

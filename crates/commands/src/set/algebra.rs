@@ -22,7 +22,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.",
         summary: "Returns the intersect of multiple sets.",
         tips: &["nondeterministic_output_order"],
-        run: Run::Read(sinter),
+        run: Run::Read(|ctx, args, reply| answer(show(ctx, args, Operation::Intersection, reply), reply)),
         ..ROW
     },
     Command {
@@ -33,7 +33,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.",
         summary: "Returns the number of members of the intersect of multiple sets.",
-        run: Run::Read(sintercard),
+        run: Run::Read(|ctx, args, reply| answer_integer(count_intersection(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -45,7 +45,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) where N is the total number of elements in all given sets.",
         summary: "Returns the union of multiple sets.",
         tips: &["nondeterministic_output_order"],
-        run: Run::Read(sunion),
+        run: Run::Read(|ctx, args, reply| answer(show(ctx, args, Operation::Union, reply), reply)),
         ..ROW
     },
     Command {
@@ -57,7 +57,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) where N is the total number of elements in all given sets.",
         summary: "Returns the difference of multiple sets.",
         tips: &["nondeterministic_output_order"],
-        run: Run::Read(sdiff),
+        run: Run::Read(|ctx, args, reply| answer(show(ctx, args, Operation::Difference, reply), reply)),
         ..ROW
     },
     Command {
@@ -71,7 +71,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.",
         summary: "Stores the intersect of multiple sets in a key.",
-        run: Run::Write(sinterstore),
+        run: Run::Write(|ctx, args, reply| answer_integer(store(ctx, args, Operation::Intersection), reply)),
         ..ROW
     },
     Command {
@@ -85,7 +85,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N) where N is the total number of elements in all given sets.",
         summary: "Stores the union of multiple sets in a key.",
-        run: Run::Write(sunionstore),
+        run: Run::Write(|ctx, args, reply| answer_integer(store(ctx, args, Operation::Union), reply)),
         ..ROW
     },
     Command {
@@ -99,7 +99,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N) where N is the total number of elements in all given sets.",
         summary: "Stores the difference of multiple sets in a key.",
-        run: Run::Write(sdiffstore),
+        run: Run::Write(|ctx, args, reply| answer_integer(store(ctx, args, Operation::Difference), reply)),
         ..ROW
     },
 ];
@@ -110,33 +110,6 @@ enum Operation {
     Intersection,
     Union,
     Difference,
-}
-
-fn sinter(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = show(ctx, args, Operation::Intersection, reply);
-    answer(outcome, reply);
-}
-
-fn sunion(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = show(ctx, args, Operation::Union, reply);
-    answer(outcome, reply);
-}
-
-fn sdiff(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = show(ctx, args, Operation::Difference, reply);
-    answer(outcome, reply);
-}
-
-fn sinterstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(store(ctx, args, Operation::Intersection), reply);
-}
-
-fn sunionstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(store(ctx, args, Operation::Union), reply);
-}
-
-fn sdiffstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(store(ctx, args, Operation::Difference), reply);
 }
 
 fn show(ctx: &mut ReadCtx<'_>, args: Args<'_>, operation: Operation, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -168,10 +141,6 @@ fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>, operation: Operation) -> Outcom
     });
     ctx.store_collection(args.at(1), Kind::Set, elements.elements())?;
     Ok(count)
-}
-
-fn sintercard(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(count_intersection(ctx, args), reply);
 }
 
 fn count_intersection(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {

@@ -65,7 +65,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.",
         summary: "Iterates over members of a set.",
         tips: &["nondeterministic_output"],
-        run: Run::Read(sscan),
+        run: Run::Read(|ctx, args, reply| answer(scan(ctx, args, reply), reply)),
         ..ROW
     },
 ];
@@ -100,11 +100,6 @@ fn smismember(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 fn scard(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = set_of(ctx.get(args.at(1))).map(|set| set.map_or(0, |set| set.len()) as i64);
     answer_integer(outcome, reply);
-}
-
-fn sscan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = scan(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 fn scan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

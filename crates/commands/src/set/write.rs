@@ -20,7 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments.",
         summary: "Adds one or more members to a set. Creates the key if it doesn't exist.",
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Write(sadd),
+        run: Run::Write(|ctx, args, reply| answer_integer(add(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -33,7 +33,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Removes one or more members from a set. Deletes the set if the last member was removed.",
         event: EventRule::TAKES,
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Write(srem),
+        run: Run::Write(|ctx, args, reply| answer_integer(remove(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -49,14 +49,10 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Moves a member from one set to another.",
         event: EventRule::TAKES.computed(|_, effect| if adds(effect) { "sadd" } else { "srem" }),
         cross_shard: CrossShard::SetMove,
-        run: Run::Write(smove),
+        run: Run::Write(|ctx, args, reply| answer_integer(move_member(ctx, args).map(i64::from), reply)),
         ..ROW
     },
 ];
-
-fn sadd(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(add(ctx, args), reply);
-}
 
 fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let key = args.at(1);
@@ -69,10 +65,6 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     Ok(members.len() as i64)
 }
 
-fn srem(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(remove(ctx, args), reply);
-}
-
 fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let key = args.at(1);
     let Some(set) = set_of(ctx.get(key))? else { return Ok(0) };
@@ -82,10 +74,6 @@ fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         ctx.drop_elements(key, Kind::Set, &members, len);
     }
     Ok(members.len() as i64)
-}
-
-fn smove(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(move_member(ctx, args).map(i64::from), reply);
 }
 
 fn move_member(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {

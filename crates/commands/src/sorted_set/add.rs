@@ -23,7 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Adds one or more members to a sorted set, or updates their scores. Creates the key if it doesn't exist.",
         event: EventRule::OWN.computed(zadd_event),
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Write(zadd),
+        run: Run::Write(|ctx, args, reply| answer(run(ctx, args, false, reply), reply)),
         ..ROW
     },
     Command {
@@ -36,7 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Increments the score of a member in a sorted set.",
         event: EventRule::OWN.named("zincr"),
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Write(zincrby),
+        run: Run::Write(|ctx, args, reply| answer(run(ctx, args, true, reply), reply)),
         ..ROW
     },
 ];
@@ -138,16 +138,6 @@ impl<'a> Request<'a> {
         let option = options.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
         option.map(|(_, set)| *set = true).is_some()
     }
-}
-
-fn zadd(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = run(ctx, args, false, reply);
-    answer(outcome, reply);
-}
-
-fn zincrby(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = run(ctx, args, true, reply);
-    answer(outcome, reply);
 }
 
 fn run(ctx: &mut WriteCtx<'_>, args: Args<'_>, increments: bool, reply: &mut Reply<'_>) -> Outcome<()> {

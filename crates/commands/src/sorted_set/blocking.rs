@@ -51,7 +51,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 const BZPOPMIN: Blocking = Blocking {
-    attempt: Run::Write(bzpopmin),
+    attempt: Run::Write(|ctx, args, reply| answer(pop_one(ctx, args, End::Lowest, reply), reply)),
     wait: keys_then_timeout,
     // Look up only the keys: the last argument is the timeout, whose partition is not locked.
     ready: |ctx, args| any_ready(ctx, &args.tail(1)[..args.len() - 2]),
@@ -72,11 +72,6 @@ const BZMPOP: Blocking = Blocking {
     on_some: Some(on_some_counted),
     ..BZPOPMIN
 };
-
-fn bzpopmin(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = pop_one(ctx, args, End::Lowest, reply);
-    answer(outcome, reply);
-}
 
 fn bzpopmax(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop_one(ctx, args, End::Highest, reply);

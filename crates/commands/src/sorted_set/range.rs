@@ -66,7 +66,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements stored into the destination key.",
         summary: "Stores a range of members from sorted set in a key.",
-        run: Run::Write(zrangestore),
+        run: Run::Write(|ctx, args, reply| answer_integer(store(ctx, args), reply)),
         ..ROW
     },
 ];
@@ -202,10 +202,6 @@ fn show(ctx: &mut ReadCtx<'_>, args: Args<'_>, fixed: Fixed, reply: &mut Reply<'
         reply_scored(reply, entries, request.with_scores);
     }
     Ok(())
-}
-
-fn zrangestore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(store(ctx, args), reply);
 }
 
 fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

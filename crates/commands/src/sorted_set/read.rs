@@ -50,7 +50,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(log(N))",
         summary: "Returns the index of a member in a sorted set ordered by ascending scores.",
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Read(zrank),
+        run: Run::Read(|ctx, args, reply| answer(rank(ctx, args, "zrank", reply), reply)),
         ..BASE
     },
     Command {
@@ -60,7 +60,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(log(N))",
         summary: "Returns the index of a member in a sorted set ordered by descending scores.",
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Read(zrevrank),
+        run: Run::Read(|ctx, args, reply| answer(rank(ctx, args, "zrevrank", reply), reply)),
         ..BASE
     },
     Command {
@@ -89,7 +89,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to return back to 0. N is the number of elements inside the collection.",
         summary: "Iterates over members and scores of a sorted set.",
         tips: &["nondeterministic_output"],
-        run: Run::Read(zscan),
+        run: Run::Read(|ctx, args, reply| answer(scan(ctx, args, reply), reply)),
         ..BASE
     },
 ];
@@ -124,16 +124,6 @@ fn reply_score(reply: &mut Reply<'_>, score: Option<f64>) {
         Some(score) => reply.double(score),
         None => reply.null(),
     }
-}
-
-fn zrank(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = rank(ctx, args, "zrank", reply);
-    answer(outcome, reply);
-}
-
-fn zrevrank(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = rank(ctx, args, "zrevrank", reply);
-    answer(outcome, reply);
 }
 
 fn rank(ctx: &mut ReadCtx<'_>, args: Args<'_>, command: &'static str, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -178,11 +168,6 @@ fn zlexcount(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 fn count(ctx: &mut ReadCtx<'_>, key: &[u8], selection: Selection<'_>) -> Outcome<i64> {
     let set = sorted_set_of(ctx.get(key))?;
     Ok(set.map_or(0, |set| selection.resolve(set, false).len()) as i64)
-}
-
-fn zscan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = scan(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 fn scan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -25,7 +25,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Removes one or more members from a sorted set. Deletes the sorted set if all members were removed.",
         event: EventRule::TAKES,
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Write(zrem),
+        run: Run::Write(|ctx, args, reply| answer_integer(remove(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -57,7 +57,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Returns the lowest-scoring members from a sorted set after removing them. Deletes the sorted set if the last member was popped.",
         event: EventRule::TAKES,
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Write(zpopmin),
+        run: Run::Write(|ctx, args, reply| answer(pop(ctx, args, End::Lowest, reply), reply)),
         ..POP
     },
     Command {
@@ -65,7 +65,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Returns the highest-scoring members from a sorted set after removing them. Deletes the sorted set if the last member was popped.",
         event: EventRule::TAKES,
         properties: Properties::USUALLY_CONSTANT_TIME,
-        run: Run::Write(zpopmax),
+        run: Run::Write(|ctx, args, reply| answer(pop(ctx, args, End::Highest, reply), reply)),
         ..POP
     },
     Command {
@@ -98,10 +98,6 @@ const POP: Command = Command {
     complexity: "O(log(N)*M) with N being the number of elements in the sorted set, and M being the number of elements popped.",
     ..ROW
 };
-
-fn zrem(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(remove(ctx, args), reply);
-}
 
 fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let key = args.at(1);
@@ -160,16 +156,6 @@ impl End {
             End::Highest => len - count..len,
         }
     }
-}
-
-fn zpopmin(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = pop(ctx, args, End::Lowest, reply);
-    answer(outcome, reply);
-}
-
-fn zpopmax(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = pop(ctx, args, End::Highest, reply);
-    answer(outcome, reply);
 }
 
 fn pop(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, reply: &mut Reply<'_>) -> Outcome<()> {

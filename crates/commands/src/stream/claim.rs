@@ -24,7 +24,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             delivered a consumer group member.",
         tips: &["nondeterministic_output"],
         event: EventRule { adds_consumer: true, ..EventRule::OWN },
-        run: Run::Write(xclaim),
+        run: Run::Write(|ctx, args, reply| answer(claim(ctx, args, reply), reply)),
         ..ROW
     },
     Command {
@@ -38,7 +38,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             delivered to as consumer group member.",
         tips: &["nondeterministic_output"],
         event: EventRule { adds_consumer: true, ..EventRule::OWN },
-        run: Run::Write(xautoclaim),
+        run: Run::Write(|ctx, args, reply| answer(claim_next(ctx, args, reply), reply)),
         ..ROW
     },
 ];
@@ -137,11 +137,6 @@ fn idle_min(args: Args<'_>, error: &'static str) -> Outcome<i64> {
     protocol::parse_i64(args.at(4)).map(|idle| idle.max(0)).ok_or(CommandError::Other(error))
 }
 
-fn xclaim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = claim(ctx, args, reply);
-    answer(outcome, reply);
-}
-
 fn claim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let (now, key, name, consumer) = (ctx.now, args.at(1), args.at(2), args.at(3));
     let (stream, group) = group_of(ctx.get(key), (key, name))?;
@@ -202,11 +197,6 @@ fn claim_each(stream: &Stream, group: &Group, options: &Options, now: Wall, repl
     }
     reply.array_end(begin, len);
     claim
-}
-
-fn xautoclaim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = claim_next(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 fn claim_next(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

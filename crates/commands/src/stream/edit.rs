@@ -17,7 +17,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "5.0.0",
         complexity: "O(1) for each single item to delete in the stream, regardless of the stream size.",
         summary: "Returns the number of messages after removing them from a stream.",
-        run: Run::Write(xdel),
+        run: Run::Write(|ctx, args, reply| answer_integer(delete(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -32,10 +32,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         ..ROW
     },
 ];
-
-fn xdel(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(delete(ctx, args), reply);
-}
 
 fn delete(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let key = args.at(1);

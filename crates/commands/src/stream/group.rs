@@ -44,7 +44,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "6.2.0",
         summary: "Creates a consumer in a consumer group.",
         event: EventRule { adds_consumer: true, ..EventRule::OWN },
-        run: Run::Write(create_consumer),
+        run: Run::Write(|ctx, args, reply| answer_integer(add_consumer(ctx, args), reply)),
         ..BASE
     },
     Command {
@@ -52,7 +52,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: 5,
         keys: Keys(&[KeySpec::at(2, KeyFlags::RW.with(KeyFlags::DELETE))]),
         summary: "Deletes a consumer from a consumer group.",
-        run: Run::Write(delete_consumer),
+        run: Run::Write(|ctx, args, reply| answer_integer(remove_consumer(ctx, args), reply)),
         ..BASE
     },
     Command {
@@ -61,7 +61,7 @@ const SUBCOMMANDS: &[Command] = &[
         keys: Keys(&[KeySpec::at(2, KeyFlags::RW.with(KeyFlags::DELETE))]),
         complexity: "O(N) where N is the number of entries in the group's pending entries list (PEL).",
         summary: "Destroys a consumer group.",
-        run: Run::Write(destroy),
+        run: Run::Write(|ctx, args, reply| answer_integer(destroy_group(ctx, args), reply)),
         ..BASE
     },
     ROW.help("xgroup|help", "5.0.0", help),
@@ -175,10 +175,6 @@ fn set_group_id(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     Ok(())
 }
 
-fn destroy(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(destroy_group(ctx, args), reply);
-}
-
 fn destroy_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (key, group) = (args.at(2), args.at(3));
     let is_there = stream_of(ctx.get(key))?.ok_or(MISSING)?.group(group).is_some();
@@ -186,10 +182,6 @@ fn destroy_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         change(ctx, key, StreamChange::RemoveGroup { group });
     }
     Ok(i64::from(is_there))
-}
-
-fn create_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(add_consumer(ctx, args), reply);
 }
 
 fn add_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -200,10 +192,6 @@ fn add_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         change(ctx, key, StreamChange::PutConsumer { group, consumer, seen: now, active: None });
     }
     Ok(i64::from(is_new))
-}
-
-fn delete_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(remove_consumer(ctx, args), reply);
 }
 
 fn remove_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

@@ -39,7 +39,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: 4,
         summary: "Returns a list of the consumers in a consumer group.",
         tips: &["nondeterministic_output"],
-        run: Run::Read(consumers),
+        run: Run::Read(|ctx, args, reply| answer(reply_consumers(ctx, args, reply), reply)),
         ..BASE
     },
     Command {
@@ -65,11 +65,6 @@ const COUNT_DEFAULT: usize = 10;
 /// The stream that a key has to hold.
 fn existing<'c>(ctx: &'c mut ReadCtx<'_>, key: &[u8]) -> Outcome<&'c Stream> {
     stream_of(ctx.get(key))?.ok_or(CommandError::NoSuchKey)
-}
-
-fn consumers(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = reply_consumers(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 fn reply_consumers(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

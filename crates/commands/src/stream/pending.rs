@@ -20,7 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) for each message ID processed.",
         summary: "Returns the number of messages that were successfully acknowledged by the consumer group \
             member of a stream.",
-        run: Run::Write(xack),
+        run: Run::Write(|ctx, args, reply| answer_integer(acknowledge(ctx, args), reply)),
         ..ROW
     },
     Command {
@@ -35,14 +35,10 @@ pub(crate) const COMMANDS: &[Command] = &[
             in O(1) time; otherwise, an additional O(N) time for iterating every consumer.",
         summary: "Returns the information and entries from a stream consumer group's pending entries list.",
         tips: &["nondeterministic_output"],
-        run: Run::Read(xpending),
+        run: Run::Read(|ctx, args, reply| answer(reply_pending(ctx, args, reply), reply)),
         ..ROW
     },
 ];
-
-fn xack(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(acknowledge(ctx, args), reply);
-}
 
 fn acknowledge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (key, name) = (args.at(1), args.at(2));
@@ -56,11 +52,6 @@ fn acknowledge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         change(ctx, key, StreamChange::RemovePending { group: name, ids: Items::new(&ids) });
     }
     Ok(ids.len() as i64)
-}
-
-fn xpending(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = reply_pending(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 /// Which pending entries XPENDING is to list.

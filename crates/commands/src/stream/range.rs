@@ -28,7 +28,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) with N being the number of elements being returned. If N is constant (e.g. always \
             asking for the first 10 elements with COUNT), you can consider it O(1).",
         summary: "Returns the messages from a stream within a range of IDs.",
-        run: Run::Read(xrange),
+        run: Run::Read(|ctx, args, reply| answer(reply_range(ctx, args, false, reply), reply)),
         ..ROW
     },
     Command {
@@ -40,7 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) with N being the number of elements returned. If N is constant (e.g. always asking \
             for the first 10 elements with COUNT), you can consider it O(1).",
         summary: "Returns the messages from a stream within a range of IDs in reverse order.",
-        run: Run::Read(xrevrange),
+        run: Run::Read(|ctx, args, reply| answer(reply_range(ctx, args, true, reply), reply)),
         ..ROW
     },
 ];
@@ -48,16 +48,6 @@ pub(crate) const COMMANDS: &[Command] = &[
 fn xlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = stream_of(ctx.get(args.at(1))).map(|stream| stream.map_or(0, |stream| stream.len() as i64));
     answer_integer(outcome, reply);
-}
-
-fn xrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = reply_range(ctx, args, false, reply);
-    answer(outcome, reply);
-}
-
-fn xrevrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = reply_range(ctx, args, true, reply);
-    answer(outcome, reply);
 }
 
 fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, is_back: bool, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -50,7 +50,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 const XREAD: Blocking = Blocking {
-    attempt: Run::Read(xread),
+    attempt: Run::Read(|ctx, args, reply| answer(read(ctx, args, reply), reply)),
     wait: |args| wait_of(args, false),
     ready: xread_ready,
     nothing: null_array,
@@ -63,7 +63,7 @@ const XREAD: Blocking = Blocking {
 
 /// A blocked client is also woken when its group or the key is deleted.
 const XREADGROUP: Blocking = Blocking {
-    attempt: Run::Write(xreadgroup),
+    attempt: Run::Write(|ctx, args, reply| answer(read_group(ctx, args, reply), reply)),
     wait: |args| wait_of(args, true),
     ready: xreadgroup_ready,
     // One primary looks at all groups before it gives anything to the consumer.
@@ -198,11 +198,6 @@ impl Streams {
     }
 }
 
-fn xread(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = read(ctx, args, reply);
-    answer(outcome, reply);
-}
-
 fn read(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let request = Request::parse(args, false)?;
     let after: Outcome<Vec<StreamId>> =
@@ -294,11 +289,6 @@ fn checked(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         From::checked(ctx.peek(key), (key, request.group), id).map(|_| id)
     });
     let outcome = id.map(|id| reply.bulk(id));
-    answer(outcome, reply);
-}
-
-fn xreadgroup(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = read_group(ctx, args, reply);
     answer(outcome, reply);
 }
 

@@ -22,7 +22,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Appends a new message to a stream. Creates the key if it doesn't exist.",
         tips: &["nondeterministic_output"],
         properties: Properties::USUALLY_CONSTANT_TIME.with(Properties::APPENDS_ENTRY),
-        run: Run::Write(xadd),
+        run: Run::Write(|ctx, args, reply| answer(add(ctx, args, reply), reply)),
         ..ROW
     },
     Command {
@@ -141,11 +141,6 @@ impl Options {
         change(ctx, key, StreamChange::Trim { through: trimmed.through });
         Ok(trimmed.count)
     }
-}
-
-fn xadd(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = add(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

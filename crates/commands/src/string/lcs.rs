@@ -17,7 +17,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     since: "7.0.0",
     complexity: "O(N*M) where N and M are the lengths of s1 and s2, respectively",
     summary: "Finds the longest common substring.",
-    run: Run::Read(lcs),
+    run: Run::Read(|ctx, args, reply| answer(compare(ctx, args, reply), reply)),
     ..ROW
 }];
 
@@ -50,11 +50,6 @@ impl Options {
         }
         Ok(options)
     }
-}
-
-fn lcs(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = compare(ctx, args, reply);
-    answer(outcome, reply);
 }
 
 fn compare(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -45,7 +45,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Atomically modifies the string values of one or more keys only when all keys don't \
             exist.",
         event: EventRule { repeats: true, ..EventRule::OWN.named("set") },
-        run: Run::Write(msetnx),
+        run: Run::Write(|ctx, args, reply| answer_integer(set_pairs_if_free(ctx, args), reply)),
         ..ROW
     },
 ];
@@ -70,10 +70,6 @@ pub(crate) fn reply_one_of_many(reply: &mut Reply<'_>, entry: Option<EntryRef<'_
 fn mset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     set_pairs(ctx, args);
     reply.ok();
-}
-
-fn msetnx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(set_pairs_if_free(ctx, args), reply);
 }
 
 fn set_pairs_if_free(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {

@@ -71,7 +71,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             with M being the length of the value argument.",
         summary: "Overwrites a part of a string value with another by an offset. Creates the key if it \
             doesn't exist.",
-        run: Run::Write(setrange),
+        run: Run::Write(|ctx, args, reply| answer_integer(overwrite(ctx, args), reply)),
         ..ROW
     },
 ];
@@ -105,10 +105,6 @@ fn strlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         Some(entry) => string_of(&entry).map(|string| string.len() as i64),
     };
     answer_integer(outcome, reply);
-}
-
-fn setrange(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    answer_integer(overwrite(ctx, args), reply);
 }
 
 fn overwrite(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
