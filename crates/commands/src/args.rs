@@ -13,9 +13,9 @@ impl<'a> Args<'a> {
     /// # Panics
     /// If there is not even a name: the protocol crate never yields an empty command.
     #[inline]
-    pub fn new(words: &'a [&'a [u8]]) -> Args<'a> {
-        assert!(!words.is_empty(), "a command has at least its name");
-        Args(words)
+    pub fn new(argv: &'a [&'a [u8]]) -> Args<'a> {
+        assert!(!argv.is_empty(), "a command has at least its name");
+        Args(argv)
     }
 
     /// The argument at `index`, if there is one.
@@ -64,7 +64,7 @@ impl<'a> Args<'a> {
     /// Whether the argument at `index` is `option`, whatever its case.
     #[inline]
     pub fn is(self, index: usize, option: &str) -> bool {
-        self.get(index).is_some_and(|word| word.eq_ignore_ascii_case(option.as_bytes()))
+        self.get(index).is_some_and(|arg| arg.eq_ignore_ascii_case(option.as_bytes()))
     }
 }
 
@@ -74,11 +74,11 @@ mod tests {
 
     #[test]
     fn words_by_place() {
-        let words: [&[u8]; 3] = [b"Set", b"k", b"nx"];
-        let args = Args::new(&words);
+        let argv: [&[u8]; 3] = [b"Set", b"k", b"nx"];
+        let args = Args::new(&argv);
         assert_eq!((args.len(), args.name(), args.at(1), args.get(3)), (3, &b"Set"[..], &b"k"[..], None));
         assert!(args.is(2, "NX") && !args.is(2, "XX") && !args.is(9, "NX"));
-        assert_eq!(args.tail(2), &words[2..]);
+        assert_eq!(args.tail(2), &argv[2..]);
         assert!(args.tail(4).is_empty());
         assert_eq!(args.iter().count(), 3);
     }

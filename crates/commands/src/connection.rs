@@ -135,8 +135,8 @@ pub const COMMANDS: &[Command] = &[
 /// valid, except that a successful AUTH holds even if the command fails for another reason, as in Redis.
 fn hello(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let mut version = None;
-    if let Some(word) = args.get(1) {
-        let Some(number) = protocol::parse_i64(word) else {
+    if let Some(arg) = args.get(1) {
+        let Some(number) = protocol::parse_i64(arg) else {
             return reply.error("ERR Protocol version is not an integer or out of range");
         };
         version = Version::from_number(number);

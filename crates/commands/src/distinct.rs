@@ -7,17 +7,17 @@ use stdx::hash::BytesSet;
 const COMPARED_MAX: usize = 16;
 
 /// The first occurrence of each argument, in order.
-pub(crate) fn distinct<'a>(words: impl Iterator<Item = &'a [u8]>) -> SmallVec<[&'a [u8]; 4]> {
+pub(crate) fn distinct<'a>(argv: impl Iterator<Item = &'a [u8]>) -> SmallVec<[&'a [u8]; 4]> {
     let mut first: SmallVec<[&[u8]; 4]> = SmallVec::new();
     let mut seen: Option<BytesSet<&[u8]>> = None;
-    for word in words {
+    for arg in argv {
         let is_new = if first.len() < COMPARED_MAX {
-            !first.contains(&word)
+            !first.contains(&arg)
         } else {
-            seen.get_or_insert_with(|| first.iter().copied().collect()).insert(word)
+            seen.get_or_insert_with(|| first.iter().copied().collect()).insert(arg)
         };
         if is_new {
-            first.push(word);
+            first.push(arg);
         }
     }
     first
@@ -31,9 +31,9 @@ mod tests {
     fn each_word_comes_once() {
         for count in [0, 3, 15, 16, 17, 40] {
             let texts: Vec<String> = (0..count * 2).map(|number| (number % count).to_string()).collect();
-            let words = distinct(texts.iter().map(|text| text.as_bytes()));
+            let argv = distinct(texts.iter().map(|text| text.as_bytes()));
             let expected: Vec<&[u8]> = texts[..count].iter().map(|text| text.as_bytes()).collect();
-            assert_eq!(words[..], expected);
+            assert_eq!(argv[..], expected);
         }
     }
 }

@@ -103,12 +103,12 @@ pub(crate) fn answer_integer(outcome: Outcome<i64>, reply: &mut Reply<'_>) {
 
 /// Parses an argument as a 64-bit integer, by the rules of Redis's `string2ll`.
 #[inline]
-pub(crate) fn integer(word: &[u8]) -> Outcome<i64> {
-    protocol::parse_i64(word).ok_or(CommandError::NotInteger)
+pub(crate) fn integer(arg: &[u8]) -> Outcome<i64> {
+    protocol::parse_i64(arg).ok_or(CommandError::NotInteger)
 }
 
 /// Parses a number of at least `least`; any failure gives `error`.
-pub(crate) fn at_least(least: usize, word: &[u8], error: &'static str) -> Outcome<usize> {
-    let number = protocol::parse_i64(word).and_then(|number| usize::try_from(number).ok());
+pub(crate) fn at_least(least: usize, arg: &[u8], error: &'static str) -> Outcome<usize> {
+    let number = protocol::parse_i64(arg).and_then(|number| usize::try_from(number).ok());
     number.filter(|number| *number >= least).ok_or(CommandError::Other(error))
 }

@@ -231,7 +231,7 @@ pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Ve
 
 /// Whether SET or a variant set a TTL, rather than kept one.
 fn sets_deadline(command: &Command, args: Args<'_>, effect: &Effect<'_>) -> bool {
-    let kept = || args.tail(3).iter().any(|word| word.eq_ignore_ascii_case(b"keepttl"));
+    let kept = || args.tail(3).iter().any(|arg| arg.eq_ignore_ascii_case(b"keepttl"));
     command.event.sets_ttl && matches!(effect, Effect::SetString { expire_at: Some(_), .. }) && !kept()
 }
 

@@ -41,13 +41,13 @@ pub struct Client {
 
 impl Command {
     /// The specialised handler for this command with this argument count.
-    pub fn fast_op(&self, words: usize) -> FastOp {
+    pub fn fast_op(&self, argc: usize) -> FastOp {
         match self.run {
             // If the function address is not recognised, the command runs with a context, merely slower.
-            Run::Read(run) if std::ptr::fn_addr_eq(run, string::get::get as ReadFn) && words == 2 => {
+            Run::Read(run) if std::ptr::fn_addr_eq(run, string::get::get as ReadFn) && argc == 2 => {
                 FastOp::Get
             }
-            Run::Write(run) if std::ptr::fn_addr_eq(run, string::set::set as WriteFn) && words == 3 => {
+            Run::Write(run) if std::ptr::fn_addr_eq(run, string::set::set as WriteFn) && argc == 3 => {
                 FastOp::Set
             }
             Run::Fanout { local: Run::Read(run), .. }
@@ -55,7 +55,7 @@ impl Command {
             {
                 FastOp::GetMany
             }
-            Run::Session(run) if std::ptr::fn_addr_eq(run, connection::ping as SessionFn) && words == 1 => {
+            Run::Session(run) if std::ptr::fn_addr_eq(run, connection::ping as SessionFn) && argc == 1 => {
                 FastOp::Ping
             }
             _ => FastOp::No,

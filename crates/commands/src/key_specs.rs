@@ -36,19 +36,19 @@ pub enum Find {
     /// The first half of the arguments after a keyword (STREAMS), which follows all options.
     Halved {
         /// The keyword, in upper case.
-        word: &'static str,
+        arg: &'static str,
         /// The options that take arguments, and how many.
         options: &'static [(&'static str, usize)],
     },
     /// All arguments after a keyword, which is searched for backwards, starting `first` from the end.
     Closing {
         /// The keyword, in upper case.
-        word: &'static str,
+        arg: &'static str,
     },
     /// After the last occurrence of an option that may appear anywhere; unknown to COMMAND INFO.
     Option {
         /// The option, in upper case.
-        word: &'static str,
+        arg: &'static str,
         /// The other options that take arguments, and how many.
         others: &'static [(&'static str, usize)],
     },
@@ -78,18 +78,18 @@ impl KeySpec {
     }
 
     /// The key after a keyword that is at `from` or later.
-    pub const fn keyword(from: u32, word: &'static str, flags: KeyFlags) -> KeySpec {
-        KeySpec { first: from, find: Find::Keyword { word }, flags, notes: "" }
+    pub const fn keyword(from: u32, arg: &'static str, flags: KeyFlags) -> KeySpec {
+        KeySpec { first: from, find: Find::Keyword { word: arg }, flags, notes: "" }
     }
 
     /// The first half of the arguments after a keyword that is at `from` or later and follows `options`.
     pub const fn halved(
         from: u32,
-        word: &'static str,
+        arg: &'static str,
         options: &'static [(&'static str, usize)],
         flags: KeyFlags,
     ) -> KeySpec {
-        KeySpec { first: from, find: Find::Halved { word, options }, flags, notes: "" }
+        KeySpec { first: from, find: Find::Halved { arg, options }, flags, notes: "" }
     }
 
     /// Adds a note for COMMAND INFO.
@@ -100,45 +100,45 @@ impl KeySpec {
     /// First key, end and step, given the argument count and a getter for the arguments.
     pub(crate) fn resolve<'w>(
         &self,
-        words: usize,
-        word: &impl Fn(usize) -> Option<&'w [u8]>,
+        argc: usize,
+        arg: &impl Fn(usize) -> Option<&'w [u8]>,
     ) -> (usize, usize, usize) {
         let first = self.first as usize;
-        let is_word =
-            |at, name: &str| word(at).is_some_and(|it: &[u8]| it.eq_ignore_ascii_case(name.as_bytes()));
+        let is_arg =
+            |at, name: &str| arg(at).is_some_and(|it: &[u8]| it.eq_ignore_ascii_case(name.as_bytes()));
         match self.find {
-            Find::Range { last, step } => (first, range_end(last, words), step as usize),
+            Find::Range { last, step } => (first, range_end(last, argc), step as usize),
             Find::Counted => {
-                let count = word(first).and_then(leading_number);
+                let count = arg(first).and_then(leading_number);
                 // If keys are missing, the handler reports the error.
-                let end = count.and_then(|count| count.checked_add(first + 1)).filter(|end| *end <= words);
+                let end = count.and_then(|count| count.checked_add(first + 1)).filter(|end| *end <= argc);
                 (first + 1, end.unwrap_or(0), 1)
             }
             // If the option is repeated, the last one counts.
-            Find::Keyword { word: keyword } => match (first..words).rev().find(|at| is_word(*at, keyword)) {
+            Find::Keyword { word: keyword } => match (first..argc).rev().find(|at| is_arg(*at, keyword)) {
                 None => (first, 0, 1),
-                Some(at) => (at + 1, (at + 2).min(words), 1),
+                Some(at) => (at + 1, (at + 2).min(argc), 1),
             },
-            Find::Halved { word: keyword, options } => {
+            Find::Halved { arg: keyword, options } => {
                 // An option's arguments may look like the keyword: a group may be called `streams`.
                 let mut at = 1;
-                while at < words && !is_word(at, keyword) {
-                    let option = options.iter().find(|(name, _)| is_word(at, name));
+                while at < argc && !is_arg(at, keyword) {
+                    let option = options.iter().find(|(name, _)| is_arg(at, name));
                     at += 1 + option.map_or(0, |(_, operands)| *operands);
                 }
-                if at < words { (at + 1, at + 1 + (words - at - 1) / 2, 1) } else { (first, 0, 1) }
+                if at < argc { (at + 1, at + 1 + (argc - at - 1) / 2, 1) } else { (first, 0, 1) }
             }
-            Find::Closing { word: keyword } => {
-                match (1..(words + 1).saturating_sub(first)).rev().find(|at| is_word(*at, keyword)) {
-                    Some(at) => (at + 1, words, 1),
+            Find::Closing { arg: keyword } => {
+                match (1..(argc + 1).saturating_sub(first)).rev().find(|at| is_arg(*at, keyword)) {
+                    Some(at) => (at + 1, argc, 1),
                     None => (1, 0, 1),
                 }
             }
-            Find::Option { word: option, others } => {
+            Find::Option { arg: option, others } => {
                 let (mut at, mut end) = (first, 0);
-                while at + 1 < words {
-                    let other = others.iter().find(|(name, _)| is_word(at, name));
-                    if other.is_none() && is_word(at, option) {
+                while at + 1 < argc {
+                    let other = others.iter().find(|(name, _)| is_arg(at, name));
+                    if other.is_none() && is_arg(at, option) {
                         end = at + 2;
                         at += 1;
                     }
@@ -151,10 +151,10 @@ impl KeySpec {
     }
 }
 
-pub(crate) fn range_end(last: i32, words: usize) -> usize {
+pub(crate) fn range_end(last: i32, argc: usize) -> usize {
     match usize::try_from(last) {
-        Ok(last) => (last + 1).min(words),
-        Err(_) => (words + 1).saturating_sub(last.unsigned_abs() as usize),
+        Ok(last) => (last + 1).min(argc),
+        Err(_) => (argc + 1).saturating_sub(last.unsigned_abs() as usize),
     }
 }
 
@@ -187,11 +187,11 @@ impl Keys {
 }
 
 /// Parses a key count as Redis's key lookup does: skips blanks and a plus, and stops at the first non-digit.
-fn leading_number(word: &[u8]) -> Option<usize> {
-    let word = word.trim_ascii_start();
-    let word = word.strip_prefix(b"+").unwrap_or(word);
-    let end = word.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(word.len());
-    std::str::from_utf8(&word[..end]).ok()?.parse().ok()
+fn leading_number(arg: &[u8]) -> Option<usize> {
+    let arg = arg.trim_ascii_start();
+    let arg = arg.strip_prefix(b"+").unwrap_or(arg);
+    let end = arg.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(arg.len());
+    std::str::from_utf8(&arg[..end]).ok()?.parse().ok()
 }
 
 /// Most key specifications of a row.

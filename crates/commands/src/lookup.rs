@@ -42,7 +42,7 @@ impl std::error::Error for FindError {}
 /// Finds the row for a client's arguments and checks their number.
 #[inline]
 pub fn find(args: Args<'_>) -> Result<&'static Command, FindError> {
-    let Some(mut command) = lookup_word(args.name()) else { return Err(unknown_command(args)) };
+    let Some(mut command) = lookup_top_level(args.name()) else { return Err(unknown_command(args)) };
     if !command.subcommands.is_empty() && args.len() > 1 {
         let found = lookup_subcommand(command, args.at(1)).or_else(|| itself(command));
         command = found.ok_or_else(|| unknown_subcommand(args))?;
@@ -53,10 +53,10 @@ pub fn find(args: Args<'_>) -> Result<&'static Command, FindError> {
 impl Command {
     /// Checks the number of arguments.
     #[inline]
-    pub fn check_words(&self, words: usize) -> Result<(), FindError> {
-        match (is_complete(self, words), self.run) {
+    pub fn check_words(&self, argc: usize) -> Result<(), FindError> {
+        match (is_complete(self, argc), self.run) {
             (true, _) => Ok(()),
-            (false, Run::Fanout { .. }) if self.accepts(words) => Err(FindError::Uneven(self.name)),
+            (false, Run::Fanout { .. }) if self.accepts(argc) => Err(FindError::Uneven(self.name)),
             (false, _) => Err(FindError::Arity(self.name)),
         }
     }
@@ -64,14 +64,14 @@ impl Command {
 
 /// The row for a name, first argument and argument count; `None` where [`find`] returns an error.
 #[inline]
-pub fn find_row(name: &[u8], second: Option<&[u8]>, words: usize) -> Option<&'static Command> {
-    let mut command = lookup_word(name)?;
+pub fn find_row(name: &[u8], second: Option<&[u8]>, argc: usize) -> Option<&'static Command> {
+    let mut command = lookup_top_level(name)?;
     if !command.subcommands.is_empty()
         && let Some(second) = second
     {
         command = lookup_subcommand(command, second).or_else(|| itself(command))?;
     }
-    is_complete(command, words).then_some(command)
+    is_complete(command, argc).then_some(command)
 }
 
 /// To clients DEBUG is not a container: its row parses the subcommands itself, except those with a key.
@@ -80,18 +80,18 @@ fn itself(command: &'static Command) -> Option<&'static Command> {
     command.has(Properties::PARSES_SUBCOMMANDS).then_some(command)
 }
 
-fn is_complete(command: &Command, words: usize) -> bool {
+fn is_complete(command: &Command, argc: usize) -> bool {
     let divides = match command.run {
-        Run::Fanout { group, .. } if group > 1 => (words - 1).is_multiple_of(usize::from(group)),
+        Run::Fanout { group, .. } if group > 1 => (argc - 1).is_multiple_of(usize::from(group)),
         Run::Container => false,
         _ => true,
     };
-    command.accepts(words) && divides
+    command.accepts(argc) && divides
 }
 
 /// Finds a command by the name that a client sent; `container|subcommand` is not accepted.
 #[inline]
-fn lookup_word(name: &[u8]) -> Option<&'static Command> {
+fn lookup_top_level(name: &[u8]) -> Option<&'static Command> {
     lookup(name).filter(|command| !command.name.as_bytes().contains(&b'|'))
 }
 
@@ -234,24 +234,24 @@ fn probe(hash: u32, is: impl Fn(&[u8]) -> bool) -> Option<&'static Command> {
 const ECHO_BYTES_MAX: usize = 128;
 
 /// What an error repeats of an argument: as a C string, which ends at its first NUL.
-fn echoed(word: &[u8], bytes_max: usize) -> &[u8] {
-    let text = word.split(|byte| *byte == 0).next().unwrap_or_default();
+fn echoed(arg: &[u8], bytes_max: usize) -> &[u8] {
+    let text = arg.split(|byte| *byte == 0).next().unwrap_or_default();
     &text[..text.len().min(bytes_max)]
 }
 
-fn echo(word: &[u8], bytes_max: usize) -> String {
-    String::from_utf8_lossy(echoed(word, bytes_max)).replace(['\r', '\n'], " ")
+fn echo(arg: &[u8], bytes_max: usize) -> String {
+    String::from_utf8_lossy(echoed(arg, bytes_max)).replace(['\r', '\n'], " ")
 }
 
 #[cold]
 fn unknown_command(args: Args<'_>) -> FindError {
     let (mut listed, mut bytes) = (String::new(), 0);
-    for word in args.iter().skip(1) {
+    for arg in args.iter().skip(1) {
         if bytes >= ECHO_BYTES_MAX {
             break;
         }
-        listed.push_str(&format!("'{}' ", echo(word, ECHO_BYTES_MAX - bytes)));
-        bytes += echoed(word, ECHO_BYTES_MAX - bytes).len() + "'' ".len();
+        listed.push_str(&format!("'{}' ", echo(arg, ECHO_BYTES_MAX - bytes)));
+        bytes += echoed(arg, ECHO_BYTES_MAX - bytes).len() + "'' ".len();
     }
     let name = echo(args.name(), ECHO_BYTES_MAX);
     FindError::UnknownCommand(format!("ERR unknown command '{name}', with args beginning with: {listed}"))

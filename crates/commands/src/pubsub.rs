@@ -232,9 +232,9 @@ pub fn smessage(reply: &mut Reply<'_>, channel: &[u8], payload: &[u8]) {
 }
 
 /// Confirms a subscribe or unsubscribe; also sent when the node ends a client's subscription.
-pub fn confirmation(reply: &mut Reply<'_>, word: &str, name: Option<&[u8]>, count: usize) {
+pub fn confirmation(reply: &mut Reply<'_>, arg: &str, name: Option<&[u8]>, count: usize) {
     reply.push(3);
-    reply.bulk(word.as_bytes());
+    reply.bulk(arg.as_bytes());
     match name {
         Some(name) => reply.bulk(name),
         None => reply.null(),
@@ -248,7 +248,7 @@ fn subscribe(ctx: &mut SessionCtx<'_>, kind: ChannelKind, args: Args<'_>, reply:
     if session.subscriptions.total() + args.len() > SUBSCRIPTIONS_MAX {
         return reply.error("ERR too many subscriptions");
     }
-    let word = match kind {
+    let arg = match kind {
         ChannelKind::Channel => "subscribe",
         ChannelKind::Pattern => "psubscribe",
         ChannelKind::Shard => "ssubscribe",
@@ -257,7 +257,7 @@ fn subscribe(ctx: &mut SessionCtx<'_>, kind: ChannelKind, args: Args<'_>, reply:
         if session.subscriptions.insert(kind, name) {
             ctx.host.subscribe(session.id, kind, name);
         }
-        confirmation(reply, word, Some(name), session.subscriptions.confirmed_count(kind));
+        confirmation(reply, arg, Some(name), session.subscriptions.confirmed_count(kind));
     }
 }
 
@@ -265,13 +265,13 @@ fn subscribe(ctx: &mut SessionCtx<'_>, kind: ChannelKind, args: Args<'_>, reply:
 /// if there was nothing to end.
 fn unsubscribe(ctx: &mut SessionCtx<'_>, kind: ChannelKind, args: Args<'_>, reply: &mut Reply<'_>) {
     let session = &mut *ctx.session;
-    let word = match kind {
+    let arg = match kind {
         ChannelKind::Channel => "unsubscribe",
         ChannelKind::Pattern => "punsubscribe",
         ChannelKind::Shard => "sunsubscribe",
     };
     if args.len() == 1 && session.subscriptions.names(kind).is_empty() {
-        return confirmation(reply, word, None, session.subscriptions.confirmed_count(kind));
+        return confirmation(reply, arg, None, session.subscriptions.confirmed_count(kind));
     }
     let every: Vec<Vec<u8>> = match args.len() {
         1 => session.subscriptions.names(kind).iter().cloned().collect(),
@@ -281,7 +281,7 @@ fn unsubscribe(ctx: &mut SessionCtx<'_>, kind: ChannelKind, args: Args<'_>, repl
         if session.subscriptions.remove(kind, name) {
             ctx.host.unsubscribe(session.id, kind, name);
         }
-        confirmation(reply, word, Some(name), session.subscriptions.confirmed_count(kind));
+        confirmation(reply, arg, Some(name), session.subscriptions.confirmed_count(kind));
     }
 }
 

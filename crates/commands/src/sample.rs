@@ -13,8 +13,8 @@ const FEW_SHARE: usize = 3;
 const REPEATED_MAX: i64 = 1 << 24;
 
 /// The count in an argument of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
-pub(crate) fn count_of(word: &[u8]) -> Outcome<i64> {
-    match integer(word)? {
+pub(crate) fn count_of(arg: &[u8]) -> Outcome<i64> {
+    match integer(arg)? {
         i64::MIN => Err(CommandError::Other(
             "value is out of range, value must between -9223372036854775807 and 9223372036854775807",
         )),

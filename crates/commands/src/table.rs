@@ -317,17 +317,17 @@ impl Command {
         self.key_positions_among(args.len(), |index| args.get(index))
     }
 
-    /// The indices of the keys among `words` arguments, in order.
+    /// The indices of the keys among `argc` arguments, in order.
     #[inline]
-    pub fn key_positions_among<'w>(&self, words: usize, word: impl Fn(usize) -> Option<&'w [u8]>) -> KeyIter {
+    pub fn key_positions_among<'w>(&self, argc: usize, arg: impl Fn(usize) -> Option<&'w [u8]>) -> KeyIter {
         let mut keys = KeyIter { ranges: [(0, 0, 1); SPECS_MAX], left: 0, at: 0 };
         if let [KeySpec { first, find: Find::Range { last, step }, .. }] = self.keys.0 {
-            keys.ranges[0] = (*first as usize, range_end(*last, words), *step as usize);
+            keys.ranges[0] = (*first as usize, range_end(*last, argc), *step as usize);
             keys.left = 1;
             return keys;
         }
         for (range, spec) in keys.ranges.iter_mut().zip(self.keys.0) {
-            *range = spec.resolve(words, &word);
+            *range = spec.resolve(argc, &arg);
             keys.left += 1;
         }
         keys
@@ -381,9 +381,9 @@ impl Command {
 
     /// Whether the number of arguments is right.
     #[inline]
-    pub fn accepts(&self, words: usize) -> bool {
+    pub fn accepts(&self, argc: usize) -> bool {
         let wanted = self.arity.unsigned_abs() as usize;
-        if self.arity < 0 { words >= wanted } else { words == wanted }
+        if self.arity < 0 { argc >= wanted } else { argc == wanted }
     }
 
     /// Place of this row among all rows, subcommands included: for statistics kept in an array of [`count`].

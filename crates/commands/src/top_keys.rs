@@ -58,10 +58,10 @@ pub fn count_asked(args: Args<'_>) -> usize {
     count_of(args.tail(1 + usize::from(args.is(1, PREFIXES)))).unwrap_or(COUNT_DEFAULT)
 }
 
-fn count_of(words: &[&[u8]]) -> Result<usize, CommandError> {
-    match words {
+fn count_of(argv: &[&[u8]]) -> Result<usize, CommandError> {
+    match argv {
         [] => Ok(COUNT_DEFAULT),
-        [word, count] if word.eq_ignore_ascii_case(b"count") => {
+        [arg, count] if arg.eq_ignore_ascii_case(b"count") => {
             let count = protocol::parse_i64(count).and_then(|count| usize::try_from(count).ok());
             count.ok_or(CommandError::NotInteger)
         }

@@ -207,9 +207,9 @@ mod tests {
         for rule in rules.split(';') {
             user.apply(rule.as_bytes(), false).expect(rule);
         }
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let command = crate::table::find(Args::new(&words)).expect(line);
-        let outcome = check_command(&user, command, Args::new(&words));
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let command = crate::table::find(Args::new(&argv)).expect(line);
+        let outcome = check_command(&user, command, Args::new(&argv));
         let text = outcome.map_or_else(|denial| denial.explain(&user), |()| "OK".to_owned());
         assert_eq!(text, expected, "{rules}: {line}");
     }
@@ -261,10 +261,10 @@ mod tests {
     #[test]
     fn secrets_are_known() {
         let check = |line: &str, secret: &[usize]| {
-            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            let (args, command) = (Args::new(&words), crate::table::find(Args::new(&words)).expect(line));
+            let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            let (args, command) = (Args::new(&argv), crate::table::find(Args::new(&argv)).expect(line));
             let found: Vec<usize> =
-                (0..words.len()).filter(|index| is_secret(command, args, *index)).collect();
+                (0..argv.len()).filter(|index| is_secret(command, args, *index)).collect();
             assert_eq!(found, secret, "{line}");
         };
         check("auth u p", &[1, 2]);

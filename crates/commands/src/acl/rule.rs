@@ -51,25 +51,25 @@ pub(super) fn has_blanks(text: &[u8]) -> bool {
 }
 
 /// Joins selectors that span several arguments; the error is the argument that opens an unclosed one.
-pub(super) fn merge_selectors<'a>(words: &[&'a [u8]]) -> Result<Vec<std::borrow::Cow<'a, [u8]>>, &'a [u8]> {
-    let mut rules = Vec::with_capacity(words.len());
+pub(super) fn merge_selectors<'a>(argv: &[&'a [u8]]) -> Result<Vec<std::borrow::Cow<'a, [u8]>>, &'a [u8]> {
+    let mut rules = Vec::with_capacity(argv.len());
     let mut open: Option<(&[u8], Vec<u8>)> = None;
-    for &word in words {
+    for &arg in argv {
         match &mut open {
             Some((_, selector)) => {
                 selector.push(b' ');
-                selector.extend_from_slice(word);
+                selector.extend_from_slice(arg);
             }
-            None if word.first() == Some(&b'(') && word.last() != Some(&b')') => {
-                open = Some((word, word.to_vec()));
+            None if arg.first() == Some(&b'(') && arg.last() != Some(&b')') => {
+                open = Some((arg, arg.to_vec()));
                 continue;
             }
             None => {
-                rules.push(word.into());
+                rules.push(arg.into());
                 continue;
             }
         }
-        if word.last() == Some(&b')')
+        if arg.last() == Some(&b')')
             && let Some((_, selector)) = open.take()
         {
             rules.push(selector.into());
@@ -88,12 +88,12 @@ mod tests {
     #[test]
     fn selectors_are_joined() {
         let merged = |text: &str| {
-            let words: Vec<&[u8]> = text.split(' ').map(str::as_bytes).collect();
-            merge_selectors(&words)
+            let argv: Vec<&[u8]> = text.split(' ').map(str::as_bytes).collect();
+            merge_selectors(&argv)
                 .map(|rules| {
                     rules.iter().map(|rule| String::from_utf8_lossy(rule).into_owned()).collect::<Vec<_>>()
                 })
-                .map_err(|word| String::from_utf8_lossy(word).into_owned())
+                .map_err(|arg| String::from_utf8_lossy(arg).into_owned())
         };
         assert_eq!(merged("on (+get ~a) off"), Ok(vec!["on".into(), "(+get ~a)".into(), "off".into()]));
         assert_eq!(merged("(+get) ( ~b )"), Ok(vec!["(+get)".into(), "( ~b )".into()]));

@@ -171,12 +171,11 @@ impl Selector {
         if !command.flags.has(Flags::NO_AUTH) && !self.commands.allows(command, args.get(1)) {
             return Err((Reason::Command, 0));
         }
-        let word = |index: usize| args.get(index).unwrap_or_default();
-        if let Some((index, _)) = keys.iter().find(|(index, access)| !self.allows_key(word(*index), *access))
-        {
+        let arg = |index: usize| args.get(index).unwrap_or_default();
+        if let Some((index, _)) = keys.iter().find(|(index, access)| !self.allows_key(arg(*index), *access)) {
             return Err((Reason::Key, *index));
         }
-        match channels.iter().find(|(index, is_pattern)| !self.allows_channel(word(*index), *is_pattern)) {
+        match channels.iter().find(|(index, is_pattern)| !self.allows_channel(arg(*index), *is_pattern)) {
             Some((index, _)) => Err((Reason::Channel, *index)),
             None => Ok(()),
         }
@@ -200,7 +199,7 @@ impl Selector {
     /// `keys` of `ACL GETUSER`.
     pub(super) fn describe_keys(&self, form: Form) -> Vec<u8> {
         let Some(patterns) = &self.keys else { return b"~*".to_vec() };
-        let words = patterns.iter().map(|(access, pattern)| {
+        let argv = patterns.iter().map(|(access, pattern)| {
             let prefix: &[u8] = match (access.read, access.write) {
                 (true, false) => b"%R~",
                 (false, true) => b"%W~",
@@ -209,7 +208,7 @@ impl Selector {
             };
             [prefix, pattern].concat()
         });
-        words.collect::<Vec<_>>().join(&b' ')
+        argv.collect::<Vec<_>>().join(&b' ')
     }
 
     /// `channels` of `ACL GETUSER`.

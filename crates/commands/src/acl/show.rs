@@ -122,11 +122,11 @@ pub(super) fn dry_run(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Repl
     let Some(user) = users.get(args.at(2)) else {
         return reply.error(&format!("ERR User '{}' not found", String::from_utf8_lossy(args.at(2))));
     };
-    let words = Args::new(args.tail(3));
-    match table::find(words) {
+    let argv = Args::new(args.tail(3));
+    match table::find(argv) {
         Err(arity @ (FindError::Arity(_) | FindError::Uneven(_))) => reply.error(&arity.to_string()),
-        Err(_) => reply.error(&format!("ERR Command '{}' not found", String::from_utf8_lossy(words.name()))),
-        Ok(command) => match check_command(user, command, words) {
+        Err(_) => reply.error(&format!("ERR Command '{}' not found", String::from_utf8_lossy(argv.name()))),
+        Ok(command) => match check_command(user, command, argv) {
             Ok(()) => reply.ok(),
             Err(denial) => reply.bulk(denial.explain(user).as_bytes()),
         },

@@ -51,9 +51,9 @@ impl Users {
         if has_blanks(name) {
             return Err("ERR Usernames can't contain spaces or null characters".to_owned());
         }
-        let rules = merge_selectors(rules).map_err(|word| {
-            let word = String::from_utf8_lossy(word);
-            format!("ERR Unmatched parenthesis in acl selector starting at '{word}'.")
+        let rules = merge_selectors(rules).map_err(|arg| {
+            let arg = String::from_utf8_lossy(arg);
+            format!("ERR Unmatched parenthesis in acl selector starting at '{arg}'.")
         })?;
         let mut user = self.get(name).map_or_else(|| User::new(name, all_channels), |user| (**user).clone());
         for rule in &rules {
@@ -126,9 +126,9 @@ pub fn line(user: &User) -> Vec<u8> {
 
 /// The user that a description makes; the error is the rule and what is wrong with it.
 pub fn described(name: &[u8], description: &[u8], all_channels: bool) -> Result<User, String> {
-    let words: Vec<&[u8]> = description.split(|byte| *byte == b' ').filter(|word| !word.is_empty()).collect();
-    let rules = merge_selectors(&words)
-        .map_err(|word| format!("Unmatched parenthesis in '{}'", String::from_utf8_lossy(word)))?;
+    let argv: Vec<&[u8]> = description.split(|byte| *byte == b' ').filter(|arg| !arg.is_empty()).collect();
+    let rules = merge_selectors(&argv)
+        .map_err(|arg| format!("Unmatched parenthesis in '{}'", String::from_utf8_lossy(arg)))?;
     let mut user = User::new(name, all_channels);
     for rule in &rules {
         user.apply(rule, all_channels)
@@ -138,8 +138,8 @@ pub fn described(name: &[u8], description: &[u8], all_channels: bool) -> Result<
 }
 
 fn file_line(path: &str, number: usize, line: &[u8], all_channels: bool) -> Result<User, String> {
-    let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-    let [b"user", name, rules @ ..] = &words[..] else {
+    let argv: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
+    let [b"user", name, rules @ ..] = &argv[..] else {
         return Err(format!("{path}:{number} should start with user keyword followed by the username. "));
     };
     if has_blanks(name) {
@@ -171,8 +171,8 @@ mod tests {
     use super::*;
 
     fn changed(users: &Users, line: &str) -> Result<User, String> {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        users.changed(words[0], &words[1..], false)
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        users.changed(argv[0], &argv[1..], false)
     }
 
     #[test]

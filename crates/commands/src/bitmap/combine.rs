@@ -35,14 +35,14 @@ enum Operation {
 }
 
 impl Operation {
-    fn parse(word: &[u8]) -> Outcome<Operation> {
+    fn parse(arg: &[u8]) -> Outcome<Operation> {
         let names = [
             ("and", Operation::And),
             ("or", Operation::Or),
             ("xor", Operation::Xor),
             ("not", Operation::Not),
         ];
-        let found = names.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
+        let found = names.iter().find(|(name, _)| arg.eq_ignore_ascii_case(name.as_bytes()));
         found.map(|(_, operation)| *operation).ok_or(CommandError::Syntax)
     }
 

@@ -44,11 +44,11 @@ enum Unit {
 }
 
 impl Unit {
-    fn parse(word: Option<&[u8]>) -> Outcome<Unit> {
-        match word {
+    fn parse(arg: Option<&[u8]>) -> Outcome<Unit> {
+        match arg {
             None => Ok(Unit::Byte),
-            Some(word) if word.eq_ignore_ascii_case(b"bit") => Ok(Unit::Bit),
-            Some(word) if word.eq_ignore_ascii_case(b"byte") => Ok(Unit::Byte),
+            Some(arg) if arg.eq_ignore_ascii_case(b"bit") => Ok(Unit::Bit),
+            Some(arg) if arg.eq_ignore_ascii_case(b"byte") => Ok(Unit::Byte),
             Some(_) => Err(CommandError::Syntax),
         }
     }

@@ -142,11 +142,11 @@ fn parse_one(
     Ok(Operation { action: action(value.map_or(Ok(0), integer)?), kind, offset, overflow })
 }
 
-fn parse_overflow(word: &[u8]) -> Outcome<Overflow> {
-    match word {
-        _ if word.eq_ignore_ascii_case(b"wrap") => Ok(Overflow::Wrap),
-        _ if word.eq_ignore_ascii_case(b"sat") => Ok(Overflow::Saturate),
-        _ if word.eq_ignore_ascii_case(b"fail") => Ok(Overflow::Fail),
+fn parse_overflow(arg: &[u8]) -> Outcome<Overflow> {
+    match arg {
+        _ if arg.eq_ignore_ascii_case(b"wrap") => Ok(Overflow::Wrap),
+        _ if arg.eq_ignore_ascii_case(b"sat") => Ok(Overflow::Saturate),
+        _ if arg.eq_ignore_ascii_case(b"fail") => Ok(Overflow::Fail),
         _ => Err(BAD_OVERFLOW),
     }
 }
@@ -227,8 +227,8 @@ mod tests {
     use super::*;
 
     fn parse_words(line: &str) -> Outcome<Vec<Operation>> {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        parse(Args::new(&words))
+        let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        parse(Args::new(&argv))
     }
 
     #[test]

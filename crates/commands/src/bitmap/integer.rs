@@ -31,8 +31,8 @@ pub(super) struct IntegerType {
 
 impl IntegerType {
     /// `i` or `u` and the number of bits.
-    pub(super) fn parse(word: &[u8]) -> Outcome<IntegerType> {
-        let (signed, bits, bits_max) = match word.split_first() {
+    pub(super) fn parse(arg: &[u8]) -> Outcome<IntegerType> {
+        let (signed, bits, bits_max) = match arg.split_first() {
             Some((b'i', bits)) => (true, bits, 64),
             Some((b'u', bits)) => (false, bits, 63),
             _ => return Err(BAD_TYPE),

@@ -27,13 +27,13 @@ const BITS_MAX: u64 = limits::BULK_BYTES_MAX as u64 * 8;
 const BAD_OFFSET: CommandError = CommandError::Other("bit offset is not an integer or out of range");
 
 /// Parses a bit offset, which must lie within the longest allowed string.
-fn bit_offset(word: &[u8]) -> Outcome<u64> {
-    scaled_offset(word, 1)
+fn bit_offset(arg: &[u8]) -> Outcome<u64> {
+    scaled_offset(arg, 1)
 }
 
 /// Parses an offset given in units of `scale` bits.
-fn scaled_offset(word: &[u8], scale: u32) -> Outcome<u64> {
-    let offset = protocol::parse_i64(word).and_then(|units| u64::try_from(units).ok());
+fn scaled_offset(arg: &[u8], scale: u32) -> Outcome<u64> {
+    let offset = protocol::parse_i64(arg).and_then(|units| u64::try_from(units).ok());
     let offset = offset.and_then(|units| units.checked_mul(u64::from(scale)));
     offset.filter(|offset| *offset < BITS_MAX).ok_or(BAD_OFFSET)
 }

@@ -28,8 +28,8 @@ pub(super) fn list(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
         }
     } else if args.len() > 3 && args.is(2, "id") {
         let mut ids = Vec::with_capacity(args.len() - 3);
-        for word in args.tail(3) {
-            let Some(id) = protocol::parse_i64(word) else { return reply.error(INVALID_ID) };
+        for arg in args.tail(3) {
+            let Some(id) = protocol::parse_i64(arg) else { return reply.error(INVALID_ID) };
             ids.push(id);
         }
         clients.retain(|client| i64::try_from(client.id).is_ok_and(|id| ids.contains(&id)));
@@ -143,17 +143,17 @@ impl<'a> Filter<'a> {
     }
 }
 
-fn positive(word: &[u8]) -> Option<u64> {
-    protocol::parse_i64(word).and_then(|number| u64::try_from(number).ok()).filter(|number| *number > 0)
+fn positive(arg: &[u8]) -> Option<u64> {
+    protocol::parse_i64(arg).and_then(|number| u64::try_from(number).ok()).filter(|number| *number > 0)
 }
 
 /// A class by name; `None` for Redis's classes of replication links, which are not client connections here.
-fn kind(word: &[u8]) -> Result<Option<ClientKind>, String> {
-    match word.to_ascii_lowercase().as_slice() {
+fn kind(arg: &[u8]) -> Result<Option<ClientKind>, String> {
+    match arg.to_ascii_lowercase().as_slice() {
         b"normal" => Ok(Some(ClientKind::Normal)),
         b"pubsub" => Ok(Some(ClientKind::Pubsub)),
         b"master" | b"slave" | b"replica" => Ok(None),
-        _ => Err(format!("ERR Unknown client type '{}'", String::from_utf8_lossy(word))),
+        _ => Err(format!("ERR Unknown client type '{}'", String::from_utf8_lossy(arg))),
     }
 }
 

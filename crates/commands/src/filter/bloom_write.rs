@@ -106,11 +106,11 @@ fn reserve_filter(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     let find = |name: &str| (4..args.len()).find(|&index| args.is(index, name));
     making.is_fixed = find("NONSCALING").is_some();
     if let Some(index) = find("EXPANSION") {
-        let word = args.get(index + 1).ok_or(CommandError::Other("no expansion"))?;
+        let arg = args.get(index + 1).ok_or(CommandError::Other("no expansion"))?;
         if making.is_fixed {
             return Err(CommandError::Bare("Nonscaling filters cannot expand"));
         }
-        let expansion = protocol::parse_i64(word).filter(|times| (0..=EXPANSION_MAX.into()).contains(times));
+        let expansion = protocol::parse_i64(arg).filter(|times| (0..=EXPANSION_MAX.into()).contains(times));
         making.expansion = expansion.ok_or(CommandError::Other("bad expansion"))?;
     }
     check_free(ctx, args.at(1), FilterKind::Bloom)?;

@@ -143,8 +143,8 @@ fn option(
     out_of_range: &'static str,
 ) -> Outcome<Option<i64>> {
     let Some(index) = (3..args.len()).step_by(2).find(|&index| args.is(index, name)) else { return Ok(None) };
-    let word = args.get(index + 1).unwrap_or_default();
-    let value = protocol::parse_i64(word).ok_or(CommandError::Bare(no_number))?;
+    let arg = args.get(index + 1).unwrap_or_default();
+    let value = protocol::parse_i64(arg).ok_or(CommandError::Bare(no_number))?;
     if range.contains(&value) { Ok(Some(value)) } else { Err(CommandError::Bare(out_of_range)) }
 }
 
@@ -243,8 +243,8 @@ fn insert_items(
             may_create = false;
             index += 1;
         } else if args.is(index, "CAPACITY") {
-            let word = args.get(index + 1).ok_or(CommandError::Arity(command))?;
-            capacity = protocol::parse_i64(word).ok_or(BAD_CAPACITY)?;
+            let arg = args.get(index + 1).ok_or(CommandError::Arity(command))?;
+            capacity = protocol::parse_i64(arg).ok_or(BAD_CAPACITY)?;
             if capacity < 2 * BUCKET_SIZE_DEFAULT {
                 return Err(SMALL_CAPACITY);
             }

@@ -35,7 +35,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             KeySpec::at(3, MOVED),
             KeySpec {
                 first: 2,
-                find: Find::Closing { word: "KEYS" },
+                find: Find::Closing { arg: "KEYS" },
                 flags: MOVED.with(KeyFlags::INCOMPLETE),
                 notes: "",
             },
@@ -128,20 +128,20 @@ struct Options {
 impl Options {
     fn parse(args: Args<'_>) -> Outcome<Options> {
         let mut options = Options::default();
-        let mut words = args.tail(4).iter();
-        while let Some(word) = words.next() {
-            if word.eq_ignore_ascii_case(b"replace") {
+        let mut argv = args.tail(4).iter();
+        while let Some(arg) = argv.next() {
+            if arg.eq_ignore_ascii_case(b"replace") {
                 options.replace = true;
-            } else if word.eq_ignore_ascii_case(b"absttl") {
+            } else if arg.eq_ignore_ascii_case(b"absttl") {
                 options.absolute = true;
-            } else if word.eq_ignore_ascii_case(b"idletime")
+            } else if arg.eq_ignore_ascii_case(b"idletime")
                 && !matches!(options.used, Some(Use::Frequency(_)))
             {
-                let seconds = u64::try_from(integer(words.next().ok_or(CommandError::Syntax)?)?)
+                let seconds = u64::try_from(integer(argv.next().ok_or(CommandError::Syntax)?)?)
                     .map_err(|_| CommandError::Other("Invalid IDLETIME value, must be >= 0"))?;
                 options.used = Some(Use::Idle { seconds });
-            } else if word.eq_ignore_ascii_case(b"freq") && !matches!(options.used, Some(Use::Idle { .. })) {
-                let frequency = u8::try_from(integer(words.next().ok_or(CommandError::Syntax)?)?)
+            } else if arg.eq_ignore_ascii_case(b"freq") && !matches!(options.used, Some(Use::Idle { .. })) {
+                let frequency = u8::try_from(integer(argv.next().ok_or(CommandError::Syntax)?)?)
                     .map_err(|_| CommandError::Other("Invalid FREQ value, must be >= 0 and <= 255"))?;
                 options.used = Some(Use::Frequency(frequency));
             } else {

@@ -74,15 +74,15 @@ struct Conditions {
 impl Conditions {
     fn parse(args: Args<'_>) -> Outcome<Conditions> {
         let mut conditions = Conditions::default();
-        for word in args.tail(3) {
-            match word.to_ascii_lowercase().as_slice() {
+        for arg in args.tail(3) {
+            match arg.to_ascii_lowercase().as_slice() {
                 b"nx" => conditions.none_yet = true,
                 b"xx" => conditions.one_already = true,
                 b"gt" => conditions.later = true,
                 b"lt" => conditions.earlier = true,
                 _ => {
-                    let word = String::from_utf8_lossy(word).replace(['\r', '\n'], " ");
-                    return Err(CommandError::Echo(format!("Unsupported option {word}")));
+                    let arg = String::from_utf8_lossy(arg).replace(['\r', '\n'], " ");
+                    return Err(CommandError::Echo(format!("Unsupported option {arg}")));
                 }
             }
         }
@@ -126,8 +126,8 @@ fn pexpireat(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 /// Unlike SET's, these expiry times may be negative: that is a way to remove a key.
-fn deadline_of(word: &[u8], unit: Unit, now: Wall, command: &'static str) -> Outcome<i64> {
-    let amount = integer(word)?;
+fn deadline_of(arg: &[u8], unit: Unit, now: Wall, command: &'static str) -> Outcome<i64> {
+    let amount = integer(arg)?;
     let milliseconds = match unit {
         Unit::Seconds | Unit::UnixSeconds => amount.checked_mul(1_000),
         Unit::Milliseconds | Unit::UnixMilliseconds => Some(amount),

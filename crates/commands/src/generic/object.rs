@@ -161,12 +161,12 @@ fn usage(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 /// SAMPLES is only validated: the size of an entry is known without sampling.
 fn check_samples(args: Args<'_>) -> Outcome<()> {
-    let mut words = args.tail(3).iter();
-    while let Some(word) = words.next() {
-        if !word.eq_ignore_ascii_case(b"samples") {
+    let mut argv = args.tail(3).iter();
+    while let Some(arg) = argv.next() {
+        if !arg.eq_ignore_ascii_case(b"samples") {
             return Err(CommandError::Syntax);
         }
-        if integer(words.next().ok_or(CommandError::Syntax)?)? < 0 {
+        if integer(argv.next().ok_or(CommandError::Syntax)?)? < 0 {
             return Err(CommandError::Syntax);
         }
     }

@@ -142,19 +142,19 @@ fn rename_key(ctx: &mut WriteCtx<'_>, args: Args<'_>, only_free: bool) -> Outcom
 
 /// The database that COPY copies to, if its arguments say so.
 pub(crate) fn destination_of_copy(args: Args<'_>) -> Option<u8> {
-    let at = args.tail(3).iter().position(|word| word.eq_ignore_ascii_case(b"db"))?;
+    let at = args.tail(3).iter().position(|arg| arg.eq_ignore_ascii_case(b"db"))?;
     database(args.get(4 + at)?).ok()
 }
 
 fn copy_key(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let (from, to) = (args.at(1), args.at(2));
     let (mut replace, mut db) = (false, ctx.db);
-    let mut words = args.tail(3).iter();
-    while let Some(word) = words.next() {
-        if word.eq_ignore_ascii_case(b"replace") {
+    let mut argv = args.tail(3).iter();
+    while let Some(arg) = argv.next() {
+        if arg.eq_ignore_ascii_case(b"replace") {
             replace = true;
-        } else if word.eq_ignore_ascii_case(b"db") {
-            db = database(words.next().ok_or(CommandError::Syntax)?)?;
+        } else if arg.eq_ignore_ascii_case(b"db") {
+            db = database(argv.next().ok_or(CommandError::Syntax)?)?;
         } else {
             return Err(CommandError::Syntax);
         }
@@ -187,8 +187,8 @@ fn move_to(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
 }
 
 /// The number of a database, with the errors of Redis's `getIntFromObjectOrReply` and `selectDb`.
-fn database(word: &[u8]) -> Outcome<u8> {
-    let number = i32::try_from(integer(word)?).map_err(|_| {
+fn database(arg: &[u8]) -> Outcome<u8> {
+    let number = i32::try_from(integer(arg)?).map_err(|_| {
         CommandError::Other("value is out of range, value must between -2147483648 and 2147483647")
     })?;
     u8::try_from(number).ok().filter(|db| *db < limits::DATABASES).ok_or(CommandError::DatabaseRange)

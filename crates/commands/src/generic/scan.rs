@@ -61,9 +61,9 @@ fn parse(args: Args<'_>) -> Outcome<ScanRequest> {
 }
 
 /// Parses the options after the cursor; TYPE is allowed only when scanning keys.
-pub(crate) fn parse_options(cursor: u64, words: &[&[u8]], over_keys: bool) -> Outcome<ScanRequest> {
+pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], over_keys: bool) -> Outcome<ScanRequest> {
     let mut request = ScanRequest { cursor, pattern: None, count: COUNT_DEFAULT, type_name: None };
-    let mut options = words.chunks_exact(2);
+    let mut options = argv.chunks_exact(2);
     for option in &mut options {
         let (name, value) = (option[0], option[1]);
         if name.eq_ignore_ascii_case(b"count") {
@@ -84,8 +84,8 @@ pub(crate) fn parse_options(cursor: u64, words: &[&[u8]], over_keys: bool) -> Ou
 }
 
 /// Parses a cursor like strtoul(3), as Redis does: a sign is allowed, negatives wrap, and empty is 0.
-pub(crate) fn parse_cursor(word: &[u8]) -> Outcome<u64> {
-    let text = word.split(|byte| *byte == 0).next().unwrap_or_default();
+pub(crate) fn parse_cursor(arg: &[u8]) -> Outcome<u64> {
+    let text = arg.split(|byte| *byte == 0).next().unwrap_or_default();
     let (negative, digits) = match text {
         [] => return Ok(0),
         [b'-', digits @ ..] => (true, digits),
@@ -151,9 +151,9 @@ pub fn reply_scan(cursor: u64, keys: &[Vec<u8>], reply: &mut Reply<'_>) {
 mod tests {
     use super::*;
 
-    fn request(words: &[&str]) -> Result<ScanRequest, String> {
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        parse_scan(Args::new(&words))
+    fn request(argv: &[&str]) -> Result<ScanRequest, String> {
+        let argv: Vec<&[u8]> = argv.iter().map(|arg| arg.as_bytes()).collect();
+        parse_scan(Args::new(&argv))
     }
 
     #[test]
@@ -168,11 +168,11 @@ mod tests {
         assert_eq!(all, expected);
         assert_eq!(request(&["scan", "0", "match", "*"]).unwrap().pattern, None);
         assert_eq!(request(&["scan", "x"]).unwrap_err(), "ERR invalid cursor");
-        for word in ["18446744073709551616", "-18446744073709551616", " 1", "1 ", "+", "-", "0x1"] {
-            assert_eq!(request(&["scan", word]).unwrap_err(), "ERR invalid cursor", "{word}");
+        for arg in ["18446744073709551616", "-18446744073709551616", " 1", "1 ", "+", "-", "0x1"] {
+            assert_eq!(request(&["scan", arg]).unwrap_err(), "ERR invalid cursor", "{arg}");
         }
-        for (word, cursor) in [("", 0), ("+7", 7), ("-1", u64::MAX), ("3\0x", 3), ("007", 7)] {
-            assert_eq!(request(&["scan", word]).unwrap().cursor, cursor, "{word}");
+        for (arg, cursor) in [("", 0), ("+7", 7), ("-1", u64::MAX), ("3\0x", 3), ("007", 7)] {
+            assert_eq!(request(&["scan", arg]).unwrap().cursor, cursor, "{arg}");
         }
         assert_eq!(request(&["scan", "0", "count", "0"]).unwrap_err(), "ERR syntax error");
         assert_eq!(request(&["scan", "0", "count"]).unwrap_err(), "ERR syntax error");

@@ -31,7 +31,7 @@ pub(crate) struct Position {
 impl Position {
     /// Parses a longitude and a latitude.
     fn parse(longitude: &[u8], latitude: &[u8]) -> Outcome<Position> {
-        let number = |word| protocol::parse_f64(word).ok_or(CommandError::NotFloat);
+        let number = |arg| protocol::parse_f64(arg).ok_or(CommandError::NotFloat);
         let position = Position { longitude: number(longitude)?, latitude: number(latitude)? };
         if cell::is_covered(position) {
             return Ok(position);
@@ -47,9 +47,9 @@ impl Position {
 }
 
 /// Metres of the unit that an argument names.
-fn unit(word: &[u8]) -> Outcome<f64> {
+fn unit(arg: &[u8]) -> Outcome<f64> {
     let units = [("m", 1.0), ("km", 1_000.0), ("ft", 0.3048), ("mi", 1_609.34)];
-    let unit = units.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
+    let unit = units.into_iter().find(|(name, _)| arg.eq_ignore_ascii_case(name.as_bytes()));
     unit.map(|(_, metres)| metres)
         .ok_or(CommandError::Other("unsupported unit provided. please use M, KM, FT, MI"))
 }

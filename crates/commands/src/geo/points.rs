@@ -58,25 +58,25 @@ const READ: Command = Command {
 
 fn add_positions(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (mut conditions, mut with_changed) = (Conditions::default(), false);
-    let mut words = args.tail(2);
-    while let Some((word, rest)) = words.split_first() {
-        if word.eq_ignore_ascii_case(b"nx") {
+    let mut argv = args.tail(2);
+    while let Some((arg, rest)) = argv.split_first() {
+        if arg.eq_ignore_ascii_case(b"nx") {
             conditions.only_new = true;
-        } else if word.eq_ignore_ascii_case(b"xx") {
+        } else if arg.eq_ignore_ascii_case(b"xx") {
             conditions.only_existing = true;
-        } else if word.eq_ignore_ascii_case(b"ch") {
+        } else if arg.eq_ignore_ascii_case(b"ch") {
             with_changed = true;
         } else {
             break;
         }
-        words = rest;
+        argv = rest;
     }
     let contradicts = conditions.only_new && conditions.only_existing;
-    if contradicts || words.is_empty() || !words.len().is_multiple_of(3) {
+    if contradicts || argv.is_empty() || !argv.len().is_multiple_of(3) {
         return Err(CommandError::Syntax);
     }
-    let mut elements: Vec<Scored<'_>> = Vec::with_capacity(words.len() / 3);
-    for triple in words.chunks_exact(3) {
+    let mut elements: Vec<Scored<'_>> = Vec::with_capacity(argv.len() / 3);
+    for triple in argv.chunks_exact(3) {
         let position = Position::parse(triple[0], triple[1])?;
         elements.push((cell::score_of(position), triple[2]));
     }
@@ -86,7 +86,7 @@ fn add_positions(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 fn show_distance(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let metres = match args.tail(4) {
         [] => 1.0,
-        [word] => unit(word)?,
+        [arg] => unit(arg)?,
         _ => return Err(CommandError::Syntax),
     };
     let positions = sorted_set_of(ctx.get(args.at(1)))?

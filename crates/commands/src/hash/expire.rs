@@ -86,8 +86,8 @@ enum Condition {
 }
 
 impl Condition {
-    fn parse(word: &[u8]) -> Option<Condition> {
-        Some(match word.to_ascii_lowercase().as_slice() {
+    fn parse(arg: &[u8]) -> Option<Condition> {
+        Some(match arg.to_ascii_lowercase().as_slice() {
             b"nx" => Condition::NoneYet,
             b"xx" => Condition::OneAlready,
             b"gt" => Condition::Later,
@@ -118,8 +118,8 @@ pub(super) fn reply_numbers(reply: &mut Reply<'_>, numbers: &[i64]) {
     numbers.iter().for_each(|number| reply.integer(*number));
 }
 
-fn deadline_of(word: &[u8], (unit, is_relative): Unit, now: Wall, command: &'static str) -> Outcome<Wall> {
-    let amount = integer(word)?;
+fn deadline_of(arg: &[u8], (unit, is_relative): Unit, now: Wall, command: &'static str) -> Outcome<Wall> {
+    let amount = integer(arg)?;
     if amount < 0 {
         return Err(CommandError::Other("invalid expire time, must be >= 0"));
     }

@@ -152,8 +152,8 @@ fn pop(
 }
 
 /// How many elements to pop, as Redis's `getPositiveLongFromObjectOrReply` wants it.
-fn count_of(word: &[u8]) -> Outcome<usize> {
-    let count = protocol::parse_i64(word).and_then(|count| usize::try_from(count).ok());
+fn count_of(arg: &[u8]) -> Outcome<usize> {
+    let count = protocol::parse_i64(arg).and_then(|count| usize::try_from(count).ok());
     count.ok_or(CommandError::Other("value is out of range, must be positive"))
 }
 
@@ -178,8 +178,8 @@ fn lmpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 /// Pops from the first existing list, given `numkeys key ... LEFT|RIGHT [COUNT count]`. Returns false and
 /// writes nothing if none exists.
-pub(super) fn pop_first(ctx: &mut WriteCtx<'_>, words: &[&[u8]], reply: &mut Reply<'_>) -> Outcome<bool> {
-    let PopFirst { keys, end, count } = PopFirst::parse(words, End::parse)?;
+pub(super) fn pop_first(ctx: &mut WriteCtx<'_>, argv: &[&[u8]], reply: &mut Reply<'_>) -> Outcome<bool> {
+    let PopFirst { keys, end, count } = PopFirst::parse(argv, End::parse)?;
     for key in keys {
         let Some(list) = list_of(ctx.get(key))? else { continue };
         let (mut found, count) = (Found::of(&list), count.min(list.len()));
@@ -196,6 +196,6 @@ pub(super) fn pop_first(ctx: &mut WriteCtx<'_>, words: &[&[u8]], reply: &mut Rep
 /// The keyspace event of LMPOP and BLMPOP.
 pub(super) fn mpop_event(args: Args<'_>, effect: &Effect<'_>) -> &'static str {
     let end =
-        args.iter().rfind(|word| word.eq_ignore_ascii_case(b"LEFT") || word.eq_ignore_ascii_case(b"RIGHT"));
+        args.iter().rfind(|arg| arg.eq_ignore_ascii_case(b"LEFT") || arg.eq_ignore_ascii_case(b"RIGHT"));
     list_event(adds(effect), end.is_some_and(|end| end.eq_ignore_ascii_case(b"LEFT")))
 }

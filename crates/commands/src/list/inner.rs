@@ -76,8 +76,8 @@ fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
 fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (key, pivot, element) = (args.at(1), args.at(3), args.at(4));
     let behind = match args.at(2) {
-        word if word.eq_ignore_ascii_case(b"after") => 1,
-        word if word.eq_ignore_ascii_case(b"before") => 0,
+        arg if arg.eq_ignore_ascii_case(b"after") => 1,
+        arg if arg.eq_ignore_ascii_case(b"before") => 0,
         _ => return Err(CommandError::Syntax),
     };
     let Some(list) = list_of(ctx.get(key))? else { return Ok(0) };

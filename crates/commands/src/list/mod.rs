@@ -37,10 +37,10 @@ enum End {
 
 impl End {
     /// The end that the argument names, as Redis's `getListPositionFromObjectOrReply` wants it.
-    fn parse(word: &[u8]) -> Outcome<End> {
-        match word {
-            word if word.eq_ignore_ascii_case(b"left") => Ok(End::Left),
-            word if word.eq_ignore_ascii_case(b"right") => Ok(End::Right),
+    fn parse(arg: &[u8]) -> Outcome<End> {
+        match arg {
+            arg if arg.eq_ignore_ascii_case(b"left") => Ok(End::Left),
+            arg if arg.eq_ignore_ascii_case(b"right") => Ok(End::Right),
             _ => Err(CommandError::Syntax),
         }
     }
@@ -85,13 +85,13 @@ impl Found {
         ctx: &mut WriteCtx<'_>,
         key: &[u8],
         (index, removed): (usize, usize),
-        words: &[&[u8]],
+        argv: &[&[u8]],
     ) {
         if self.revision == 0 {
             ctx.bury_expired(key);
         }
-        let (db, revision, elements) = (ctx.db, self.revision, Elements::words(words));
-        self.len = self.len - removed + words.len();
+        let (db, revision, elements) = (ctx.db, self.revision, Elements::words(argv));
+        self.len = self.len - removed + argv.len();
         self.revision += 1;
         if self.len == 0 {
             return ctx.remove(key);
@@ -101,13 +101,13 @@ impl Found {
     }
 
     /// Pushes these elements one after another.
-    fn push(&mut self, ctx: &mut WriteCtx<'_>, key: &[u8], end: End, words: &[&[u8]]) {
-        match (end, words) {
+    fn push(&mut self, ctx: &mut WriteCtx<'_>, key: &[u8], end: End, argv: &[&[u8]]) {
+        match (end, argv) {
             (End::Left, [_, _, ..]) => {
-                let reversed: Vec<&[u8]> = words.iter().rev().copied().collect();
+                let reversed: Vec<&[u8]> = argv.iter().rev().copied().collect();
                 self.splice(ctx, key, (0, 0), &reversed);
             }
-            _ => self.splice(ctx, key, (end.start(0, self.len), 0), words),
+            _ => self.splice(ctx, key, (end.start(0, self.len), 0), argv),
         }
     }
 

@@ -144,8 +144,8 @@ impl Search {
     }
 }
 
-fn rank(word: &[u8]) -> Outcome<(bool, u64)> {
-    match integer(word)? {
+fn rank(arg: &[u8]) -> Outcome<(bool, u64)> {
+    match integer(arg)? {
         0 => Err(CommandError::Other(
             "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
             negative to start from the end of the list",
@@ -157,8 +157,8 @@ fn rank(word: &[u8]) -> Outcome<(bool, u64)> {
     }
 }
 
-fn not_negative(word: &[u8], error: &'static str) -> Outcome<u64> {
-    let number = protocol::parse_i64(word).and_then(|number| u64::try_from(number).ok());
+fn not_negative(arg: &[u8], error: &'static str) -> Outcome<u64> {
+    let number = protocol::parse_i64(arg).and_then(|number| u64::try_from(number).ok());
     number.ok_or(CommandError::Other(error))
 }
 

@@ -114,8 +114,8 @@ fn plan(replaces: bool, entries: Entries, answer: Answer) -> Plan {
 }
 
 /// An argument for the end of an error text, without trailing line ends.
-fn shown(word: &[u8]) -> String {
-    String::from_utf8_lossy(word).trim_end_matches(['\r', '\n']).to_owned()
+fn shown(arg: &[u8]) -> String {
+    String::from_utf8_lossy(arg).trim_end_matches(['\r', '\n']).to_owned()
 }
 
 /// `FUNCTION LOAD [REPLACE] code`.
@@ -178,17 +178,17 @@ fn dump(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
 /// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`.
 fn list(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let (mut with_code, mut pattern) = (false, None);
-    let mut words = args.tail(2).iter();
-    while let Some(word) = words.next() {
-        if !with_code && word.eq_ignore_ascii_case(b"withcode") {
+    let mut argv = args.tail(2).iter();
+    while let Some(arg) = argv.next() {
+        if !with_code && arg.eq_ignore_ascii_case(b"withcode") {
             with_code = true;
-        } else if pattern.is_none() && word.eq_ignore_ascii_case(b"libraryname") {
-            pattern = words.next();
+        } else if pattern.is_none() && arg.eq_ignore_ascii_case(b"libraryname") {
+            pattern = argv.next();
             if pattern.is_none() {
                 return reply.error("ERR library name argument was not given");
             }
         } else {
-            return reply.error(&format!("ERR Unknown argument {}", shown(word)));
+            return reply.error(&format!("ERR Unknown argument {}", shown(arg)));
         }
     }
     let mut libraries = ctx.host.libraries();
@@ -236,7 +236,7 @@ fn stats(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
             reply.bulk(&running.name);
             reply.bulk(b"command");
             reply.array(running.words.len());
-            running.words.iter().for_each(|word| reply.bulk(word));
+            running.words.iter().for_each(|arg| reply.bulk(arg));
             reply.bulk(b"duration_ms");
             reply.integer(i64::try_from(running.duration.as_millis()).unwrap_or(i64::MAX));
         }

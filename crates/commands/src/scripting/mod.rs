@@ -120,11 +120,11 @@ pub fn keys_and_arguments<'a>(scripted: Scripted, args: Args<'a>) -> Outcome<(Wo
         None if scripted.is_function() => return Err(CommandError::Other("Bad number of keys provided")),
         _ => crate::error::integer(args.at(2))?,
     };
-    let words = args.tail(3);
+    let argv = args.tail(3);
     if count < 0 {
         return Err(CommandError::Other("Number of keys can't be negative"));
     }
-    let count = usize::try_from(count).ok().filter(|count| *count <= words.len());
+    let count = usize::try_from(count).ok().filter(|count| *count <= argv.len());
     let count = count.ok_or(CommandError::Other("Number of keys can't be greater than number of args"))?;
-    Ok(words.split_at(count))
+    Ok(argv.split_at(count))
 }

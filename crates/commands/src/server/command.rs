@@ -196,10 +196,10 @@ fn write_key_spec(reply: &mut Reply<'_>, spec: &KeySpec) {
     };
     write_step(reply, "begin_search", begin);
     match spec.find {
-        Find::Keyword { word } | Find::Halved { word, .. } | Find::Closing { word } => {
+        Find::Keyword { word: arg } | Find::Halved { arg, .. } | Find::Closing { arg } => {
             reply.map(2);
             reply.bulk(b"keyword");
-            reply.bulk(word.as_bytes());
+            reply.bulk(arg.as_bytes());
             reply.bulk(b"startfrom");
         }
         _ => {
@@ -220,8 +220,8 @@ fn write_key_spec(reply: &mut Reply<'_>, spec: &KeySpec) {
 fn write_step(reply: &mut Reply<'_>, step: &str, how: &str) {
     reply.bulk(step.as_bytes());
     reply.map(2);
-    for word in ["type", how, "spec"] {
-        reply.bulk(word.as_bytes());
+    for arg in ["type", how, "spec"] {
+        reply.bulk(arg.as_bytes());
     }
 }
 
@@ -297,26 +297,26 @@ fn list(_: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 /// `COMMAND GETKEYS command [arg ...]` and `COMMAND GETKEYSANDFLAGS command [arg ...]`.
 fn keys(args: Args<'_>, with_flags: bool, reply: &mut Reply<'_>) {
-    let words = Args::new(args.tail(2));
-    let Some(command) = find_leaf(words) else { return reply.error("ERR Invalid command specified") };
+    let argv = Args::new(args.tail(2));
+    let Some(command) = find_leaf(argv) else { return reply.error("ERR Invalid command specified") };
     let specs: Vec<&'static KeySpec> =
         command.keys.specs().iter().filter(|spec| !spec.flags.has(KeyFlags::NOT_KEY)).collect();
     if specs.is_empty() {
         return reply.error("ERR The command has no key arguments");
     }
-    if !command.accepts(words.len()) {
+    if !command.accepts(argv.len()) {
         return reply.error("ERR Invalid number of arguments specified for command");
     }
     let mut found: Vec<(usize, &KeySpec)> = specs
         .into_iter()
         .flat_map(|spec| {
             let only = Command { keys: Keys(std::slice::from_ref(spec)), ..*command };
-            only.key_positions(words).map(move |at| (at, spec)).collect::<Vec<_>>()
+            only.key_positions(argv).map(move |at| (at, spec)).collect::<Vec<_>>()
         })
         .collect();
     // MIGRATE names one key, or an empty key and a list after KEYS.
     if command.has(Properties::KEY_OR_KEY_LIST) && found.len() > 1 {
-        let is_listed = words.at(3).is_empty();
+        let is_listed = argv.at(3).is_empty();
         found = found.split_off(usize::from(is_listed));
         found.truncate(if is_listed { usize::MAX } else { 1 });
     }
@@ -334,19 +334,19 @@ fn keys(args: Args<'_>, with_flags: bool, reply: &mut Reply<'_>) {
         if with_flags {
             reply.array(2);
         }
-        reply.bulk(words.at(at));
+        reply.bulk(argv.at(at));
         if with_flags {
-            simple_set(reply, flags_of(command, words, spec).names().map(str::to_owned));
+            simple_set(reply, flags_of(command, argv, spec).names().map(str::to_owned));
         }
     }
 }
 
 /// What a command does to a key where that depends on its options.
-fn flags_of(command: &Command, words: Args<'_>, spec: &KeySpec) -> KeyFlags {
-    let has_get = || (2..words.len()).any(|at| words.is(at, "GET"));
+fn flags_of(command: &Command, argv: Args<'_>, spec: &KeySpec) -> KeyFlags {
+    let has_get = || (2..argv.len()).any(|at| argv.is(at, "GET"));
     match command.permission {
         Permission::ReadsWithGet if !has_get() => KeyFlags::OW.with(KeyFlags::UPDATE),
-        Permission::WritesUnlessGets if only_reads(words) => KeyFlags::RO.with(KeyFlags::ACCESS),
+        Permission::WritesUnlessGets if only_reads(argv) => KeyFlags::RO.with(KeyFlags::ACCESS),
         Permission::ReadsWithGet | Permission::WritesUnlessGets => {
             KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE)
         }
@@ -355,10 +355,10 @@ fn flags_of(command: &Command, words: Args<'_>, spec: &KeySpec) -> KeyFlags {
 }
 
 /// The row for the arguments of a command, whatever their number.
-fn find_leaf(words: Args<'_>) -> Option<&'static Command> {
-    let command = lookup(words.name())?;
-    match words.get(1) {
-        Some(word) if !command.subcommands.is_empty() => lookup_subcommand(command, word),
+fn find_leaf(argv: Args<'_>) -> Option<&'static Command> {
+    let command = lookup(argv.name())?;
+    match argv.get(1) {
+        Some(arg) if !command.subcommands.is_empty() => lookup_subcommand(command, arg),
         _ => Some(command),
     }
 }

@@ -42,9 +42,9 @@ pub fn allows(command: &Command) -> bool {
 pub fn line(now: Wall, db: u8, addr: &str, args: Args<'_>) -> Vec<u8> {
     let (seconds, micros) = (now.0 / 1_000, now.0 % 1_000 * 1_000);
     let mut line = format!("+{seconds}.{micros:06} [{db} {addr}]").into_bytes();
-    for (at, word) in args.iter().enumerate() {
+    for (at, arg) in args.iter().enumerate() {
         line.extend_from_slice(b" \"");
-        escape(if is_secret(args, at) { REDACTED } else { word }, &mut line);
+        escape(if is_secret(args, at) { REDACTED } else { arg }, &mut line);
         line.push(b'"');
     }
     line.extend_from_slice(b"\r\n");
@@ -61,8 +61,8 @@ fn is_secret(args: Args<'_>, at: usize) -> bool {
 }
 
 /// As Redis's `sdscatrepr`.
-fn escape(word: &[u8], out: &mut Vec<u8>) {
-    for byte in word {
+fn escape(arg: &[u8], out: &mut Vec<u8>) {
+    for byte in arg {
         match byte {
             b'\\' | b'"' => out.extend_from_slice(&[b'\\', *byte]),
             b'\n' => out.extend_from_slice(b"\\n"),
@@ -81,8 +81,8 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(words: &[&[u8]], expected: &str) {
-        let line = line(Wall(1_795_818_497_235), 3, "127.0.0.1:34190", Args::new(words));
+    fn check(argv: &[&[u8]], expected: &str) {
+        let line = line(Wall(1_795_818_497_235), 3, "127.0.0.1:34190", Args::new(argv));
         let expected = format!("+1795818497.235000 [3 127.0.0.1:34190] {expected}\r\n");
         assert_eq!(line.escape_ascii().to_string(), expected.as_bytes().escape_ascii().to_string());
     }

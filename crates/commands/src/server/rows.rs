@@ -52,7 +52,7 @@ pub(crate) fn reply_help(reply: &mut Reply<'_>, container: &str, lines: &[&str])
 }
 
 /// The error for bad arguments to a subcommand, as Redis's `addReplySubcommandSyntaxError`.
-pub(crate) fn subcommand_syntax_error(container: &str, word: &[u8]) -> String {
-    let word = String::from_utf8_lossy(&word[..word.len().min(128)]).into_owned();
-    format!("ERR unknown subcommand or wrong number of arguments for '{word}'. Try {container} HELP.")
+pub(crate) fn subcommand_syntax_error(container: &str, arg: &[u8]) -> String {
+    let arg = String::from_utf8_lossy(&arg[..arg.len().min(128)]).into_owned();
+    format!("ERR unknown subcommand or wrong number of arguments for '{arg}'. Try {container} HELP.")
 }

@@ -100,8 +100,8 @@ fn take_several(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -
     let mut random = ctx.random(key);
     let taken = set_of(ctx.get(key))?.map(|set| (sampled(set, count, &mut random), set.len()));
     let (members, len) = taken.unwrap_or_default();
-    let words: Vec<&[u8]> = members.iter().map(Vec::as_slice).collect();
-    ctx.take_members(key, Kind::Set, &words, len)?;
+    let argv: Vec<&[u8]> = members.iter().map(Vec::as_slice).collect();
+    ctx.take_members(key, Kind::Set, &argv, len)?;
     reply.set(members.len());
     members.iter().for_each(|member| reply.bulk(member));
     Ok(())

@@ -98,14 +98,14 @@ impl<'a> Request<'a> {
             increments,
             elements: SmallVec::new(),
         };
-        let mut words = args.tail(2);
-        while let Some((word, rest)) = words.split_first() {
-            if !request.take_option(word) {
+        let mut argv = args.tail(2);
+        while let Some((arg, rest)) = argv.split_first() {
+            if !request.take_option(arg) {
                 break;
             }
-            words = rest;
+            argv = rest;
         }
-        if words.is_empty() || !words.len().is_multiple_of(2) {
+        if argv.is_empty() || !argv.len().is_multiple_of(2) {
             return Err(CommandError::Syntax);
         }
         let Conditions { only_new, only_existing, only_greater, only_less } = request.conditions;
@@ -115,10 +115,10 @@ impl<'a> Request<'a> {
         if only_new && (only_greater || only_less) || only_greater && only_less {
             return Err(CommandError::Other("GT, LT, and/or NX options at the same time are not compatible"));
         }
-        if request.increments && words.len() > 2 {
+        if request.increments && argv.len() > 2 {
             return Err(CommandError::Other("INCR option supports a single increment-element pair"));
         }
-        for pair in words.chunks_exact(2) {
+        for pair in argv.chunks_exact(2) {
             let score = protocol::parse_f64(pair[0]).ok_or(CommandError::NotFloat)?;
             request.elements.push((score, pair[1]));
         }
@@ -126,7 +126,7 @@ impl<'a> Request<'a> {
     }
 
     /// False if the argument is not an option: the scores begin there.
-    fn take_option(&mut self, word: &[u8]) -> bool {
+    fn take_option(&mut self, arg: &[u8]) -> bool {
         let options = [
             ("nx", &mut self.conditions.only_new),
             ("xx", &mut self.conditions.only_existing),
@@ -135,7 +135,7 @@ impl<'a> Request<'a> {
             ("ch", &mut self.with_changed),
             ("incr", &mut self.increments),
         ];
-        let option = options.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
+        let option = options.into_iter().find(|(name, _)| arg.eq_ignore_ascii_case(name.as_bytes()));
         option.map(|(_, set)| *set = true).is_some()
     }
 }
@@ -226,5 +226,5 @@ pub(crate) fn add(
 
 /// The keyspace event of ZADD.
 fn zadd_event(args: Args<'_>, _: &effect::Effect<'_>) -> &'static str {
-    if args.tail(2).iter().any(|word| word.eq_ignore_ascii_case(b"incr")) { "zincr" } else { "zadd" }
+    if args.tail(2).iter().any(|arg| arg.eq_ignore_ascii_case(b"incr")) { "zincr" } else { "zadd" }
 }

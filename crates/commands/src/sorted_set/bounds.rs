@@ -96,8 +96,8 @@ impl<'a> Selection<'a> {
 impl ScoreBound {
     /// Parses like `zslParseRange`, that is, `strtod`: leading blanks and an empty number are accepted,
     /// overflow is infinite, and anything after a NUL is ignored.
-    fn parse(word: &[u8]) -> Option<ScoreBound> {
-        let (is_excluded, text) = match word {
+    fn parse(arg: &[u8]) -> Option<ScoreBound> {
+        let (is_excluded, text) = match arg {
             [b'(', text @ ..] => (true, text),
             text => (false, text),
         };
@@ -117,8 +117,8 @@ impl ScoreBound {
 
 impl<'a> MemberBound<'a> {
     /// As `zslParseLexRangeItem` reads it.
-    fn parse(word: &'a [u8]) -> Option<MemberBound<'a>> {
-        match word {
+    fn parse(arg: &'a [u8]) -> Option<MemberBound<'a>> {
+        match arg {
             [b'-'] => Some(MemberBound::Least),
             [b'+'] => Some(MemberBound::Greatest),
             [b'[', member @ ..] => Some(MemberBound::Included(member)),
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn bounds_are_read_as_redis_reads_them() {
-        let score = |word: &[u8]| ScoreBound::parse(word).map(|bound| (bound.score, bound.is_excluded));
+        let score = |arg: &[u8]| ScoreBound::parse(arg).map(|bound| (bound.score, bound.is_excluded));
         assert_eq!(score(b"1.5"), Some((1.5, false)));
         assert_eq!(score(b"(-inf"), Some((f64::NEG_INFINITY, true)));
         assert_eq!(

@@ -64,6 +64,6 @@ pub(crate) fn put_scored(ctx: &mut WriteCtx<'_>, (key, exists): (&[u8], bool), e
     }
     let scores: Vec<[u8; 8]> = elements.iter().map(|(score, _)| score.to_le_bytes()).collect();
     let pairs = scores.iter().zip(elements);
-    let words: Vec<&[u8]> = pairs.flat_map(|(score, (_, member))| [&score[..], member]).collect();
-    ctx.put_elements(key, (Kind::SortedSet, exists), &words);
+    let argv: Vec<&[u8]> = pairs.flat_map(|(score, (_, member))| [&score[..], member]).collect();
+    ctx.put_elements(key, (Kind::SortedSet, exists), &argv);
 }

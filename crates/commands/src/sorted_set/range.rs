@@ -107,8 +107,8 @@ struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// Parses the arguments after the key: both ends, then options (Redis's `zrangeGenericCommand`).
-    fn parse(words: &'a [&'a [u8]], fixed: Fixed) -> Outcome<Request<'a>> {
-        let [first, last, options @ ..] = words else { return Err(CommandError::Syntax) };
+    fn parse(argv: &'a [&'a [u8]], fixed: Fixed) -> Outcome<Request<'a>> {
+        let [first, last, options @ ..] = argv else { return Err(CommandError::Syntax) };
         let Fixed { mut by, mut reverse, store } = fixed;
         let (mut limit, mut with_scores) = (NO_LIMIT, false);
         let mut options = options.iter();
@@ -117,7 +117,7 @@ impl<'a> Request<'a> {
             if !store && is("withscores") {
                 with_scores = true;
             } else if is("limit") && options.len() >= 2 {
-                let mut number = || options.next().map_or(Err(CommandError::Syntax), |word| integer(word));
+                let mut number = || options.next().map_or(Err(CommandError::Syntax), |arg| integer(arg));
                 limit = (number()?, number()?);
             } else if reverse.is_none() && is("rev") {
                 reverse = Some(true);

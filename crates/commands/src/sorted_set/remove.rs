@@ -134,8 +134,8 @@ fn remove_range(ctx: &mut WriteCtx<'_>, key: &[u8], selection: Selection<'_>) ->
         return Ok(len as i64);
     }
     let members: Vec<Vec<u8>> = set.range(ranks).map(|(_, member)| member.to_vec()).collect();
-    let words: Vec<&[u8]> = members.iter().map(Vec::as_slice).collect();
-    ctx.take_members(key, Kind::SortedSet, &words, len)?;
+    let argv: Vec<&[u8]> = members.iter().map(Vec::as_slice).collect();
+    ctx.take_members(key, Kind::SortedSet, &argv, len)?;
     Ok(members.len() as i64)
 }
 
@@ -164,7 +164,7 @@ fn pop(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, reply: &mut Reply<'_>) 
     }
     let count = match args.get(2) {
         None => 1,
-        Some(word) => at_least(0, word, "value is out of range, must be positive")?,
+        Some(arg) => at_least(0, arg, "value is out of range, must be positive")?,
     };
     let nested = args.len() == 3 && reply.version() == Version::Resp3;
     let (popped, len) = match sorted_set_of(ctx.get(args.at(1)))? {
@@ -210,12 +210,8 @@ fn zmpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 /// Pops from the first existing sorted set, given `numkeys key ... MIN|MAX [COUNT count]`. Returns false and
 /// writes nothing if none exists.
-pub(super) fn pop_from_first(
-    ctx: &mut WriteCtx<'_>,
-    words: &[&[u8]],
-    reply: &mut Reply<'_>,
-) -> Outcome<bool> {
-    let PopFirst { keys, end, count } = PopFirst::parse(words, parse_end)?;
+pub(super) fn pop_from_first(ctx: &mut WriteCtx<'_>, argv: &[&[u8]], reply: &mut Reply<'_>) -> Outcome<bool> {
+    let PopFirst { keys, end, count } = PopFirst::parse(argv, parse_end)?;
     for key in keys {
         let Some(set) = sorted_set_of(ctx.get(key))? else { continue };
         let (popped, len) = (popped(set, end, count), set.len());
@@ -230,15 +226,15 @@ pub(super) fn pop_from_first(
 }
 
 /// Parses MIN or MAX.
-pub(super) fn parse_end(word: &[u8]) -> Outcome<End> {
+pub(super) fn parse_end(arg: &[u8]) -> Outcome<End> {
     match () {
-        () if word.eq_ignore_ascii_case(b"min") => Ok(End::Lowest),
-        () if word.eq_ignore_ascii_case(b"max") => Ok(End::Highest),
+        () if arg.eq_ignore_ascii_case(b"min") => Ok(End::Lowest),
+        () if arg.eq_ignore_ascii_case(b"max") => Ok(End::Highest),
         () => Err(CommandError::Syntax),
     }
 }
 
 /// The keyspace event of ZMPOP and BZMPOP.
 pub(super) fn mpop_event(args: Args<'_>, _: &Effect<'_>) -> &'static str {
-    if args.iter().any(|word| word.eq_ignore_ascii_case(b"MAX")) { "zpopmax" } else { "zpopmin" }
+    if args.iter().any(|arg| arg.eq_ignore_ascii_case(b"MAX")) { "zpopmax" } else { "zpopmin" }
 }

@@ -94,32 +94,32 @@ struct Options {
 impl Options {
     fn parse(args: Args<'_>, now: Wall) -> Outcome<Options> {
         let idle_min = idle_min(args, "Invalid min-idle-time argument for XCLAIM")?;
-        let ids: Vec<StreamId> = args.tail(5).iter().map_while(|word| ids::exact(word).ok()).collect();
+        let ids: Vec<StreamId> = args.tail(5).iter().map_while(|arg| ids::exact(arg).ok()).collect();
         let (mut at, mut count, mut last) = (None, None, StreamId::MIN);
         let (mut forces, mut only_ids) = (false, false);
-        let mut words = args.tail(5 + ids.len()).iter().copied();
-        let number = |word, error| protocol::parse_i64(word).ok_or(CommandError::Other(error));
-        while let Some(word) = words.next() {
-            if word.eq_ignore_ascii_case(b"force") {
+        let mut argv = args.tail(5 + ids.len()).iter().copied();
+        let number = |arg, error| protocol::parse_i64(arg).ok_or(CommandError::Other(error));
+        while let Some(arg) = argv.next() {
+            if arg.eq_ignore_ascii_case(b"force") {
                 forces = true;
                 continue;
-            } else if word.eq_ignore_ascii_case(b"justid") {
+            } else if arg.eq_ignore_ascii_case(b"justid") {
                 only_ids = true;
                 continue;
             }
-            let value = words.next().ok_or_else(|| unrecognized(word))?;
-            if word.eq_ignore_ascii_case(b"idle") {
+            let value = argv.next().ok_or_else(|| unrecognized(arg))?;
+            if arg.eq_ignore_ascii_case(b"idle") {
                 let idle = number(value, "Invalid IDLE option argument for XCLAIM")?;
                 at = Some(now.0.cast_signed().wrapping_sub(idle));
-            } else if word.eq_ignore_ascii_case(b"time") {
+            } else if arg.eq_ignore_ascii_case(b"time") {
                 at = Some(number(value, "Invalid TIME option argument for XCLAIM")?);
-            } else if word.eq_ignore_ascii_case(b"retrycount") {
+            } else if arg.eq_ignore_ascii_case(b"retrycount") {
                 let times = number(value, "Invalid RETRYCOUNT option argument for XCLAIM")?;
                 count = u64::try_from(times).ok();
-            } else if word.eq_ignore_ascii_case(b"lastid") {
+            } else if arg.eq_ignore_ascii_case(b"lastid") {
                 last = ids::exact(value)?;
             } else {
-                return Err(unrecognized(word));
+                return Err(unrecognized(arg));
             }
         }
         // An impossible time may come from a skewed client clock: use the current time.
@@ -128,8 +128,8 @@ impl Options {
     }
 }
 
-fn unrecognized(word: &[u8]) -> CommandError {
-    CommandError::Echo(format!("Unrecognized XCLAIM option '{}'", String::from_utf8_lossy(word)))
+fn unrecognized(arg: &[u8]) -> CommandError {
+    CommandError::Echo(format!("Unrecognized XCLAIM option '{}'", String::from_utf8_lossy(arg)))
 }
 
 /// Milliseconds that an entry has to have been idle.
@@ -204,14 +204,14 @@ fn claim_next(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
     let idle_min = idle_min(args, "Invalid min-idle-time argument for XAUTOCLAIM")?;
     let start = ids::interval_start(args.at(5))?;
     let (mut count, mut only_ids) = (COUNT_DEFAULT, false);
-    let mut words = args.tail(6).iter().peekable();
-    while let Some(word) = words.next() {
-        if word.eq_ignore_ascii_case(b"count") && words.peek().is_some() {
-            let number = words.next().and_then(|word| protocol::parse_i64(word));
+    let mut argv = args.tail(6).iter().peekable();
+    while let Some(arg) = argv.next() {
+        if arg.eq_ignore_ascii_case(b"count") && argv.peek().is_some() {
+            let number = argv.next().and_then(|arg| protocol::parse_i64(arg));
             count = number
                 .filter(|count| (1..=COUNT_MAX).contains(count))
                 .ok_or(CommandError::Other("COUNT must be > 0"))?;
-        } else if word.eq_ignore_ascii_case(b"justid") {
+        } else if arg.eq_ignore_ascii_case(b"justid") {
             only_ids = true;
         } else {
             return Err(CommandError::Syntax);

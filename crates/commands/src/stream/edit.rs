@@ -36,7 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 fn delete(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let key = args.at(1);
     let Some(stream) = stream_of(ctx.get(key))? else { return Ok(0) };
-    let ids: Outcome<Vec<StreamId>> = args.tail(2).iter().map(|word| ids::exact(word)).collect();
+    let ids: Outcome<Vec<StreamId>> = args.tail(2).iter().map(|arg| ids::exact(arg)).collect();
     let mut ids = ids?;
     ids.sort_unstable();
     ids.dedup();

@@ -86,12 +86,12 @@ struct Options {
 impl Options {
     fn parse(args: Args<'_>, creates: bool) -> Outcome<Options> {
         let mut options = Options::default();
-        let mut words = args.tail(5).iter().peekable();
-        while let Some(word) = words.next() {
-            if creates && word.eq_ignore_ascii_case(b"mkstream") {
+        let mut argv = args.tail(5).iter().peekable();
+        while let Some(arg) = argv.next() {
+            if creates && arg.eq_ignore_ascii_case(b"mkstream") {
                 options.makes = true;
-            } else if word.eq_ignore_ascii_case(b"entriesread") && words.peek().is_some() {
-                let number = integer(words.next().copied().unwrap_or_default())?;
+            } else if arg.eq_ignore_ascii_case(b"entriesread") && argv.peek().is_some() {
+                let number = integer(argv.next().copied().unwrap_or_default())?;
                 if number < -1 {
                     return Err(CommandError::Other("value for ENTRIESREAD must be positive or -1"));
                 }
@@ -141,7 +141,7 @@ fn create_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     }
     let last = match args.at(4) {
         b"$" => stream.map_or(StreamId::MIN, Stream::last_id),
-        word => ids::exact(word)?,
+        arg => ids::exact(arg)?,
     };
     match stream {
         Some(stream) if stream.group(group).is_some() => {
@@ -169,7 +169,7 @@ fn set_group_id(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     }
     let last = match args.at(4) {
         b"$" => stream.map_or(StreamId::MIN, Stream::last_id),
-        word => ids::bound(word, 0)?,
+        arg => ids::bound(arg, 0)?,
     };
     change(ctx, key, StreamChange::PutGroup { group, last, read: options.read });
     Ok(())

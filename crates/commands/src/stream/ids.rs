@@ -19,60 +19,60 @@ pub(super) enum NewId {
 }
 
 /// The id for a new entry: `*`, `ms-*`, `ms` or `ms-seq`.
-pub(super) fn new_id(word: &[u8]) -> Outcome<NewId> {
-    if word == b"*" {
+pub(super) fn new_id(arg: &[u8]) -> Outcome<NewId> {
+    if arg == b"*" {
         return Ok(NewId::Auto);
     }
-    let (ms, seq) = parts(word)?;
+    let (ms, seq) = parts(arg)?;
     Ok(match seq {
         Some(b"*") => NewId::NextOf(number(ms)?),
-        _ => NewId::Exact(exact(word)?),
+        _ => NewId::Exact(exact(arg)?),
     })
 }
 
 /// An id; without a sequence, that of the first of its millisecond.
-pub(super) fn exact(word: &[u8]) -> Outcome<StreamId> {
-    from_parts(parts(word)?, 0)
+pub(super) fn exact(arg: &[u8]) -> Outcome<StreamId> {
+    from_parts(parts(arg)?, 0)
 }
 
 /// An id, or one of the two ends, `-` and `+`; without a sequence it has this one.
-pub(super) fn bound(word: &[u8], missing_seq: u64) -> Outcome<StreamId> {
-    match word {
+pub(super) fn bound(arg: &[u8], missing_seq: u64) -> Outcome<StreamId> {
+    match arg {
         b"-" => Ok(StreamId::MIN),
         b"+" => Ok(StreamId::MAX),
-        _ => from_parts(parts(word)?, missing_seq),
+        _ => from_parts(parts(arg)?, missing_seq),
     }
 }
 
 /// The first id of an interval: a bound, or the successor of the id after `(`.
-pub(super) fn interval_start(word: &[u8]) -> Outcome<StreamId> {
-    match word.strip_prefix(b"(") {
+pub(super) fn interval_start(arg: &[u8]) -> Outcome<StreamId> {
+    match arg.strip_prefix(b"(") {
         Some(id) if !id.is_empty() => {
             exact(id)?.next().ok_or(CommandError::Other("invalid start ID for the interval"))
         }
-        _ => bound(word, 0),
+        _ => bound(arg, 0),
     }
 }
 
 /// The last id of an interval: a bound, or the one before the id after `(`.
-pub(super) fn interval_end(word: &[u8]) -> Outcome<StreamId> {
-    match word.strip_prefix(b"(") {
+pub(super) fn interval_end(arg: &[u8]) -> Outcome<StreamId> {
+    match arg.strip_prefix(b"(") {
         Some(id) if !id.is_empty() => {
             let id = from_parts(parts(id)?, u64::MAX)?;
             id.previous().ok_or(CommandError::Other("invalid end ID for the interval"))
         }
-        _ => bound(word, u64::MAX),
+        _ => bound(arg, u64::MAX),
     }
 }
 
 /// Milliseconds and sequence, as text.
-fn parts(word: &[u8]) -> Outcome<(&[u8], Option<&[u8]>)> {
-    if word.len() > ID_CHARS_MAX || matches!(word, b"-" | b"+") {
+fn parts(arg: &[u8]) -> Outcome<(&[u8], Option<&[u8]>)> {
+    if arg.len() > ID_CHARS_MAX || matches!(arg, b"-" | b"+") {
         return Err(INVALID);
     }
-    Ok(match word.iter().position(|byte| *byte == b'-') {
-        None => (word, None),
-        Some(at) => (&word[..at], Some(&word[at + 1..])),
+    Ok(match arg.iter().position(|byte| *byte == b'-') {
+        None => (arg, None),
+        Some(at) => (&arg[..at], Some(&arg[at + 1..])),
     })
 }
 
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn ids_as_redis_reads_them() {
-        for (word, expected) in [
+        for (arg, expected) in [
             ("5", id(5, 0)),
             ("5-7", id(5, 7)),
             ("0-0", id(0, 0)),
@@ -119,12 +119,12 @@ mod tests {
             ("007-+3", id(7, 3)),
             (" 7- 3", id(7, 3)),
         ] {
-            assert_eq!(exact(word.as_bytes()), Ok(expected), "{word}");
+            assert_eq!(exact(arg.as_bytes()), Ok(expected), "{arg}");
         }
-        for word in
+        for arg in
             ["", "-", "+", "-5", "5-", "5--7", "x", "5-x", "5-7-9", "18446744073709551616", "1 ", "5-*"]
         {
-            assert_eq!(exact(word.as_bytes()), Err(INVALID), "{word}");
+            assert_eq!(exact(arg.as_bytes()), Err(INVALID), "{arg}");
         }
         assert_eq!(exact(&[b'0'; 128]), Err(INVALID));
         assert_eq!(exact(&[b'0'; 127]), Ok(StreamId::MIN));
@@ -135,8 +135,8 @@ mod tests {
         assert_eq!(new_id(b"*"), Ok(NewId::Auto));
         assert_eq!(new_id(b"9-*"), Ok(NewId::NextOf(9)));
         assert_eq!(new_id(b"9"), Ok(NewId::Exact(id(9, 0))));
-        for word in ["+", "-", "*-1", "9-**", "-*", "9-*x"] {
-            assert_eq!(new_id(word.as_bytes()), Err(INVALID), "{word}");
+        for arg in ["+", "-", "*-1", "9-**", "-*", "9-*x"] {
+            assert_eq!(new_id(arg.as_bytes()), Err(INVALID), "{arg}");
         }
     }
 
@@ -149,9 +149,9 @@ mod tests {
         assert_eq!(interval_start(b"(5-18446744073709551615"), Ok(id(6, 0)));
         assert_eq!(interval_end(b"(5"), Ok(id(5, u64::MAX - 1)));
         assert_eq!(interval_end(b"(5-0"), Ok(id(4, u64::MAX)));
-        for word in ["(", "(-", "(+", "((5", "x"] {
-            assert_eq!(interval_start(word.as_bytes()), Err(INVALID), "{word}");
-            assert_eq!(interval_end(word.as_bytes()), Err(INVALID), "{word}");
+        for arg in ["(", "(-", "(+", "((5", "x"] {
+            assert_eq!(interval_start(arg.as_bytes()), Err(INVALID), "{arg}");
+            assert_eq!(interval_end(arg.as_bytes()), Err(INVALID), "{arg}");
         }
         let greatest = b"(18446744073709551615-18446744073709551615";
         assert_eq!(interval_start(greatest), Err(CommandError::Other("invalid start ID for the interval")));

@@ -132,7 +132,7 @@ fn reply_stream(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) ->
             return Ok(());
         }
         [full] if full.eq_ignore_ascii_case(b"full") => COUNT_DEFAULT,
-        [full, word, count] if full.eq_ignore_ascii_case(b"full") && word.eq_ignore_ascii_case(b"count") => {
+        [full, arg, count] if full.eq_ignore_ascii_case(b"full") && arg.eq_ignore_ascii_case(b"count") => {
             match usize::try_from(integer(count)?) {
                 Ok(0) => usize::MAX,
                 count => count.unwrap_or(COUNT_DEFAULT),

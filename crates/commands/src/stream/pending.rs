@@ -43,7 +43,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 fn acknowledge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (key, name) = (args.at(1), args.at(2));
     let Some(group) = stream_of(ctx.get(key))?.and_then(|stream| stream.group(name)) else { return Ok(0) };
-    let ids: Outcome<Vec<StreamId>> = args.tail(3).iter().map(|word| ids::exact(word)).collect();
+    let ids: Outcome<Vec<StreamId>> = args.tail(3).iter().map(|arg| ids::exact(arg)).collect();
     let mut ids = ids?;
     ids.sort_unstable();
     ids.dedup();
@@ -66,14 +66,14 @@ struct Filter<'a> {
 impl<'a> Filter<'a> {
     /// Reads `[IDLE min-idle-time] start end count [consumer]`.
     fn parse(args: Args<'a>) -> Outcome<Filter<'a>> {
-        let (mut words, mut idle_min) = (args.tail(3), 0);
-        if let [word, idle, rest @ ..] = words
-            && word.eq_ignore_ascii_case(b"idle")
+        let (mut argv, mut idle_min) = (args.tail(3), 0);
+        if let [arg, idle, rest @ ..] = argv
+            && arg.eq_ignore_ascii_case(b"idle")
         {
             idle_min = integer(idle)?;
-            words = rest;
+            argv = rest;
         }
-        let [start, end, count, consumer @ ..] = words else { return Err(CommandError::Syntax) };
+        let [start, end, count, consumer @ ..] = argv else { return Err(CommandError::Syntax) };
         let count = integer(count)?.max(0) as usize;
         let (start, end) = (ids::interval_start(start)?, ids::interval_end(end)?);
         Ok(Filter { idle_min, start, end, count, consumer: consumer.first().copied() })

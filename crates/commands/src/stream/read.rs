@@ -90,22 +90,22 @@ impl<'a> Request<'a> {
         let (mut count, mut block, mut no_ack, mut group) = (0, None, false, None);
         let mut streams = None;
         let mut at = 1;
-        while let Some(word) = args.get(at) {
+        while let Some(arg) = args.get(at) {
             let more = args.len() - at - 1;
-            if word.eq_ignore_ascii_case(b"block") && more > 0 {
+            if arg.eq_ignore_ascii_case(b"block") && more > 0 {
                 block = Some(milliseconds(args.at(at + 1))?);
                 at += 1;
-            } else if word.eq_ignore_ascii_case(b"count") && more > 0 {
+            } else if arg.eq_ignore_ascii_case(b"count") && more > 0 {
                 count = integer(args.at(at + 1))?.max(0);
                 at += 1;
-            } else if word.eq_ignore_ascii_case(b"streams") && more > 0 {
+            } else if arg.eq_ignore_ascii_case(b"streams") && more > 0 {
                 streams = Some(args.tail(at + 1));
                 break;
-            } else if word.eq_ignore_ascii_case(b"group") && more > 1 {
+            } else if arg.eq_ignore_ascii_case(b"group") && more > 1 {
                 only_of_group("GROUP", of_group)?;
                 group = Some((args.at(at + 1), args.at(at + 2)));
                 at += 2;
-            } else if word.eq_ignore_ascii_case(b"noack") {
+            } else if arg.eq_ignore_ascii_case(b"noack") {
                 only_of_group("NOACK", of_group)?;
                 no_ack = true;
             } else {

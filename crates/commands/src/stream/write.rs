@@ -63,28 +63,28 @@ impl Options {
     fn parse(args: Args<'_>, adds: bool) -> Outcome<Options> {
         let mut options = Options::default();
         let mut at = 2;
-        while let Some(word) = args.get(at) {
+        while let Some(arg) = args.get(at) {
             let next = args.get(at + 1);
-            if adds && word == b"*" {
+            if adds && arg == b"*" {
                 options.id = Some((NewId::Auto, at));
                 break;
             }
             match next {
-                Some(_) if word.eq_ignore_ascii_case(b"maxlen") || word.eq_ignore_ascii_case(b"minid") => {
+                Some(_) if arg.eq_ignore_ascii_case(b"maxlen") || arg.eq_ignore_ascii_case(b"minid") => {
                     at = options.parse_trim(args, at)?;
                 }
-                Some(limit) if word.eq_ignore_ascii_case(b"limit") => {
+                Some(limit) if arg.eq_ignore_ascii_case(b"limit") => {
                     let limit = u64::try_from(integer(limit)?);
                     let limit = limit.map_err(|_| CommandError::Other("The LIMIT argument must be >= 0."))?;
                     options.limit = Some(limit);
                     at += 2;
                 }
-                _ if adds && word.eq_ignore_ascii_case(b"nomkstream") => {
+                _ if adds && arg.eq_ignore_ascii_case(b"nomkstream") => {
                     options.no_make = true;
                     at += 1;
                 }
                 _ if adds => {
-                    options.id = Some((ids::new_id(word)?, at));
+                    options.id = Some((ids::new_id(arg)?, at));
                     break;
                 }
                 _ => return Err(CommandError::Syntax),
@@ -161,7 +161,7 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome
         return Ok(());
     }
     let id = next_id(id, stream, now)?;
-    if fields.iter().map(|word| word.len()).sum::<usize>() > ENTRY_BYTES_MAX {
+    if fields.iter().map(|arg| arg.len()).sum::<usize>() > ENTRY_BYTES_MAX {
         return Err(CommandError::Other("Elements are too large to be stored"));
     }
     if is_missing {

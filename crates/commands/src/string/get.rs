@@ -102,18 +102,18 @@ enum Change<'a> {
 impl<'a> Change<'a> {
     fn parse(args: Args<'a>) -> Outcome<Change<'a>> {
         let mut change = Change::Keep;
-        let mut words = args.tail(2).iter();
-        while let Some(word) = words.next() {
-            change = match (Unit::from_option(word), change) {
-                (None, Change::Keep | Change::Persist) if word.eq_ignore_ascii_case(b"persist") => {
+        let mut argv = args.tail(2).iter();
+        while let Some(arg) = argv.next() {
+            change = match (Unit::from_option(arg), change) {
+                (None, Change::Keep | Change::Persist) if arg.eq_ignore_ascii_case(b"persist") => {
                     Change::Persist
                 }
                 (Some(unit), Change::Keep) => {
-                    Change::Deadline(unit, words.next().ok_or(CommandError::Syntax)?)
+                    Change::Deadline(unit, argv.next().ok_or(CommandError::Syntax)?)
                 }
                 // The same option again: the last counts.
                 (Some(unit), Change::Deadline(earlier, _)) if unit == earlier => {
-                    Change::Deadline(unit, words.next().ok_or(CommandError::Syntax)?)
+                    Change::Deadline(unit, argv.next().ok_or(CommandError::Syntax)?)
                 }
                 _ => return Err(CommandError::Syntax),
             };

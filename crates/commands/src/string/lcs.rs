@@ -32,14 +32,14 @@ struct Options {
 impl Options {
     fn parse(args: Args<'_>) -> Outcome<Options> {
         let mut options = Options::default();
-        let mut words = args.tail(3).iter();
-        while let Some(word) = words.next() {
-            match word.to_ascii_lowercase().as_slice() {
+        let mut argv = args.tail(3).iter();
+        while let Some(arg) = argv.next() {
+            match arg.to_ascii_lowercase().as_slice() {
                 b"idx" => options.ranges = true,
                 b"len" => options.length_only = true,
                 b"withmatchlen" => options.with_match_length = true,
                 b"minmatchlen" => {
-                    let length = words.next().ok_or(CommandError::Syntax)?;
+                    let length = argv.next().ok_or(CommandError::Syntax)?;
                     options.match_length_min = integer(length)?.max(0);
                 }
                 _ => return Err(CommandError::Syntax),

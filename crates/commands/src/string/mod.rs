@@ -68,20 +68,20 @@ pub(crate) enum Unit {
 
 impl Unit {
     /// The unit that an option of SET or GETEX names.
-    pub(crate) fn from_option(word: &[u8]) -> Option<Unit> {
-        match word {
+    pub(crate) fn from_option(arg: &[u8]) -> Option<Unit> {
+        match arg {
             [b'E' | b'e', b'X' | b'x'] => Some(Unit::Seconds),
             [b'P' | b'p', b'X' | b'x'] => Some(Unit::Milliseconds),
-            _ if word.eq_ignore_ascii_case(b"exat") => Some(Unit::UnixSeconds),
-            _ if word.eq_ignore_ascii_case(b"pxat") => Some(Unit::UnixMilliseconds),
+            _ if arg.eq_ignore_ascii_case(b"exat") => Some(Unit::UnixSeconds),
+            _ if arg.eq_ignore_ascii_case(b"pxat") => Some(Unit::UnixMilliseconds),
             _ => None,
         }
     }
 
-    /// The expiry time that `word` gives in this unit: positive and within 64 bits, as Redis's
+    /// The expiry time that `arg` gives in this unit: positive and within 64 bits, as Redis's
     /// `getExpireMillisecondsOrReply` requires.
-    pub(crate) fn deadline(self, word: &[u8], now: Wall, command: &'static str) -> Outcome<Wall> {
-        let amount = integer(word)?;
+    pub(crate) fn deadline(self, arg: &[u8], now: Wall, command: &'static str) -> Outcome<Wall> {
+        let amount = integer(arg)?;
         let milliseconds = match self {
             Unit::Seconds | Unit::UnixSeconds => amount.checked_mul(1_000),
             Unit::Milliseconds | Unit::UnixMilliseconds => Some(amount),

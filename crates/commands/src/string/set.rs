@@ -112,24 +112,24 @@ impl<'a> Options<'a> {
     /// an earlier one is a syntax error (Redis's `parseExtendedStringArgumentsOrReply`).
     fn parse(args: Args<'a>) -> Outcome<Options<'a>> {
         let mut options = Options::default();
-        let mut words = args.tail(3).iter();
-        while let Some(word) = words.next() {
+        let mut argv = args.tail(3).iter();
+        while let Some(arg) = argv.next() {
             let condition = options.condition;
-            if word.eq_ignore_ascii_case(b"nx") && matches!(condition, Condition::None | Condition::Absent) {
+            if arg.eq_ignore_ascii_case(b"nx") && matches!(condition, Condition::None | Condition::Absent) {
                 options.condition = Condition::Absent;
-            } else if word.eq_ignore_ascii_case(b"xx")
+            } else if arg.eq_ignore_ascii_case(b"xx")
                 && matches!(condition, Condition::None | Condition::Present)
             {
                 options.condition = Condition::Present;
-            } else if word.eq_ignore_ascii_case(b"ifeq") && condition == Condition::None {
-                options.condition = Condition::Equal(words.next().ok_or(CommandError::Syntax)?);
-            } else if word.eq_ignore_ascii_case(b"get") {
+            } else if arg.eq_ignore_ascii_case(b"ifeq") && condition == Condition::None {
+                options.condition = Condition::Equal(argv.next().ok_or(CommandError::Syntax)?);
+            } else if arg.eq_ignore_ascii_case(b"get") {
                 options.get = true;
-            } else if word.eq_ignore_ascii_case(b"keepttl") && options.deadline.is_none() {
+            } else if arg.eq_ignore_ascii_case(b"keepttl") && options.deadline.is_none() {
                 options.keep_deadline = true;
             } else {
-                let unit = Unit::from_option(word).ok_or(CommandError::Syntax)?;
-                let amount = words.next().ok_or(CommandError::Syntax)?;
+                let unit = Unit::from_option(arg).ok_or(CommandError::Syntax)?;
+                let amount = argv.next().ok_or(CommandError::Syntax)?;
                 let another = options.deadline.is_some_and(|(earlier, _)| earlier != unit);
                 if options.keep_deadline || another {
                     return Err(CommandError::Syntax);

@@ -317,14 +317,14 @@ mod tests {
         let long = vec![b'x'; 300];
         let (first, second) = (1.5f64.to_le_bytes(), f64::INFINITY.to_le_bytes());
         let (at, later) = (1_000u64.to_le_bytes(), u64::from(u32::MAX).to_le_bytes());
-        for (kind, words) in [
+        for (kind, argv) in [
             (Kind::Hash, &[&b"f"[..], b"v", b"g", &long][..]),
             (Kind::Set, &[&b"1"[..], b"", &long]),
             (Kind::SortedSet, &[&first[..], b"m", &second, &long]),
             (Kind::List, &[&[0; 8][..], b"a", b"a", &long]),
             (Kind::ExpiringHash, &[&at[..], b"f", b"v", &[0; 8], b"g", &long, &later, b"h", b""]),
         ] {
-            let elements = Elements::words(words);
+            let elements = Elements::words(argv);
             let payload = dump_collection(kind, elements).expect("it has a payload");
             let Ok(Restored::Collection(read, restored)) = super::super::restore(&payload) else {
                 panic!("not a collection")

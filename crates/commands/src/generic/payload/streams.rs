@@ -389,9 +389,9 @@ mod tests {
         let (mut random, mut scratch) = (Random::seeded(3), Scratch::new());
         for seq in 1..=400 {
             let (value, text) = (random.next_u64().to_string(), vec![b'x'; random.below(300) as usize]);
-            let words: [&[u8]; 4] =
+            let argv: [&[u8]; 4] =
                 [if random.chance(0.9) { b"f" } else { b"g" }, value.as_bytes(), b"h", &text];
-            let fields = Elements::words(&words[..if random.chance(0.8) { 4 } else { 2 }]);
+            let fields = Elements::words(&argv[..if random.chance(0.8) { 4 } else { 2 }]);
             let id = StreamId { ms: seq / 7 * 1_000, seq };
             scratch.change(StreamChange::Append { id, fields });
         }

@@ -22,12 +22,12 @@ pub(super) enum Pattern<'a> {
 
 impl<'a> Pattern<'a> {
     /// As Redis's `lookupKeyByPattern` reads it.
-    pub(super) fn parse(word: &'a [u8]) -> Pattern<'a> {
-        if word == b"#" {
+    pub(super) fn parse(arg: &'a [u8]) -> Pattern<'a> {
+        if arg == b"#" {
             return Pattern::Element;
         }
-        let Some(star) = word.iter().position(|byte| *byte == b'*') else { return Pattern::Nothing };
-        let (prefix, rest) = (&word[..star], &word[star + 1..]);
+        let Some(star) = arg.iter().position(|byte| *byte == b'*') else { return Pattern::Nothing };
+        let (prefix, rest) = (&arg[..star], &arg[star + 1..]);
         let arrow = rest.windows(ARROW.len()).position(|pair| pair == ARROW);
         // An arrow at the end is a part of the key's name.
         match arrow.filter(|at| at + ARROW.len() < rest.len()) {
@@ -78,8 +78,8 @@ mod tests {
 
     #[test]
     fn the_first_star_is_the_element_and_an_arrow_leads_to_a_field() {
-        let key = |word| {
-            let pattern = Pattern::parse(word);
+        let key = |arg| {
+            let pattern = Pattern::parse(arg);
             let field = match pattern {
                 Pattern::Key { field, .. } => field,
                 _ => None,
@@ -100,11 +100,11 @@ mod tests {
 
     #[test]
     fn a_tag_before_the_element_decides_the_slot() {
-        let slot = |word| Pattern::parse(word).slot();
+        let slot = |arg| Pattern::parse(arg).slot();
         assert_eq!(slot(b"{tag}*"), Some(slot_of(b"tag")));
         assert_eq!(slot(b"x{tag}y*z}->f"), Some(slot_of(b"tag")));
-        for word in [&b"w_*"[..], b"{*}", b"{tag*}", b"{}*{tag}", b"*{tag}", b"}{*", b"#", b"{tag}"] {
-            assert_eq!(slot(word), None, "{}", word.escape_ascii());
+        for arg in [&b"w_*"[..], b"{*}", b"{tag*}", b"{}*{tag}", b"*{tag}", b"}{*", b"#", b"{tag}"] {
+            assert_eq!(slot(arg), None, "{}", arg.escape_ascii());
         }
     }
 }

@@ -67,8 +67,8 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    fn order_by(&mut self, word: &'a [u8], holds: &dyn Fn(Pattern<'a>) -> bool) -> Outcome<()> {
-        let pattern = Pattern::parse(word);
+    fn order_by(&mut self, arg: &'a [u8], holds: &dyn Fn(Pattern<'a>) -> bool) -> Outcome<()> {
+        let pattern = Pattern::parse(arg);
         if !self.unsorted && pattern.makes_keys() && !holds(pattern) {
             return Err(BY_DENIED);
         }

@@ -48,7 +48,7 @@ const DERIVED: KeySpec = KeySpec {
 };
 const STORE: KeySpec = KeySpec {
     first: 2,
-    find: Find::Option { word: "STORE", others: &[("LIMIT", 2), ("GET", 1), ("BY", 1)] },
+    find: Find::Option { arg: "STORE", others: &[("LIMIT", 2), ("GET", 1), ("BY", 1)] },
     flags: KeyFlags::OW.with(KeyFlags::UPDATE),
     notes: "For the optional STORE keyword. It is marked 'unknown' because the keyword can appear anywhere in the \
         argument array",

@@ -127,11 +127,11 @@ impl<'a> Request<'a> {
     /// Parses one option and returns the remaining arguments.
     fn take_option<'w>(
         &mut self,
-        words: &'w [&'a [u8]],
+        argv: &'w [&'a [u8]],
         form: Form,
         set: Option<SortedSetRef<'_>>,
     ) -> Outcome<&'w [&'a [u8]]> {
-        let Some((option, rest)) = words.split_first() else { return Ok(words) };
+        let Some((option, rest)) = argv.split_first() else { return Ok(argv) };
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
         let flags = [
             ("withdist", &mut self.with_distance),
@@ -159,7 +159,7 @@ impl<'a> Request<'a> {
                 return Ok(rest);
             }
             _ if form == Form::SearchStore && is("storedist") => self.store_distance = true,
-            _ if form.is_search() => return self.take_search_option(words, set),
+            _ if form.is_search() => return self.take_search_option(argv, set),
             _ => return Err(CommandError::Syntax),
         }
         Ok(rest)
@@ -168,10 +168,10 @@ impl<'a> Request<'a> {
     /// Like `take_option`, for the options that only GEOSEARCH and GEOSEARCHSTORE have.
     fn take_search_option<'w>(
         &mut self,
-        words: &'w [&'a [u8]],
+        argv: &'w [&'a [u8]],
         set: Option<SortedSetRef<'_>>,
     ) -> Outcome<&'w [&'a [u8]]> {
-        let Some((option, rest)) = words.split_first() else { return Ok(words) };
+        let Some((option, rest)) = argv.split_first() else { return Ok(argv) };
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
         match rest {
             [member, rest @ ..] if is("frommember") && !self.is_from_position => {
@@ -206,22 +206,22 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
-    fn set_circle(&mut self, radius: &[u8], word: &[u8]) -> Outcome<()> {
+    fn set_circle(&mut self, radius: &[u8], arg: &[u8]) -> Outcome<()> {
         let radius = protocol::parse_f64(radius).ok_or(CommandError::Other("need numeric radius"))?;
         if radius < 0.0 {
             return Err(CommandError::Other("radius cannot be negative"));
         }
-        (self.shape, self.unit) = (Some(Shape::Circle { radius }), unit(word)?);
+        (self.shape, self.unit) = (Some(Shape::Circle { radius }), unit(arg)?);
         Ok(())
     }
 
-    fn set_box(&mut self, width: &[u8], height: &[u8], word: &[u8]) -> Outcome<()> {
+    fn set_box(&mut self, width: &[u8], height: &[u8], arg: &[u8]) -> Outcome<()> {
         let width = protocol::parse_f64(width).ok_or(CommandError::Other("need numeric width"))?;
         let height = protocol::parse_f64(height).ok_or(CommandError::Other("need numeric height"))?;
         if height < 0.0 || width < 0.0 {
             return Err(CommandError::Other("height or width cannot be negative"));
         }
-        (self.shape, self.unit) = (Some(Shape::Box { width, height }), unit(word)?);
+        (self.shape, self.unit) = (Some(Shape::Box { width, height }), unit(arg)?);
         Ok(())
     }
 

@@ -29,9 +29,9 @@ pub(super) enum Aggregate {
 }
 
 impl Aggregate {
-    pub(super) fn parse(word: &[u8]) -> Option<Aggregate> {
+    pub(super) fn parse(arg: &[u8]) -> Option<Aggregate> {
         let all = [("sum", Aggregate::Sum), ("min", Aggregate::Min), ("max", Aggregate::Max)];
-        all.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes())).map(|(_, how)| how)
+        all.into_iter().find(|(name, _)| arg.eq_ignore_ascii_case(name.as_bytes())).map(|(_, how)| how)
     }
 
     fn of(self, score: f64, other: f64) -> f64 {

@@ -42,34 +42,34 @@ struct Options {
 }
 
 impl Options {
-    fn parse(words: &[&[u8]], keys: usize, form: Form) -> Outcome<Options> {
+    fn parse(argv: &[&[u8]], keys: usize, form: Form) -> Outcome<Options> {
         let mut options =
             Options { weights: vec![1.0; keys], aggregate: Aggregate::Sum, with_scores: false, limit: 0 };
         let weighs = form.operation != Operation::Difference && !form.counts;
-        let mut rest = words;
-        while let Some((option, words)) = rest.split_first() {
+        let mut rest = argv;
+        while let Some((option, argv)) = rest.split_first() {
             let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
-            rest = match words {
-                _ if weighs && words.len() >= keys && is("weights") => {
-                    let (weights, words) = words.split_at(keys);
-                    for (weight, word) in options.weights.iter_mut().zip(weights) {
-                        let number = protocol::parse_f64(word);
+            rest = match argv {
+                _ if weighs && argv.len() >= keys && is("weights") => {
+                    let (weights, argv) = argv.split_at(keys);
+                    for (weight, arg) in options.weights.iter_mut().zip(weights) {
+                        let number = protocol::parse_f64(arg);
                         *weight = number.ok_or(CommandError::Other("weight value is not a float"))?;
                     }
-                    words
+                    argv
                 }
-                [how, words @ ..] if weighs && is("aggregate") => {
+                [how, argv @ ..] if weighs && is("aggregate") => {
                     options.aggregate = Aggregate::parse(how).ok_or(CommandError::Syntax)?;
-                    words
+                    argv
                 }
                 _ if !form.stores && !form.counts && is("withscores") => {
                     options.with_scores = true;
-                    words
+                    argv
                 }
-                [limit, words @ ..] if form.counts && is("limit") => {
+                [limit, argv @ ..] if form.counts && is("limit") => {
                     let limit = protocol::parse_i64(limit).and_then(|limit| u64::try_from(limit).ok());
                     options.limit = limit.ok_or(CommandError::Other("LIMIT can't be negative"))?;
-                    words
+                    argv
                 }
                 _ => return Err(CommandError::Syntax),
             };
@@ -122,11 +122,11 @@ fn show(
     (command, form): (&str, Form),
     reply: &mut Reply<'_>,
 ) -> Outcome<()> {
-    let (keys, words) = keys_of(args, 1, command)?;
+    let (keys, argv) = keys_of(args, 1, command)?;
     for key in keys {
         Input::of(ctx.get(key), 1.0)?;
     }
-    let options = Options::parse(words, keys.len(), form)?;
+    let options = Options::parse(argv, keys.len(), form)?;
     let elements = combine(inputs(keys, &options, |key| ctx.peek(key)), form.operation, options.aggregate);
     let elements = elements.iter().map(|(score, member)| (*score, &member[..]));
     reply_scored(reply, elements, options.with_scores);
@@ -138,12 +138,12 @@ fn zintercard(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
-    let (keys, words) = keys_of(args, 1, "zintercard")?;
+    let (keys, argv) = keys_of(args, 1, "zintercard")?;
     for key in keys {
         Input::of(ctx.get(key), 1.0)?;
     }
     let form = Form { counts: true, ..shown(Operation::Intersection) };
-    let options = Options::parse(words, keys.len(), form)?;
+    let options = Options::parse(argv, keys.len(), form)?;
     let mut keys = keys.to_vec();
     keys.sort_unstable();
     keys.dedup();
@@ -163,11 +163,11 @@ fn zdiffstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>, command: &str, form: Form) -> Outcome<i64> {
-    let (keys, words) = keys_of(args, 2, command)?;
+    let (keys, argv) = keys_of(args, 2, command)?;
     for key in keys {
         Input::of(ctx.get(key), 1.0)?;
     }
-    let options = Options::parse(words, keys.len(), form)?;
+    let options = Options::parse(argv, keys.len(), form)?;
     let elements = combine(inputs(keys, &options, |key| ctx.peek(key)), form.operation, options.aggregate);
     let mut stored = ElementsBuilder::new();
     for (score, member) in &elements {
