@@ -153,3 +153,15 @@ fn positions_of_keys() {
     let mset = table::lookup(b"mset").expect("a row").keys;
     assert_eq!(mset.legacy(), (1, -1, 2));
 }
+
+#[test]
+fn whole_families_have_their_properties() {
+    use commands::Properties;
+    for row in table::all() {
+        let name = row.name;
+        assert_eq!(row.has(Properties::CLIENT_SUBCOMMAND), name.starts_with("client|"), "{name}");
+        assert_eq!(row.has(Properties::PUBSUB_SUBCOMMAND), name.starts_with("pubsub|"), "{name}");
+        assert_eq!(row.has(Properties::CONFIRMS_SUBSCRIPTION), name.ends_with("subscribe"), "{name}");
+        assert_eq!(row.has(Properties::DEBUG), name.starts_with("debug"), "{name}");
+    }
+}
