@@ -7,7 +7,6 @@ use crate::error::{CommandError, Outcome, answer_integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
 use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
 use effect::Effect;
-use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {

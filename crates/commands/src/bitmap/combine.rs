@@ -6,7 +6,6 @@ use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer_integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
 use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
-use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "bitop",

@@ -6,7 +6,6 @@ use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer_integer, integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
 use crate::table::{Command, Flags, Run};
-use protocol::Reply;
 use std::ops::Range;
 
 pub(crate) const COMMANDS: &[Command] = &[

@@ -8,7 +8,6 @@ use crate::error::{Outcome, answer_integer};
 use crate::events::adds;
 use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
 use effect::Kind;
-use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
