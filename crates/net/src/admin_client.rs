@@ -2,7 +2,6 @@
 //!
 //! Left out: keep-alive, redirects, proxies, TLS.
 
-use std::fmt;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 use ureq::http::Request;
@@ -31,32 +30,17 @@ pub struct Response {
 }
 
 /// Why there is no answer.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// Nothing accepted a connection at this address.
-    Connect(String, io::Error),
+    #[error("cannot connect to {0}: {1}")]
+    Connect(String, #[source] io::Error),
     /// The connection broke or was too slow.
-    Io(io::Error),
+    #[error("no answer: {0}")]
+    Io(#[from] io::Error),
     /// What came is not HTTP/1.1 as this client understands it.
+    #[error("the answer is not HTTP/1.1: {0}")]
     Malformed(&'static str),
-}
-
-impl fmt::Display for ClientError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ClientError::Connect(address, error) => write!(f, "cannot connect to {address}: {error}"),
-            ClientError::Io(error) => write!(f, "no answer: {error}"),
-            ClientError::Malformed(what) => write!(f, "the answer is not HTTP/1.1: {what}"),
-        }
-    }
-}
-
-impl std::error::Error for ClientError {}
-
-impl From<io::Error> for ClientError {
-    fn from(error: io::Error) -> ClientError {
-        ClientError::Io(error)
-    }
 }
 
 impl Response {

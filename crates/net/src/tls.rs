@@ -7,7 +7,7 @@ mod certificates;
 mod session;
 
 use certificates::Certificates;
-pub use certificates::{authorities, certificates, private_key, provider};
+pub use certificates::{TlsError, authorities, certificates, private_key, provider};
 use config::{Config, Directives};
 use process::logging::RateLimit;
 pub use session::Session;
@@ -38,7 +38,7 @@ pub struct Tls {
 
 impl Tls {
     /// Reads the certificates, if there is a port that needs them; the error names the file that is wrong.
-    pub fn load(config: &Config, clock: &Clock) -> Result<Option<Arc<Tls>>, String> {
+    pub fn load(config: &Config, clock: &Clock) -> Result<Option<Arc<Tls>>, TlsError> {
         let Some(files) = config.tls.clone() else { return Ok(None) };
         Ok(Some(Arc::new(Tls {
             certificates: Certificates::load(files)?,

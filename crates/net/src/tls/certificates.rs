@@ -8,12 +8,31 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
-use std::path::Path;
+use std::error::Error;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 /// How often the files are checked for changes.
 const LOOK_PERIOD: Duration = Duration::from_secs(10);
+
+/// Why certificates or keys cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// A file is unreadable or invalid: the directive or flag that names it, its path, and the cause.
+    #[error("{0} {path}: {2}", path = .1.display())]
+    File(&'static str, PathBuf, #[source] Box<dyn Error + Send + Sync>),
+    /// The key does not fit the certificate.
+    #[error("tls-cert-file and tls-key-file cannot be used together: {0}")]
+    Mismatch(#[source] rustls::Error),
+    /// The crypto provider lacks a protocol version.
+    #[error(transparent)]
+    Provider(#[from] rustls::Error),
+}
+
+fn invalid(what: &'static str, path: &Path, cause: impl Into<Box<dyn Error + Send + Sync>>) -> TlsError {
+    TlsError::File(what, path.to_owned(), cause.into())
+}
 
 /// What new connections are made with.
 pub(crate) struct Certificates {
@@ -26,7 +45,7 @@ type Versions = Vec<Option<(SystemTime, u64)>>;
 
 impl Certificates {
     /// Reads the files; the error names the one that is wrong.
-    pub(crate) fn load(files: TlsFiles) -> Result<Certificates, String> {
+    pub(crate) fn load(files: TlsFiles) -> Result<Certificates, TlsError> {
         let current = Mutex::new(Arc::new(read(&files)?));
         Ok(Certificates { files, current })
     }
@@ -69,50 +88,49 @@ impl Certificates {
     }
 }
 
-fn read(files: &TlsFiles) -> Result<ServerConfig, String> {
+fn read(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let certificates = certificates("tls-cert-file", &files.certificates)?;
     let key = private_key("tls-key-file", &files.key)?;
     let verifier = files.authorities.as_ref().map(|path| verifier(path, files.admits_anyone)).transpose()?;
-    let config = ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
+    let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
     let config = match verifier {
         Some(verifier) => config.with_client_cert_verifier(verifier),
         None => config.with_no_client_auth(),
     };
-    config
-        .with_single_cert(certificates, key)
-        .map_err(|error| format!("tls-cert-file and tls-key-file cannot be used together: {error}"))
+    config.with_single_cert(certificates, key).map_err(TlsError::Mismatch)
 }
 
 /// The key in a file that `what` names.
-pub fn private_key(what: &str, path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    PrivateKeyDer::from_pem_file(path).map_err(|error| format!("{what} {}: {error}", path.display()))
+pub fn private_key(what: &'static str, path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+    PrivateKeyDer::from_pem_file(path).map_err(|error| invalid(what, path, error))
 }
 
 /// The certificates in a file that `what` names, at least one.
-pub fn certificates(what: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let told = |error: &dyn std::fmt::Display| format!("{what} {}: {error}", path.display());
+pub fn certificates(what: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let certificates = CertificateDer::pem_file_iter(path)
         .and_then(|certificates| certificates.collect::<Result<Vec<_>, _>>())
-        .map_err(|error| told(&error))?;
-    if certificates.is_empty() { Err(told(&"it holds no certificate")) } else { Ok(certificates) }
+        .map_err(|error| invalid(what, path, error))?;
+    if certificates.is_empty() {
+        Err(invalid(what, path, "it holds no certificate"))
+    } else {
+        Ok(certificates)
+    }
 }
 
 /// The authorities in a file that `what` names.
-pub fn authorities(what: &str, path: &Path) -> Result<RootCertStore, String> {
+pub fn authorities(what: &'static str, path: &Path) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(what, path)? {
-        roots.add(certificate).map_err(|error| format!("{what} {}: {error}", path.display()))?;
+        roots.add(certificate).map_err(|error| invalid(what, path, error))?;
     }
     Ok(roots)
 }
 
-fn verifier(path: &Path, admits_anyone: bool) -> Result<Arc<dyn ClientCertVerifier>, String> {
+fn verifier(path: &Path, admits_anyone: bool) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
     let roots = authorities("tls-ca-cert-file", path)?;
     let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
     let builder = if admits_anyone { builder.allow_unauthenticated() } else { builder };
-    builder.build().map_err(|error| format!("tls-ca-cert-file {}: {error}", path.display()))
+    builder.build().map_err(|error| invalid("tls-ca-cert-file", path, error))
 }
 
 /// The crypto provider for all TLS in this process.
