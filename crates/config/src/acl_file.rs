@@ -6,15 +6,26 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+/// Why the configured users cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum AclError {
+    /// The file with this name cannot be read.
+    #[error("cannot read the aclfile {0}: {1}")]
+    Read(String, #[source] io::Error),
+    /// Rules are invalid; the text is that of `ACL LOAD`.
+    #[error("{0}")]
+    Rules(String),
+}
+
 /// The users of the configuration: those of the file if there is one, else the default user with
 /// `requirepass` and the users that the directive `user` describes.
-pub fn first_users(directives: &Directives, file: Option<&Path>) -> Result<Users, String> {
+pub fn first_users(directives: &Directives, file: Option<&Path>) -> Result<Users, AclError> {
     let all_channels = directives.acl_pubsub_default() == "allchannels";
     if let Some(path) = file {
         return read_users(path, all_channels);
     }
     let text: String = directives.users().iter().map(|line| format!("user {line}\n")).collect();
-    let mut users = Users::from_file("user", text.as_bytes(), all_channels)?;
+    let mut users = Users::from_file("user", text.as_bytes(), all_channels).map_err(AclError::Rules)?;
     let password = directives.requirepass();
     // As in Redis: a line for the default user comes after requirepass.
     if !directives.users().iter().any(|line| line.split_whitespace().next() == Some("default")) {
@@ -23,11 +34,11 @@ pub fn first_users(directives: &Directives, file: Option<&Path>) -> Result<Users
     Ok(users)
 }
 
-/// The users of a file; the error is for a person.
-pub(crate) fn read_users(path: &Path, all_channels: bool) -> Result<Users, String> {
+/// The users of a file.
+pub(crate) fn read_users(path: &Path, all_channels: bool) -> Result<Users, AclError> {
     let name = path.display().to_string();
-    let text = std::fs::read(path).map_err(|error| format!("cannot read the aclfile {name}: {error}"))?;
-    Users::from_file(&name, &text, all_channels)
+    let text = std::fs::read(path).map_err(|error| AclError::Read(name.clone(), error))?;
+    Users::from_file(&name, &text, all_channels).map_err(AclError::Rules)
 }
 
 /// Replaces the content of the file: a temporary file beside it, sync, rename, sync of the directory.
@@ -61,7 +72,7 @@ mod tests {
     fn users(flags: &[(&str, &str)]) -> Result<Users, String> {
         let config = Config::with(flags).map_err(|mistakes| format!("{mistakes:?}"))?;
         let file = config.directives.aclfile();
-        first_users(&config.directives, file.as_deref())
+        first_users(&config.directives, file.as_deref()).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 pub use document::{markdown, toml_document};
 pub use limits::{BufferLimit, BufferLimits};
-pub use live::Directives;
+pub use live::{Directives, SetError};
 pub use save_points::{SavePoint, SavePoints};
 pub use source::{Mistake, Place, Settings};
 pub use table::{DIRECTIVES, Directive, Section};

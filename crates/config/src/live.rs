@@ -21,6 +21,17 @@ use commands::glob;
 /// Shown by CONFIG GET in place of a secret that no client needs.
 const HIDDEN: &str = "***";
 
+/// Why CONFIG SET changed nothing. The text is Redis's, without `ERR `.
+#[derive(Debug, thiserror::Error)]
+pub enum SetError {
+    /// No directive has this name.
+    #[error("Unknown option or number of arguments for CONFIG SET - '{0}'")]
+    Unknown(String),
+    /// The directive with this name cannot take the value, for this reason.
+    #[error("CONFIG SET failed (possibly related to argument '{0}') - {1}")]
+    Refused(String, String),
+}
+
 /// The values of every directive while the server runs. Shared by all threads, usually in an `Arc`.
 #[derive(Debug)]
 pub struct Directives {
@@ -58,6 +69,11 @@ impl Directives {
 
     /// CONFIG SET of several directives at once, all or nothing; the error is Redis's text, without `ERR `.
     pub fn set_all(&self, pairs: &[(&str, &str)]) -> Result<(), String> {
+        self.apply(pairs).map_err(|error| error.to_string())
+    }
+
+    /// Like [`Directives::set_all`], with an error that names the directive.
+    pub fn apply(&self, pairs: &[(&str, &str)]) -> Result<(), SetError> {
         let mut guard = self.settings.write().expect("no thread panics while it holds the settings");
         let candidate = changed(&guard, pairs)?;
         for (number, value) in self.numbers.iter().zip(candidate.values()) {
@@ -322,18 +338,14 @@ impl Directives {
     }
 }
 
-/// A copy of `current` with `pairs` applied, or Redis's error text.
-fn changed(current: &Settings, pairs: &[(&str, &str)]) -> Result<Settings, String> {
+/// A copy of `current` with `pairs` applied.
+fn changed(current: &Settings, pairs: &[(&str, &str)]) -> Result<Settings, SetError> {
     let mut indices = Vec::with_capacity(pairs.len());
     for (name, _) in pairs {
         let index = table::find(name).filter(|index| DIRECTIVES[*index].in_file);
-        indices.push(
-            index
-                .ok_or_else(|| format!("Unknown option or number of arguments for CONFIG SET - '{name}'"))?,
-        );
+        indices.push(index.ok_or_else(|| SetError::Unknown((*name).to_owned()))?);
     }
-    let failed =
-        |name: &str, why: &str| format!("CONFIG SET failed (possibly related to argument '{name}') - {why}");
+    let failed = |name: &str, why: &str| SetError::Refused(name.to_owned(), why.to_owned());
     let mut seen = BTreeSet::new();
     for (index, (name, text)) in indices.iter().zip(pairs) {
         let directive = &DIRECTIVES[*index];

@@ -54,9 +54,9 @@ pub(super) fn wrong_users(settings: &Settings) -> Vec<Mistake> {
     }
     if let Value::Path(path) = settings.value(FILE)
         && !path.as_os_str().is_empty()
-        && let Err(text) = read_users(path, false)
+        && let Err(error) = read_users(path, false)
     {
-        mistakes.push(Mistake { place: settings.place(FILE).clone(), text });
+        mistakes.push(Mistake { place: settings.place(FILE).clone(), text: error.to_string() });
     }
     mistakes
 }

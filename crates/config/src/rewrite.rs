@@ -9,15 +9,26 @@ use crate::acl_file::save;
 use std::path::Path;
 use toml_edit::{DocumentMut, Item, TomlError};
 
+/// Why the file was not rewritten.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RewriteError {
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error("{}", .0.message())]
+    NotToml(#[from] TomlError),
+    #[error("the file has mistakes, change it by hand")]
+    Mistakes,
+}
+
 /// Writes the values of `settings` that came by CONFIG SET to the file at `path`.
 ///
 /// # Errors
 /// Those of the file, and when it cannot be changed without harm.
-pub(super) fn rewrite(path: &Path, settings: &Settings) -> Result<(), String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+pub(super) fn rewrite(path: &Path, settings: &Settings) -> Result<(), RewriteError> {
+    let text = std::fs::read_to_string(path)?;
     let changed: Vec<usize> =
         (0..DIRECTIVES.len()).filter(|index| *settings.place(*index) == Place::Command).collect();
-    let mut document: DocumentMut = text.parse().map_err(|error: TomlError| error.message().to_owned())?;
+    let mut document: DocumentMut = text.parse()?;
     for index in &changed {
         document[DIRECTIVES[*index].name] = toml(settings.value(*index));
     }
@@ -26,9 +37,9 @@ pub(super) fn rewrite(path: &Path, settings: &Settings) -> Result<(), String> {
     again.apply_toml(path, &text, &mut mistakes);
     let is_there = |index: &usize| again.value(*index).to_string() == settings.value(*index).to_string();
     if !mistakes.is_empty() || !changed.iter().all(is_there) {
-        return Err("the file has mistakes, change it by hand".to_owned());
+        return Err(RewriteError::Mistakes);
     }
-    save(path, text.as_bytes()).map_err(|error| error.to_string())
+    Ok(save(path, text.as_bytes())?)
 }
 
 /// A value as TOML writes it.

@@ -6,7 +6,7 @@ use cluster::MapCommand;
 use commands::acl::Users;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
-use config::{BufferLimit, Directives, acl_file, redis_names};
+use config::{BufferLimit, Directives, SetError, acl_file, redis_names};
 use control::Control;
 use durability::Persistence;
 use net::io::{self, Backend};
@@ -105,7 +105,8 @@ impl ServerPlatform {
         let mut id = [0; 20];
         stdx::random::entropy(&mut id);
         let users_file = config.directives.aclfile();
-        let first_users = acl_file::first_users(&config.directives, users_file.as_deref())?;
+        let first_users = acl_file::first_users(&config.directives, users_file.as_deref())
+            .map_err(|error| error.to_string())?;
         if config.is_exposed() && !config.allow_insecure_bind && first_users.default_user().is_open() {
             let bind = config.bind;
             return Err(format!(
@@ -199,7 +200,7 @@ impl Platform for ServerPlatform {
             .iter()
             .map(|(name, value)| (*name, std::str::from_utf8(value).unwrap_or_default()))
             .collect();
-        self.directives.set_all(&texts).map_err(|text| refusal(&pairs, &text))?;
+        self.directives.apply(&texts).map_err(refusal)?;
         if texts.iter().any(|(name, _)| *name == "loglevel") {
             logging::set_level(self.directives.loglevel());
         }
@@ -410,9 +411,9 @@ impl Platform for ServerPlatform {
 }
 
 /// Which directive a refusal of CONFIG SET is about, and why.
-fn refusal(pairs: &[(&str, &[u8])], text: &str) -> ConfigError {
-    let named = pairs.iter().find(|(name, _)| text.contains(&format!("'{name}'")));
-    let name = named.or(pairs.first()).map_or("", |(name, _)| *name).to_owned();
-    let reason = text.rsplit_once("') - ").map_or(text, |(_, reason)| reason).to_owned();
-    ConfigError::Refused { name, reason }
+fn refusal(error: SetError) -> ConfigError {
+    match error {
+        SetError::Unknown(ref name) => ConfigError::Refused { name: name.clone(), reason: error.to_string() },
+        SetError::Refused(name, reason) => ConfigError::Refused { name, reason },
+    }
 }
