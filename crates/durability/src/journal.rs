@@ -24,6 +24,20 @@ const UNWRITTEN_BYTES_MAX: u64 = 64 * 1024 * 1024;
 const UNWRITTEN_SHARE: u64 = 4;
 const UNWRITTEN_BYTES_MIN: u64 = 256 * 1024;
 
+/// Why the log's writer thread has stopped.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WriterError {
+    #[error(transparent)]
+    Log(#[from] persistence::Failure),
+    /// The log has refused a frame; the text is that of [`LogJournal::failure`].
+    #[error("{0}")]
+    Refused(String),
+    #[error("a thread for the append-only log: {0}")]
+    Spawn(#[source] std::io::Error),
+    #[error("the thread that syncs the append-only log has ended")]
+    SyncerEnded,
+}
+
 /// Hands the node's effects to the log.
 pub(crate) struct LogJournal {
     appender: Appender,
@@ -100,15 +114,13 @@ impl LogJournal {
     /// # Errors
     /// When the log has failed: nothing that was not durable by then ever will be. Or when it has refused a
     /// frame: what it holds is not what was acknowledged.
-    pub(crate) fn write(&self, flusher: &Mutex<Flusher>, shared: &Shared) -> Result<(), String> {
+    pub(crate) fn write(&self, flusher: &Mutex<Flusher>, shared: &Shared) -> Result<(), WriterError> {
         self.writer.get_or_init(std::thread::current);
         std::thread::scope(|scope| {
             let (to_sync, syncs) = mpsc::channel();
             if self.policy == SyncPolicy::EverySecond {
                 let syncer = std::thread::Builder::new().name("aof-sync".into());
-                syncer
-                    .spawn_scoped(scope, || self.sync(flusher, syncs))
-                    .map_err(|error| format!("a thread for the append-only log: {error}"))?;
+                syncer.spawn_scoped(scope, || self.sync(flusher, syncs)).map_err(WriterError::Spawn)?;
             }
             self.write_all(flusher, shared, &to_sync)
         })
@@ -128,22 +140,20 @@ impl LogJournal {
         &self,
         flusher: &Mutex<Flusher>,
         shared: &Shared,
-
         to_sync: &mpsc::Sender<BackgroundSync>,
-    ) -> Result<(), String> {
-        let text = |failure: persistence::Failure| failure.to_string();
+    ) -> Result<(), WriterError> {
         let mut told = Position(0);
         loop {
             let stopping = self.stopping.load(Ordering::SeqCst);
             if let Some(refused) = self.refused.get() {
-                return Err(refused.clone());
+                return Err(WriterError::Refused(refused.clone()));
             }
             let unwritten_bytes_max =
                 (shared.transit_budget() / UNWRITTEN_SHARE).clamp(UNWRITTEN_BYTES_MIN, UNWRITTEN_BYTES_MAX);
             self.unwritten_bytes_max.store(unwritten_bytes_max, Ordering::Relaxed);
-            let turn = flusher.lock().turn(self.policy, shared.clock().mono()).map_err(text)?;
+            let turn = flusher.lock().turn(self.policy, shared.clock().mono())?;
             if let Some(sync) = turn.sync {
-                to_sync.send(sync).map_err(|_| "the thread that syncs the append-only log has ended")?;
+                to_sync.send(sync).map_err(|_| WriterError::SyncerEnded)?;
             }
             if turn.durable > told {
                 told = turn.durable;
@@ -151,7 +161,7 @@ impl LogJournal {
             }
             if turn.idle {
                 if stopping {
-                    return flusher.lock().close().map(drop).map_err(text);
+                    return Ok(flusher.lock().close().map(drop)?);
                 }
                 self.sleep(turn.written);
             } else if !self.confirms() {

@@ -91,6 +91,17 @@ fn has_files(dir: &Path) -> bool {
     std::fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some())
 }
 
+/// The log that this node kept at its last run is not in the configured directory.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{expected} holds no data, but this node stored data that no other node has in {kept}: restore it, or \
+     point appenddirname at it. To discard that data, start once with appendonly no"
+)]
+pub struct MissingLog {
+    expected: PathBuf,
+    kept: PathBuf,
+}
+
 /// Refuses to start empty if the log is missing: once the node has served without it, the log is useless.
 ///
 /// # Errors
@@ -100,18 +111,13 @@ pub fn miss_no_log(
     node: NodeId,
     log_kept: Option<&str>,
     map: &ClusterMap,
-) -> Result<(), String> {
+) -> Result<(), MissingLog> {
     let Some(kept) = log_kept.filter(|_| config.appendonly) else { return Ok(()) };
     let is_only_here = map.iter().any(|(_, assignment)| assignment.in_sync == [node]);
     if !is_only_here || has_files(&config.dir.join(&config.appenddirname)) {
         return Ok(());
     }
-    Err(format!(
-        "{} holds no data, but this node stored data that no other node has in {}: restore it, or point appenddirname at it. \
-         To discard that data, start once with appendonly no",
-        config.dir.join(&config.appenddirname).display(),
-        config.dir.join(kept).display()
-    ))
+    Err(MissingLog { expected: config.dir.join(&config.appenddirname), kept: config.dir.join(kept) })
 }
 
 /// Whether no other node has a partition's data.
@@ -253,7 +259,7 @@ impl Persistence {
                 (Arc::clone(self), Arc::clone(&journal), Arc::clone(&flusher));
             critical_thread::spawn("aof-writer", move || {
                 if let Err(failure) = journal.write(&flusher, &persistence.shared) {
-                    persistence.fail(&failure);
+                    persistence.fail(&failure.to_string());
                 }
             })?
         };

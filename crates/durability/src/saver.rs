@@ -29,6 +29,21 @@ const FREE_SHARE: u64 = 8;
 /// partition that grows faster than the limit would never finish.
 const WRITTEN_BYTES_MAX: usize = 32 * 1024 * 1024;
 
+/// Why a save that had begun did not complete.
+#[derive(Debug, thiserror::Error)]
+enum SaveFailure {
+    #[error(transparent)]
+    Log(#[from] Failure),
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    #[error("partition {0} has been syncing for {PARTITION_PATIENCE:?}")]
+    Syncing(PartitionId),
+    #[error("given up, because the server stops")]
+    Stopping,
+    #[error("the disk is nearly full: what is left is for the log")]
+    DiskFull,
+}
+
 /// Writes snapshots on a thread of its own.
 pub(crate) struct Saver {
     dir: PathBuf,
@@ -51,7 +66,7 @@ struct Desk {
     /// The callback for the outcome of the requested save.
     tell: Option<Ended>,
     saves: u64,
-    failure: Option<String>,
+    failure: Option<SaveFailure>,
     took: Option<Duration>,
     saved_at: Option<(Mono, Wall)>,
     /// When a save was last begun.
@@ -187,7 +202,7 @@ impl Saver {
         is_large || self.directives.save().is_due(since, changes)
     }
 
-    fn ended(&self, outcome: Result<SnapshotSummary, String>, records: u64, bytes: u64) {
+    fn ended(&self, outcome: Result<SnapshotSummary, SaveFailure>, records: u64, bytes: u64) {
         let mut desk = self.desk.lock();
         let took = desk.running.take().map(|began| self.now().since(began));
         desk.requested = false;
@@ -219,7 +234,7 @@ impl Saver {
             None => Some((self.now(), self.shared.clock().wall())),
             Some(_) => desk.saved_at,
         };
-        let (tell, failure) = (desk.tell.take(), desk.failure.clone());
+        let (tell, failure) = (desk.tell.take(), desk.failure.as_ref().map(ToString::to_string));
         drop(desk);
         if let Some(tell) = tell {
             tell(failure.map_or(Ok(()), Err));
@@ -227,11 +242,10 @@ impl Saver {
     }
 
     /// Writes one snapshot. Only a failure of the log itself is permanent, and the writer reports that.
-    fn save(&self, snapshots: &mut Snapshots) -> Result<SnapshotSummary, String> {
-        let text = |error: SnapshotError| error.to_string();
+    fn save(&self, snapshots: &mut Snapshots) -> Result<SnapshotSummary, SaveFailure> {
         self.sync()?;
-        self.flusher.lock().rotate().map_err(|failure| failure.to_string())?;
-        let mut writer = snapshots.begin().map_err(text)?;
+        self.flusher.lock().rotate()?;
+        let mut writer = snapshots.begin()?;
         self.partitions_done.store(0, Ordering::Relaxed);
         let mut pace = Pace { directives: Arc::clone(&self.directives), began: self.now(), bytes: 0 };
         for partition in (0..self.shared.map().partitions).map(PartitionId) {
@@ -242,12 +256,12 @@ impl Saver {
         self.sync()?;
         loop {
             let mut flusher = self.flusher.lock();
-            flusher.write().and_then(|_| flusher.sync()).map_err(|failure| failure.to_string())?;
+            flusher.write().and_then(|_| flusher.sync())?;
             drop(flusher);
             match snapshots.commit(&mut writer) {
                 // A partition has begun anew since then: the log has to be durable up to there as well.
                 Err(SnapshotError::NotDurable(_)) => {}
-                committed => return committed.map_err(text),
+                committed => return Ok(committed?),
             }
         }
     }
@@ -260,12 +274,11 @@ impl Saver {
     }
 
     /// Syncs most of the log in the background, so that a sync that blocks the writer has little to do.
-    fn sync(&self) -> Result<(), String> {
-        let text = |failure: Failure| failure.to_string();
+    fn sync(&self) -> Result<(), SaveFailure> {
         let sync = self.flusher.lock().begin_sync();
         let Some(sync) = sync else { return Ok(()) };
-        let synced = sync.run().map_err(text)?;
-        self.flusher.lock().synced(synced).map_err(text)
+        let synced = sync.run()?;
+        Ok(self.flusher.lock().synced(synced)?)
     }
 
     /// Waits until then, or until the server stops.
@@ -281,7 +294,7 @@ impl Saver {
         partition: PartitionId,
         writer: &mut SnapshotWriter,
         pace: &mut Pace,
-    ) -> Result<(), String> {
+    ) -> Result<(), SaveFailure> {
         let mut began = self.now();
         loop {
             self.may_go_on()?;
@@ -296,7 +309,7 @@ impl Saver {
                 Err(NoCopy::NotNow) => {}
             }
             if self.now().since(began) >= PARTITION_PATIENCE {
-                return Err(format!("partition {partition} has been syncing for {PARTITION_PATIENCE:?}"));
+                return Err(SaveFailure::Syncing(partition));
             }
             std::thread::sleep(PARTITION_PAUSE);
         }
@@ -309,32 +322,31 @@ impl Saver {
         mut copy: LiveCopy,
         writer: &mut SnapshotWriter,
         pace: &mut Pace,
-    ) -> Result<bool, String> {
-        let text = |error: SnapshotError| error.to_string();
-        writer.begin_partition(partition, &self.journal.state(copy.born())).map_err(text)?;
+    ) -> Result<bool, SaveFailure> {
+        writer.begin_partition(partition, &self.journal.state(copy.born()))?;
         while !copy.is_complete() {
             self.may_go_on()?;
             // One string is one piece however long it is, and no key is to be evicted for that.
             self.shared.set_apart(true);
             let step = write_pieces(&mut copy, writer);
             self.shared.set_apart(false);
-            let Some(bytes) = step.map_err(text)? else {
-                return writer.abandon_partition().map(|()| false).map_err(text);
+            let Some(bytes) = step? else {
+                return Ok(writer.abandon_partition().map(|()| false)?);
             };
             if copy.written_bytes() < WRITTEN_BYTES_MAX {
                 self.pause(pace.due(bytes));
             }
         }
-        writer.end_partition().map(|()| true).map_err(text)
+        Ok(writer.end_partition().map(|()| true)?)
     }
 
     /// Whether a save may go on, or why not.
-    fn may_go_on(&self) -> Result<(), String> {
+    fn may_go_on(&self) -> Result<(), SaveFailure> {
         if self.desk.lock().stopping {
-            return Err("given up, because the server stops".to_owned());
+            return Err(SaveFailure::Stopping);
         }
         if self.disk_is_nearly_full() {
-            return Err("the disk is nearly full: what is left is for the log".to_owned());
+            return Err(SaveFailure::DiskFull);
         }
         Ok(())
     }
