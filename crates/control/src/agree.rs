@@ -34,7 +34,7 @@ impl Core {
             },
             Ok(Answer::Refused(reason)) => ProposalOutcome::Failed(reason),
             Ok(other) => ProposalOutcome::Failed(format!("unexpected answer {other:?}")),
-            Err(obstacle) => ProposalOutcome::Failed(obstacle),
+            Err(obstacle) => ProposalOutcome::Failed(obstacle.to_string()),
         }
     }
 

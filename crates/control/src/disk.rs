@@ -17,7 +17,6 @@ mod log;
 mod replace;
 
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -53,16 +52,22 @@ pub struct Disk {
 }
 
 /// Why a directory cannot be used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum DiskError {
     /// An I/O error.
+    #[error("{action}: {error}")]
     Io {
         /// What was tried.
         action: String,
         /// The system's error.
+        #[source]
         error: io::Error,
     },
     /// Another process uses it.
+    #[error(
+        "directory {dir} is in use by {}",
+        .process.map_or("another process".to_owned(), |pid| format!("process {pid}"))
+    )]
     InUse {
         /// The directory.
         dir: PathBuf,
@@ -70,6 +75,7 @@ pub enum DiskError {
         process: Option<u32>,
     },
     /// A file is not what it should be.
+    #[error("{path}: {reason}")]
     Damaged {
         /// Which one.
         path: PathBuf,
@@ -77,23 +83,6 @@ pub enum DiskError {
         reason: String,
     },
 }
-
-impl fmt::Display for DiskError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            DiskError::Io { action, error } => write!(f, "{action}: {error}"),
-            DiskError::InUse { dir, process: Some(process) } => {
-                write!(f, "directory {} is in use by process {process}", dir.display())
-            }
-            DiskError::InUse { dir, process: None } => {
-                write!(f, "directory {} is in use by another process", dir.display())
-            }
-            DiskError::Damaged { path, reason } => write!(f, "{}: {reason}", path.display()),
-        }
-    }
-}
-
-impl std::error::Error for DiskError {}
 
 /// The contents of `node.json`.
 #[derive(Serialize, Deserialize)]

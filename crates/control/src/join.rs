@@ -71,7 +71,7 @@ impl Core {
                 },
                 Ok(Answer::Refused(reason)) => reason,
                 Ok(other) => format!("unexpected answer {other:?}"),
-                Err(obstacle) => obstacle,
+                Err(obstacle) => obstacle.to_string(),
             };
             if attempt >= warn_at {
                 warn_at = attempt.saturating_mul(2);

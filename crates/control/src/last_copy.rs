@@ -8,6 +8,7 @@ use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId};
 use tokio::time::{sleep, timeout};
 
 use super::core::Core;
+use super::error::RoundError;
 use super::rpc::{Answer, OlderCopy, Request};
 
 /// Interval between checks of the setting and of lost partitions.
@@ -97,7 +98,11 @@ impl Core {
 
     /// As the leader: gives each lost partition to the living member with its newest copy. If there is none
     /// it begins empty, once no member is down or the leader `has_waited` for them.
-    async fn adopt_older_copies(self: &Arc<Self>, map: &ClusterMap, has_waited: bool) -> Result<(), String> {
+    async fn adopt_older_copies(
+        self: &Arc<Self>,
+        map: &ClusterMap,
+        has_waited: bool,
+    ) -> Result<(), RoundError> {
         let mut newest: BTreeMap<PartitionId, ((Epoch, u64), NodeId, u64)> = BTreeMap::new();
         let request = Request::OlderCopies(map.version);
         for member in map.members.values().filter(|member| member.is_alive() && !member.is_witness()) {
@@ -105,11 +110,11 @@ impl Core {
                 true => self.older_copies(map.version).await,
                 false => {
                     let asked = self.peers.ask(self.target_of(member.node, member.http), &request, PATIENCE);
-                    asked.await.map_err(|error| format!("{}: {error}", member.name))?
+                    asked.await.map_err(|error| RoundError::Unreachable(member.name.clone(), error))?
                 }
             };
             let Answer::OlderCopies { incarnation, copies } = answer else {
-                return Err(format!("{} has not the map", member.name));
+                return Err(RoundError::MapLags(member.name.clone()));
             };
             let is_current =
                 |copy: &&OlderCopy| map.assignment(copy.partition).is_some_and(|it| it.born == copy.born);
@@ -136,8 +141,9 @@ impl Core {
             }));
         }
         if changes.is_empty() {
-            return Err("a member that is down may have them".to_owned());
+            return Err(RoundError::MemberDown);
         }
-        self.raft.propose(MapCommand::Changes(changes)).await.map(drop).map_err(|error| error.to_string())
+        self.raft.propose(MapCommand::Changes(changes)).await?;
+        Ok(())
     }
 }

@@ -10,14 +10,13 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::core::Core;
+use super::error::{MembershipError, refused};
 use super::rpc::{Answer, Request};
 use super::{gossip, hex};
 
 /// Longest wait for a change of membership to be accepted.
 const PATIENCE: Duration = Duration::from_secs(5);
 const QUORUM_LOOK_PERIOD: Duration = Duration::from_millis(50);
-const NO_QUORUM: &str = "this node cannot reach a majority of the voters, so the membership cannot be changed. If the others are lost for \
-                         good, see `hypercache cluster recover`";
 /// How often a node logs that it is waiting for its partitions to move away.
 const TELLS_EVERY: Duration = Duration::from_secs(30);
 /// Longest wait for the leave announcement to spread.
@@ -31,18 +30,17 @@ const LAST_NEWS_TIME: Duration = Duration::from_millis(100);
 
 impl Core {
     /// Begins to leave; the rest happens by itself.
-    pub(super) async fn leave(self: &Arc<Self>) -> Result<(), String> {
+    pub(super) async fn leave(self: &Arc<Self>) -> Result<(), MembershipError> {
         self.needs_quorum().await?;
         let map = self.raft.map();
         let can_take = |member: &Member| member.node != self.me.node && member.stays();
         if !self.me.is_witness() && !map.members.values().any(can_take) {
-            return Err(
-                "no other member could take this node's data: it would be lost. Stop the process instead"
-                    .to_owned(),
+            return refused(
+                "no other member could take this node's data: it would be lost. Stop the process instead",
             );
         }
         if !self.is_registered(&map) {
-            return Err("this node is not a member at present".to_owned());
+            return refused("this node is not a member at present");
         }
         self.change_members(MapCommand::Leave { node: self.me.node }).await?;
         if !self.leaving.swap(true, Ordering::AcqRel) {
@@ -54,13 +52,13 @@ impl Core {
 
     /// Moves all partitions off a member, which remains a member and keeps serving clients; or, with `undo`,
     /// gives it its share again.
-    pub(super) async fn drain(self: &Arc<Self>, node: &str, undo: bool) -> Result<(), String> {
+    pub(super) async fn drain(self: &Arc<Self>, node: &str, undo: bool) -> Result<(), MembershipError> {
         self.needs_quorum().await?;
         let map = self.raft.map();
         let id = find_member(&map, node, true)?;
         let can_take = |member: &&Member| member.node != id && !map.draining.contains(&member.node);
         if !undo && !map.holders().iter().any(can_take) {
-            return Err(format!("no other member could take the data of {}", self.name_of(&map, id)));
+            return refused(format!("no other member could take the data of {}", self.name_of(&map, id)));
         }
         self.change_members(MapCommand::Drain { node: id, undo }).await
     }
@@ -77,7 +75,10 @@ impl Core {
                 Ok(()) => {
                     self.events.warn(format!("{name} is no longer drained: no other node can take over"));
                 }
-                Err(obstacle) => tracing::warn!(obstacle, "{name} stays drained; no node can take over"),
+                Err(obstacle) => tracing::warn!(
+                    obstacle = obstacle.to_string(),
+                    "{name} stays drained; no node can take over"
+                ),
             }
         }
     }
@@ -89,13 +90,13 @@ impl Core {
     }
 
     /// Removes a member for good, by name or id.
-    pub(super) async fn forget(self: &Arc<Self>, node: &str) -> Result<(), String> {
+    pub(super) async fn forget(self: &Arc<Self>, node: &str) -> Result<(), MembershipError> {
         self.needs_quorum().await?;
         let map = self.raft.map();
         let id = find_member(&map, node, false)?;
         if map.is_alive(id) && !drained(&map, id) {
             let name = self.name_of(&map, id);
-            return Err(format!(
+            return refused(format!(
                 "{name} is alive and holds partitions: it can leave, it cannot be forgotten"
             ));
         }
@@ -104,29 +105,29 @@ impl Core {
 
     /// Without a quorum nothing about the members can change, and what this node knows of them may be out of
     /// date. An election may be in progress.
-    async fn needs_quorum(&self) -> Result<(), String> {
+    async fn needs_quorum(&self) -> Result<(), MembershipError> {
         let deadline = self.clock.mono() + PATIENCE;
         while !self.plane.may_serve(self.clock.mono()) {
             if self.clock.mono() >= deadline {
-                return Err(NO_QUORUM.to_owned());
+                return Err(MembershipError::NoQuorum);
             }
             sleep(QUORUM_LOOK_PERIOD).await;
         }
         Ok(())
     }
 
-    async fn change_members(self: &Arc<Self>, command: MapCommand) -> Result<(), String> {
+    async fn change_members(self: &Arc<Self>, command: MapCommand) -> Result<(), MembershipError> {
         match self.ask_leader(Request::Propose(command), PATIENCE).await? {
             Answer::Applied(applied) => match applied.refused {
                 None => Ok(()),
-                Some(Refusal::NotServing) => Err("the node is down".to_owned()),
-                Some(Refusal::StillHolds) => Err("the node still holds partitions".to_owned()),
-                Some(Refusal::WrongRole) => Err("a witness holds no partitions".to_owned()),
-                Some(Refusal::UnknownMember) => Err("there is no such member".to_owned()),
-                Some(other) => Err(format!("refused: {other:?}")),
+                Some(Refusal::NotServing) => refused("the node is down"),
+                Some(Refusal::StillHolds) => refused("the node still holds partitions"),
+                Some(Refusal::WrongRole) => refused("a witness holds no partitions"),
+                Some(Refusal::UnknownMember) => refused("there is no such member"),
+                Some(other) => refused(format!("refused: {other:?}")),
             },
-            Answer::Refused(reason) => Err(reason),
-            other => Err(format!("unexpected answer {other:?}")),
+            Answer::Refused(reason) => refused(reason),
+            other => refused(format!("unexpected answer {other:?}")),
         }
     }
 
@@ -194,7 +195,7 @@ impl Core {
 
 /// The member with this name or hexadecimal id. If several share the name, prefers those whose liveness
 /// matches `is_alive`: a node that lost its disk comes back as another member.
-fn find_member(map: &ClusterMap, node: &str, is_alive: bool) -> Result<NodeId, String> {
+fn find_member(map: &ClusterMap, node: &str, is_alive: bool) -> Result<NodeId, MembershipError> {
     let mut named: Vec<NodeId> =
         map.members.values().filter(|member| member.name == node).map(|member| member.node).collect();
     if named.iter().any(|id| map.is_alive(*id) == is_alive) {
@@ -204,11 +205,15 @@ fn find_member(map: &ClusterMap, node: &str, is_alive: bool) -> Result<NodeId, S
         [] => hex::parse_number(node)
             .map(NodeId)
             .filter(|id| map.member(*id).is_some())
-            .ok_or_else(|| format!("no member is called {node}")),
+            .ok_or_else(|| MembershipError::Refused(format!("no member is called {node}"))),
         [one] => Ok(one),
         _ => {
             let ids: Vec<String> = named.iter().map(|id| hex::number(id.0)).collect();
-            Err(format!("{} members are called {node}; specify one by id: {}", ids.len(), ids.join(" or ")))
+            refused(format!(
+                "{} members are called {node}; specify one by id: {}",
+                ids.len(),
+                ids.join(" or ")
+            ))
         }
     }
 }

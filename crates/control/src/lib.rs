@@ -22,6 +22,7 @@ mod cloned_dir;
 mod coordinate;
 mod core;
 pub mod disk;
+mod error;
 mod events;
 mod follow;
 mod gossip;
@@ -57,7 +58,6 @@ use hyper::{Request as HttpRequest, Response};
 use node::{LinkPeer, ProposalAnswer, Shared, WantedLink};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -129,24 +129,15 @@ pub struct StartConfig<'a> {
 }
 
 /// Why a control plane could not be started.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ControlError {
     /// The gossip socket or its configuration.
-    Gossip(io::Error),
+    #[error("gossip: {0}")]
+    Gossip(#[source] io::Error),
     /// The Raft group.
+    #[error(transparent)]
     Raft(StartError),
 }
-
-impl fmt::Display for ControlError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ControlError::Gossip(error) => write!(f, "gossip: {error}"),
-            ControlError::Raft(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ControlError {}
 
 /// The running control plane; cheap to clone.
 #[derive(Clone)]
@@ -277,24 +268,24 @@ impl Control {
     /// Leaves the cluster. Returns once that is accepted; then everything is moved away, the leave is
     /// announced, and the `exit` given at the start is notified.
     pub async fn leave(&self) -> Result<(), String> {
-        self.core.leave().await
+        self.core.leave().await.map_err(|error| error.to_string())
     }
 
     /// Moves all partitions away from a member, which stays one and serves clients; or, with `undo`, gives it
     /// its share again. By name or hexadecimal id. Returns once that is accepted.
     pub async fn drain(&self, node: &str, undo: bool) -> Result<(), String> {
-        self.core.drain(node, undo).await
+        self.core.drain(node, undo).await.map_err(|error| error.to_string())
     }
 
     /// Removes a member that is down, or drained, for good; by name or hexadecimal id.
     pub async fn forget(&self, node: &str) -> Result<(), String> {
-        self.core.forget(node).await
+        self.core.forget(node).await.map_err(|error| error.to_string())
     }
 
     /// Makes this node the only voter, after a majority of the voters is lost for good; without `is_forced`
     /// it only describes what that would mean.
     pub async fn recover(&self, is_forced: bool) -> Result<String, String> {
-        self.core.recover(is_forced).await
+        self.core.recover(is_forced).await.map_err(|error| error.to_string())
     }
 
     /// Proposes a change of users or libraries; `answer` gets the outcome.

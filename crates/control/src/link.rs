@@ -141,13 +141,16 @@ pub(super) struct Link {
 }
 
 /// Why a link was not established.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
     /// The connection failed.
-    Io(io::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
     /// It took too long.
+    #[error("no answer in time")]
     Timeout,
     /// The other end refused.
+    #[error("refused ({status}): {reason}")]
     Refused {
         /// HTTP status.
         status: u16,
@@ -155,35 +158,17 @@ pub(super) enum LinkError {
         reason: String,
     },
     /// The other end does not keep to the protocol.
+    #[error("not a link: {0}")]
     Protocol(&'static str),
     /// The other end does not know the cluster secret.
+    #[error("the other end does not know the cluster secret")]
     Authentication,
     /// Links are switched off: no secret, and ports open to other machines.
+    #[error("{NO_SECRET}")]
     NoSecret,
     /// The other end runs a release that is too old for this cluster.
+    #[error("{0}")]
     Outdated(String),
-}
-
-impl fmt::Display for LinkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            LinkError::Io(error) => error.fmt(f),
-            LinkError::Timeout => f.write_str("no answer in time"),
-            LinkError::Refused { status, reason } => write!(f, "refused ({status}): {reason}"),
-            LinkError::Protocol(what) => write!(f, "not a link: {what}"),
-            LinkError::Authentication => f.write_str("the other end does not know the cluster secret"),
-            LinkError::NoSecret => f.write_str(NO_SECRET),
-            LinkError::Outdated(reason) => f.write_str(reason),
-        }
-    }
-}
-
-impl std::error::Error for LinkError {}
-
-impl From<io::Error> for LinkError {
-    fn from(error: io::Error) -> LinkError {
-        LinkError::Io(error)
-    }
 }
 
 const NO_SECRET: &str = "links need a cluster-secret where clients need a password, or where the ports are open to other machines";

@@ -10,21 +10,25 @@ use std::sync::Arc;
 use stdx::NodeId;
 
 use super::core::Core;
+use super::error::{MembershipError, refused};
 
 impl Core {
     /// Makes this node the only voter if `is_forced`; returns the consequences, or why it is not possible.
-    pub(super) async fn recover(self: &Arc<Self>, is_forced: bool) -> Result<String, String> {
+    pub(super) async fn recover(self: &Arc<Self>, is_forced: bool) -> Result<String, MembershipError> {
         let (map, raft) = (self.raft.map(), self.raft.status());
         let Some(own) = map.member(self.me.node) else {
-            return Err("this node is not a member of a cluster that it could recover".to_owned());
+            return refused("this node is not a member of a cluster that it could recover");
         };
         if self.plane.may_serve(self.clock.mono()) {
-            return Err("this node has a quorum: there is nothing to recover from".to_owned());
+            return refused("this node has a quorum: there is nothing to recover from");
         }
         let (there, lost): (Vec<NodeId>, Vec<NodeId>) =
             raft.voters.iter().partition(|node| self.answers(**node));
         if there.len() > lost.len() {
-            return Err(format!("{} respond, which is a majority of the voters", self.names(&map, &there)));
+            return refused(format!(
+                "{} respond, which is a majority of the voters",
+                self.names(&map, &there)
+            ));
         }
         let name = &own.name;
         if !is_forced {
@@ -41,7 +45,7 @@ impl Core {
             "an operator has declared a majority of the voters lost ({}): {name} continues as the only voter",
             self.names(&map, &lost)
         ));
-        self.raft.begin_anew().await.map_err(|error| error.to_string())?;
+        self.raft.begin_anew().await?;
         // After a restart the map lags behind the log until there is a leader; this one does not.
         let map = self.raft.map();
         Ok(format!(

@@ -6,6 +6,7 @@
 use cluster::raft::ProposeError;
 use cluster::{Applied, FeatureLevel, MapCommand, Member};
 use std::future::Future;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use stdx::NodeId;
 use tokio::time::sleep;
 
 use super::core::Core;
+use super::error::LeaderError;
 use super::link::{Target, Version};
 use super::rpc::{Answer, Asker, Request, Whereabouts};
 
@@ -112,10 +114,10 @@ impl Core {
         self: &Arc<Self>,
         request: Request,
         patience: Duration,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, LeaderError> {
         let deadline = self.clock.mono() + patience;
         let mut named: Option<Whereabouts> = None;
-        let mut obstacle = "no leader is known".to_owned();
+        let mut obstacle = LeaderError::Unknown;
         for attempt in 0.. {
             let left = deadline.since(self.clock.mono());
             if left.is_zero() {
@@ -131,7 +133,7 @@ impl Core {
                     match self.ask_while_leading(target, &request, left.min(CALL_TIMEOUT)).await {
                         Ok(answer) => Some(answer),
                         Err(error) => {
-                            obstacle = format!("{} does not answer: {error}", who.http);
+                            obstacle = LeaderError::Unreachable(who.http, error);
                             None
                         }
                     }
@@ -142,12 +144,9 @@ impl Core {
                     named = Some(leader);
                     continue;
                 }
-                Some(Answer::NotLeader { .. }) => obstacle = "no leader is known".to_owned(),
-                Some(Answer::Busy) => {
-                    obstacle =
-                        "waiting for another membership change, or another replica of its data".to_owned();
-                }
-                Some(Answer::InDoubt) => obstacle = "no quorum answers".to_owned(),
+                Some(Answer::NotLeader { .. }) => obstacle = LeaderError::Unknown,
+                Some(Answer::Busy) => obstacle = LeaderError::Busy,
+                Some(Answer::InDoubt) => obstacle = LeaderError::InDoubt,
                 Some(answer) => return Ok(answer),
                 None => {}
             }
@@ -192,7 +191,7 @@ impl Core {
         target: Target,
         request: &Request,
         patience: Duration,
-    ) -> impl Future<Output = Result<Answer, String>> + Send + 'static + use<> {
+    ) -> impl Future<Output = io::Result<Answer>> + Send + 'static + use<> {
         let answered = self.peers.ask(target, request, patience);
         let core = Arc::clone(self);
         async move {
@@ -208,8 +207,8 @@ impl Core {
             };
             tokio::select! {
                 biased;
-                answer = answered => answer.map_err(|error| error.to_string()),
-                () = deposed => Err("another node leads now".to_owned()),
+                answer = answered => answer,
+                () = deposed => Err(io::Error::other("another node leads now")),
             }
         }
     }

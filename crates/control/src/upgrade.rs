@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::core::Core;
+use super::error::RoundError;
 use super::rpc::{Answer, Request};
 
 /// Longest wait for a member's answer, which may include a sync of its disk.
@@ -21,7 +22,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Core {
     /// Makes one attempt to raise the level, as the leader; the error says what prevents it.
-    pub(super) async fn raise_feature_level(self: &Arc<Self>) -> Result<(), String> {
+    pub(super) async fn raise_feature_level(self: &Arc<Self>) -> Result<(), RoundError> {
         let map = self.raft.map();
         let mut level = FeatureLevel::LATEST;
         for (name, answer) in self.ask_members(&map, &Request::FeatureLevel).await? {
@@ -29,18 +30,18 @@ impl Core {
                 Answer::FeatureLevel(supported) if supported > map.feature_level() => {
                     level = level.min(supported);
                 }
-                other => return Err(format!("{name} supports no higher level: {other:?}")),
+                other => return Err(RoundError::NoHigherLevel(name, Box::new(other))),
             }
         }
         for (name, answer) in self.ask_members(&map, &Request::RequireFeatureLevel(level)).await? {
             if answer != Answer::Here {
-                return Err(format!("{name} has not recorded level {level}: {answer:?}"));
+                return Err(RoundError::LevelNotRecorded(name, level, Box::new(answer)));
             }
         }
         let raised = self.raft.raise_feature_level(level, map.incarnations()).await;
-        match raised.map_err(|error| error.to_string())?.refused {
+        match raised?.refused {
             None => Ok(()),
-            Some(refusal) => Err(format!("the members have changed: {refusal:?}")),
+            Some(refusal) => Err(RoundError::MembersChanged(refusal)),
         }
     }
 
@@ -61,7 +62,7 @@ impl Core {
         self: &Arc<Self>,
         map: &ClusterMap,
         request: &Request,
-    ) -> Result<Vec<(String, Answer)>, String> {
+    ) -> Result<Vec<(String, Answer)>, RoundError> {
         let mut asked = JoinSet::new();
         for member in map.members.values().filter(|member| member.node != self.me.node) {
             let answer = self.peers.ask(self.target_of(member.node, member.http), request, ANSWER_TIMEOUT);
@@ -70,8 +71,8 @@ impl Core {
         }
         let mut answers = Vec::with_capacity(map.members.len());
         while let Some(joined) = asked.join_next().await {
-            let (name, answer) = joined.map_err(|error| error.to_string())?;
-            let answer = answer.map_err(|error| format!("{name}: {error}"))?;
+            let (name, answer) = joined?;
+            let answer = answer.map_err(|error| RoundError::Unreachable(name.clone(), error))?;
             answers.push((name, answer));
         }
         answers.push((self.me.name.clone(), self.serve(self.myself(), request.clone()).await));
