@@ -9,6 +9,7 @@ mod resp;
 mod scenario;
 mod screen;
 
+use anyhow::{Context, Result, bail};
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -47,14 +48,14 @@ impl Watch {
     }
 
     /// Retries `attempt` until it succeeds. Returns the last failure after `limit`, or on a stop request.
-    fn until<T>(&self, limit: Duration, mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
+    fn until<T>(&self, limit: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
         let start = self.clock.mono();
         loop {
             match attempt() {
                 Ok(value) => return Ok(value),
-                Err(_) if self.is_stopped() => return Err("stopped".to_string()),
+                Err(_) if self.is_stopped() => bail!("stopped"),
                 Err(why) if self.clock.mono().since(start) >= limit => {
-                    return Err(format!("{why} (for {} s)", limit.as_secs()));
+                    bail!("{why:#} (for {} s)", limit.as_secs());
                 }
                 Err(_) => sleep(POLL),
             }
@@ -70,14 +71,14 @@ pub fn run(count: usize, once: bool) -> ExitCode {
         Ok(false) => ExitCode::FAILURE,
         Err(why) => {
             // Standard error may be closed; the exit code still reports the failure.
-            let _ = writeln!(io::stderr(), "demo: {why}");
+            let _ = writeln!(io::stderr(), "demo: {why:#}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn play(count: usize, once: bool, screen: &mut Screen) -> Result<bool, String> {
-    let watch = Watch::new().map_err(|error| format!("cannot listen for signals: {error}"))?;
+fn play(count: usize, once: bool, screen: &mut Screen) -> Result<bool> {
+    let watch = Watch::new().context("cannot listen for signals")?;
     let start = watch.clock.mono();
     let mut nodes = Nodes::prepare(count, watch.clone())?;
     screen.line(&format!(
@@ -91,7 +92,7 @@ fn play(count: usize, once: bool, screen: &mut Screen) -> Result<bool, String> {
     match nodes.wait_until_whole(nodes::FORM_LIMIT) {
         Ok(()) => {}
         Err(_) if watch.is_stopped() => return Ok(false),
-        Err(why) => return Err(format!("the cluster did not form: {why}\n{}", nodes.last_words())),
+        Err(why) => bail!("the cluster did not form: {why:#}\n{}", nodes.last_words()),
     }
     let millis = watch.clock.mono().since(start).as_millis();
     screen.line(&format!("Formed a cluster of {count} in {millis} ms\n"));

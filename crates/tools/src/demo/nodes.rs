@@ -1,5 +1,6 @@
 //! The demo's server processes: ports, files, start and stop, and whether their cluster is healthy.
 
+use anyhow::{Context, Result, anyhow, ensure};
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -67,9 +68,9 @@ pub(super) struct Nodes {
 
 impl Nodes {
     /// Chooses ports and makes a directory for `count` nodes; starts nothing yet.
-    pub(super) fn prepare(count: usize, watch: Watch) -> Result<Nodes, String> {
+    pub(super) fn prepare(count: usize, watch: Watch) -> Result<Nodes> {
         let files = tempfile::Builder::new().prefix("hypercache-demo-").tempdir();
-        let files = files.map_err(|error| format!("cannot make a temporary directory: {error}"))?;
+        let files = files.context("cannot make a temporary directory")?;
         let directory = files.path().to_path_buf();
         let secret = format!("{:016x}{:016x}", stdx::random::entropy_u64(), stdx::random::entropy_u64());
         let mut nodes =
@@ -77,7 +78,7 @@ impl Nodes {
         let mut taken = Vec::new();
         for (number, offset) in (1..=count).zip(0_u16..) {
             let name = format!("node-{number}");
-            let mut choose = |what: &str, wanted: u16| -> Result<u16, String> {
+            let mut choose = |what: &str, wanted: u16| -> Result<u16> {
                 let port = choose_port(wanted, &taken)?;
                 taken.push(port);
                 if port != wanted {
@@ -125,7 +126,7 @@ impl Nodes {
     }
 
     /// Starts every node: the first creates the cluster, the others join it.
-    pub(super) fn start_all(&mut self) -> Result<(), String> {
+    pub(super) fn start_all(&mut self) -> Result<()> {
         let seed = self.nodes.first().map(|node| node.gossip_port);
         self.start(0, &[])?;
         for index in 1..self.nodes.len() {
@@ -135,28 +136,27 @@ impl Nodes {
     }
 
     /// Restarts a node, with all the others as its seeds.
-    pub(super) fn restart(&mut self, index: usize) -> Result<(), String> {
+    pub(super) fn restart(&mut self, index: usize) -> Result<()> {
         let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != index);
         let seeds: Vec<u16> = others.map(|(_, node)| node.gossip_port).collect();
         self.start(index, &seeds)
     }
 
     /// `kill -9`.
-    pub(super) fn kill(&mut self, index: usize) -> Result<(), String> {
+    pub(super) fn kill(&mut self, index: usize) -> Result<()> {
         let Some(mut child) = self.nodes[index].child.take() else { return Ok(()) };
-        child.kill().and_then(|()| child.wait()).map_err(|error| format!("cannot kill: {error}"))?;
+        child.kill().and_then(|()| child.wait()).context("cannot kill")?;
         Ok(())
     }
 
-    fn start(&mut self, index: usize, seeds: &[u16]) -> Result<(), String> {
+    fn start(&mut self, index: usize, seeds: &[u16]) -> Result<()> {
         let node = &mut self.nodes[index];
-        let failed =
-            |what: &str, error: &dyn std::fmt::Display| format!("cannot {what} {}: {error}", node.name);
-        fs::create_dir_all(&node.dir).map_err(|error| failed("make the directory of", &error))?;
+        let failed = |what: &str| format!("cannot {what} {}", node.name);
+        fs::create_dir_all(&node.dir).with_context(|| failed("make the directory of"))?;
         let log = File::options().create(true).append(true).open(node.log());
-        let log = log.map_err(|error| failed("open the log of", &error))?;
-        let copy = log.try_clone().map_err(|error| failed("open the log of", &error))?;
-        let program = std::env::current_exe().map_err(|error| failed("find the program for", &error))?;
+        let log = log.with_context(|| failed("open the log of"))?;
+        let copy = log.try_clone().with_context(|| failed("open the log of"))?;
+        let program = std::env::current_exe().with_context(|| failed("find the program for"))?;
         let mut command = Command::new(program);
         command.arg("server").stdin(Stdio::null()).stdout(log).stderr(copy);
         command.args(["--node-id", &node.name, "--bind", "127.0.0.1"]).arg("--dir").arg(&node.dir);
@@ -183,51 +183,25 @@ impl Nodes {
         }
         // In the environment, because arguments can be read by every user of the machine.
         command.env("HYPERCACHE_CLUSTER_SECRET", &self.secret);
-        node.child = Some(command.spawn().map_err(|error| failed("start", &error))?);
+        node.child = Some(command.spawn().with_context(|| failed("start"))?);
         Ok(())
     }
 
     /// Waits until every node sees all the others up, is ready, and every partition has its replicas in sync.
-    pub(super) fn wait_until_whole(&mut self, limit: Duration) -> Result<(), String> {
+    pub(super) fn wait_until_whole(&mut self, limit: Duration) -> Result<()> {
         let watch = self.watch.clone();
         let whole = watch.until(limit, || match self.reap().first() {
             // Do not wait for a process that has exited; the reason is in its log.
-            Some(name) => Ok(Err(format!("{name} has ended"))),
+            Some(name) => Ok(Err(anyhow!("{name} has ended"))),
             None => self.check_whole().map(Ok),
         });
         whole.and_then(|whole| whole)
     }
 
-    fn check_whole(&self) -> Result<(), String> {
+    fn check_whole(&self) -> Result<()> {
         for node in &self.nodes {
-            if node.child.is_none() {
-                return Err(format!("{} is not running", node.name));
-            }
-            let client = node.client();
-            let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", node.name);
-            let health = client.get("/health").map_err(|error| failed(&error))?.json();
-            if health["cluster_size"].as_u64() != Some(self.nodes.len() as u64) {
-                return Err(failed(&format!(
-                    "sees {} of {} nodes",
-                    health["cluster_size"],
-                    self.nodes.len()
-                )));
-            }
-            let ready = client.get("/readyz").map_err(|error| failed(&error))?;
-            if ready.status != 200 {
-                return Err(failed(&ready.complaint()));
-            }
-            let status = client.get("/api/cluster/status").map_err(|error| failed(&error))?.json();
-            let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
-            if members.len() != self.nodes.len() || members.iter().any(|member| member["state"] != "up") {
-                return Err(failed(&"not every member is up"));
-            }
-            if status["settled"] != true || status["under_replicated"] != 0 {
-                return Err(failed(&format!(
-                    "{} partitions lack a replica in sync",
-                    status["under_replicated"]
-                )));
-            }
+            ensure!(node.child.is_some(), "{} is not running", node.name);
+            check_view(&node.client(), self.nodes.len()).map_err(|why| anyhow!("{}: {why}", node.name))?;
         }
         Ok(())
     }
@@ -293,8 +267,23 @@ impl Drop for Nodes {
     }
 }
 
+/// Checks that a node is ready, and sees `count` members that are up and have their replicas in sync.
+fn check_view(client: &AdminClient, count: usize) -> Result<()> {
+    let size = &client.get("/health")?.json()["cluster_size"];
+    ensure!(size.as_u64() == Some(count as u64), "sees {size} of {count} nodes");
+    let ready = client.get("/readyz")?;
+    ensure!(ready.status == 200, "{}", ready.complaint());
+    let status = client.get("/api/cluster/status")?.json();
+    let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let all_up = members.len() == count && members.iter().all(|member| member["state"] == "up");
+    ensure!(all_up, "not every member is up");
+    let lacking = &status["under_replicated"];
+    ensure!(status["settled"] == true && *lacking == 0, "{lacking} partitions lack a replica in sync");
+    Ok(())
+}
+
 /// `wanted` if it is free for TCP and UDP on loopback and not in `taken`, else another that is.
-fn choose_port(wanted: u16, taken: &[u16]) -> Result<u16, String> {
+fn choose_port(wanted: u16, taken: &[u16]) -> Result<u16> {
     let free = |port: u16| -> Option<u16> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
         let port = listener.local_addr().ok()?.port();
@@ -303,7 +292,7 @@ fn choose_port(wanted: u16, taken: &[u16]) -> Result<u16, String> {
     };
     free(wanted)
         .or_else(|| (0..PORT_ATTEMPTS_MAX).find_map(|_| free(0)))
-        .ok_or_else(|| format!("port {wanted} is taken and no other is free"))
+        .with_context(|| format!("port {wanted} is taken and no other is free"))
 }
 
 fn last_lines(path: &Path) -> String {

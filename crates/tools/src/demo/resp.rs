@@ -1,5 +1,6 @@
 //! A minimal Redis client for the demo: one command and one reply per connection.
 
+use anyhow::{Context, Result, anyhow};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -20,40 +21,38 @@ pub(super) enum Reply {
 }
 
 /// Sends `command` to the node at `address`; an error reply or a broken connection is an `Err`.
-pub(super) fn ask(address: &str, command: &[&str]) -> Result<Reply, String> {
-    let exchange = || -> Result<Reply, String> {
-        let target: SocketAddr = address.parse().map_err(|_| "not an address".to_string())?;
-        let mut stream = TcpStream::connect_timeout(&target, TIMEOUT).map_err(|error| error.to_string())?;
-        stream.set_read_timeout(Some(TIMEOUT)).map_err(|error| error.to_string())?;
-        let mut request = format!("*{}\r\n", command.len());
-        for word in command {
-            request += &format!("${}\r\n{word}\r\n", word.len());
-        }
-        stream.write_all(request.as_bytes()).map_err(|error| error.to_string())?;
+pub(super) fn ask(address: &str, command: &[&str]) -> Result<Reply> {
+    let exchange = || -> Result<Reply> {
+        let target: SocketAddr = address.parse().ok().context("not an address")?;
+        let mut stream = TcpStream::connect_timeout(&target, TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        let mut request = Vec::new();
+        protocol::encode_command(&mut request, command);
+        stream.write_all(&request)?;
         read_reply(&mut BufReader::new(stream))
     };
-    exchange().map_err(|why| format!("{} at {address}: {why}", command.join(" ")))
+    exchange().with_context(|| format!("{} at {address}", command.join(" ")))
 }
 
-fn read_reply(reader: &mut impl BufRead) -> Result<Reply, String> {
+fn read_reply(reader: &mut impl BufRead) -> Result<Reply> {
     let mut line = String::new();
-    reader.take(BULK_LEN_MAX as u64).read_line(&mut line).map_err(|error| error.to_string())?;
-    let line = line.strip_suffix("\r\n").ok_or("the reply is cut short")?;
-    let (kind, rest) = line.split_at_checked(1).ok_or("an empty reply")?;
+    reader.take(BULK_LEN_MAX as u64).read_line(&mut line)?;
+    let line = line.strip_suffix("\r\n").context("the reply is cut short")?;
+    let (kind, rest) = line.split_at_checked(1).context("an empty reply")?;
     match kind {
         "+" => Ok(Reply::Text(rest.to_string())),
-        "-" => Err(rest.to_string()),
-        ":" => rest.parse().map(Reply::Integer).map_err(|_| "not an integer".to_string()),
+        "-" => Err(anyhow!("{rest}")),
+        ":" => rest.parse().map(Reply::Integer).ok().context("not an integer"),
         "$" if rest == "-1" => Ok(Reply::Null),
         "$" => {
             let length =
-                rest.parse().ok().filter(|length| *length <= BULK_LEN_MAX).ok_or("a wrong length")?;
+                rest.parse().ok().filter(|length| *length <= BULK_LEN_MAX).context("a wrong length")?;
             let mut bytes = vec![0; length + 2];
-            reader.read_exact(&mut bytes).map_err(|error| error.to_string())?;
+            reader.read_exact(&mut bytes)?;
             bytes.truncate(length);
-            String::from_utf8(bytes).map(Reply::Text).map_err(|_| "not text".to_string())
+            String::from_utf8(bytes).map(Reply::Text).ok().context("not text")
         }
-        _ => Err(format!("an unexpected reply {line:?}")),
+        _ => Err(anyhow!("an unexpected reply {line:?}")),
     }
 }
 
@@ -64,7 +63,8 @@ mod tests {
     #[test]
     fn replies() {
         let check = |bytes: &str, expected: Result<Reply, &str>| {
-            assert_eq!(read_reply(&mut bytes.as_bytes()), expected.map_err(str::to_string), "{bytes:?}");
+            let reply = read_reply(&mut bytes.as_bytes()).map_err(|error| format!("{error:#}"));
+            assert_eq!(reply, expected.map_err(str::to_string), "{bytes:?}");
         };
         check("+OK\r\n", Ok(Reply::Text("OK".into())));
         check("$5\r\nhello\r\n", Ok(Reply::Text("hello".into())));

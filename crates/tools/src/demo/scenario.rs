@@ -3,6 +3,7 @@
 //! Every step states what must hold and fails with what it saw instead. A failed step does not stop the later
 //! ones, so the report shows every problem.
 
+use anyhow::{Context, Result, anyhow, bail};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -44,7 +45,7 @@ pub(super) struct Scenario<'a> {
     killed: Option<usize>,
 }
 
-type Outcome = Result<String, String>;
+type Outcome = Result<String>;
 
 impl<'a> Scenario<'a> {
     /// The scenario on `nodes`, which form a healthy cluster.
@@ -75,7 +76,7 @@ impl<'a> Scenario<'a> {
             let millis = self.watch.clock.mono().since(start).as_millis();
             rows[index].1 = match outcome {
                 Ok(remark) => Progress::Passed(millis, remark),
-                Err(why) => Progress::Failed(millis, why),
+                Err(why) => Progress::Failed(millis, format!("{why:#}")),
             };
             screen.steps(&rows, index);
         }
@@ -116,9 +117,9 @@ impl<'a> Scenario<'a> {
         for writer in 0..self.nodes.len() {
             let other = self.nodes.at(writer + 1);
             let path = path(&http_key(writer));
-            let answer = other.client().delete(&path).map_err(|error| error.to_string())?;
+            let answer = other.client().delete(&path).map_err(anyhow::Error::msg)?;
             if !answer.is_success() || answer.json()["deleted"] != true {
-                return Err(format!("DELETE {path} on {}: {}", other.name, answer.complaint()));
+                bail!("DELETE {path} on {}: {}", other.name, answer.complaint());
             }
             expect(ask(&other.resp(), &["DEL", &resp_key(writer)])?, Reply::Integer(1))?;
             for node in self.nodes.iter() {
@@ -152,10 +153,10 @@ impl<'a> Scenario<'a> {
         for node in self.nodes.iter() {
             self.watch.until(TTL + TTL_SLACK, || {
                 let seen = get(node, key)?;
-                seen.map_or(Ok(()), |_| Err(format!("{} still has {key}", node.name)))
+                seen.map_or(Ok(()), |_| Err(anyhow!("{} still has {key}", node.name)))
             })?;
             if self.watch.clock.mono().since(start) + TTL_EARLY < TTL {
-                return Err(format!("{} expired {key} too early", node.name));
+                bail!("{} expired {key} too early", node.name);
             }
         }
         let millis = self.watch.clock.mono().since(written).as_millis();
@@ -165,7 +166,8 @@ impl<'a> Scenario<'a> {
     fn kill(&mut self) -> Outcome {
         let answer = put(self.nodes.at(0), ORDERS_KEY, &json!({"value": "kept"}))?;
         let primary = answer["primary"].as_str().unwrap_or_default().to_string();
-        let victim = self.nodes.position(&primary).ok_or_else(|| format!("no node is called {primary:?}"))?;
+        let victim =
+            self.nodes.position(&primary).with_context(|| format!("no node is called {primary:?}"))?;
         self.nodes.kill(victim)?;
         self.killed = Some(victim);
         let start = self.watch.clock.mono();
@@ -183,7 +185,7 @@ impl<'a> Scenario<'a> {
     }
 
     fn rejoin(&mut self) -> Outcome {
-        let victim = self.killed.ok_or("no node was killed")?;
+        let victim = self.killed.context("no node was killed")?;
         let start = self.watch.clock.mono();
         self.nodes.restart(victim)?;
         self.nodes.wait_until_whole(REJOIN_LIMIT)?;
@@ -215,27 +217,27 @@ fn path(key: &str) -> String {
     format!("/api/cache/{key}")
 }
 
-fn put(node: &Node, key: &str, body: &Value) -> Result<Value, String> {
+fn put(node: &Node, key: &str, body: &Value) -> Result<Value> {
     let answer = node.client().post(&path(key), body);
-    let answer = answer.map_err(|error| format!("POST {key} on {}: {error}", node.name))?;
+    let answer = answer.map_err(|error| anyhow!("POST {key} on {}: {error}", node.name))?;
     let json = answer.json();
     if answer.is_success() && json["success"] == true {
         return Ok(json);
     }
-    Err(format!("POST {key} on {}: {}", node.name, answer.complaint()))
+    Err(anyhow!("POST {key} on {}: {}", node.name, answer.complaint()))
 }
 
 /// The value of `key` as `node` returns it; `None` if there is no such key.
-fn get(node: &Node, key: &str) -> Result<Option<Value>, String> {
+fn get(node: &Node, key: &str) -> Result<Option<Value>> {
     let answer =
-        node.client().get(&path(key)).map_err(|error| format!("GET {key} on {}: {error}", node.name))?;
+        node.client().get(&path(key)).map_err(|error| anyhow!("GET {key} on {}: {error}", node.name))?;
     match answer.status {
         404 => Ok(None),
         200 if answer.json()["success"] == true => Ok(Some(answer.json()["data"]["value"].clone())),
-        _ => Err(format!("GET {key} on {}: {}", node.name, answer.complaint())),
+        _ => Err(anyhow!("GET {key} on {}: {}", node.name, answer.complaint())),
     }
 }
 
-fn expect<T: PartialEq + std::fmt::Debug>(seen: T, expected: T) -> Result<(), String> {
-    if seen == expected { Ok(()) } else { Err(format!("expected {expected:?}, saw {seen:?}")) }
+fn expect<T: PartialEq + std::fmt::Debug>(seen: T, expected: T) -> Result<()> {
+    if seen == expected { Ok(()) } else { Err(anyhow!("expected {expected:?}, saw {seen:?}")) }
 }

@@ -1,6 +1,7 @@
 //! Server addresses: `HOST:PORT`, or `redis://[USER[:PASSWORD]@]HOST[:PORT]` (`rediss://` for TLS).
 
 use super::stream::Trust;
+use anyhow::{Context, Result, bail};
 use net::percent;
 use std::fmt;
 
@@ -29,10 +30,7 @@ impl fmt::Display for Address {
 
 impl Address {
     /// Parses a URL; `None` if the text is something else, such as a file name.
-    ///
-    /// # Errors
-    /// A message for the user.
-    pub(super) fn of_url(text: &str) -> Option<Result<Address, String>> {
+    pub(super) fn of_url(text: &str) -> Option<Result<Address>> {
         let (scheme, rest) = text.split_once("://")?;
         let tls = match scheme {
             "redis" | "valkey" => None,
@@ -43,10 +41,7 @@ impl Address {
     }
 
     /// The address in `[USER[:PASSWORD]@]HOST[:PORT]`.
-    ///
-    /// # Errors
-    /// A message for the user.
-    pub(super) fn of_authority(text: &str) -> Result<Address, String> {
+    pub(super) fn of_authority(text: &str) -> Result<Address> {
         let (who, place) = text.rsplit_once('@').map_or((None, text), |(who, place)| (Some(who), place));
         // An IPv6 address has colons of its own.
         let colon = place.rfind(':').filter(|colon| !place.get(*colon..).unwrap_or_default().contains(']'));
@@ -55,7 +50,7 @@ impl Address {
             None => (place, Some(DEFAULT_PORT)),
         };
         let Some(port) = port.filter(|_| !host.is_empty() && !host.contains('/')) else {
-            return Err(format!("{place:?} is not HOST:PORT"));
+            bail!("{place:?} is not HOST:PORT");
         };
         let (user, password) = match who.map(|who| who.split_once(':').unwrap_or((who, ""))) {
             Some((user, password)) => (text_of(user)?, text_of(password)?),
@@ -80,9 +75,9 @@ impl Address {
 }
 
 /// A part of a URL that may have been escaped; `None` if it is empty.
-fn text_of(part: &str) -> Result<Option<String>, String> {
+fn text_of(part: &str) -> Result<Option<String>> {
     let decoded = percent::decode(part).ok().and_then(|bytes| String::from_utf8(bytes.into_owned()).ok());
-    let text = decoded.ok_or("a percent sign in user or password is written %25")?;
+    let text = decoded.context("a percent sign in user or password is written %25")?;
     Ok(Some(text).filter(|text| !text.is_empty()))
 }
 
@@ -95,7 +90,7 @@ mod tests {
         let check = |text: &str, host: &str, port: u16, user: Option<&str>, password: Option<&str>| {
             let (user, password) = (user.map(str::to_owned), password.map(str::to_owned));
             let expected = Address { host: host.to_owned(), port, user, password, tls: None };
-            assert_eq!(Address::of_url(text), Some(Ok(expected)), "{text}");
+            assert_eq!(Address::of_url(text).and_then(Result::ok), Some(expected), "{text}");
         };
         check("redis://cache", "cache", 6379, None, None);
         check("redis://10.0.0.1:7000/", "10.0.0.1", 7000, None, None);
@@ -104,7 +99,7 @@ mod tests {
         check("redis://:p%40ss@h:1", "h", 1, None, Some("p@ss"));
         check("redis://ann:a:b@h", "h", 6379, Some("ann"), Some("a:b"));
         check("redis://ann@h", "h", 6379, Some("ann"), None);
-        assert_eq!(Address::of_url("dump.rdb"), None);
+        assert!(Address::of_url("dump.rdb").is_none());
         let over_tls = Address::of_url("rediss://h:7").and_then(Result::ok).expect("it is one");
         let trust = Trust { authorities: Some("ca.crt".into()), identity: None };
         assert_eq!(over_tls.or_trust(&trust).tls, Some(trust));

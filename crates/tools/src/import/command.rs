@@ -3,6 +3,7 @@
 use super::address::Address;
 use super::stream::Trust;
 use super::{Existing, Options, Outcome, Source};
+use anyhow::{Result, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::path::PathBuf;
 
@@ -82,12 +83,13 @@ pub enum Failure {
 /// # Errors
 /// When the import cannot start or is aborted.
 pub fn run(matches: &ArgMatches) -> Result<(String, bool), Failure> {
-    let options = options(matches).map_err(Failure::Usage)?;
-    let Outcome { text, is_complete } = super::run(&options).map_err(Failure::Broken)?;
+    let options = options(matches).map_err(|error| Failure::Usage(format!("{error:#}")))?;
+    let Outcome { text, is_complete } =
+        super::run(&options).map_err(|error| Failure::Broken(format!("{error:#}")))?;
     Ok((text, is_complete))
 }
 
-fn options(matches: &ArgMatches) -> Result<Options, String> {
+fn options(matches: &ArgMatches) -> Result<Options> {
     let word = |name: &str| matches.get_one::<String>(name).cloned();
     let environment = |name: &str| std::env::var(name).ok();
     let file = |name: &str| matches.get_one::<PathBuf>(name).cloned();
@@ -95,7 +97,7 @@ fn options(matches: &ArgMatches) -> Result<Options, String> {
     let source = word("source").unwrap_or_default();
     let source = match (Address::of_url(&source).transpose()?, matches.get_flag("scan")) {
         (None, false) => Source::File(PathBuf::from(source)),
-        (None, true) => return Err("--scan is for a running server: redis://HOST:PORT".to_owned()),
+        (None, true) => bail!("--scan is for a running server: redis://HOST:PORT"),
         (Some(address), scan) => {
             let address = address.or_password(environment("REDISCLI_AUTH")).or_trust(&trust);
             if scan { Source::Scan(address) } else { Source::Primary(address) }

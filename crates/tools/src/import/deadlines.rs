@@ -12,6 +12,7 @@
 
 use super::address::Address;
 use super::link::Link;
+use anyhow::{Result, anyhow};
 use protocol::Value;
 use stdx::Random;
 
@@ -91,10 +92,7 @@ pub(super) struct Walk {
 
 impl Walk {
     /// Starts at the first key.
-    ///
-    /// # Errors
-    /// A message for the user.
-    pub(super) fn begin(address: &Address, delay: Delay, databases: usize) -> Result<Walk, String> {
+    pub(super) fn begin(address: &Address, delay: Delay, databases: usize) -> Result<Walk> {
         Ok(Walk { link: Link::connect(address)?, delay, databases, db: 0, cursor: b"0".to_vec() })
     }
 
@@ -107,7 +105,7 @@ impl Walk {
     ///
     /// # Errors
     /// When the connection is lost or the server refuses.
-    pub(super) fn step(&mut self) -> Result<bool, String> {
+    pub(super) fn step(&mut self) -> Result<bool> {
         if self.db == self.databases {
             return Ok(true);
         }
@@ -130,12 +128,12 @@ impl Walk {
     ///
     /// # Errors
     /// As for [`Walk::step`].
-    pub(super) fn correct_one(&mut self, db: usize, key: &[u8]) -> Result<(), String> {
+    pub(super) fn correct_one(&mut self, db: usize, key: &[u8]) -> Result<()> {
         self.link.ask(&["SELECT", &db.to_string()])?;
         self.correct(&[key])
     }
 
-    fn correct(&mut self, keys: &[&[u8]]) -> Result<(), String> {
+    fn correct(&mut self, keys: &[&[u8]]) -> Result<()> {
         let mut commands = Vec::new();
         keys.iter().for_each(|key| protocol::encode_command(&mut commands, &[b"PEXPIRETIME", *key]));
         self.link.send(&commands)?;
@@ -159,8 +157,8 @@ impl Walk {
         Ok(())
     }
 
-    fn unexpected(&self, command: &str) -> String {
-        format!("{} does not answer {command} as Redis 7 does", self.link.name())
+    fn unexpected(&self, command: &str) -> anyhow::Error {
+        anyhow!("{} does not answer {command} as Redis 7 does", self.link.name())
     }
 }
 

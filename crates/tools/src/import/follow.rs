@@ -11,10 +11,11 @@
 
 use super::address::Address;
 use super::deadlines::{Delay, Walk};
-use super::link::{Link, SILENCE_MAX, words_of};
+use super::link::{Link, LinkError, SILENCE_MAX, words_of};
 use super::primary::{Primary, offset_of};
 use super::progress::{Progress, bytes};
 use super::target::{Failed, Refusals, TargetConnection};
+use anyhow::{Context, Result, bail};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -61,16 +62,13 @@ pub(super) struct Follower<'a> {
 
 impl<'a> Follower<'a> {
     /// Starts after the snapshot of `primary`, whose address is `source`.
-    ///
-    /// # Errors
-    /// A message for the user.
     pub(super) fn begin(
         primary: Primary,
         source: &Address,
         (target, databases): (&'a Address, usize),
         delay: Delay,
         refusals: &'a mut Refusals,
-    ) -> Result<Follower<'a>, String> {
+    ) -> Result<Follower<'a>> {
         let clock = Clock::system();
         let offset = primary.offset;
         let mut follower = Follower {
@@ -101,7 +99,7 @@ impl<'a> Follower<'a> {
     ///
     /// # Errors
     /// When a connection is lost, or `stop` is set before the target has caught up.
-    pub(super) fn run(&mut self, stop: &Arc<AtomicBool>, level: &mut dyn FnMut()) -> Result<u64, String> {
+    pub(super) fn run(&mut self, stop: &Arc<AtomicBool>, level: &mut dyn FnMut()) -> Result<u64> {
         let mut progress = Progress::begin();
         let mut end = None;
         loop {
@@ -117,7 +115,7 @@ impl<'a> Follower<'a> {
             if end.is_none() && stop.load(Ordering::Relaxed) {
                 if !matches!(self.stage, Stage::Level) {
                     progress.end_line();
-                    return Err("interrupted before the target had caught up".to_owned());
+                    bail!("interrupted before the target had caught up");
                 }
                 end = Some(offset_of(&mut self.asker)?);
             }
@@ -135,7 +133,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Acknowledges, and returns how many bytes the source is ahead.
-    fn look_at_source(&mut self) -> Result<u64, String> {
+    fn look_at_source(&mut self) -> Result<u64> {
         self.primary.acknowledge(self.done)?;
         let source = offset_of(&mut self.asker)?;
         let is_level = self.source_before.replace(source).is_some_and(|before| self.done >= before);
@@ -147,11 +145,11 @@ impl<'a> Follower<'a> {
     }
 
     /// Executes the received commands on the target.
-    fn forward(&mut self) -> Result<(), String> {
+    fn forward(&mut self) -> Result<()> {
         if self.primary.link.wait()? {
             self.heard = self.clock.mono();
         } else if self.clock.mono().since(self.heard) > SILENCE_MAX {
-            return Err(format!("{} has been silent for {SILENCE_MAX:?}", self.primary.link.name()));
+            return Err(LinkError::Silent(self.primary.link.name().to_owned()).into());
         }
         while let Some(command) = self.primary.link.frame_at_hand()? {
             self.taken += command.len() as u64;
@@ -198,7 +196,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Executes the batch on the target.
-    fn execute(&mut self) -> Result<(), String> {
+    fn execute(&mut self) -> Result<()> {
         self.connection.send()?;
         for failed in self.connection.collect()? {
             self.note(&failed)?;
@@ -212,19 +210,19 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    fn note(&mut self, failed: &Failed) -> Result<(), String> {
+    fn note(&mut self, failed: &Failed) -> Result<()> {
         let target = self.connection.link.name();
         if failed.is_for_now() {
-            return Err(format!("{target} could not execute a command of the source: {}", failed.error));
+            bail!("{target} could not execute a command of the source: {}", failed.error);
         }
         failed.note(target, self.refusals)
     }
 }
 
 /// The database that a SELECT of the source names.
-fn database(words: &[&[u8]], databases: usize) -> Result<usize, String> {
+fn database(words: &[&[u8]], databases: usize) -> Result<usize> {
     let db = words.get(1).and_then(|db| protocol::parse_i64(db)).and_then(|db| usize::try_from(db).ok());
-    db.filter(|db| *db < databases).ok_or_else(|| {
+    db.filter(|db| *db < databases).with_context(|| {
         let db = words.get(1).unwrap_or(&&b""[..]).escape_ascii();
         format!("the source writes to database {db}, and the target has {databases}")
     })

@@ -4,6 +4,7 @@
 
 use super::address::Address;
 use super::stream::Stream;
+use anyhow::Context;
 use protocol::{FrameScanner, Value};
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::net::ToSocketAddrs;
@@ -16,6 +17,22 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
 const BUFFER_BYTES: usize = 256 * 1024;
 /// Maximum growth step, so that the buffer does not take twice the size of a large value.
 const GROWTH_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Why a request on a connection failed. Each variant begins with the server's name.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LinkError {
+    #[error("{0} has closed the connection")]
+    Closed(String),
+    #[error("{0} has been silent for {SILENCE_MAX:?}")]
+    Silent(String),
+    #[error("the connection to {0} is lost")]
+    Lost(String, #[source] io::Error),
+    #[error("{0} does not speak the Redis protocol: {1}")]
+    NotResp(String, String),
+    /// An error reply; the connection is still usable.
+    #[error("{server} answers {command}: {reply}")]
+    Rejected { server: String, command: String, reply: String },
+}
 
 /// A connection.
 pub(super) struct Link {
@@ -31,16 +48,13 @@ pub(super) struct Link {
 
 impl Link {
     /// Connects and authenticates.
-    ///
-    /// # Errors
-    /// A message for the user.
-    pub(super) fn connect(address: &Address) -> Result<Link, String> {
+    pub(super) fn connect(address: &Address) -> anyhow::Result<Link> {
         let name = address.to_string();
-        let refused = |error: io::Error| format!("cannot connect to {name}: {error}");
-        let addresses: Vec<_> = name.to_socket_addrs().map_err(refused)?.collect();
-        let stream = crate::load::connect(&addresses).map_err(refused)?;
-        stream.set_read_timeout(Some(SILENCE_MAX)).map_err(refused)?;
-        stream.set_write_timeout(Some(SILENCE_MAX)).map_err(refused)?;
+        let refused = || format!("cannot connect to {name}");
+        let addresses: Vec<_> = name.to_socket_addrs().with_context(refused)?.collect();
+        let stream = crate::load::connect(&addresses).with_context(refused)?;
+        stream.set_read_timeout(Some(SILENCE_MAX)).with_context(refused)?;
+        stream.set_write_timeout(Some(SILENCE_MAX)).with_context(refused)?;
         let stream = match &address.tls {
             None => Stream::Plain(stream),
             Some(trust) => Stream::over_tls(stream, &address.host, trust)?,
@@ -55,7 +69,7 @@ impl Link {
         Ok(link)
     }
 
-    fn authenticate(&mut self, user: Option<&str>, password: &str) -> Result<(), String> {
+    fn authenticate(&mut self, user: Option<&str>, password: &str) -> Result<(), LinkError> {
         let answer = match (user, password.split_once(':')) {
             (Some(user), _) => self.ask(&["AUTH", user, password]),
             (None, Some((user, rest))) => {
@@ -72,15 +86,13 @@ impl Link {
         &self.name
     }
 
-    /// The error message for a lost connection.
-    pub(super) fn lost(&self, error: &io::Error) -> String {
-        let name = &self.name;
+    /// The error for a lost connection.
+    pub(super) fn lost(&self, error: io::Error) -> LinkError {
+        let name = self.name.clone();
         match error.kind() {
-            ErrorKind::UnexpectedEof => format!("{name} has closed the connection"),
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => {
-                format!("{name} has been silent for {SILENCE_MAX:?}")
-            }
-            _ => format!("the connection to {name} is lost: {error}"),
+            ErrorKind::UnexpectedEof => LinkError::Closed(name),
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => LinkError::Silent(name),
+            _ => LinkError::Lost(name, error),
         }
     }
 
@@ -88,15 +100,19 @@ impl Link {
     ///
     /// # Errors
     /// Also when the reply is an error.
-    pub(super) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Value, String> {
+    pub(super) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Value, LinkError> {
         let mut command = Vec::new();
         protocol::encode_command(&mut command, words);
         self.send(&command)?;
         let what = words.first().map(|word| String::from_utf8_lossy(word.as_ref()).into_owned());
         match self.reply()? {
             Value::Error(text) => {
-                let text = String::from_utf8_lossy(&text).into_owned();
-                Err(format!("{} answers {}: {text}", self.name, what.unwrap_or_default()))
+                let reply = String::from_utf8_lossy(&text).into_owned();
+                Err(LinkError::Rejected {
+                    server: self.name.clone(),
+                    command: what.unwrap_or_default(),
+                    reply,
+                })
             }
             value => Ok(value),
         }
@@ -106,69 +122,69 @@ impl Link {
     ///
     /// # Errors
     /// When the connection is lost.
-    pub(super) fn send(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub(super) fn send(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
         let sent = self.stream.write_all(bytes).and_then(|()| self.stream.flush());
-        sent.map_err(|error| self.lost(&error))
+        sent.map_err(|error| self.lost(error))
     }
 
     /// The next reply, decoded.
     ///
     /// # Errors
     /// When the connection is lost.
-    pub(super) fn reply(&mut self) -> Result<Value, String> {
+    pub(super) fn reply(&mut self) -> Result<Value, LinkError> {
         let frame = self.frame()?;
         let decoded = protocol::decode(frame);
         decoded
-            .map_err(|error| self.nonsense(&error))?
+            .map_err(|error| self.not_resp(&error))?
             .map(|(value, _)| value)
-            .ok_or_else(|| self.nonsense(&""))
+            .ok_or_else(|| self.not_resp(&""))
     }
 
     /// The next reply or command as raw bytes. Waits for it.
     ///
     /// # Errors
     /// When the connection is lost.
-    pub(super) fn frame(&mut self) -> Result<&[u8], String> {
+    pub(super) fn frame(&mut self) -> Result<&[u8], LinkError> {
         while !self.has_frame()? {
-            self.fill().map_err(|error| self.lost(&error))?;
+            self.fill().map_err(|error| self.lost(error))?;
         }
-        self.take_frame()
+        Ok(self.current_frame())
     }
 
     /// The next frame, if it is already buffered.
     ///
     /// # Errors
     /// When the buffered bytes are not valid RESP.
-    pub(super) fn frame_at_hand(&mut self) -> Result<Option<&[u8]>, String> {
-        if self.has_frame()? { self.take_frame().map(Some) } else { Ok(None) }
+    pub(super) fn frame_at_hand(&mut self) -> Result<Option<&[u8]>, LinkError> {
+        Ok(self.has_frame()?.then(|| self.current_frame()))
     }
 
-    fn take_frame(&mut self) -> Result<&[u8], String> {
-        Ok(self.buffer.get(self.start..self.start + self.taken).unwrap_or_default())
+    fn current_frame(&self) -> &[u8] {
+        self.buffer.get(self.start..self.start + self.taken).unwrap_or_default()
     }
 
     /// Whether a complete frame is buffered; if so, it becomes the current one.
-    fn has_frame(&mut self) -> Result<bool, String> {
+    fn has_frame(&mut self) -> Result<bool, LinkError> {
         self.start += std::mem::take(&mut self.taken);
         let arrived = self.buffer.get(self.start..self.end).unwrap_or_default();
-        let length = self.scanner.scan(arrived).map_err(|error| self.nonsense(&error))?;
+        let length = self.scanner.scan(arrived).map_err(|error| self.not_resp(&error))?;
         self.taken = length.unwrap_or_default();
         Ok(length.is_some())
     }
 
-    fn nonsense(&self, error: &dyn std::fmt::Display) -> String {
-        format!("{} does not speak the Redis protocol: {error}", self.name)
+    fn not_resp(&self, error: &dyn std::fmt::Display) -> LinkError {
+        LinkError::NotResp(self.name.clone(), error.to_string())
     }
 
     /// Waits for more input, up to the configured timeout.
     ///
     /// # Errors
     /// When the connection is lost.
-    pub(super) fn wait(&mut self) -> Result<bool, String> {
+    pub(super) fn wait(&mut self) -> Result<bool, LinkError> {
         match self.fill() {
             Ok(()) => Ok(true),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(false),
-            Err(error) => Err(self.lost(&error)),
+            Err(error) => Err(self.lost(error)),
         }
     }
 
@@ -176,8 +192,8 @@ impl Link {
     ///
     /// # Errors
     /// When the connection is lost.
-    pub(super) fn set_patience(&mut self, patience: Duration) -> Result<(), String> {
-        self.stream.socket().set_read_timeout(Some(patience)).map_err(|error| self.lost(&error))
+    pub(super) fn set_patience(&mut self, patience: Duration) -> Result<(), LinkError> {
+        self.stream.socket().set_read_timeout(Some(patience)).map_err(|error| self.lost(error))
     }
 
     /// Reads what has arrived, at least a byte.

@@ -24,6 +24,7 @@ mod stream;
 mod target;
 
 use address::Address;
+use anyhow::{Context, Result, anyhow, bail};
 use commands::generic::payload::{RdbReader, Record};
 use deadlines::Delay;
 use follow::Follower;
@@ -82,15 +83,16 @@ struct Outcome {
 /// Runs an import.
 ///
 /// # Errors
-/// A message for the user, when the import cannot start or finish.
-fn run(options: &Options) -> Result<Outcome, String> {
+/// When the import cannot start or finish.
+fn run(options: &Options) -> Result<Outcome> {
     let mut target = Target::connect(&options.target, options.connections)?;
     if options.existing == Existing::Refuse && target.keys_before > 0 {
-        return Err(format!(
+        bail!(
             "{} holds {} keys: --flush deletes them first, as a replica of Redis does; --replace keeps those that the \
              source does not have",
-            options.target, target.keys_before
-        ));
+            options.target,
+            target.keys_before
+        );
     }
     let mut progress = Progress::begin();
     let mut import = Import { must_flush: options.existing == Existing::Flush, expired: 0, delay: None };
@@ -101,16 +103,16 @@ fn run(options: &Options) -> Result<Outcome, String> {
         Err(error) if target.keys == 0 => Err(error),
         Err(error) => {
             let flag = if options.existing == Existing::Replace { "--replace" } else { "--flush" };
-            Err(format!(
-                "{error}\n{} has only part of the data: run the import again with {flag}",
+            Err(anyhow!(
+                "{error:#}\n{} has only part of the data: run the import again with {flag}",
                 options.target
             ))
         }
     }
 }
 
-fn open(path: &Path) -> Result<BufReader<File>, String> {
-    let file = File::open(path).map_err(|error| format!("{}: {error}", path.display()))?;
+fn open(path: &Path) -> Result<BufReader<File>> {
+    let file = File::open(path).with_context(|| format!("{}", path.display()))?;
     Ok(BufReader::with_capacity(READ_BYTES, file))
 }
 
@@ -121,13 +123,13 @@ fn follow(
     options: &Options,
     delay: Delay,
     target: &mut Target,
-) -> Result<u64, String> {
+) -> Result<u64> {
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
         // The second one ends the process at once.
         signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(&stop))
             .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&stop)))
-            .map_err(|error| format!("cannot listen for signals: {error}"))?;
+            .context("cannot listen for signals")?;
     }
     let databases = target.databases;
     let mut follower =
@@ -152,7 +154,7 @@ struct Import {
 }
 
 impl Import {
-    fn make_room(&mut self, target: &mut Target) -> Result<(), String> {
+    fn make_room(&mut self, target: &mut Target) -> Result<()> {
         if std::mem::take(&mut self.must_flush) { target.flush() } else { Ok(()) }
     }
 
@@ -162,16 +164,17 @@ impl Import {
         options: &Options,
         target: &mut Target,
         progress: &mut Progress,
-    ) -> Result<Option<u64>, String> {
+    ) -> Result<Option<u64>> {
         match &options.source {
             Source::File(path) => {
                 let mut file = open(path)?;
                 let length = file.get_ref().metadata().map(|metadata| metadata.len()).ok();
                 self.snapshot(&mut file, length, target, progress)?;
                 if file.fill_buf().is_ok_and(|rest| !rest.is_empty()) {
-                    return Err("the file has data after its snapshot, as append-only files do: create a plain RDB file \
-                                with SAVE and import that"
-                        .to_owned());
+                    bail!(
+                        "the file has data after its snapshot, as append-only files do: create a \
+                         plain RDB file with SAVE and import that"
+                    );
                 }
                 Ok(None)
             }
@@ -202,12 +205,12 @@ impl Import {
         length: Option<u64>,
         target: &mut Target,
         progress: &mut Progress,
-    ) -> Result<u64, String> {
+    ) -> Result<u64> {
         let mut reader = RdbReader::new(input);
         let now = Clock::system().wall().0;
         loop {
             let record =
-                reader.next_record().map_err(|error| format!("the snapshot cannot be read: {error}"))?;
+                reader.next_record().map_err(|error| anyhow!("the snapshot cannot be read: {error}"))?;
             self.make_room(target)?;
             match record {
                 Record::Key { db, key, expire_at, code, value } => {

@@ -7,6 +7,7 @@
 
 use super::address::Address;
 use super::link::Link;
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::io::{BufRead, ErrorKind, Read};
 
 /// Longest line before the snapshot.
@@ -32,27 +33,23 @@ pub(super) struct Primary {
 
 impl Primary {
     /// Connects, requests a full sync, and waits until the snapshot begins.
-    ///
-    /// # Errors
-    /// A message for the user.
-    pub(super) fn connect(address: &Address) -> Result<Primary, String> {
+    pub(super) fn connect(address: &Address) -> Result<Primary> {
         let mut link = Link::connect(address)?;
-        link.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"])
-            .map_err(|error| format!("{error}; {NO_REPLICATION}"))?;
+        link.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"]).map_err(suggest_scan)?;
         let mut psync = Vec::new();
         protocol::encode_command(&mut psync, &["PSYNC", "?", "-1"]);
         link.send(&psync)?;
-        let text = line(&mut link).map_err(|error| format!("{error}; {NO_REPLICATION}"))?;
+        let text = line(&mut link).map_err(suggest_scan)?;
         let mut words = text.split(' ');
         let offset = match (words.next(), words.next(), words.next().map(str::parse)) {
             (Some("+FULLRESYNC"), Some(_), Some(Ok(offset))) => offset,
-            _ => return Err(format!("{} answers PSYNC with {text:?}; {NO_REPLICATION}", link.name())),
+            _ => bail!("{} answers PSYNC with {text:?}; {NO_REPLICATION}", link.name()),
         };
         let line = line(&mut link)?;
         let frame = match (line.strip_prefix("$EOF:"), line.strip_prefix('$').map(str::parse)) {
             (Some(mark), _) if mark.len() == MARK_BYTES => Frame::Mark(mark.to_owned()),
             (None, Some(Ok(length))) => Frame::Length(length),
-            _ => return Err(format!("{} does not send a snapshot: {line}", link.name())),
+            _ => bail!("{} does not send a snapshot: {line}", link.name()),
         };
         Ok(Primary { link, offset, frame })
     }
@@ -69,30 +66,27 @@ impl Primary {
     ///
     /// # Errors
     /// When the snapshot does not end there.
-    pub(super) fn end_snapshot(&mut self, read: u64) -> Result<(), String> {
+    pub(super) fn end_snapshot(&mut self, read: u64) -> Result<()> {
         let ends = match &self.frame {
             Frame::Length(length) => *length == read,
             Frame::Mark(mark) => {
                 let mut end = [0; MARK_BYTES];
-                self.link.read_exact(&mut end).map_err(|error| self.link.lost(&error))?;
+                self.link.read_exact(&mut end).map_err(|error| self.link.lost(error))?;
                 end == *mark.as_bytes()
             }
         };
-        if ends {
-            Ok(())
-        } else {
-            Err(format!("the snapshot of {} lacks the expected ending", self.link.name()))
-        }
+        ensure!(ends, "the snapshot of {} lacks the expected ending", self.link.name());
+        Ok(())
     }
 
     /// Acknowledges all commands up to this offset.
     ///
     /// # Errors
     /// When the connection is lost.
-    pub(super) fn acknowledge(&mut self, offset: u64) -> Result<(), String> {
+    pub(super) fn acknowledge(&mut self, offset: u64) -> Result<()> {
         let mut command = Vec::new();
         protocol::encode_command(&mut command, &["REPLCONF", "ACK", &offset.to_string()]);
-        self.link.send(&command)
+        Ok(self.link.send(&command)?)
     }
 }
 
@@ -100,15 +94,19 @@ impl Primary {
 ///
 /// # Errors
 /// When the connection is lost, or INFO lacks the offset.
-pub(super) fn offset_of(link: &mut Link) -> Result<u64, String> {
+pub(super) fn offset_of(link: &mut Link) -> Result<u64> {
     let answer = link.ask(&["INFO", "replication"])?;
     let text = String::from_utf8_lossy(answer.as_bytes().unwrap_or_default());
     let offset = text.lines().find_map(|line| line.strip_prefix("master_repl_offset:")?.trim().parse().ok());
-    offset.ok_or_else(|| format!("{} reports no replication offset in INFO", link.name()))
+    offset.with_context(|| format!("{} reports no replication offset in INFO", link.name()))
+}
+
+fn suggest_scan(error: impl Into<anyhow::Error>) -> anyhow::Error {
+    anyhow!("{:#}; {NO_REPLICATION}", error.into())
 }
 
 /// The next non-empty line. Bare newlines are keep-alives while the snapshot is being generated.
-fn line(link: &mut Link) -> Result<String, String> {
+fn line(link: &mut Link) -> Result<String> {
     loop {
         let mut line = Vec::new();
         let read = link.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
@@ -116,10 +114,10 @@ fn line(link: &mut Link) -> Result<String, String> {
             Some(b'\n') => Ok(()),
             _ => Err(ErrorKind::UnexpectedEof.into()),
         });
-        read.map_err(|error| link.lost(&error))?;
+        read.map_err(|error| link.lost(error))?;
         let text = String::from_utf8_lossy(&line);
         match (text.strip_prefix('-'), text.trim_end()) {
-            (Some(error), _) => return Err(format!("{} answers: {}", link.name(), error.trim_end())),
+            (Some(error), _) => bail!("{} answers: {}", link.name(), error.trim_end()),
             (None, "") => {}
             (None, text) => return Ok(text.to_owned()),
         }

@@ -2,9 +2,10 @@
 //!
 //! Concurrent writes may be missed, so stop the application's writes until the import has finished.
 
-use super::link::{Link, error_in};
+use super::link::{Link, LinkError, error_in};
 use super::progress::Progress;
 use super::target::{Target, sizes};
+use anyhow::{Result, anyhow};
 use commands::generic::payload::{finish, rdb_value, restore_libraries};
 use protocol::{Item, Value};
 use stdx::Clock;
@@ -13,10 +14,7 @@ use stdx::Clock;
 const SCAN_KEYS: &str = "200";
 
 /// Copies all keys and libraries from `source` to `target`.
-///
-/// # Errors
-/// A message for the user.
-pub(super) fn scan(source: &mut Link, target: &mut Target, progress: &mut Progress) -> Result<(), String> {
+pub(super) fn scan(source: &mut Link, target: &mut Target, progress: &mut Progress) -> Result<()> {
     libraries(source, target)?;
     for (db, size) in sizes(source)?.into_iter().enumerate() {
         if size == 0 {
@@ -48,25 +46,25 @@ pub(super) fn scan(source: &mut Link, target: &mut Target, progress: &mut Progre
     target.finish()
 }
 
-fn libraries(source: &mut Link, target: &mut Target) -> Result<(), String> {
+fn libraries(source: &mut Link, target: &mut Target) -> Result<()> {
     let payload = match source.ask(&["FUNCTION", "DUMP"]) {
         Ok(Value::Bulk(payload)) => payload,
         Ok(_) => return Err(unexpected(source, "FUNCTION DUMP")),
         // Functions do not exist before Redis 7.
-        Err(error) if error.contains("unknown command") => return Ok(()),
+        Err(LinkError::Rejected { reply, .. }) if reply.contains("unknown command") => return Ok(()),
         Err(error) => {
-            target.refusals.add(&[b"functions"], &error);
+            target.refusals.add(&[b"functions"], anyhow::Error::new(error));
             return Ok(());
         }
     };
     // The payload's version may be newer than we know, but its format has not changed.
     let body = payload.get(..payload.len().saturating_sub(10)).unwrap_or_default().to_vec();
-    let libraries = restore_libraries(&finish(body))?;
+    let libraries = restore_libraries(&finish(body)).map_err(anyhow::Error::msg)?;
     libraries.iter().for_each(|code| target.load_library(code));
     Ok(())
 }
 
-fn copy(source: &mut Link, db: usize, keys: &[&[u8]], target: &mut Target) -> Result<(), String> {
+fn copy(source: &mut Link, db: usize, keys: &[&[u8]], target: &mut Target) -> Result<()> {
     let mut commands = Vec::new();
     for key in keys {
         protocol::encode_command(&mut commands, &[b"PTTL", *key]);
@@ -94,6 +92,6 @@ fn copy(source: &mut Link, db: usize, keys: &[&[u8]], target: &mut Target) -> Re
     Ok(())
 }
 
-fn unexpected(source: &Link, command: &str) -> String {
-    format!("{} does not answer {command} as Redis does", source.name())
+fn unexpected(source: &Link, command: &str) -> anyhow::Error {
+    anyhow!("{} does not answer {command} as Redis does", source.name())
 }

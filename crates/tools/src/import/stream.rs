@@ -1,5 +1,6 @@
 //! A connection's transport: plain TCP, or TLS as with `redis-cli --tls`.
 
+use anyhow::{Context, Result, bail};
 use net::tls::{authorities, certificates, private_key, provider};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -18,30 +19,32 @@ pub(super) struct Trust {
 }
 
 impl Trust {
-    fn config(&self) -> Result<ClientConfig, String> {
+    /// The text of a `TlsError` includes its cause, so it is passed on as a message, without a source.
+    fn config(&self) -> Result<ClientConfig> {
         let roots = match &self.authorities {
-            Some(path) => authorities("--cacert", path)?,
+            Some(path) => authorities("--cacert", path).map_err(anyhow::Error::msg)?,
             None => authorities_of_the_system()?,
         };
         let config = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
+            .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);
         match &self.identity {
             None => Ok(config.with_no_client_auth()),
-            Some((certificate, key)) => config
-                .with_client_auth_cert(certificates("--cert", certificate)?, private_key("--key", key)?)
-                .map_err(|error| format!("--cert and --key cannot be used together: {error}")),
+            Some((certificate, key)) => {
+                let chain = certificates("--cert", certificate).map_err(anyhow::Error::msg)?;
+                let key = private_key("--key", key).map_err(anyhow::Error::msg)?;
+                config.with_client_auth_cert(chain, key).context("--cert and --key cannot be used together")
+            }
         }
     }
 }
 
-fn authorities_of_the_system() -> Result<RootCertStore, String> {
+fn authorities_of_the_system() -> Result<RootCertStore> {
     let found = rustls_native_certs::load_native_certs();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     if roots.is_empty() {
-        return Err("this system has no CA certificates installed: pass a file with --cacert".to_owned());
+        bail!("this system has no CA certificates installed: pass a file with --cacert");
     }
     Ok(roots)
 }
@@ -56,12 +59,11 @@ impl Stream {
     /// TLS over a connection to this host. The handshake comes with the first bytes.
     ///
     /// # Errors
-    /// A message for the user, when a file cannot be used.
-    pub(super) fn over_tls(stream: TcpStream, host: &str, trust: &Trust) -> Result<Stream, String> {
+    /// When a file cannot be used.
+    pub(super) fn over_tls(stream: TcpStream, host: &str, trust: &Trust) -> Result<Stream> {
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let name = ServerName::try_from(host).map_err(|error| error.to_string())?;
-        let session =
-            ClientConnection::new(Arc::new(trust.config()?), name).map_err(|error| error.to_string())?;
+        let name = ServerName::try_from(host)?;
+        let session = ClientConnection::new(Arc::new(trust.config()?), name)?;
         Ok(Stream::Tls(Box::new(StreamOwned::new(session, stream))))
     }
 

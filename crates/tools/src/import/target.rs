@@ -6,8 +6,10 @@
 
 use super::address::Address;
 use super::link::{Link, error_in, words_of};
+use anyhow::{Context, Result, anyhow, bail};
 use commands::generic::payload::payload_of;
 use protocol::Value;
+use std::fmt::Display;
 use std::io::Write;
 use std::thread::sleep;
 use std::time::Duration;
@@ -25,6 +27,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const NAMED_MAX: usize = 100;
 /// Bytes of a key or an error that are shown.
 const SHOWN_BYTES_MAX: usize = 200;
+
+const NO_CONNECTION: &str = "there is no connection to the target";
 
 /// Temporary errors: the command may be retried.
 const UNABLE: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "BUSY "];
@@ -49,12 +53,12 @@ pub(super) struct Refusals {
 
 impl Refusals {
     /// Adds one: `what` is a key or the arguments of a command.
-    pub(super) fn add(&mut self, what: &[&[u8]], why: &str) {
+    pub(super) fn add(&mut self, what: &[&[u8]], why: impl Display) {
         self.count += 1;
         if self.named.len() < NAMED_MAX {
             let shown = |word: &&[u8]| word.get(..SHOWN_BYTES_MAX).unwrap_or(word).escape_ascii().to_string();
             let what: Vec<_> = what.iter().map(shown).collect();
-            self.named.push(format!("{}: {why}", what.join(" ")));
+            self.named.push(format!("{}: {why:#}", what.join(" ")));
         }
     }
 }
@@ -77,9 +81,9 @@ impl Failed {
     ///
     /// # Errors
     /// When every further command would fail as well.
-    pub(super) fn note(&self, server: &str, refusals: &mut Refusals) -> Result<(), String> {
+    pub(super) fn note(&self, server: &str, refusals: &mut Refusals) -> Result<()> {
         if let Some((_, advice)) = HOPELESS.iter().find(|(word, _)| self.error.starts_with(word)) {
-            return Err(format!("{server} answers {}: {advice}", self.error));
+            bail!("{server} answers {}: {advice}", self.error);
         }
         let words = words_of(&self.command);
         refusals.add(words.get(..2).unwrap_or(&words), &self.error);
@@ -98,10 +102,7 @@ pub(super) struct TargetConnection {
 
 impl TargetConnection {
     /// A new connection.
-    ///
-    /// # Errors
-    /// A message for the user.
-    pub(super) fn connect(address: &Address) -> Result<TargetConnection, String> {
+    pub(super) fn connect(address: &Address) -> Result<TargetConnection> {
         Ok(TargetConnection { link: Link::connect(address)?, batch: Vec::new(), commands: 0, db: 0 })
     }
 
@@ -120,15 +121,15 @@ impl TargetConnection {
     ///
     /// # Errors
     /// When the connection is lost.
-    pub(super) fn send(&mut self) -> Result<(), String> {
-        self.link.send(&self.batch)
+    pub(super) fn send(&mut self) -> Result<()> {
+        Ok(self.link.send(&self.batch)?)
     }
 
     /// Waits for all replies to the sent batch and returns the errors. The batch is empty afterwards.
     ///
     /// # Errors
     /// When the connection is lost.
-    pub(super) fn collect(&mut self) -> Result<Vec<Failed>, String> {
+    pub(super) fn collect(&mut self) -> Result<Vec<Failed>> {
         let (mut failed, mut rest, mut passed) = (Vec::new(), self.batch.as_slice(), 0);
         for nth in 0..self.commands {
             let Some(error) = error_in(self.link.frame()?) else { continue };
@@ -145,7 +146,7 @@ impl TargetConnection {
     }
 
     /// Sends the batch, waits, and retries temporary failures. Only for idempotent commands.
-    fn finish(&mut self, refusals: &mut Refusals) -> Result<(), String> {
+    fn finish(&mut self, refusals: &mut Refusals) -> Result<()> {
         if self.commands > 0 {
             self.send()?;
         }
@@ -153,7 +154,7 @@ impl TargetConnection {
     }
 
     /// Like `finish`, for a batch that was already sent.
-    fn settle(&mut self, refusals: &mut Refusals) -> Result<(), String> {
+    fn settle(&mut self, refusals: &mut Refusals) -> Result<()> {
         let (clock, name) = (Clock::system(), self.link.name().to_owned());
         let began = clock.mono();
         loop {
@@ -162,7 +163,7 @@ impl TargetConnection {
             refused.iter().try_for_each(|failed| failed.note(&name, refusals))?;
             let Some(first) = again.first() else { return Ok(()) };
             if clock.mono().since(began) > UNABLE_MAX {
-                return Err(format!("{name} has been unable to serve for {UNABLE_MAX:?}: {}", first.error));
+                bail!("{name} has been unable to serve for {UNABLE_MAX:?}: {}", first.error);
             }
             sleep(PAUSE);
             again.iter().for_each(|failed| self.push(&failed.command));
@@ -171,7 +172,7 @@ impl TargetConnection {
     }
 
     /// Selects the database for the following commands.
-    fn select(&mut self, db: usize, refusals: &mut Refusals) -> Result<(), String> {
+    fn select(&mut self, db: usize, refusals: &mut Refusals) -> Result<()> {
         if self.db != db {
             self.finish(refusals)?;
             self.link.ask(&["SELECT", &db.to_string()])?;
@@ -200,13 +201,10 @@ pub(super) struct Target {
 
 impl Target {
     /// Opens `connections` connections and counts the existing keys.
-    ///
-    /// # Errors
-    /// A message for the user.
-    pub(super) fn connect(address: &Address, connections: usize) -> Result<Target, String> {
+    pub(super) fn connect(address: &Address, connections: usize) -> Result<Target> {
         let mut connections: Vec<TargetConnection> =
-            (0..connections).map(|_| TargetConnection::connect(address)).collect::<Result<_, _>>()?;
-        let first = connections.first_mut().ok_or("there is no connection to the target")?;
+            (0..connections).map(|_| TargetConnection::connect(address)).collect::<Result<_>>()?;
+        let first = connections.first_mut().context(NO_CONNECTION)?;
         let sizes = sizes(&mut first.link)?;
         Ok(Target {
             databases: sizes.len(),
@@ -223,7 +221,7 @@ impl Target {
     ///
     /// # Errors
     /// When the server refuses.
-    pub(super) fn flush(&mut self) -> Result<(), String> {
+    pub(super) fn flush(&mut self) -> Result<()> {
         self.ask(&[b"FLUSHALL"]).map(drop)
     }
 
@@ -231,22 +229,21 @@ impl Target {
     ///
     /// # Errors
     /// If it is, or if the check fails.
-    pub(super) fn must_differ_from(&mut self, source: &mut Link) -> Result<(), String> {
+    pub(super) fn must_differ_from(&mut self, source: &mut Link) -> Result<()> {
         let mark = format!("hypercache:import:{:016x}", Random::system().next_u64());
         self.ask(&[b"SET", mark.as_bytes(), b"is the source the target?", b"EX", b"60"])?;
         let seen = source.ask(&["EXISTS", &mark]);
         self.ask(&[b"DEL", mark.as_bytes()])?;
         match seen? {
             Value::Integer(0) => Ok(()),
-            _ => Err(format!("{} and the target share the same data", source.name())),
+            _ => Err(anyhow!("{} and the target share the same data", source.name())),
         }
     }
 
-    fn ask(&mut self, words: &[&[u8]]) -> Result<Value, String> {
-        let connection =
-            self.connections.get_mut(self.current).ok_or("there is no connection to the target")?;
+    fn ask(&mut self, words: &[&[u8]]) -> Result<Value> {
+        let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
         connection.finish(&mut self.refusals)?;
-        connection.link.ask(words)
+        Ok(connection.link.ask(words)?)
     }
 
     /// Loads a function library, replacing one with the same name.
@@ -267,7 +264,7 @@ impl Target {
         key: &[u8],
         deadline: u64,
         (code, value): (u8, &[u8]),
-    ) -> Result<(), String> {
+    ) -> Result<()> {
         if db >= self.databases {
             let why = format!("it is in database {db}, and the target has {}", self.databases);
             self.refusals.add(&[key], &why);
@@ -275,8 +272,7 @@ impl Target {
         }
         self.keys += 1;
         self.bytes += value.len() as u64;
-        let connection =
-            self.connections.get_mut(self.current).ok_or("there is no connection to the target")?;
+        let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
         connection.select(db, &mut self.refusals)?;
         let (head, tail) = payload_of(code, value);
         let (deadline, length) = (deadline.to_string(), head.len() + value.len() + tail.len());
@@ -298,9 +294,8 @@ impl Target {
     }
 
     /// Sends a command that is in pieces, and waits for its reply.
-    fn restore_large(&mut self, key: &[u8], pieces: [&[u8]; 3]) -> Result<(), String> {
-        let connection =
-            self.connections.get_mut(self.current).ok_or("there is no connection to the target")?;
+    fn restore_large(&mut self, key: &[u8], pieces: [&[u8]; 3]) -> Result<()> {
+        let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
         connection.finish(&mut self.refusals)?;
         let clock = Clock::system();
         let began = clock.mono();
@@ -318,7 +313,7 @@ impl Target {
     }
 
     /// Sends the current batch and switches to the connection with the oldest batch in flight.
-    fn next_connection(&mut self) -> Result<(), String> {
+    fn next_connection(&mut self) -> Result<()> {
         let count = self.connections.len();
         if let Some(connection) = self.connections.get_mut(self.current) {
             connection.send()?;
@@ -334,7 +329,7 @@ impl Target {
     ///
     /// # Errors
     /// As for [`Target::restore`].
-    pub(super) fn finish(&mut self) -> Result<(), String> {
+    pub(super) fn finish(&mut self) -> Result<()> {
         for _ in 0..self.connections.len() {
             self.next_connection()?;
         }
@@ -351,7 +346,7 @@ fn command_len(commands: &[u8]) -> usize {
 ///
 /// # Errors
 /// When the connection is lost or the server refuses.
-pub(super) fn sizes(link: &mut Link) -> Result<Vec<u64>, String> {
+pub(super) fn sizes(link: &mut Link) -> Result<Vec<u64>> {
     let mut sizes = Vec::new();
     // The first database that is not there answers with an error.
     while link.ask(&["SELECT", &sizes.len().to_string()]).is_ok() {

@@ -3,6 +3,7 @@
 use super::{
     CONNECTIONS_MAX, Command, Distribution, Format, KEYS_MAX, MGET_KEYS_MAX, Options, PIPELINE_MAX, Protocol,
 };
+use anyhow::{Result, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
 use config::IoBackend;
 use std::time::Duration;
@@ -144,7 +145,7 @@ fn word<'a>(matches: &'a ArgMatches, name: &str) -> &'a str {
     matches.get_one::<String>(name).expect("it has a default")
 }
 
-fn parse_command(text: &str) -> Result<Command, String> {
+fn parse_command(text: &str) -> Result<Command> {
     match text.split_once(':') {
         None if text == "get" => Ok(Command::Get),
         None if text == "set" => Ok(Command::Set),
@@ -152,49 +153,49 @@ fn parse_command(text: &str) -> Result<Command, String> {
         None if text == "mixed" => Ok(Command::Mixed),
         Some(("mget", keys)) => match keys.parse() {
             Ok(keys) if (1..=MGET_KEYS_MAX).contains(&keys) => Ok(Command::Mget(keys)),
-            _ => Err(format!("mget takes 1 to {MGET_KEYS_MAX} keys")),
+            _ => Err(anyhow!("mget takes 1 to {MGET_KEYS_MAX} keys")),
         },
-        _ => Err("one of get, set, mget:N, ping, mixed".to_owned()),
+        _ => Err(anyhow!("one of get, set, mget:N, ping, mixed")),
     }
 }
 
-fn parse_distribution(text: &str) -> Result<Distribution, String> {
+fn parse_distribution(text: &str) -> Result<Distribution> {
     match text.split_once(':') {
         None if text == "uniform" => Ok(Distribution::Uniform),
         None if text == "sequential" => Ok(Distribution::Sequential),
         None if text == "zipf" => Ok(Distribution::Zipf(DEFAULT_THETA)),
         Some(("zipf", theta)) => match theta.parse::<f64>() {
             Ok(theta) if theta > 0.0 && theta <= 10.0 => Ok(Distribution::Zipf(theta)),
-            _ => Err("theta is a number above 0, at most 10".to_owned()),
+            _ => Err(anyhow!("theta is a number above 0, at most 10")),
         },
-        _ => Err("one of uniform, zipf, zipf:THETA, sequential".to_owned()),
+        _ => Err(anyhow!("one of uniform, zipf, zipf:THETA, sequential")),
     }
 }
 
-fn parse_share(text: &str) -> Result<f64, String> {
+fn parse_share(text: &str) -> Result<f64> {
     match text.parse::<f64>() {
         Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
-        _ => Err("a number from 0 to 1".to_owned()),
+        _ => Err(anyhow!("a number from 0 to 1")),
     }
 }
 
-fn parse_rate(text: &str) -> Result<f64, String> {
+fn parse_rate(text: &str) -> Result<f64> {
     match text.parse::<f64>() {
         Ok(rate) if rate > 0.0 && rate <= 1e9 => Ok(rate),
-        _ => Err("a number above 0, at most 1e9".to_owned()),
+        _ => Err(anyhow!("a number above 0, at most 1e9")),
     }
 }
 
-fn parse_duration(text: &str) -> Result<Duration, String> {
+fn parse_duration(text: &str) -> Result<Duration> {
     match parse_seconds(text)? {
-        Duration::ZERO => Err("the duration must be above 0".to_owned()),
+        Duration::ZERO => Err(anyhow!("the duration must be above 0")),
         duration => Ok(duration),
     }
 }
 
-fn parse_seconds(text: &str) -> Result<Duration, String> {
+fn parse_seconds(text: &str) -> Result<Duration> {
     match text.parse::<f64>() {
         Ok(seconds) if (0.0..=1e6).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
-        _ => Err("a number of seconds from 0 to 1e6".to_owned()),
+        _ => Err(anyhow!("a number of seconds from 0 to 1e6")),
     }
 }

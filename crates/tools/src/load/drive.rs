@@ -14,6 +14,7 @@
 use super::in_flight::InFlight;
 use super::tally::{Plan, Tally};
 use super::wire::{Poller, RingWire, Wire};
+use anyhow::{Context, Result, bail};
 use config::IoBackend;
 use process::usage::thread_time;
 use std::io;
@@ -25,6 +26,11 @@ use stdx::Clock;
 const STALL_MAX: Duration = Duration::from_secs(30);
 /// Sends that count as sent at the same time, and are begun together.
 const SENDS_TOGETHER_MAX: usize = 4;
+
+/// io_uring was asked for, and this process cannot use it.
+#[derive(Debug, thiserror::Error)]
+#[error("no io_uring here")]
+pub(super) struct NoRing(#[source] io::Error);
 
 /// One thread of load, with its connections.
 pub(super) struct Driver<'a> {
@@ -54,26 +60,26 @@ impl<'a> Driver<'a> {
     /// Sends and receives until the limit, then waits for what is in flight.
     ///
     /// # Errors
-    /// A message for the user, when a connection closes, a reply is malformed, or the server stalls.
-    pub(super) fn run(self) -> Result<Tally, String> {
+    /// When a connection closes, a reply is malformed, or the server stalls.
+    pub(super) fn run(self) -> Result<Tally> {
         // The ring belongs to the thread that makes it, so it is made here.
         let ring = match self.backend {
             IoBackend::Epoll => None,
             IoBackend::Auto => RingWire::ring().ok(),
-            IoBackend::Uring => Some(RingWire::ring().map_err(|error| format!("no io_uring here: {error}"))?),
+            IoBackend::Uring => Some(RingWire::ring().map_err(NoRing)?),
         };
-        let unusable = |error: io::Error| format!("cannot set up connections: {error}");
+        let unusable = "cannot set up connections";
         match ring {
             Some(ring) => {
-                let wire = RingWire::new(ring, self.streams).map_err(unusable)?;
+                let wire = RingWire::new(ring, self.streams).context(unusable)?;
                 drive(self.in_flight, wire, &self.clock)
             }
-            None => drive(self.in_flight, Poller::new(self.streams).map_err(unusable)?, &self.clock),
+            None => drive(self.in_flight, Poller::new(self.streams).context(unusable)?, &self.clock),
         }
     }
 }
 
-fn drive<W: Wire>(mut in_flight: InFlight<'_>, mut wire: W, clock: &Clock) -> Result<Tally, String> {
+fn drive<W: Wire>(mut in_flight: InFlight<'_>, mut wire: W, clock: &Clock) -> Result<Tally> {
     let cpu_before = thread_time();
     in_flight.begin(clock.mono());
     let mut due = Vec::new();
@@ -85,7 +91,7 @@ fn drive<W: Wire>(mut in_flight: InFlight<'_>, mut wire: W, clock: &Clock) -> Re
             break;
         }
         if in_flight.in_flight() > 0 && in_flight.silence(now) > STALL_MAX {
-            return Err(format!("{} requests without a reply for {STALL_MAX:?}", in_flight.in_flight()));
+            bail!("{} requests without a reply for {STALL_MAX:?}", in_flight.in_flight());
         }
         wire.wait(patience, &mut in_flight, clock)?;
     }
@@ -97,7 +103,7 @@ fn send_due<W: Wire>(
     wire: &mut W,
     clock: &Clock,
     due: &mut Vec<usize>,
-) -> Result<(), String> {
+) -> Result<()> {
     in_flight.take_due(due);
     let mut now = clock.mono();
     for (nth, index) in due.drain(..).enumerate() {

@@ -6,6 +6,7 @@ use super::Command;
 use super::request::{Keys, Kind};
 use super::scan::{Counts, Scanner};
 use super::tally::{Limit, Plan, Tally};
+use super::wire::WireError;
 use std::collections::VecDeque;
 use std::time::Duration;
 use stdx::Mono;
@@ -137,8 +138,8 @@ impl<'a> InFlight<'a> {
     ///
     /// # Errors
     /// When they are not valid replies to the requests.
-    pub(super) fn receive(&mut self, index: usize, bytes: &[u8], now: Mono) -> Result<(), String> {
-        let counts = self.connections[index].scanner.feed(bytes)?;
+    pub(super) fn receive(&mut self, index: usize, bytes: &[u8], now: Mono) -> Result<(), WireError> {
+        let counts = self.connections[index].scanner.feed(bytes).map_err(WireError::Protocol)?;
         self.tally.bytes_received += bytes.len() as u64;
         self.count(index, counts, now)?;
         if self.interval_ns.is_none() && counts.replies > 0 && self.connections[index].in_flight == 0 {
@@ -148,7 +149,7 @@ impl<'a> InFlight<'a> {
     }
 
     /// Matches replies to the oldest requests.
-    fn count(&mut self, index: usize, counts: Counts, now: Mono) -> Result<(), String> {
+    fn count(&mut self, index: usize, counts: Counts, now: Mono) -> Result<(), WireError> {
         let connection = &mut self.connections[index];
         let mut replies = counts.replies;
         if replies == 0 {
@@ -156,7 +157,7 @@ impl<'a> InFlight<'a> {
         }
         while replies > 0 {
             let Some(first) = connection.sent.front_mut() else {
-                return Err("the server sent more replies than it got requests".to_owned());
+                return Err(WireError::Protocol("the server sent more replies than it got requests"));
             };
             let booked = replies.min(first.count);
             // Not by send time: a request that a stall delayed past the end of the warm-up must be counted.

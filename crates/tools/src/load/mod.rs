@@ -25,6 +25,7 @@ mod wire;
 
 pub use report::{Format, Report};
 
+use anyhow::{Context, Result, bail, ensure};
 use config::IoBackend;
 use drive::Driver;
 use request::Templates;
@@ -140,8 +141,12 @@ pub struct Options {
 /// Runs the benchmark.
 ///
 /// # Errors
-/// A message for the user, when the server is unreachable, disconnects, uses another protocol, or stalls.
+/// When the server is unreachable, disconnects, uses another protocol, or stalls.
 pub fn run(options: &Options) -> Result<Report, String> {
+    measure(options).map_err(|error| format!("{error:#}"))
+}
+
+fn measure(options: &Options) -> Result<Report> {
     let clock = Clock::system();
     let templates = Templates::new(options)?;
     let streams = connect_all(options)?;
@@ -158,14 +163,8 @@ pub fn run(options: &Options) -> Result<Report, String> {
             templates: &templates,
         };
         let tally = stretch(&plan, &streams, &clock)?;
-        if tally.errors > 0 {
-            return Err(format!(
-                "{} of {} keys could not be written{}",
-                tally.errors,
-                options.keys,
-                tally.first_error()
-            ));
-        }
+        let (errors, keys) = (tally.errors, options.keys);
+        ensure!(errors == 0, "{errors} of {keys} keys could not be written{}", tally.first_error());
     }
     let plan = Plan {
         command: options.command,
@@ -182,16 +181,16 @@ pub fn run(options: &Options) -> Result<Report, String> {
 }
 
 /// Runs one phase of load on all threads and sums their counts.
-fn stretch(plan: &Plan<'_>, streams: &[TcpStream], clock: &Clock) -> Result<Tally, String> {
+fn stretch(plan: &Plan<'_>, streams: &[TcpStream], clock: &Clock) -> Result<Tally> {
     let threads = plan.options.threads.min(streams.len()).max(1);
     let barrier = Barrier::new(threads);
     let mut drivers = Vec::with_capacity(threads);
     for thread in 0..threads {
         let own: Vec<&TcpStream> = streams.iter().skip(thread).step_by(threads).collect();
         let driver = Driver::new(plan, thread, threads, &own, clock.clone());
-        drivers.push(driver.map_err(|error| format!("cannot set up connections: {error}"))?);
+        drivers.push(driver.context("cannot set up connections")?);
     }
-    let outcomes: Vec<Result<Tally, String>> = std::thread::scope(|scope| {
+    let outcomes: Vec<Result<Tally>> = std::thread::scope(|scope| {
         let barrier = &barrier;
         let running: Vec<_> = drivers
             .into_iter()
@@ -212,14 +211,14 @@ fn stretch(plan: &Plan<'_>, streams: &[TcpStream], clock: &Clock) -> Result<Tall
 }
 
 /// Opens all connections, one after another: a burst would overflow the server's accept queue.
-fn connect_all(options: &Options) -> Result<Vec<TcpStream>, String> {
+fn connect_all(options: &Options) -> Result<Vec<TcpStream>> {
     let name = format!("{}:{}", options.host, options.port);
-    let refused = |error: io::Error| format!("cannot connect to {name}: {error}");
+    let refused = || format!("cannot connect to {name}");
     let addresses: Vec<SocketAddr> =
-        (options.host.as_str(), options.port).to_socket_addrs().map_err(refused)?.collect();
+        (options.host.as_str(), options.port).to_socket_addrs().with_context(refused)?.collect();
     let mut streams = Vec::with_capacity(options.connections);
     for _ in 0..options.connections {
-        let stream = connect(&addresses).map_err(refused)?;
+        let stream = connect(&addresses).with_context(refused)?;
         if let (Protocol::Resp, Some(password)) = (options.protocol, &options.password) {
             let as_user = |error| match password.split_once(':') {
                 Some((user, password)) => ask(&stream, &["AUTH", user, password]),
@@ -227,19 +226,17 @@ fn connect_all(options: &Options) -> Result<Vec<TcpStream>, String> {
             };
             ask(&stream, &["AUTH", password])
                 .or_else(as_user)
-                .map_err(|error| format!("{name} refuses the password: {error}"))?;
+                .with_context(|| format!("{name} refuses the password"))?;
         }
         streams.push(stream);
     }
     if let (Protocol::Resp, Some(first)) = (options.protocol, streams.first()) {
-        ask(first, &["PING"]).map_err(|error| format!("{name} did not accept PING: {error}"))?;
+        ask(first, &["PING"]).with_context(|| format!("{name} did not accept PING"))?;
         if let Some(replicas) = options.wait {
             let confirmed = ask(first, &["WAIT", &replicas.to_string(), WAIT_MS])
-                .map_err(|error| format!("{name} refuses WAIT: {error}"))?;
+                .with_context(|| format!("{name} refuses WAIT"))?;
             if confirmed.parse::<u64>().is_ok_and(|confirmed| confirmed < replicas) {
-                return Err(format!(
-                    "--wait {replicas}: only {confirmed} replicas of {name} acknowledged WAIT"
-                ));
+                bail!("--wait {replicas}: only {confirmed} replicas of {name} acknowledged WAIT");
             }
         }
     }
@@ -267,8 +264,9 @@ pub(crate) fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
 /// Sends a command whose answer is one line, and returns that without its first character.
 fn ask(mut stream: &TcpStream, words: &[&str]) -> io::Result<String> {
     stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
-    let words = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
-    stream.write_all(format!("*{}\r\n{}", words.len(), words.collect::<String>()).as_bytes())?;
+    let mut command = Vec::new();
+    protocol::encode_command(&mut command, words);
+    stream.write_all(&command)?;
     let mut line = Vec::new();
     let mut byte = [0; 1];
     while !line.ends_with(b"\n") && line.len() < GREETING_BYTES_MAX {

@@ -6,6 +6,7 @@
 //! otherwise the hot keys would be those written first, adjacent in the server's memory.
 
 use super::{Command, Distribution, Options, Protocol};
+use anyhow::{Result, bail};
 use stdx::Random;
 
 /// Hexadecimal digits of a key number.
@@ -50,12 +51,12 @@ impl Templates {
     ///
     /// # Errors
     /// When the protocol has no such command or keys are too short to be unique.
-    pub(super) fn new(options: &Options) -> Result<Templates, String> {
+    pub(super) fn new(options: &Options) -> Result<Templates> {
         let digits = options.key_size.min(DIGITS);
         let distinct =
             u32::try_from(digits).ok().and_then(|digits| 16u64.checked_pow(digits)).unwrap_or(u64::MAX);
         if options.keys > distinct {
-            return Err(format!("{} keys of {} bytes cannot all be unique", options.keys, options.key_size));
+            bail!("{} keys of {} bytes cannot all be unique", options.keys, options.key_size);
         }
         let supported = match options.protocol {
             Protocol::Resp => true,
@@ -63,7 +64,7 @@ impl Templates {
             Protocol::Http => !matches!(options.command, Command::Ping | Command::Mget(_)),
         };
         if !supported || (options.wait.is_some() && options.protocol != Protocol::Resp) {
-            return Err("this protocol has no such command: use --protocol resp".to_owned());
+            bail!("this protocol has no such command: use --protocol resp");
         }
         let many = if let Command::Mget(keys) = options.command { keys } else { 1 };
         let encode = match options.protocol {

@@ -1,6 +1,6 @@
 //! Runs against a minimal server on both I/O backends: nothing is lost, and the open loop shows a stall.
 
-use super::{Command, Distribution, Format, Options, Protocol, run};
+use super::{Command, Distribution, Format, Options, Protocol, drive, measure};
 use config::IoBackend;
 use serde_json::Value;
 use std::io::{Read, Write};
@@ -76,8 +76,8 @@ fn check(stall_at: usize, stall: Duration, adapt: impl Fn(&mut Options), expect:
     for backend in [IoBackend::Epoll, IoBackend::Uring] {
         let mut options = options(server(stall_at, stall), backend);
         adapt(&mut options);
-        let report = match run(&options) {
-            Err(error) if error.starts_with("no io_uring here") => continue,
+        let report = match measure(&options) {
+            Err(error) if error.is::<drive::NoRing>() => continue,
             report => report.expect("the server answers everything"),
         };
         expect(&serde_json::from_str(&report.render(Format::Json)).expect("it is JSON"));

@@ -16,26 +16,35 @@ pub(super) trait Wire {
     /// Sends what a connection has to send, at the latest with the next wait.
     ///
     /// # Errors
-    /// A message for the user, when the connection is broken.
-    fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), String>;
+    /// When the connection is broken.
+    fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), WireError>;
 
     /// Submits what `send` has queued.
     ///
     /// # Errors
-    /// A message for the user, when the kernel refuses.
-    fn push(&mut self) -> Result<(), String>;
+    /// When the kernel refuses.
+    fn push(&mut self) -> Result<(), WireError>;
 
     /// Waits up to `patience` for replies and records them.
     ///
     /// # Errors
-    /// A message for the user, when a connection breaks or a reply is malformed.
-    fn wait(&mut self, patience: Duration, in_flight: &mut InFlight<'_>, clock: &Clock)
-    -> Result<(), String>;
+    /// When a connection breaks or a reply is malformed.
+    fn wait(
+        &mut self,
+        patience: Duration,
+        in_flight: &mut InFlight<'_>,
+        clock: &Clock,
+    ) -> Result<(), WireError>;
 }
 
-fn broken(error: io::Error) -> String {
-    format!("a connection broke: {error}")
+/// Why a connection under load is unusable.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum WireError {
+    #[error("a connection broke")]
+    Broken(#[from] io::Error),
+    #[error("the server closed a connection")]
+    HungUp,
+    /// The input is not a valid reply to the requests.
+    #[error("{0}")]
+    Protocol(&'static str),
 }
-
-/// The error when the server closes a connection.
-const HUNG_UP: &str = "the server closed a connection";

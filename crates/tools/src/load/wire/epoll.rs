@@ -4,7 +4,7 @@
 //! of one wait.
 
 use super::super::in_flight::InFlight;
-use super::{HUNG_UP, Wire, broken};
+use super::{Wire, WireError};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 use std::io::{self, ErrorKind, Read, Write};
@@ -46,10 +46,10 @@ impl Poller {
         Ok(Poller { poll, events, sockets, buffer: vec![0; READ_BYTES] })
     }
 
-    fn read(&mut self, index: usize, in_flight: &mut InFlight<'_>, clock: &Clock) -> Result<(), String> {
+    fn read(&mut self, index: usize, in_flight: &mut InFlight<'_>, clock: &Clock) -> Result<(), WireError> {
         loop {
             match self.sockets[index].stream.read(&mut self.buffer) {
-                Ok(0) => return Err(HUNG_UP.to_owned()),
+                Ok(0) => return Err(WireError::HungUp),
                 Ok(count) => {
                     in_flight.receive(index, &self.buffer[..count], clock.mono())?;
                     if count < READ_BYTES {
@@ -58,7 +58,7 @@ impl Poller {
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(broken(error)),
+                Err(error) => return Err(error.into()),
             }
         }
     }
@@ -66,20 +66,20 @@ impl Poller {
 
 impl Wire for Poller {
     /// Writes as much as the socket takes; epoll reports when it is writable again.
-    fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), String> {
+    fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), WireError> {
         let socket = &mut self.sockets[index];
         let mut sent = 0;
         let out = in_flight.out(index);
         while socket.written < out.len() {
             match socket.stream.write(&out[socket.written..]) {
-                Ok(0) => return Err(broken(ErrorKind::WriteZero.into())),
+                Ok(0) => return Err(WireError::Broken(ErrorKind::WriteZero.into())),
                 Ok(count) => {
                     socket.written += count;
                     sent += count as u64;
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(broken(error)),
+                Err(error) => return Err(error.into()),
             }
         }
         if socket.written == out.len() {
@@ -90,7 +90,7 @@ impl Wire for Poller {
         Ok(())
     }
 
-    fn push(&mut self) -> Result<(), String> {
+    fn push(&mut self) -> Result<(), WireError> {
         Ok(())
     }
 
@@ -99,10 +99,10 @@ impl Wire for Poller {
         patience: Duration,
         in_flight: &mut InFlight<'_>,
         clock: &Clock,
-    ) -> Result<(), String> {
+    ) -> Result<(), WireError> {
         match self.poll.poll(&mut self.events, Some(patience)) {
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
-            result => result.map_err(broken)?,
+            result => result?,
         }
         let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
         for event in &events {

@@ -5,7 +5,7 @@
 //! more than the reply. With a single connection, and in the open loop, nothing is delayed.
 
 use super::super::in_flight::InFlight;
-use super::{HUNG_UP, Wire, broken};
+use super::{Wire, WireError};
 use net::io::{Completion, Gather, Outgoing, Ring, SendMode, Token, probe_ring};
 use std::io;
 use std::net::TcpStream;
@@ -69,36 +69,38 @@ impl RingWire {
         completion: Completion,
         in_flight: &mut InFlight<'_>,
         now: Mono,
-    ) -> Result<(), String> {
+    ) -> Result<(), WireError> {
         match completion {
             Completion::Received { token, result, more } => {
                 let index = token.index as usize;
                 if !more {
-                    self.receive(index).map_err(broken)?;
+                    self.receive(index)?;
                 }
                 match result {
                     Ok(Some(filled)) => self.ring.take(filled, |bytes| in_flight.receive(index, bytes, now)),
-                    Ok(None) => Err(HUNG_UP.to_owned()),
+                    Ok(None) => Err(WireError::HungUp),
                     Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => Ok(()),
-                    Err(error) => Err(broken(error)),
+                    Err(error) => Err(error.into()),
                 }
             }
-            Completion::Sent { error: Some(error), .. } => Err(broken(error)),
+            Completion::Sent { error: Some(error), .. } => Err(error.into()),
             Completion::Sent { token, outgoing, error: None } => self.sent(token, outgoing, in_flight),
             // Never requested here.
             Completion::Accepted { .. } | Completion::Woken { .. } => Ok(()),
         }
     }
 
-    fn sent(&mut self, token: Token, outgoing: Outgoing, in_flight: &mut InFlight<'_>) -> Result<(), String> {
+    fn sent(
+        &mut self,
+        token: Token,
+        outgoing: Outgoing,
+        in_flight: &mut InFlight<'_>,
+    ) -> Result<(), WireError> {
         let index = token.index as usize;
         let socket = &mut self.sockets[index];
         if !outgoing.unsent().is_empty() {
-            return self
-                .ring
-                .send(&socket.stream, token, outgoing, SendMode::Patient)
-                .map(|_| ())
-                .map_err(broken);
+            self.ring.send(&socket.stream, token, outgoing, SendMode::Patient)?;
+            return Ok(());
         }
         socket.sending = false;
         in_flight.tally.bytes_sent += outgoing.len_sent() as u64;
@@ -113,7 +115,7 @@ impl RingWire {
 }
 
 impl Wire for RingWire {
-    fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), String> {
+    fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), WireError> {
         let socket = &mut self.sockets[index];
         let out = in_flight.out(index);
         // Output added during a send goes out when that send completes.
@@ -122,13 +124,13 @@ impl Wire for RingWire {
         }
         let send_mode = if out.len() <= PROMPT_BYTES_MAX { SendMode::Prompt } else { SendMode::Patient };
         let outgoing = Outgoing::new(std::mem::take(out));
-        self.ring.send(&socket.stream, token(index), outgoing, send_mode).map_err(broken)?;
+        self.ring.send(&socket.stream, token(index), outgoing, send_mode)?;
         socket.sending = true;
         Ok(())
     }
 
-    fn push(&mut self) -> Result<(), String> {
-        self.ring.submit().map_err(broken)
+    fn push(&mut self) -> Result<(), WireError> {
+        Ok(self.ring.submit()?)
     }
 
     fn wait(
@@ -136,10 +138,10 @@ impl Wire for RingWire {
         patience: Duration,
         in_flight: &mut InFlight<'_>,
         clock: &Clock,
-    ) -> Result<(), String> {
+    ) -> Result<(), WireError> {
         let count = (in_flight.reads_expected() / GATHER_SHARE).clamp(1, GATHER_MAX);
         let gather = Gather { count: count as u32, longest_us: GATHER_US_MAX };
-        self.ring.wait_for(gather, patience, &mut self.happened).map_err(broken)?;
+        self.ring.wait_for(gather, patience, &mut self.happened)?;
         let now = clock.mono();
         let mut happened = std::mem::take(&mut self.happened);
         for completion in happened.drain(..) {
