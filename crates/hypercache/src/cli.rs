@@ -9,7 +9,9 @@ mod top;
 mod watch;
 mod witness;
 
+use anyhow::{Result, anyhow};
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -193,8 +195,7 @@ fn run_server(matches: &ArgMatches, allocator: Allocator) -> ExitCode {
     if let Some(parent) = matches.get_one::<i32>("stop-with-parent")
         && let Err(error) = stop_with_parent(*parent)
     {
-        complain(&error);
-        return ExitCode::FAILURE;
+        return fail(&error);
     }
     start(&flags_given(matches, DIRECTIVES), allocator)
 }
@@ -250,25 +251,19 @@ fn start_as(
         Ok(config) => config,
         Err(mistake) => return refuse(&[mistake]),
     };
-    match server::run(config, allocator) {
-        Ok(code) => code,
-        Err(error) => {
-            complain(&error);
-            ExitCode::FAILURE
-        }
-    }
+    server::run(config, allocator).unwrap_or_else(|error| fail(&error))
 }
 
 /// Has the kernel stop this process when its parent, `parent`, ends: the demo leaves nothing behind even if
 /// it is killed. Systems without that are left to the demo's own cleaning up.
-fn stop_with_parent(parent: i32) -> Result<(), String> {
+fn stop_with_parent(parent: i32) -> Result<()> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
-        .map_err(|error| format!("cannot follow the parent process: {error}"))?;
+        .map_err(|error| anyhow!("cannot follow the parent process: {error}"))?;
     // The parent may have ended before the kernel was asked.
     match rustix::process::getppid() {
         Some(now) if now.as_raw_nonzero().get() == parent => Ok(()),
-        _ => Err(format!("the parent process {parent} has ended")),
+        _ => Err(anyhow!("the parent process {parent} has ended")),
     }
 }
 
@@ -278,13 +273,9 @@ fn run_bench(matches: &ArgMatches) -> ExitCode {
         Ok((report, true)) => print(&report),
         Ok((report, false)) => {
             print(&report);
-            complain(&"the server answered with errors");
-            ExitCode::FAILURE
+            fail(&"the server answered with errors")
         }
-        Err(error) => {
-            complain(&error);
-            ExitCode::FAILURE
-        }
+        Err(error) => fail(&error),
     }
 }
 
@@ -299,10 +290,7 @@ fn run_import(matches: &ArgMatches) -> ExitCode {
             complain(&mistake);
             ExitCode::from(EXIT_USAGE)
         }
-        Err(import::command::Failure::Broken(error)) => {
-            complain(&error);
-            ExitCode::FAILURE
-        }
+        Err(import::command::Failure::Broken(error)) => fail(&error),
     }
 }
 
@@ -320,6 +308,17 @@ fn run_config(matches: &ArgMatches) -> ExitCode {
         }
         _ => unreachable!("clap requires one of the subcommands"),
     }
+}
+
+/// Reports an error; returns the exit code for a failure.
+fn fail(error: &impl Display) -> ExitCode {
+    complain(error);
+    ExitCode::FAILURE
+}
+
+/// Prints a subcommand's output, or reports its error.
+fn conclude(outcome: Result<impl AsRef<str>>) -> ExitCode {
+    outcome.map_or_else(|error| fail(&error), |text| print(text.as_ref()))
 }
 
 fn refuse(mistakes: &[Mistake]) -> ExitCode {

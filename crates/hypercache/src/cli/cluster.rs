@@ -4,13 +4,14 @@ mod drain;
 mod leave;
 mod status;
 
+use anyhow::{Result, ensure};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::Value;
 
-use super::{complain, print};
+use super::{complain, conclude};
 use config::Kind;
 use net::admin_client::{AdminClient, ClientError, Response};
 
@@ -80,11 +81,11 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
         "status" => {
             let as_json = matches.get_flag("json");
             match matches.get_flag("watch") {
-                false => status::show(&client(STATUS_TIMEOUT), as_json),
+                false => conclude(status::look(&client(STATUS_TIMEOUT), as_json)),
                 true => status::watch(&client(STATUS_TIMEOUT), as_json),
             }
         }
-        "leave" => leave::run(&client(CHANGE_TIMEOUT)),
+        "leave" => conclude(leave::run(&client(CHANGE_TIMEOUT))),
         "recover" => {
             let client = client(CHANGE_TIMEOUT);
             let path = "/api/cluster/recover";
@@ -102,11 +103,16 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
                 "drain" if matches.get_flag("undo") => {
                     tell(client.delete(&format!("/api/cluster/drain/{node}")))
                 }
-                "drain" => drain::run(&client, node),
+                "drain" => conclude(drain::run(&client, node)),
                 _ => tell(client.post(&format!("/api/cluster/forget/{node}"), &nothing())),
             }
         }
     }
+}
+
+/// The members in a cluster status.
+fn members(status: &Value) -> &[Value] {
+    status["members"].as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 fn nothing() -> Value {
@@ -115,20 +121,12 @@ fn nothing() -> Value {
 
 /// Prints the result of a request.
 fn tell(answer: Result<Response, ClientError>) -> ExitCode {
-    match accepted(answer) {
-        Ok(json) => print(&format!("{}\n", json["message"].as_str().unwrap_or("done"))),
-        Err(reason) => {
-            complain(&reason);
-            ExitCode::FAILURE
-        }
-    }
+    conclude(accepted(answer).map(|json| format!("{}\n", json["message"].as_str().unwrap_or("done"))))
 }
 
 /// The answer of a node that has done what it was asked for, or the reason why there is none.
-pub(super) fn accepted(answer: Result<Response, ClientError>) -> Result<Value, String> {
-    match answer {
-        Ok(response) if response.is_success() => Ok(response.json()),
-        Ok(response) => Err(response.complaint()),
-        Err(error) => Err(error.to_string()),
-    }
+pub(super) fn accepted(answer: Result<Response, ClientError>) -> Result<Value> {
+    let response = answer?;
+    ensure!(response.is_success(), "{}", response.complaint());
+    Ok(response.json())
 }

@@ -1,5 +1,6 @@
 //! Refreshes a command's output periodically, like watch(1).
 
+use anyhow::Result;
 use std::io::{IsTerminal, Write, stdout};
 use std::process::ExitCode;
 use std::thread::sleep;
@@ -12,7 +13,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// Prints the result of `look` every second until stdout is closed: in place on a terminal, otherwise
 /// followed by `after`. Errors are shown too, since the node may be about to start.
-pub(super) fn watch(after: &str, look: impl Fn() -> Result<String, String>) -> ExitCode {
+pub(super) fn watch(after: &str, look: impl Fn() -> Result<String>) -> ExitCode {
     let mut out = stdout();
     let (before, after) = if out.is_terminal() { (CLEAR, "") } else { ("", after) };
     loop {

@@ -1,46 +1,35 @@
 //! `hypercache cluster drain`: asks for it, and waits until the node holds nothing.
 
-use std::process::ExitCode;
+use anyhow::{Context, Result, bail};
 use std::thread::sleep;
 
 use serde_json::Value;
 
-use super::{accepted, nothing};
-use crate::cli::complain;
+use super::{accepted, members, nothing};
 use crate::cli::watch::PERIOD;
 use net::admin_client::AdminClient;
 use process::console::print;
 
 /// Drains the node with this name or id. Interrupting the command stops the wait, not the drain.
-pub(super) fn run(client: &AdminClient, node: &str) -> ExitCode {
-    match drain(client, node) {
-        Ok(()) => {
-            print(&format!("{node} holds no partitions; `drain {node} --undo` gives it its share again\n"))
-        }
-        Err(reason) => {
-            complain(&reason);
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn drain(client: &AdminClient, node: &str) -> Result<(), String> {
+pub(super) fn run(client: &AdminClient, node: &str) -> Result<String> {
     accepted(client.post(&format!("/api/cluster/drain/{node}"), &nothing()))?;
     let (mut last, mut was_heard) = (None, false);
     loop {
         let status = accepted(client.get("/api/cluster/status"))?;
-        let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
         let is_it = |member: &&Value| member["name"] == node || member["id"] == node;
-        let member = members.iter().find(is_it).ok_or_else(|| format!("{node} is no longer a member"))?;
+        let member =
+            members(&status).iter().find(is_it).with_context(|| format!("{node} is no longer a member"))?;
         // The queried node's map may not show the drain yet.
         match (was_heard, member["draining"] == true) {
-            (true, false) => return Err(format!("{node} is no longer drained: the drain was cancelled")),
+            (true, false) => bail!("{node} is no longer drained: the drain was cancelled"),
             (_, heard) => was_heard = heard,
         }
         let held = ["primaries", "replicas", "learners"].map(|role| member[role].as_u64().unwrap_or(0));
         let left: u64 = held.iter().sum();
         if was_heard && left == 0 {
-            return Ok(());
+            return Ok(format!(
+                "{node} holds no partitions; `drain {node} --undo` gives it its share again\n"
+            ));
         }
         if last.replace(left) != Some(left) {
             print(&format!("{node} holds {left} partitions\n"));

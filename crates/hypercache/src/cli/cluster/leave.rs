@@ -1,12 +1,9 @@
 //! `hypercache cluster leave`: asks for it, and waits until the node has handed everything over and ended.
 
-use std::process::ExitCode;
+use anyhow::{Result, bail};
 use std::thread::sleep;
 
-use serde_json::Value;
-
-use super::{accepted, nothing};
-use crate::cli::complain;
+use super::{accepted, members, nothing};
 use crate::cli::watch::PERIOD;
 use net::admin_client::{AdminClient, ClientError};
 use process::console::print;
@@ -15,17 +12,7 @@ use process::console::print;
 const LOOKS_MAX: usize = 5;
 
 /// Makes the node behind `client` leave. Interrupting the command stops the wait, not the leave.
-pub(super) fn run(client: &AdminClient) -> ExitCode {
-    match leave(client) {
-        Ok(()) => print("the node has left the cluster and exited\n"),
-        Err(reason) => {
-            complain(&reason);
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn leave(client: &AdminClient) -> Result<(), String> {
+pub(super) fn run(client: &AdminClient) -> Result<&'static str> {
     let ask = || accepted(client.get("/api/cluster/status"));
     let mut status = ask()?;
     // One that was started a moment ago does not know the others yet.
@@ -52,7 +39,10 @@ fn leave(client: &AdminClient) -> Result<(), String> {
     while !has_left() {
         looks += usize::from(has_ended());
         if looks == LOOKS_MAX {
-            return Err("the node has exited, but the others still count it as a member: it may have crashed before the handover completed".to_owned());
+            bail!(
+                "the node has exited, but the others still count it as a member: it may have crashed \
+                 before the handover completed"
+            );
         }
         sleep(PERIOD);
     }
@@ -62,9 +52,5 @@ fn leave(client: &AdminClient) -> Result<(), String> {
         }
         sleep(PERIOD);
     }
-    Ok(())
-}
-
-fn members(status: &Value) -> &[Value] {
-    status["members"].as_array().map(Vec::as_slice).unwrap_or_default()
+    Ok("the node has left the cluster and exited\n")
 }

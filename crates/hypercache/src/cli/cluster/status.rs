@@ -1,36 +1,25 @@
 //! `hypercache cluster status`: the cluster as a table, once or again and again.
 
+use anyhow::{Result, anyhow};
 use std::process::ExitCode;
 
 use serde_json::Value;
 
 use super::accepted;
-use crate::cli::complain;
 use net::admin_client::AdminClient;
-use process::console::print;
-
-/// Shows the status once.
-pub(super) fn show(client: &AdminClient, as_json: bool) -> ExitCode {
-    match look(client, as_json) {
-        Ok(text) => print(&text),
-        Err(reason) => {
-            complain(&reason);
-            ExitCode::FAILURE
-        }
-    }
-}
 
 /// Shows the status every second.
 pub(super) fn watch(client: &AdminClient, as_json: bool) -> ExitCode {
     crate::cli::watch::watch(if as_json { "" } else { "\n" }, || look(client, as_json))
 }
 
-fn look(client: &AdminClient, as_json: bool) -> Result<String, String> {
+/// The status now, as JSON or as a table.
+pub(super) fn look(client: &AdminClient, as_json: bool) -> Result<String> {
     let status = accepted(client.get("/api/cluster/status"))?;
     match status["members"].is_array() {
         _ if as_json => Ok(format!("{status:#}\n")),
         true => Ok(render(&status)),
-        false => Err("the response is not a cluster status".to_owned()),
+        false => Err(anyhow!("the response is not a cluster status")),
     }
 }
 
