@@ -6,6 +6,7 @@
     reason = "measures other processes from outside, by the wall clock; nothing here is simulated"
 )]
 
+mod cli;
 mod durability;
 mod expiry;
 mod hitratio;

@@ -87,24 +87,15 @@ struct Servers {
 
 /// Measures every workload and prints the results.
 pub(crate) fn main(arguments: &[String]) -> ExitCode {
-    if arguments.iter().any(|argument| argument == "--help") {
-        println!("{USAGE}");
-        return ExitCode::SUCCESS;
-    }
-    let context = match Context::parse(arguments) {
-        Ok((names, context)) if names.is_empty() => Ok(context),
-        Ok((names, _)) => Err(format!("unexpected arguments {names:?}").into()),
-        Err(error) => Err(error),
+    let parse = |arguments: &[String]| match Context::parse(arguments)? {
+        (names, context) if names.is_empty() => Ok(context),
+        (names, _) => Err(format!("unexpected arguments {names:?}").into()),
     };
-    let report = match context {
-        Ok(context) => measure(&context).unwrap_or_else(|error| Report::broken(&error.to_string())),
-        Err(error) => {
-            eprintln!("compare {NAME}: {error}\n\n{USAGE}");
-            return ExitCode::from(harness::EXIT_USAGE);
-        }
-    };
-    report.rows().iter().for_each(|row| println!("{row}"));
-    if report.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    crate::cli::run(NAME, USAGE, arguments, parse, |context| {
+        let report = measure(context).unwrap_or_else(|error| Report::broken(&error.to_string()));
+        report.rows().iter().for_each(|row| println!("{row}"));
+        Ok(report.passed())
+    })
 }
 
 fn measure(context: &Context) -> Result<Report> {

@@ -79,7 +79,7 @@ impl Context {
 }
 
 /// The workspace's root: two levels above this crate, as it was laid out when built.
-fn repository_root() -> PathBuf {
+pub fn repository_root() -> PathBuf {
     let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     crate_dir.ancestors().nth(2).unwrap_or(crate_dir).to_path_buf()
 }

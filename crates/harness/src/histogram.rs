@@ -30,12 +30,17 @@ impl Histogram {
     }
 }
 
+/// The middle of a few measurements, the upper one for an even number; zero when there are none.
+pub fn median(samples: &[f64]) -> f64 {
+    let mut sorted = samples.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    sorted.get(sorted.len() / 2).copied().unwrap_or_default()
+}
+
 /// The middle and the largest of a few durations, in seconds; zero when there are none.
 pub fn middle_and_max(samples: &[Duration]) -> (f64, f64) {
-    let mut sorted: Vec<f64> = samples.iter().map(Duration::as_secs_f64).collect();
-    sorted.sort_by(f64::total_cmp);
-    let middle = sorted.get(sorted.len() / 2).copied().unwrap_or_default();
-    (middle, sorted.last().copied().unwrap_or_default())
+    let seconds: Vec<f64> = samples.iter().map(Duration::as_secs_f64).collect();
+    (median(&seconds), share_within(samples, 1.0))
 }
 
 /// What `share` (0.0 to 1.0) of a few durations do not exceed, in seconds; zero when there are none.

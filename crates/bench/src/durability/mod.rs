@@ -14,11 +14,12 @@ mod set;
 mod snapshot;
 
 use harness::Result;
+use harness::histogram::median;
 use harness::report::Report;
 use harness::resp_client::{Reply, RespClient};
 use harness::servers::Target;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -56,8 +57,7 @@ impl Servers {
 
 impl Settings {
     fn parse(arguments: &[String]) -> Result<Settings> {
-        let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let root = crate_dir.ancestors().nth(2).unwrap_or(crate_dir);
+        let root = harness::context::repository_root();
         let (mut binary, mut short, mut rounds) = (root.join("target/release/hypercache"), false, None);
         let mut parts = Vec::new();
         let mut rest = arguments.iter();
@@ -87,31 +87,10 @@ impl Settings {
 
 /// Runs the parts and prints their results.
 pub(crate) fn main(arguments: &[String]) -> ExitCode {
-    if arguments.iter().any(|argument| argument == "--help") {
-        println!("{USAGE}");
-        return ExitCode::SUCCESS;
-    }
-    let settings = match Settings::parse(arguments) {
-        Ok(settings) => settings,
-        Err(error) => {
-            eprintln!("compare durability: {error}\n\n{USAGE}");
-            return ExitCode::from(harness::EXIT_USAGE);
-        }
-    };
-    match measure(&settings) {
-        Ok(report) => {
-            println!();
-            report.rows().iter().for_each(|row| println!("{row}"));
-            if report.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-        }
-        Err(error) => {
-            eprintln!("compare durability: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    crate::cli::run("durability", USAGE, arguments, Settings::parse, measure)
 }
 
-fn measure(settings: &Settings) -> Result<Report> {
+fn measure(settings: &Settings) -> Result<bool> {
     let mut report = Report::default();
     let ours = Target::hypercache(&settings.binary)?;
     let redis = Target::redis();
@@ -123,25 +102,14 @@ fn measure(settings: &Settings) -> Result<Report> {
     for part in &settings.parts {
         part(settings, &servers, &mut report)?;
     }
-    Ok(report)
-}
-
-/// The median of some measurements.
-fn median(figures: &[f64]) -> f64 {
-    let mut sorted = figures.to_vec();
-    sorted.sort_by(f64::total_cmp);
-    sorted.get(sorted.len() / 2).copied().unwrap_or_default()
+    println!();
+    report.rows().iter().for_each(|row| println!("{row}"));
+    Ok(report.passed())
 }
 
 /// A field of `INFO persistence`.
 fn persistence_figure(address: SocketAddr, name: &str) -> Result<u64> {
-    let mut client = RespClient::connect(address, REPLY_TIMEOUT)?;
-    let Reply::Bulk(text) = client.command(&["INFO", "persistence"])? else {
-        return Err("INFO persistence is no text".into());
-    };
-    let text = String::from_utf8_lossy(&text).into_owned();
-    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    Ok(value.ok_or_else(|| format!("INFO persistence has no {name}"))?.trim().parse()?)
+    RespClient::connect(address, REPLY_TIMEOUT)?.figure("persistence", name)
 }
 
 /// Sends a command that has to be accepted.

@@ -19,7 +19,7 @@ use harness::Result;
 use harness::load::pin_to;
 use harness::report::Report;
 use harness::servers::{LOAD_PROCESSOR, Target};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use stdx::Random;
@@ -42,8 +42,7 @@ struct Settings {
 
 impl Settings {
     fn parse(arguments: &[String]) -> Result<Settings> {
-        let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let root = crate_dir.ancestors().nth(2).unwrap_or(crate_dir);
+        let root = harness::context::repository_root();
         let mut settings = Settings {
             binary: root.join("target/release/hypercache"),
             parts: Vec::new(),
@@ -91,25 +90,7 @@ impl Settings {
 
 /// Runs the parts asked for and prints their results.
 pub(crate) fn main(arguments: &[String]) -> ExitCode {
-    if arguments.iter().any(|argument| argument == "--help") {
-        println!("{USAGE}");
-        return ExitCode::SUCCESS;
-    }
-    let settings = match Settings::parse(arguments) {
-        Ok(settings) => settings,
-        Err(error) => {
-            eprintln!("compare expiry: {error}\n\n{USAGE}");
-            return ExitCode::from(harness::EXIT_USAGE);
-        }
-    };
-    match run_all(&settings) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("compare expiry: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    crate::cli::run("expiry", USAGE, arguments, Settings::parse, run_all)
 }
 
 fn run_all(settings: &Settings) -> Result<bool> {

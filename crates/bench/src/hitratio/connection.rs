@@ -1,10 +1,10 @@
 //! A connection that pipelines GET and SET and throws values away while they arrive.
 //!
 //! Replies are most of the traffic of a replay and only their lengths matter, so they are not collected as
-//! [`RespClient`](harness::resp_client::RespClient) would.
+//! [`RespClient`] would.
 
 use harness::Result;
-use harness::resp_client::encode;
+use harness::resp_client::{RespClient, encode};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -138,12 +138,5 @@ fn key(id: u64) -> Vec<u8> {
 /// # Errors
 /// When there is none of this name.
 pub(super) fn memory_figure(address: SocketAddr, name: &str) -> Result<u64> {
-    let mut client = harness::resp_client::RespClient::connect(address, REPLY_TIMEOUT)?;
-    let harness::resp_client::Reply::Bulk(text) = client.command(&["INFO", "memory"])? else {
-        return Err("INFO memory is no text".into());
-    };
-    let text = String::from_utf8_lossy(&text).into_owned();
-    let figure =
-        text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.trim().parse().ok());
-    figure.ok_or_else(|| format!("INFO memory has no {name}").into())
+    RespClient::connect(address, REPLY_TIMEOUT)?.figure("memory", name)
 }

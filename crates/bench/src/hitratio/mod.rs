@@ -21,7 +21,7 @@ use contender::Contender;
 use figures::{BY_BYTES, JUDGED, Row, Unit};
 use harness::Result;
 use harness::servers::Target;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 use table::Measured;
@@ -51,9 +51,8 @@ struct Settings {
 
 impl Settings {
     fn parse(arguments: &[String]) -> Result<Settings> {
-        let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let root = crate_dir.ancestors().nth(2).unwrap_or(crate_dir);
-        let beside = || root.parent().unwrap_or(root).join("shared/traces");
+        let root = harness::context::repository_root();
+        let beside = || root.parent().unwrap_or(&root).join("shared/traces");
         let mut settings = Settings {
             binary: root.join("target/release/hypercache"),
             traces_dir: std::env::var_os("HYPERCACHE_TRACES").map_or_else(beside, PathBuf::from),
@@ -116,33 +115,16 @@ impl Settings {
 
 /// Replays the traces and prints the table.
 pub(crate) fn main(arguments: &[String]) -> ExitCode {
-    if arguments.iter().any(|argument| argument == "--help") {
-        println!("{USAGE}");
-        return ExitCode::SUCCESS;
-    }
-    let settings = match Settings::parse(arguments) {
-        Ok(settings) => settings,
-        Err(error) => {
-            eprintln!("compare hitratio: {error}\n\n{USAGE}");
-            return ExitCode::from(harness::EXIT_USAGE);
-        }
-    };
-    let Ok(figures) = std::fs::read_to_string(settings.traces_dir.join("FIGURES.csv")) else {
-        println!("skipped: there are no traces at {}", settings.traces_dir.display());
-        return ExitCode::SUCCESS;
-    };
-    match measure_all(&settings, figures::rows(&figures)) {
-        Ok(passed) if passed => ExitCode::SUCCESS,
-        Ok(_) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("compare hitratio: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    crate::cli::run("hitratio", USAGE, arguments, Settings::parse, measure_all)
 }
 
 /// Measures the rows asked for, trace by trace; whether everything that was judged holds.
-fn measure_all(settings: &Settings, rows: Vec<Row>) -> Result<bool> {
+fn measure_all(settings: &Settings) -> Result<bool> {
+    let Ok(figures) = std::fs::read_to_string(settings.traces_dir.join("FIGURES.csv")) else {
+        println!("skipped: there are no traces at {}", settings.traces_dir.display());
+        return Ok(true);
+    };
+    let rows = figures::rows(&figures);
     let started = Instant::now();
     let ours = Target::hypercache(&settings.binary)?;
     let redis = Target::redis();

@@ -25,7 +25,7 @@ mod workloads;
 use harness::Result;
 use harness::servers::Target;
 use results::{Results, Verdict};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -64,8 +64,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     fn parse(arguments: &[String]) -> Result<Settings> {
-        let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let root = crate_dir.ancestors().nth(2).unwrap_or(crate_dir).to_path_buf();
+        let root = harness::context::repository_root();
         let (mut binary, mut short, mut rounds, mut seconds) =
             (root.join("target/release/hypercache"), false, None, None);
         let mut chosen = Vec::new();
@@ -136,31 +135,12 @@ impl Settings {
 /// Runs the comparison and prints its tables.
 pub(crate) fn main(arguments: &[String]) -> ExitCode {
     let names: Vec<&str> = workloads::names().collect();
-    if arguments.iter().any(|argument| argument == "--help") {
-        println!("{USAGE}\n  {}", names.join(" "));
-        return ExitCode::SUCCESS;
-    }
-    let settings = match Settings::parse(arguments) {
-        Ok(settings) => settings,
-        Err(error) => {
-            eprintln!("compare peers: {error}\n\n{USAGE}\n  {}", names.join(" "));
-            return ExitCode::from(harness::EXIT_USAGE);
-        }
-    };
-    match compare(&settings) {
-        Ok(failed) => {
-            println!("\npeers: {failed} limits missed");
-            if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-        }
-        Err(error) => {
-            eprintln!("compare peers: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    let usage = format!("{USAGE}\n  {}", names.join(" "));
+    crate::cli::run("peers", &usage, arguments, Settings::parse, compare)
 }
 
-/// All that was asked for; the number of limits that were missed.
-fn compare(settings: &Settings) -> Result<usize> {
+/// Measures all that was asked for; whether no limit was missed.
+fn compare(settings: &Settings) -> Result<bool> {
     let started = Instant::now();
     let mut results = Results::default();
     let targets = targets::targets(settings, &mut results)?;
@@ -186,7 +166,9 @@ fn compare(settings: &Settings) -> Result<usize> {
     }
     println!("\ntook {:.0} s", started.elapsed().as_secs_f64());
     document::write(settings, &targets, &results, &tables)?;
-    Ok(results.rows.iter().filter(|row| row.verdict == Verdict::Missed).count())
+    let missed = results.rows.iter().filter(|row| row.verdict == Verdict::Missed).count();
+    println!("\npeers: {missed} limits missed");
+    Ok(missed == 0)
 }
 
 /// The HyperCache that the limits are for: io_uring where it runs, or the only one there is.
