@@ -57,6 +57,12 @@ impl Options {
         Options { nodes, flags: Vec::new(), processor: None, hosts: Vec::new(), machines: false }
     }
 
+    /// A cluster with one node on each of `hosts`.
+    pub fn on_hosts(hosts: Vec<Host>) -> Options {
+        let nodes = hosts.len();
+        Options { hosts, ..Options::nodes(nodes) }.flag("--allow-insecure-bind", "yes")
+    }
+
     /// Adds a flag and its value.
     pub fn flag(mut self, name: &str, value: &str) -> Options {
         self.flags.extend([name.to_owned(), value.to_owned()]);
@@ -199,6 +205,13 @@ impl Cluster {
     /// The addresses of all nodes.
     pub fn addresses(&self) -> Vec<NodeAddress> {
         self.nodes.iter().map(|node| node.address.clone()).collect()
+    }
+
+    /// The addresses of all nodes but the one at `index`.
+    pub fn addresses_except(&self, index: usize) -> Vec<NodeAddress> {
+        let mut others = self.addresses();
+        others.remove(index);
+        others
     }
 
     /// Waits until every running node answers ready and counts `size` members.

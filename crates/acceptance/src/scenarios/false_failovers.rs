@@ -33,9 +33,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 
 fn play(context: &Context, network: &Network) -> Result<Report> {
     let minutes = context.rounds(30, 1);
-    let mut options = Options::nodes(NODES).flag("--allow-insecure-bind", "yes");
-    options.hosts = network.nodes();
-    let cluster = Cluster::formed(&context.binary, &options)?;
+    let cluster = Cluster::formed(&context.binary, &Options::on_hosts(network.nodes()))?;
     let before = (count(&cluster, DOWN)?, count(&cluster, SUSPECTED)?, cluster.nodes[0].status()?.epoch);
     let pairs =
         (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to))).filter(|(from, to)| from != to);

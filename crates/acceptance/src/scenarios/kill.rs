@@ -118,12 +118,7 @@ fn judge_failover(report: &mut Report, times: &Times, rounds: u64) {
 fn play_round(cluster: &mut Cluster, victim: usize, registers: &Registers, times: &mut Times) -> Result<()> {
     let nodes = cluster.addresses();
     sleep(LOAD_BEFORE_KILL);
-    let survivors: Vec<NodeAddress> = nodes
-        .iter()
-        .enumerate()
-        .filter(|(index, _)| *index != victim)
-        .map(|(_, node)| node.clone())
-        .collect();
+    let survivors = cluster.addresses_except(victim);
     let keys = keys_by_primary(&survivors[0], &nodes[victim].name, PROBE_KEYS)?.there;
     let leads = cluster.nodes[victim].status()?.leader.as_ref() == Some(&nodes[victim].name);
     let processors = Processors::now()?;

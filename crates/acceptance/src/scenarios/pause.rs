@@ -6,7 +6,7 @@
 
 use crate::models::registers::Registers;
 use harness::Result;
-use harness::cluster::{Cluster, FORM_TIMEOUT, NodeAddress, Options};
+use harness::cluster::{Cluster, FORM_TIMEOUT, Options};
 use harness::context::Context;
 use harness::report::Report;
 use std::sync::atomic::AtomicBool;
@@ -65,12 +65,7 @@ struct Seen {
 
 fn play_round(cluster: &Cluster, victim: usize, registers: &Registers, seed: u64) -> Result<Seen> {
     let nodes = cluster.addresses();
-    let others: Vec<NodeAddress> = nodes
-        .iter()
-        .enumerate()
-        .filter(|(index, _)| *index != victim)
-        .map(|(_, node)| node.clone())
-        .collect();
+    let others = cluster.addresses_except(victim);
     let stop = AtomicBool::new(false);
     let mut random = Random::seeded(seed);
     let seen = thread::scope(|scope| {

@@ -33,9 +33,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 
 fn play(context: &Context, network: &Network) -> Result<Report> {
     let rounds = context.rounds(10, 2);
-    let mut options = Options::nodes(NODES).flag("--allow-insecure-bind", "yes");
-    options.hosts = network.nodes();
-    let cluster = Cluster::formed(&context.binary, &options)?;
+    let cluster = Cluster::formed(&context.binary, &Options::on_hosts(network.nodes()))?;
     let mut random = Random::seeded(context.seed);
     let (mut served_again, mut written) = (Vec::new(), 0);
     for round in 0..rounds {
