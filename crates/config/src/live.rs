@@ -40,6 +40,16 @@ pub struct Directives {
     generation: AtomicU64,
 }
 
+/// Defines a lock-free getter for each directive whose value is a plain number.
+macro_rules! number_getters {
+    ($($(#[$doc:meta])* $getter:ident: $name:literal,)*) => {$(
+        $(#[$doc])*
+        pub fn $getter(&self) -> u64 {
+            self.number(const { index_of($name) })
+        }
+    )*};
+}
+
 impl Directives {
     /// Directives that begin as `settings`.
     pub fn new(settings: Settings) -> Directives {
@@ -98,12 +108,44 @@ impl Directives {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Memory for data in bytes; 0 is no limit.
-    pub fn maxmemory(&self) -> u64 {
-        self.number(const { index_of("maxmemory") })
+    number_getters! {
+        /// Memory for data in bytes; 0 is no limit.
+        maxmemory: "maxmemory",
+        /// Seconds that a node near `maxmemory` waits for a member that is down.
+        maxmemory_copy_delay: "maxmemory-copy-delay",
+        /// Port for clients without TLS; 0 is none.
+        port: "port",
+        /// Port for clients over TLS; 0 is none.
+        tls_port: "tls-port",
+        /// Most client connections.
+        maxclients: "maxclients",
+        /// Most keys tracked for client-side caching; 0: no limit.
+        tracking_table_max_keys: "tracking-table-max-keys",
+        /// Seconds after which an idle client is disconnected; 0 is never.
+        timeout: "timeout",
+        /// Seconds between keep-alive probes; 0 is none.
+        tcp_keepalive: "tcp-keepalive",
+        /// Most entries of the slow log.
+        slowlog_max_len: "slowlog-max-len",
+        /// Milliseconds from which an event is kept for LATENCY; 0 is never.
+        latency_monitor_threshold: "latency-monitor-threshold",
+        /// Largest argument of a command, in bytes.
+        proto_max_bulk_len: "proto-max-bulk-len",
+        /// Most unread request bytes of one client.
+        client_query_buffer_limit: "client-query-buffer-limit",
+        /// Runs of background work per second.
+        hz: "hz",
+        /// Log growth, in percent of the last snapshot, at which a new snapshot replaces it; 0 is never.
+        auto_aof_rewrite_percentage: "auto-aof-rewrite-percentage",
+        /// Bytes of the log below which it is not replaced.
+        auto_aof_rewrite_min_size: "auto-aof-rewrite-min-size",
+        /// Bytes per second that a background save reads at most.
+        save_bytes_per_second: "save-bytes-per-second",
+        /// Most entries of ACL LOG.
+        acllog_max_len: "acllog-max-len",
     }
 
-    /// What happens at that limit.
+    /// What happens at `maxmemory`.
     pub fn maxmemory_policy(&self) -> Policy {
         match self.read().value(const { index_of("maxmemory-policy") }) {
             Value::Word(name) => Policy::parse(name).unwrap_or_default(),
@@ -136,11 +178,6 @@ impl Directives {
         }
     }
 
-    /// Seconds that a node near `maxmemory` waits for a member that is down.
-    pub fn maxmemory_copy_delay(&self) -> u64 {
-        self.number(const { index_of("maxmemory-copy-delay") })
-    }
-
     /// Resident bytes beyond `used_bytes` at which active defragmentation starts; `None` if it is off.
     pub fn defrag_threshold(&self, used_bytes: u64) -> Option<u64> {
         let share = used_bytes / 100 * self.number(const { index_of("active-defrag-threshold-lower") });
@@ -151,26 +188,6 @@ impl Directives {
     /// Whether clients of other machines are refused while the default user has no password.
     pub fn protected_mode(&self) -> bool {
         self.read().value(const { index_of("protected-mode") }) == &Value::Bool(true)
-    }
-
-    /// Port for clients without TLS; 0 is none.
-    pub fn port(&self) -> u64 {
-        self.number(const { index_of("port") })
-    }
-
-    /// Port for clients over TLS; 0 is none.
-    pub fn tls_port(&self) -> u64 {
-        self.number(const { index_of("tls-port") })
-    }
-
-    /// Most client connections.
-    pub fn maxclients(&self) -> u64 {
-        self.number(const { index_of("maxclients") })
-    }
-
-    /// Most keys tracked for client-side caching; 0: no limit.
-    pub fn tracking_table_max_keys(&self) -> u64 {
-        self.number(const { index_of("tracking-table-max-keys") })
     }
 
     /// Whether reads are answered from any copy while there is no quorum.
@@ -194,44 +211,9 @@ impl Directives {
         Events::from_bits(u32::try_from(bits).unwrap_or_default())
     }
 
-    /// Seconds after which an idle client is disconnected; 0 is never.
-    pub fn timeout(&self) -> u64 {
-        self.number(const { index_of("timeout") })
-    }
-
-    /// Seconds between keep-alive probes; 0 is none.
-    pub fn tcp_keepalive(&self) -> u64 {
-        self.number(const { index_of("tcp-keepalive") })
-    }
-
     /// Microseconds from which a command is slow; -1 is never.
     pub fn slowlog_log_slower_than(&self) -> i64 {
         self.number(const { index_of("slowlog-log-slower-than") }).cast_signed()
-    }
-
-    /// Most entries of the slow log.
-    pub fn slowlog_max_len(&self) -> u64 {
-        self.number(const { index_of("slowlog-max-len") })
-    }
-
-    /// Milliseconds from which an event is kept for LATENCY; 0 is never.
-    pub fn latency_monitor_threshold(&self) -> u64 {
-        self.number(const { index_of("latency-monitor-threshold") })
-    }
-
-    /// Largest argument of a command, in bytes.
-    pub fn proto_max_bulk_len(&self) -> u64 {
-        self.number(const { index_of("proto-max-bulk-len") })
-    }
-
-    /// Most unread request bytes of one client.
-    pub fn client_query_buffer_limit(&self) -> u64 {
-        self.number(const { index_of("client-query-buffer-limit") })
-    }
-
-    /// Runs of background work per second.
-    pub fn hz(&self) -> u64 {
-        self.number(const { index_of("hz") })
     }
 
     /// When all data is saved.
@@ -242,24 +224,9 @@ impl Directives {
         }
     }
 
-    /// Log growth, in percent of the last snapshot, at which a new snapshot replaces it; 0 is never.
-    pub fn auto_aof_rewrite_percentage(&self) -> u64 {
-        self.number(const { index_of("auto-aof-rewrite-percentage") })
-    }
-
-    /// Bytes of the log below which it is not replaced.
-    pub fn auto_aof_rewrite_min_size(&self) -> u64 {
-        self.number(const { index_of("auto-aof-rewrite-min-size") })
-    }
-
     /// Whether snapshots are compressed.
     pub fn rdbcompression(&self) -> bool {
         self.number(const { index_of("rdbcompression") }) != 0
-    }
-
-    /// Bytes per second that a background save reads at most.
-    pub fn save_bytes_per_second(&self) -> u64 {
-        self.number(const { index_of("save-bytes-per-second") })
     }
 
     /// Limits of unsent replies.
@@ -314,11 +281,6 @@ impl Directives {
             Value::Word(word) => word,
             other => unreachable!("acl-pubsub-default is {other:?}"),
         }
-    }
-
-    /// Most entries of ACL LOG.
-    pub fn acllog_max_len(&self) -> u64 {
-        self.number(const { index_of("acllog-max-len") })
     }
 
     /// One of debug, verbose, notice and warning.
