@@ -55,6 +55,13 @@ impl Report {
         self.push(name, seen.to_string(), "yes".to_owned(), holds);
     }
 
+    /// A part of the scenario that must not abort: a failed check if it did, and no row otherwise.
+    pub fn require_ok(&mut self, name: &str, outcome: Result<(), impl Display>) {
+        if let Err(error) = outcome {
+            self.require(name, false, error);
+        }
+    }
+
     /// Something worth printing that no limit applies to.
     pub fn note(&mut self, text: impl Into<String>) {
         self.notes.push(text.into());

@@ -5,13 +5,14 @@
 //! key is used until it has as many operations as the search can handle, and is then replaced. The client
 //! that completes its last operation reads it once more and checks its history.
 
+use super::lock;
 use harness::cluster::NodeAddress;
 use harness::resp_client::{Outcome, Reply, RespClient, outcome_of};
 use history::linear::{self, STEPS_MAX, Verdict};
 use history::{Action, End, OPERATIONS_PER_KEY_MAX, Operation, Seen};
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Mutex, MutexGuard};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use stdx::{Mono, Random};
@@ -201,10 +202,6 @@ fn seen(reply: &Reply) -> Option<Seen> {
         }
         Reply::Error(_) | Reply::Array(_) => None,
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no thread panics while it holds this lock")
 }
 
 #[cfg(test)]

@@ -7,12 +7,13 @@
 //! allowed, and the register continues with a fresh key. The check stays exact: a value below the
 //! acknowledged one is a lost write, and a value that was refused or never sent is a phantom.
 
+use super::lock;
 use harness::cluster::NodeAddress;
 use harness::resp_client::{Outcome, Reply, RespClient, encode, outcome_of};
 use std::ops::Range;
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Mutex, MutexGuard};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use stdx::Random;
@@ -101,6 +102,13 @@ impl Registers {
     /// The first few violations, for the report.
     pub(crate) fn samples(&self) -> Vec<String> {
         lock(&self.samples).clone()
+    }
+
+    /// What became of the writes so far, for the report.
+    pub(crate) fn counts(&self) -> String {
+        let [acknowledged, refused, in_doubt, reads] =
+            [&self.acknowledged, &self.refused, &self.in_doubt, &self.reads].map(|count| count.load(Relaxed));
+        format!("acknowledged {acknowledged}, refused {refused}, in doubt {in_doubt}, reads compared {reads}")
     }
 
     /// Writes to its own share of the registers through random nodes until told to stop.
@@ -350,10 +358,6 @@ fn number(reply: &std::io::Result<Reply>) -> Option<u64> {
         }
         _ => None,
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no thread panics while it holds this lock")
 }
 
 #[cfg(test)]

@@ -40,9 +40,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     report.exactly("errors seen by HTTP clients", http, 0);
     report.exactly("stale", totals.stale, 0);
     judge_pauses(context, &mut report, &totals);
-    if let Err(error) = moved {
-        report.require("join and leave complete", false, error);
-    }
+    report.require_ok("join and leave complete", moved);
     Ok(report)
 }
 

@@ -72,22 +72,12 @@ fn summary(
     played: Result<()>,
 ) -> Report {
     let mut report = Report::default();
-    let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Relaxed);
-    report.note(format!(
-        "seed {}; acknowledged {}, refused {}, in doubt {}, reads compared {}",
-        context.seed,
-        count(&registers.acknowledged),
-        count(&registers.refused),
-        count(&registers.in_doubt),
-        count(&registers.reads),
-    ));
+    report.note(format!("seed {}; {}", context.seed, registers.counts()));
     registers.samples().into_iter().for_each(|sample| report.note(sample));
     report.exactly("rounds played", times.resync.len() as u64, rounds);
-    if let Err(error) = played {
-        report.require("every round ends whole", false, error);
-    }
-    report.exactly("acknowledged writes lost", count(&registers.lost), 0);
-    report.exactly("refused or unsent writes seen", count(&registers.phantoms), 0);
+    report.require_ok("every round ends whole", played);
+    report.exactly("acknowledged writes lost", registers.lost.load(Relaxed), 0);
+    report.exactly("refused or unsent writes seen", registers.phantoms.load(Relaxed), 0);
     judge_failover(&mut report, times, rounds);
     let (p50, max) = middle_and_max(&times.resync);
     report.note(format!("back in sync after the restart: p50 {p50:.3} s"));

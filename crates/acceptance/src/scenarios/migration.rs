@@ -55,9 +55,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         acknowledged as f64 / moving.as_secs_f64().max(f64::EPSILON),
     ));
     report.exactly("moves that came to an end", completed + rolled_back, rounds);
-    if let Err(error) = played {
-        report.require("every round ends whole", false, error);
-    }
+    report.require_ok("every round ends whole", played);
     report.exactly("acknowledged writes lost", lost, 0);
     report.exactly("refused or unsent writes seen", phantoms, 0);
     Ok(report)

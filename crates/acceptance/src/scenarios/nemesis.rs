@@ -121,18 +121,15 @@ struct Seen {
 }
 
 fn judge(report: &mut Report, nodes: usize, registers: &Registers, played: Result<Duration>) {
-    let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Relaxed);
-    report.note(format!(
-        "{nodes} nodes: acknowledged {}, refused {}, in doubt {}, reads compared {}",
-        count(&registers.acknowledged),
-        count(&registers.refused),
-        count(&registers.in_doubt),
-        count(&registers.reads),
-    ));
+    report.note(format!("{nodes} nodes: {}", registers.counts()));
     registers.samples().into_iter().for_each(|sample| report.note(sample));
-    report.exactly(&format!("acknowledged writes lost, {nodes} nodes"), count(&registers.lost), 0);
-    report.exactly(&format!("stale reads, {nodes} nodes"), count(&registers.stale), 0);
-    report.exactly(&format!("refused or unsent writes seen, {nodes} nodes"), count(&registers.phantoms), 0);
+    report.exactly(&format!("acknowledged writes lost, {nodes} nodes"), registers.lost.load(Relaxed), 0);
+    report.exactly(&format!("stale reads, {nodes} nodes"), registers.stale.load(Relaxed), 0);
+    report.exactly(
+        &format!("refused or unsent writes seen, {nodes} nodes"),
+        registers.phantoms.load(Relaxed),
+        0,
+    );
     match played {
         Ok(slowest) => {
             let limit = HEAL_TIMEOUT.as_secs_f64();

@@ -59,7 +59,7 @@ fn kills(
     let nodes = cluster.addresses();
     let registers = Registers::new("restart", WRITERS * LANES_PER_WRITER);
     let mut restarts = Vec::new();
-    let played = registers.under_writes(&nodes, WRITERS, PACE, random, |random| {
+    let played: Result<()> = registers.under_writes(&nodes, WRITERS, PACE, random, |random| {
         (0..rounds).try_for_each(|_| {
             sleep(Duration::from_millis(LOAD_MS.0 + random.below(LOAD_MS.1 - LOAD_MS.0)));
             restarts.push(kill_all(&mut cluster, size)?);
@@ -70,21 +70,12 @@ fn kills(
     if played.is_ok() {
         registers.verify_all(&nodes);
     }
-    let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Relaxed);
-    report.note(format!(
-        "{title}: acknowledged {}, refused {}, in doubt {}, reads compared {}",
-        count(&registers.acknowledged),
-        count(&registers.refused),
-        count(&registers.in_doubt),
-        count(&registers.reads),
-    ));
+    report.note(format!("{title}: {}", registers.counts()));
     registers.samples().into_iter().for_each(|sample| report.note(sample));
-    if let Err::<(), harness::Error>(error) = played {
-        report.require(&format!("{title}: every round ends whole"), false, error);
-    }
+    report.require_ok(&format!("{title}: every round ends whole"), played);
     report.exactly(&format!("{title}: rounds played"), restarts.len() as u64, rounds);
-    report.exactly(&format!("{title}: acknowledged writes lost"), count(&registers.lost), 0);
-    report.exactly(&format!("{title}: refused or unsent writes seen"), count(&registers.phantoms), 0);
+    report.exactly(&format!("{title}: acknowledged writes lost"), registers.lost.load(Relaxed), 0);
+    report.exactly(&format!("{title}: refused or unsent writes seen"), registers.phantoms.load(Relaxed), 0);
     let (p50, max) = middle_and_max(&restarts);
     report.note(format!("{title}: serving again after p50 {p50:.3} s"));
     report.at_most(&format!("{title}: serving again, max"), max, RESTART_LIMIT_S, "s");

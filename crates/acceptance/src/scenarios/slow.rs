@@ -71,9 +71,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let mut report = Report::default();
     report.note(format!("seed {}; acknowledged {}", context.seed, registers.acknowledged.load(Relaxed)));
     registers.samples().into_iter().for_each(|sample| report.note(sample));
-    if let Err(error) = played {
-        report.require("every round ends whole", false, error);
-    }
+    report.require_ok("every round ends whole", played);
     report.exactly("acknowledged writes lost", registers.lost.load(Relaxed), 0);
     let exists: Vec<&str> = ["EXISTS"].into_iter().chain(old_keys.iter().map(String::as_str)).collect();
     report.exactly("old keys that are there", connect(&nodes[0])?.count(&exists)?, OLD_KEYS);
