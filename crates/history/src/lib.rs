@@ -37,7 +37,7 @@ pub enum Action {
     /// A transaction that reads the key as the first number and, if it is unchanged, sets it to the second.
     Exchange(Option<i64>, i64),
     /// `SET` with a TTL in milliseconds; the first operation on its key.
-    Lend(i64, u64),
+    SetWithTtl(i64, u64),
     /// `PERSIST` of such a key.
     Persist,
 }
@@ -111,7 +111,7 @@ impl Action {
             Action::Del => bare("DEL"),
             Action::GetDel => bare("GETDEL"),
             Action::Exchange(_, value) => number("SET", value),
-            Action::Lend(value, ms) => {
+            Action::SetWithTtl(value, ms) => {
                 [number("SET", value), vec![b"PX".to_vec(), ms.to_string().into_bytes()]].concat()
             }
             Action::Persist => bare("PERSIST"),
@@ -122,7 +122,7 @@ impl Action {
     pub fn apply(self, value: Option<i64>) -> (Option<i64>, Seen) {
         match self {
             Action::Get => (value, Seen::Value(value)),
-            Action::Set(new) | Action::Lend(new, _) => (Some(new), Seen::Done),
+            Action::Set(new) | Action::SetWithTtl(new, _) => (Some(new), Seen::Done),
             Action::GetSet(new) => (Some(new), Seen::Value(value)),
             Action::SetNx(new) => match value {
                 None => (Some(new), Seen::Number(1)),

@@ -24,9 +24,9 @@ const PIPELINE_MAX: u64 = 3;
 /// Share of commands on keys that are written once, and perhaps deleted or persisted.
 const WRITTEN_ONCE: f64 = 0.15;
 /// TTL of expiring keys in milliseconds: the minimum, and the most that is added at random.
-const LENT_MS: (u64, u64) = (200, 1_500);
+const TTL_MS: (u64, u64) = (200, 1_500);
 /// Most expiring keys that are remembered for a later `PERSIST`.
-const LENT_KNOWN_MAX: usize = 20;
+const TTL_KEYS_KNOWN_MAX: usize = 20;
 /// Share of reads that begin a transaction.
 const TRANSACTIONS: f64 = 0.08;
 /// How long a client waits for replies, and how often it checks whether it can write.
@@ -71,7 +71,7 @@ pub(crate) struct Clients {
     /// Keys that were written once and may be deleted; no later write can hide a lost one.
     settled: Vec<usize>,
     /// Keys that were written with a TTL.
-    lent: Vec<usize>,
+    with_ttl: Vec<usize>,
     doubts: BTreeMap<usize, usize>,
     written: i64,
     /// No client starts a new operation.
@@ -90,7 +90,7 @@ impl Clients {
             in_use: (0..COUNTERS + keys).collect(),
             keys_made: COUNTERS + keys,
             settled: Vec::new(),
-            lent: Vec::new(),
+            with_ttl: Vec::new(),
             doubts: BTreeMap::new(),
             written: 0,
             are_idle: true,
@@ -132,22 +132,22 @@ impl Clients {
 
     /// Writes a new key, or deletes or persists an old one.
     fn choose_once(&mut self, random: &mut Random) -> (usize, Action) {
-        let is_lent = random.chance(0.5);
+        let has_ttl = random.chance(0.5);
         let (old, last) =
-            if is_lent { (&mut self.lent, Action::Persist) } else { (&mut self.settled, Action::Del) };
+            if has_ttl { (&mut self.with_ttl, Action::Persist) } else { (&mut self.settled, Action::Del) };
         let drawn = random.below(3 * old.len() as u64 + 1) as usize;
         if drawn < old.len() {
             return (old.swap_remove(drawn), last);
         }
-        if is_lent && old.len() == LENT_KNOWN_MAX {
+        if has_ttl && old.len() == TTL_KEYS_KNOWN_MAX {
             // It has expired by now.
             old.remove(0);
         }
         old.push(self.keys_made);
         self.keys_made += 1;
         self.written += 1_000;
-        let ms = LENT_MS.0 + random.below(LENT_MS.1);
-        let first = if is_lent { Action::Lend(self.written, ms) } else { Action::Set(self.written) };
+        let ms = TTL_MS.0 + random.below(TTL_MS.1);
+        let first = if has_ttl { Action::SetWithTtl(self.written, ms) } else { Action::Set(self.written) };
         (self.keys_made - 1, first)
     }
 

@@ -38,16 +38,16 @@ mod connection;
 mod counters;
 mod faults;
 mod invariants;
-mod lent;
 mod links;
 mod machine;
+mod message_queue;
 mod multi_key;
 mod platform;
-mod post;
 mod raft_disk;
 mod run;
 mod scale;
 mod setup;
+mod ttl_keys;
 mod world;
 
 pub use bugs::{BUGS, Bug};

@@ -3,8 +3,8 @@
 //! The control plane of a process has its own runtime, whose time only [`Process::run`] advances. So a
 //! process can be stopped or killed at any moment, follows its machine's clock, and is exactly reproducible.
 
+use crate::message_queue::{Outbox, QueueWire};
 use crate::platform::SimPlatform;
-use crate::post::{Line, Outbox};
 use crate::raft_disk::RaftDisk;
 use crate::setup::Setup;
 use cluster::raft::RaftConfig;
@@ -247,7 +247,7 @@ impl Machine {
             addresses: addresses(self.index),
             recovered,
             raft_log: Arc::clone(&self.raft_log) as _,
-            wire: Arc::new(Line::new(self.index, incarnation, Arc::clone(outbox))),
+            wire: Arc::new(QueueWire::new(self.index, incarnation, Arc::clone(outbox))),
             acquaintances: (0..setup.nodes).map(|index| (id(index, 0), addresses(index).http)).collect(),
             new_cluster_id: setup.seed | 1,
             exit: Arc::clone(&exit),

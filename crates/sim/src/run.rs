@@ -3,8 +3,8 @@
 use crate::bugs::Bug;
 use crate::clients::{Clients, name};
 use crate::counters;
-use crate::lent;
 use crate::setup::{Report, Setup};
+use crate::ttl_keys;
 use crate::world::World;
 use cluster::planner;
 use history::linear::{self, Verdict};
@@ -168,8 +168,8 @@ fn judge(clients: &Clients) -> Vec<String> {
             });
             // Without a final read the run has already failed for another reason.
             last.map_or(Ok(()), |last| counters::check(operations, last))
-        } else if lent::is_lent(operations) {
-            lent::check(operations)
+        } else if ttl_keys::is_ttl_key(operations) {
+            ttl_keys::check(operations)
         } else {
             match linear::check(operations, linear::STEPS_MAX) {
                 Verdict::Linearizable => Ok(()),

@@ -59,9 +59,9 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
         return Err(format!("{} of {nodes} are members", world.witness.newest.members.len()));
     }
     let formed = world.now.since(began);
-    world.post.sent = vec![0; nodes];
+    world.messages.sent = vec![0; nodes];
     world.until(REST, |_| false);
-    let sent = std::mem::take(&mut world.post.sent);
+    let sent = std::mem::take(&mut world.messages.sent);
     let per_second = |bytes: u64| bytes / REST.as_secs();
 
     let running = world.machines.iter().filter_map(|machine| machine.process.as_ref());

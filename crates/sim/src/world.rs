@@ -8,8 +8,8 @@ use crate::conditions::NetworkConditions;
 use crate::invariants::Witness;
 use crate::links::Links;
 use crate::machine::{Machine, Standstill};
+use crate::message_queue::MessageQueue;
 use crate::multi_key::MultiKeyClients;
-use crate::post::Post;
 use crate::setup::Setup;
 use node::{Flush, SlabId, Worker};
 use std::collections::BTreeMap;
@@ -80,7 +80,7 @@ pub(crate) struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) conditions: NetworkConditions,
     pub(crate) links: Links,
-    pub(crate) post: Post,
+    pub(crate) messages: MessageQueue,
     pub(crate) clients: Clients,
     pub(crate) multi_key: MultiKeyClients,
     pub(crate) witness: Witness,
@@ -110,7 +110,7 @@ impl World {
             machines: (0..setup.nodes).map(|index| Machine::new(index, start)).collect(),
             conditions: NetworkConditions::fair(setup.nodes),
             links: Links::default(),
-            post: Post::default(),
+            messages: MessageQueue::default(),
             clients: Clients::new(setup.clients, setup.keys),
             multi_key: MultiKeyClients::new(&setup),
             witness: Witness::default(),
@@ -250,7 +250,7 @@ impl World {
 
     /// All control planes run for a quantum.
     fn run_control(&mut self) {
-        self.deliver_post();
+        self.deliver_messages();
         for node in 0..self.machines.len() {
             let local = self.machines[node].tell_time(self.now);
             let machine = &self.machines[node];
@@ -258,7 +258,7 @@ impl World {
             machine.raft_log.allow_crash(machine.raft_log.is_crash_planned() && self.is_safe_elsewhere(node));
             process.run(local);
             let (has_exited, has_crashed) = (process.has_exited(), machine.raft_log.has_crashed());
-            self.collect_post();
+            self.collect_messages();
             self.call_workers(node);
             if has_crashed {
                 self.trouble(node);
@@ -274,7 +274,7 @@ impl World {
 
     /// Starts a node's process.
     pub(crate) fn start(&mut self, node: usize) {
-        let outbox = std::sync::Arc::clone(&self.post.outbox);
+        let outbox = std::sync::Arc::clone(&self.messages.outbox);
         self.machines[node].start(&self.setup, &outbox, self.now);
         self.tell(&format!("node {node} starts"));
         let process = self.machines[node].process.as_ref().expect("just started");

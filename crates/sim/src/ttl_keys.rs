@@ -6,8 +6,8 @@
 use history::{Action, End, Operation, Seen};
 
 /// Whether this is the history of such a key.
-pub(crate) fn is_lent(operations: &[Operation]) -> bool {
-    operations.first().is_some_and(|operation| matches!(operation.action, Action::Lend(..)))
+pub(crate) fn is_ttl_key(operations: &[Operation]) -> bool {
+    operations.first().is_some_and(|operation| matches!(operation.action, Action::SetWithTtl(..)))
 }
 
 /// Checks a key that was read after everything had ended.
@@ -15,7 +15,7 @@ pub(crate) fn is_lent(operations: &[Operation]) -> bool {
 /// # Errors
 /// What is wrong with it.
 pub(crate) fn check(operations: &[Operation]) -> Result<(), String> {
-    let Some(Action::Lend(value, _)) = operations.first().map(|operation| operation.action) else {
+    let Some(Action::SetWithTtl(value, _)) = operations.first().map(|operation| operation.action) else {
         return Err("it was never written".to_owned());
     };
     let mut answers = operations.iter().filter_map(|operation| match operation.end {
@@ -38,7 +38,7 @@ mod tests {
 
     fn decide(persisted: i64, last: Option<i64>) -> Result<(), String> {
         let answers = [
-            (Action::Lend(7, 100), Seen::Done),
+            (Action::SetWithTtl(7, 100), Seen::Done),
             (Action::Persist, Seen::Number(persisted)),
             (Action::Get, Seen::Value(last)),
         ];

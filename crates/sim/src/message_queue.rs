@@ -19,7 +19,7 @@ const KEPT_MAX: Duration = Duration::from_secs(3);
 type AnswerTo = oneshot::Sender<io::Result<Vec<u8>>>;
 
 /// A request as a control plane hands it over.
-pub(crate) struct Letter {
+pub(crate) struct QueuedRequest {
     from: usize,
     incarnation: u64,
     to: NodeId,
@@ -28,25 +28,25 @@ pub(crate) struct Letter {
 }
 
 /// What control planes have handed over since the last collection.
-pub(crate) type Outbox = Arc<Mutex<Vec<Letter>>>;
+pub(crate) type Outbox = Arc<Mutex<Vec<QueuedRequest>>>;
 
 /// One process's transport to all others.
-pub(crate) struct Line {
+pub(crate) struct QueueWire {
     from: usize,
     incarnation: u64,
     outbox: Outbox,
 }
 
-impl Line {
-    pub(crate) fn new(from: usize, incarnation: u64, outbox: Outbox) -> Line {
-        Line { from, incarnation, outbox }
+impl QueueWire {
+    pub(crate) fn new(from: usize, incarnation: u64, outbox: Outbox) -> QueueWire {
+        QueueWire { from, incarnation, outbox }
     }
 }
 
-impl Wire for Line {
+impl Wire for QueueWire {
     fn carry(&self, to: NodeId, request: Vec<u8>, answer: AnswerTo) {
-        let Line { from, incarnation, .. } = *self;
-        self.outbox.lock().push(Letter { from, incarnation, to, frame: request, answer });
+        let QueueWire { from, incarnation, .. } = *self;
+        self.outbox.lock().push(QueuedRequest { from, incarnation, to, frame: request, answer });
     }
 }
 
@@ -72,7 +72,7 @@ impl Content {
     }
 }
 
-struct Parcel {
+struct Message {
     sent: Mono,
     due: Mono,
     from: usize,
@@ -82,10 +82,10 @@ struct Parcel {
 
 /// All messages in flight.
 #[derive(Default)]
-pub(crate) struct Post {
+pub(crate) struct MessageQueue {
     pub(crate) outbox: Outbox,
     answered: Arc<Mutex<Vec<Answered>>>,
-    under_way: Vec<Parcel>,
+    in_flight: Vec<Message>,
     /// When the last of each direction arrives.
     last: BTreeMap<(usize, usize), Mono>,
     /// Bytes that each node has sent, while they are counted.
@@ -94,9 +94,9 @@ pub(crate) struct Post {
 
 impl World {
     /// Takes over what the control planes have sent.
-    pub(crate) fn collect_post(&mut self) {
-        let letters = std::mem::take(&mut *self.post.outbox.lock());
-        for Letter { from, incarnation, to, frame, answer } in letters {
+    pub(crate) fn collect_messages(&mut self) {
+        let requests = std::mem::take(&mut *self.messages.outbox.lock());
+        for QueuedRequest { from, incarnation, to, frame, answer } in requests {
             let (id, to) = (to, crate::machine::index_of(to));
             if self.machines[to].id != id {
                 // The node at that address now has another id, and refuses.
@@ -116,54 +116,54 @@ impl World {
             }
             self.send(from, to, Content::Request { incarnation, frame, answer });
         }
-        let answered = std::mem::take(&mut *self.post.answered.lock());
+        let answered = std::mem::take(&mut *self.messages.answered.lock());
         for Answered { from, to, answer, result } in answered {
             self.send(from, to, Content::Answer { answer, result });
         }
     }
 
     fn send(&mut self, from: usize, to: usize, content: Content) {
-        if let Some(sent) = self.post.sent.get_mut(from) {
+        if let Some(sent) = self.messages.sent.get_mut(from) {
             *sent += content.bytes() as u64;
         }
         let arrives = self.now + self.delay() + self.conditions.lateness(to);
-        let last = self.post.last.entry((from, to)).or_default();
+        let last = self.messages.last.entry((from, to)).or_default();
         let due = arrives.max(*last);
         *last = due;
         if self.stops_next == Some(to) && matches!(content, Content::Answer { .. }) {
             self.stops_next = None;
             self.stop(to);
         }
-        self.post.under_way.push(Parcel { sent: self.now, due, from, to, content });
+        self.messages.in_flight.push(Message { sent: self.now, due, from, to, content });
     }
 
     /// Hands over what has arrived.
-    pub(crate) fn deliver_post(&mut self) {
+    pub(crate) fn deliver_messages(&mut self) {
         let now = self.now;
-        let all = std::mem::take(&mut self.post.under_way);
-        let (arriving, waiting): (Vec<_>, Vec<_>) = all.into_iter().partition(|parcel| {
-            parcel.due <= now
-                && !self.conditions.is_cut(parcel.from, parcel.to)
-                && self.machines[parcel.to].runs_control()
+        let all = std::mem::take(&mut self.messages.in_flight);
+        let (arriving, waiting): (Vec<_>, Vec<_>) = all.into_iter().partition(|message| {
+            message.due <= now
+                && !self.conditions.is_cut(message.from, message.to)
+                && self.machines[message.to].runs_control()
         });
-        self.post.under_way = waiting;
-        self.post.under_way.retain(|parcel| now.since(parcel.sent) < KEPT_MAX);
-        for parcel in arriving {
-            self.trace.note(&[1, parcel.from as u64, parcel.to as u64]);
-            match parcel.content {
+        self.messages.in_flight = waiting;
+        self.messages.in_flight.retain(|message| now.since(message.sent) < KEPT_MAX);
+        for message in arriving {
+            self.trace.note(&[1, message.from as u64, message.to as u64]);
+            match message.content {
                 Content::Answer { answer, result } => {
                     // The sender may have given up, or its process has ended.
                     let _ = answer.send(result);
                 }
                 Content::Request { incarnation, frame, answer } => {
-                    let asker = (self.machines[parcel.from].id, incarnation);
-                    let Some(process) = &self.machines[parcel.to].process else {
+                    let asker = (self.machines[message.from].id, incarnation);
+                    let Some(process) = &self.machines[message.to].process else {
                         let refused = Err(io::Error::from(io::ErrorKind::ConnectionRefused));
-                        self.send(parcel.to, parcel.from, Content::Answer { answer, result: refused });
+                        self.send(message.to, message.from, Content::Answer { answer, result: refused });
                         continue;
                     };
-                    let (control, answered) = (process.control.clone(), Arc::clone(&self.post.answered));
-                    let (from, to) = (parcel.to, parcel.from);
+                    let (control, answered) = (process.control.clone(), Arc::clone(&self.messages.answered));
+                    let (from, to) = (message.to, message.from);
                     process.runtime.spawn(async move {
                         let result = control.answer(asker, &frame).await;
                         answered.lock().push(Answered { from, to, answer, result });
