@@ -91,9 +91,9 @@ pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
         }
         _ => {}
     }
-    let (_, line) =
+    let (_, scenario) =
         BENCHES.iter().find(|(bench, _)| bench == name).ok_or_else(|| format!("no bench named {name:?}"))?;
-    accept(root, &with_name(line, rest))
+    accept(root, &with_name(scenario, rest))
 }
 
 /// Compares with other servers; see `crates/bench/src/peers`, `hitratio` and `expiry`.

@@ -16,13 +16,13 @@ pub(crate) fn run_all(tests: &[&Executable], path: &OsStr) -> Result<()> {
     let (with_servers, others): (Vec<&Executable>, Vec<&Executable>) =
         tests.iter().partition(|test| test.kind == "test" && test.package_dir.ends_with("hypercache"));
     let next = AtomicUsize::new(0);
-    let lane = |first: &[&Executable]| -> Vec<String> {
+    let run_queue = |first: &[&Executable]| -> Vec<String> {
         let shared = std::iter::from_fn(|| others.get(next.fetch_add(1, Ordering::Relaxed)).copied());
         first.iter().copied().chain(shared).filter_map(|test| run_one(test, path).err()).collect()
     };
     let failed = std::thread::scope(|scope| {
-        let second = scope.spawn(|| lane(&[]));
-        let failed = lane(&with_servers);
+        let second = scope.spawn(|| run_queue(&[]));
+        let failed = run_queue(&with_servers);
         [failed, second.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))].concat()
     });
     if failed.is_empty() { Ok(()) } else { Err(failed.join(", ")) }

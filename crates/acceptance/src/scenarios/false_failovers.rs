@@ -20,7 +20,7 @@ use stdx::Random;
 const NODES: usize = 3;
 const LOSS_PERCENT: u32 = 5;
 const WRITERS: usize = 2;
-const LANES_PER_WRITER: usize = 32;
+const REGISTERS_PER_WRITER: usize = 32;
 const PACE: Duration = Duration::from_millis(5);
 /// One round; the acceptance criterion asks for thirty.
 const ROUND: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ fn play(context: &Context, network: &Network) -> Result<Report> {
     let pairs =
         (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to))).filter(|(from, to)| from != to);
     network.lose(&pairs.map(|(from, to)| Loss { from, to, percent: LOSS_PERCENT }).collect::<Vec<_>>())?;
-    let registers = Registers::new("busy", WRITERS * LANES_PER_WRITER);
+    let registers = Registers::new("busy", WRITERS * REGISTERS_PER_WRITER);
     let processors = Processors::now()?;
     busy(|| {
         let mut random = Random::seeded(context.seed);

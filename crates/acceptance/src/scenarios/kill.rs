@@ -21,7 +21,7 @@ use stdx::Random;
 
 const NODES: usize = 3;
 const WRITERS: usize = 4;
-const LANES_PER_WRITER: usize = 64;
+const REGISTERS_PER_WRITER: usize = 64;
 const PACE: Duration = Duration::from_micros(300);
 const PROBE_KEYS: usize = 8;
 const PROBE_PAUSE: Duration = Duration::from_millis(5);
@@ -41,7 +41,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let rounds = context.rounds(50, 5);
     let mut cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
     let nodes = cluster.addresses();
-    let registers = Registers::new("kill", WRITERS * LANES_PER_WRITER);
+    let registers = Registers::new("kill", WRITERS * REGISTERS_PER_WRITER);
     let mut random = Random::seeded(context.seed);
     let mut times = Times::default();
     let played = registers.under_writes(&nodes, WRITERS, PACE, &mut random, |random| {

@@ -22,7 +22,7 @@ const GUEST: usize = NODES;
 /// Keys whose slots are written: they lie in most partitions that the guest becomes primary of.
 const TAGS: usize = 128;
 const WRITERS: usize = 4;
-const LANES_PER_WRITER: usize = 256;
+const REGISTERS_PER_WRITER: usize = 256;
 /// Writes that one writer has in flight.
 const BATCH: usize = 64;
 const PACE: Duration = Duration::from_micros(100);
@@ -83,8 +83,8 @@ struct Stage {
 impl Stage {
     fn play_round(&mut self, round: u64, random: &mut Random) -> Result<()> {
         let residents: Vec<NodeAddress> = self.cluster.addresses()[..NODES].to_vec();
-        let lanes = WRITERS * LANES_PER_WRITER;
-        let registers = Registers::tagged(&format!("migration:{round}"), lanes, self.tags.clone(), BATCH);
+        let count = WRITERS * REGISTERS_PER_WRITER;
+        let registers = Registers::tagged(&format!("migration:{round}"), count, self.tags.clone(), BATCH);
         let begun = Instant::now();
         let played =
             registers.under_writes(&residents, WRITERS, PACE, random, |random| self.move_and_kill(random));

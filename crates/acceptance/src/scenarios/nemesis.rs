@@ -37,7 +37,7 @@ const MULTI_KEY_OPERATIONS: (u64, u64) = (1_000_000, 4_000);
 /// Within this many operations, every multi-key command of the table has to succeed.
 const COVERAGE_OPERATIONS_MIN: u64 = 50_000;
 const WRITERS: usize = 4;
-const LANES_PER_WRITER: usize = 64;
+const REGISTERS_PER_WRITER: usize = 64;
 /// Keys that a writer reads and writes in one step.
 const BATCH: usize = 4;
 const CONTENDERS: usize = 6;
@@ -73,7 +73,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         // One more host, for the node that comes and goes.
         let network = Network::new(nodes + 1)?;
         let registers =
-            Registers::tagged(&format!("nemesis:{nodes}"), WRITERS * LANES_PER_WRITER, Vec::new(), BATCH);
+            Registers::tagged(&format!("nemesis:{nodes}"), WRITERS * REGISTERS_PER_WRITER, Vec::new(), BATCH);
         let contenders = Contenders::new(&format!("contested:{nodes}"));
         let multi_key = MultiKey::new(seed ^ nodes as u64);
         let is_counted = nodes <= COUNTED_NODES_MAX;
@@ -175,7 +175,7 @@ fn play(
     let stop = AtomicBool::new(false);
     let played: Result<Duration> = thread::scope(|scope| {
         for writer in 0..WRITERS {
-            let own = writer * LANES_PER_WRITER..(writer + 1) * LANES_PER_WRITER;
+            let own = writer * REGISTERS_PER_WRITER..(writer + 1) * REGISTERS_PER_WRITER;
             let (random, stop, nodes) = (Random::seeded(random.next_u64()), &stop, &addresses);
             scope.spawn(move || registers.write_until(own, nodes, stop, PACE, random));
         }

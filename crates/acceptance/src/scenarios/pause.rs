@@ -20,7 +20,7 @@ const NODES: usize = 3;
 const SAFE_WRITERS: usize = 4;
 const BOLD_WRITERS: usize = 2;
 const READERS: usize = 8;
-const LANES_PER_WRITER: usize = 32;
+const REGISTERS_PER_WRITER: usize = 32;
 const WRITE_PACE: Duration = Duration::from_micros(500);
 const READ_PACE: Duration = Duration::from_micros(500);
 const LOAD_BEFORE: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     for round in 0..rounds {
         let victim = random.below(NODES as u64) as usize;
         let registers =
-            Registers::new(&format!("pause:{round}"), (SAFE_WRITERS + BOLD_WRITERS) * LANES_PER_WRITER);
+            Registers::new(&format!("pause:{round}"), (SAFE_WRITERS + BOLD_WRITERS) * REGISTERS_PER_WRITER);
         let seen = play_round(&cluster, victim, &registers, random.next_u64())?;
         while_paused = while_paused.min(seen.acknowledged_while_paused);
         reads_after = reads_after.min(seen.reads_after);
@@ -70,7 +70,7 @@ fn play_round(cluster: &Cluster, victim: usize, registers: &Registers, seed: u64
     let mut random = Random::seeded(seed);
     let seen = thread::scope(|scope| {
         for writer in 0..SAFE_WRITERS + BOLD_WRITERS {
-            let own = writer * LANES_PER_WRITER..(writer + 1) * LANES_PER_WRITER;
+            let own = writer * REGISTERS_PER_WRITER..(writer + 1) * REGISTERS_PER_WRITER;
             let through = if writer < SAFE_WRITERS { &others } else { &nodes };
             let (random, stop) = (Random::seeded(random.next_u64()), &stop);
             scope.spawn(move || registers.write_until(own, through, stop, WRITE_PACE, random));

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use stdx::Random;
 
 const WRITERS: usize = 4;
-const LANES_PER_WRITER: usize = 32;
+const REGISTERS_PER_WRITER: usize = 32;
 const PACE: Duration = Duration::from_micros(100);
 /// Load before a kill: between these, so that kills fall on any moment of a sync, a rotation or a snapshot.
 const LOAD_MS: (u64, u64) = (20, 300);
@@ -57,7 +57,7 @@ fn kills(
     let size = options.nodes;
     let mut cluster = Cluster::formed(&context.binary, &options)?;
     let nodes = cluster.addresses();
-    let registers = Registers::new("restart", WRITERS * LANES_PER_WRITER);
+    let registers = Registers::new("restart", WRITERS * REGISTERS_PER_WRITER);
     let mut restarts = Vec::new();
     let played: Result<()> = registers.under_writes(&nodes, WRITERS, PACE, random, |random| {
         (0..rounds).try_for_each(|_| {

@@ -14,7 +14,7 @@ use stdx::Random;
 
 const NODES: usize = 3;
 const WRITERS: usize = 8;
-const LANES_PER_WRITER: usize = 64;
+const REGISTERS_PER_WRITER: usize = 64;
 const PACE: Duration = Duration::from_micros(300);
 /// Keys that are written once, before all rounds.
 const OLD_KEYS: u64 = 10_000;
@@ -45,7 +45,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let old_keys: Vec<String> = (0..OLD_KEYS).map(|number| format!("old:{number}")).collect();
     let pairs = old_keys.iter().flat_map(|key| [key.as_str(), "v"]);
     connect(&nodes[0])?.command(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>())?;
-    let registers = Registers::new("slow", WRITERS * LANES_PER_WRITER);
+    let registers = Registers::new("slow", WRITERS * REGISTERS_PER_WRITER);
     let mut random = Random::seeded(context.seed);
     let rounds = [Long::Sort, Long::Sleep, Long::Script].into_iter().cycle();
     let played = registers.under_writes(&nodes, WRITERS, PACE, &mut random, |random| {

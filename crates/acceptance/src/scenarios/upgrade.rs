@@ -24,7 +24,7 @@ use stdx::Random;
 const RELEASED: &str = ".tools/released/hypercache";
 const NODES: usize = 3;
 const WRITERS: usize = 4;
-const LANES_PER_WRITER: usize = 64;
+const REGISTERS_PER_WRITER: usize = 64;
 const PACE: Duration = Duration::from_millis(2);
 const POLL: Duration = Duration::from_millis(20);
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -76,7 +76,7 @@ struct Upgrade<'a> {
 impl Upgrade<'_> {
     fn under_load(&mut self, random: &mut Random) -> Result<()> {
         let (nodes, stop) = (self.cluster.addresses(), AtomicBool::new(false));
-        let registers = Registers::new("upgrade", WRITERS * LANES_PER_WRITER);
+        let registers = Registers::new("upgrade", WRITERS * REGISTERS_PER_WRITER);
         std::thread::scope(|scope| {
             for node in &nodes {
                 let (registers, stop, random) = (&registers, &stop, Random::seeded(random.next_u64()));

@@ -27,7 +27,7 @@ const MIB: f64 = 1024.0 * 1024.0;
 
 /// The results of one period of writes.
 #[derive(Default)]
-struct Stretch {
+struct Phase {
     p999_ms: f64,
     max_ms: f64,
     peak_bytes: u64,
@@ -43,8 +43,8 @@ pub(super) fn run(settings: &Settings, servers: &Servers, report: &mut Report) -
     }
     // The machine's own noise is in all results: measure it with a server that does nothing.
     let floor = Running::start(&Target::floor(false)?, SERVER_PROCESSOR, 1)?;
-    let stretches = (0..FLOOR_STRETCHES).map(|_| writes(settings, &floor, settings.keys(KEYS)));
-    let slowest = stretches.map(|stretch| Ok(stretch?.max_ms)).collect::<Result<Vec<f64>>>()?;
+    let phases = (0..FLOOR_STRETCHES).map(|_| writes(settings, &floor, settings.keys(KEYS)));
+    let slowest = phases.map(|phase| Ok(phase?.max_ms)).collect::<Result<Vec<f64>>>()?;
     let slowest: Vec<String> = slowest.iter().map(|ms| format!("{ms:.2}")).collect();
     report.note(format!(
         "no server at all: slowest write {} ms in stretches of {QUIET_SECONDS} s",
@@ -63,12 +63,12 @@ fn measure(settings: &Settings, target: &Target, report: &mut Report) -> Result<
     let before = server.resident()?;
     order(server.address, &["BGSAVE"])?;
     let began = Instant::now();
-    let mut during = Stretch::default();
+    let mut during = Phase::default();
     while persistence_figure(server.address, "rdb_bgsave_in_progress")? != 0 {
-        let stretch = writes(settings, &server, keys)?;
-        during.p999_ms = during.p999_ms.max(stretch.p999_ms);
-        during.max_ms = during.max_ms.max(stretch.max_ms);
-        during.peak_bytes = during.peak_bytes.max(stretch.peak_bytes);
+        let phase = writes(settings, &server, keys)?;
+        during.p999_ms = during.p999_ms.max(phase.p999_ms);
+        during.max_ms = during.max_ms.max(phase.max_ms);
+        during.peak_bytes = during.peak_bytes.max(phase.peak_bytes);
         if began.elapsed() > PATIENCE {
             return Err(format!("{} does not end its save", target.name).into());
         }
@@ -96,7 +96,7 @@ fn measure(settings: &Settings, target: &Target, report: &mut Report) -> Result<
 }
 
 /// Writes at a fixed rate for some seconds, and samples the server's memory meanwhile.
-fn writes(settings: &Settings, server: &Running, keys: u64) -> Result<Stretch> {
+fn writes(settings: &Settings, server: &Running, keys: u64) -> Result<Phase> {
     let mut arguments = words(&["--command", "set", "--connections", CONNECTIONS, "--rate", RATE]);
     arguments.extend(words(&["--keys", &keys.to_string(), "--value-size", &VALUE_BYTES.to_string()]));
     arguments.extend(words(&["--warmup", "0", "--duration", &QUIET_SECONDS.to_string()]));
@@ -114,6 +114,6 @@ fn writes(settings: &Settings, server: &Running, keys: u64) -> Result<Stretch> {
         }
         let found = load.join().map_err(|_| "the thread of the load panicked")??;
         let latency = &found.latency_us;
-        Ok(Stretch { p999_ms: latency.p999 / 1e3, max_ms: latency.max / 1e3, peak_bytes })
+        Ok(Phase { p999_ms: latency.p999 / 1e3, max_ms: latency.max / 1e3, peak_bytes })
     })
 }
