@@ -38,10 +38,10 @@ pub mod loading;
 mod metrics;
 mod node_backend;
 mod page;
-mod places;
 mod respond;
 mod room;
 mod service;
+mod slots;
 mod stream;
 mod top_keys;
 mod value;
@@ -54,8 +54,8 @@ pub use node_backend::{NodeBackend, UsersGate};
 pub use value::{JSON_MARK, TTL_SECONDS_MAX};
 
 use connection::{Activity, Stream};
-use places::Places;
 use process::logging::RateLimit;
+use slots::Slots;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -113,7 +113,7 @@ pub(crate) struct Server {
     pub(crate) clock: Clock,
     pub(crate) node_name: String,
     pub(crate) node_id: String,
-    pub(crate) places: Places,
+    pub(crate) slots: Slots,
     pub(crate) max_body: usize,
     pub(crate) is_local: bool,
     pub(crate) correlations: correlation::Source,
@@ -166,7 +166,7 @@ pub async fn serve(
         clock: state.clock,
         node_name: state.node_name,
         node_id: state.node_id,
-        places: Places::new(state.connections_max),
+        slots: Slots::new(state.connections_max),
         max_body: state.max_body,
         is_local: state.is_local,
         correlations: correlation::Source::new(),
@@ -204,7 +204,7 @@ pub async fn serve(
         }
     }
     drop(listener);
-    if !server.places.all_left(DRAIN_MAX).await {
+    if !server.slots.all_left(DRAIN_MAX).await {
         let left = server.counts.open.load(Ordering::Relaxed);
         info!(left, "HTTP requests in progress were cut off");
     }
@@ -213,7 +213,7 @@ pub async fn serve(
 
 fn admit(server: &Arc<Server>, mut stream: impl Stream, peer: SocketAddr) {
     let activity = Arc::new(Activity::of(peer.ip()));
-    if !server.places.admit(&activity) {
+    if !server.slots.admit(&activity) {
         server.counts.refused.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {
             // The send buffer is empty, so this write does not wait for the client.
@@ -226,8 +226,8 @@ fn admit(server: &Arc<Server>, mut stream: impl Stream, peer: SocketAddr) {
     server.counts.accepted.fetch_add(1, Ordering::Relaxed);
     let server = Arc::clone(server);
     tokio::spawn(async move {
-        if let Some(place) = server.places.wait().await {
-            connection::drive(server, stream, activity, place).await;
+        if let Some(slot) = server.slots.wait().await {
+            connection::drive(server, stream, activity, slot).await;
         }
     });
 }

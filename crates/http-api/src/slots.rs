@@ -18,19 +18,19 @@ const LEAVING_MAX: Duration = Duration::from_secs(1);
 const ENDED_MAX: usize = 64;
 
 /// The connection slots, and the connections that hold them.
-pub(crate) struct Places {
+pub(crate) struct Slots {
     free: Arc<Semaphore>,
     max: u32,
     /// In the order in which they came.
     taken: Mutex<VecDeque<Weak<Activity>>>,
 }
 
-impl Places {
-    pub(super) fn new(max: u32) -> Places {
-        Places { free: Arc::new(Semaphore::new(max as usize)), max, taken: Mutex::default() }
+impl Slots {
+    pub(super) fn new(max: u32) -> Slots {
+        Slots { free: Arc::new(Semaphore::new(max as usize)), max, taken: Mutex::default() }
     }
 
-    /// Admits a connection; false if busy connections hold all slots. Call [`Places::wait`] next.
+    /// Admits a connection; false if busy connections hold all slots. Call [`Slots::wait`] next.
     pub(super) fn admit(&self, newcomer: &Arc<Activity>) -> bool {
         let mut taken = self.taken.lock();
         let free = self.free.available_permits();
@@ -75,32 +75,32 @@ mod tests {
 
     #[test]
     fn who_has_left_is_forgotten() {
-        let places = Places::new(10);
+        let slots = Slots::new(10);
         for _ in 0..1_000 {
-            assert!(places.admit(&Arc::new(Activity::of(IpAddr::V4(Ipv4Addr::LOCALHOST)))));
+            assert!(slots.admit(&Arc::new(Activity::of(IpAddr::V4(Ipv4Addr::LOCALHOST)))));
         }
-        assert!(places.taken.lock().len() <= ENDED_MAX + 1);
+        assert!(slots.taken.lock().len() <= ENDED_MAX + 1);
     }
 
     #[test]
     fn who_is_idle_makes_room_and_who_is_busy_does_not() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-        let places = Places::new(2);
+        let slots = Slots::new(2);
         let activity = || Arc::new(Activity::of(IpAddr::V4(Ipv4Addr::LOCALHOST)));
         let (busy, idle, next, last) = (activity(), activity(), activity(), activity());
         let (request, mut held) = (busy.begin(), Vec::new());
         for one in [&busy, &idle] {
-            assert!(places.admit(one));
-            held.push(runtime.block_on(places.wait()).expect("a free place"));
+            assert!(slots.admit(one));
+            held.push(runtime.block_on(slots.wait()).expect("a free slot"));
         }
-        assert!(places.admit(&next));
+        assert!(slots.admit(&next));
         runtime.block_on(idle.told_to_leave());
         held.pop();
-        held.push(runtime.block_on(places.wait()).expect("the place of the idle one"));
+        held.push(runtime.block_on(slots.wait()).expect("the slot of the idle one"));
         let second = next.begin();
-        assert!(!places.admit(&last), "all are busy");
+        assert!(!slots.admit(&last), "all are busy");
         drop(request);
-        assert!(places.admit(&last));
+        assert!(slots.admit(&last));
         runtime.block_on(busy.told_to_leave());
         drop(second);
     }
