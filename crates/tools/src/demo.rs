@@ -89,10 +89,10 @@ fn play(count: usize, once: bool, screen: &mut Screen) -> Result<bool> {
         screen.line(&format!("  note: {note}"));
     }
     nodes.start_all()?;
-    match nodes.wait_until_whole(nodes::FORM_LIMIT) {
+    match nodes.wait_until_healthy(nodes::FORM_LIMIT) {
         Ok(()) => {}
         Err(_) if watch.is_stopped() => return Ok(false),
-        Err(why) => bail!("the cluster did not form: {why:#}\n{}", nodes.last_words()),
+        Err(why) => bail!("the cluster did not form: {why:#}\n{}", nodes.log_tails()),
     }
     let millis = watch.clock.mono().since(start).as_millis();
     screen.line(&format!("Formed a cluster of {count} in {millis} ms\n"));

@@ -19,7 +19,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a node may take to shut down cleanly before it is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(3);
 /// How many lines of a node's log are shown when something fails.
-const LAST_WORDS_LINES: usize = 8;
+const LOG_TAIL_LINES: usize = 8;
 /// Most attempts to find a free port that the demo has not given out yet.
 const PORT_ATTEMPTS_MAX: usize = 100;
 
@@ -188,17 +188,17 @@ impl Nodes {
     }
 
     /// Waits until every node sees all the others up, is ready, and every partition has its replicas in sync.
-    pub(super) fn wait_until_whole(&mut self, limit: Duration) -> Result<()> {
+    pub(super) fn wait_until_healthy(&mut self, limit: Duration) -> Result<()> {
         let watch = self.watch.clone();
         let whole = watch.until(limit, || match self.reap().first() {
             // Do not wait for a process that has exited; the reason is in its log.
             Some(name) => Ok(Err(anyhow!("{name} has ended"))),
-            None => self.check_whole().map(Ok),
+            None => self.check_healthy().map(Ok),
         });
         whole.and_then(|whole| whole)
     }
 
-    fn check_whole(&self) -> Result<()> {
+    fn check_healthy(&self) -> Result<()> {
         for node in &self.nodes {
             ensure!(node.child.is_some(), "{} is not running", node.name);
             check_view(&node.client(), self.nodes.len()).map_err(|why| anyhow!("{}: {why}", node.name))?;
@@ -221,7 +221,7 @@ impl Nodes {
     }
 
     /// The end of every node's log, for the user to see what went wrong.
-    pub(super) fn last_words(&self) -> String {
+    pub(super) fn log_tails(&self) -> String {
         let mut words = String::new();
         for node in &self.nodes {
             words += &format!("--- {}\n", node.name);
@@ -298,7 +298,7 @@ fn choose_port(wanted: u16, taken: &[u16]) -> Result<u16> {
 fn last_lines(path: &Path) -> String {
     let text = fs::read_to_string(path).unwrap_or_else(|error| format!("no log: {error}"));
     let lines: Vec<&str> = text.lines().collect();
-    let tail = lines.get(lines.len().saturating_sub(LAST_WORDS_LINES)..).unwrap_or_default();
+    let tail = lines.get(lines.len().saturating_sub(LOG_TAIL_LINES)..).unwrap_or_default();
     tail.iter().map(|line| format!("  {line}\n")).collect()
 }
 

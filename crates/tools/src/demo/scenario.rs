@@ -188,7 +188,7 @@ impl<'a> Scenario<'a> {
         let victim = self.killed.context("no node was killed")?;
         let start = self.watch.clock.mono();
         self.nodes.restart(victim)?;
-        self.nodes.wait_until_whole(REJOIN_LIMIT)?;
+        self.nodes.wait_until_healthy(REJOIN_LIMIT)?;
         let millis = self.watch.clock.mono().since(start).as_millis();
         let node = self.nodes.at(victim);
         expect(get(node, ORDERS_KEY)?, Some(json!("kept on")))?;

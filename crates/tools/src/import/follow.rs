@@ -10,11 +10,11 @@
 //! of that one command ends the import.
 
 use super::address::Address;
-use super::deadlines::{Delay, Walk};
-use super::link::{Link, LinkError, SILENCE_MAX, words_of};
+use super::link::{Link, LinkError, SILENCE_MAX, arguments_of};
 use super::primary::{Primary, offset_of};
 use super::progress::{Progress, bytes};
 use super::target::{Failed, Refusals, TargetConnection};
+use super::ttls::{Delay, RestoreScan};
 use anyhow::{Context, Result, bail};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,25 +22,25 @@ use std::time::Duration;
 use stdx::{Clock, Mono};
 
 /// How long to wait for commands before doing other work.
-const PATIENCE: Duration = Duration::from_millis(50);
+const READ_TIMEOUT: Duration = Duration::from_millis(50);
 /// The shorter wait that applies while other work is pending.
-const PATIENCE_BUSY: Duration = Duration::from_millis(1);
+const READ_TIMEOUT_BUSY: Duration = Duration::from_millis(1);
 
 /// How far the target has caught up.
 enum Stage {
     /// Lagging: TTLs are suspended.
     Behind(Delay),
     /// The real expiry times are being restored.
-    Walking(Walk),
+    Restoring(RestoreScan),
     /// Less than a second behind.
-    Level,
+    CaughtUp,
 }
 
 /// Applies a source's replication stream to the target.
 pub(super) struct Follower<'a> {
     primary: Primary,
     /// A separate connection for querying the source's offset.
-    asker: Link,
+    offset_link: Link,
     connection: TargetConnection,
     stage: Stage,
     target: &'a Address,
@@ -73,7 +73,7 @@ impl<'a> Follower<'a> {
         let offset = primary.offset;
         let mut follower = Follower {
             primary,
-            asker: Link::connect(source)?,
+            offset_link: Link::connect(source)?,
             connection: TargetConnection::connect(target)?,
             stage: Stage::Behind(delay),
             target,
@@ -89,7 +89,7 @@ impl<'a> Follower<'a> {
             heard: clock.mono(),
             clock,
         };
-        follower.primary.link.set_patience(PATIENCE)?;
+        follower.primary.link.set_read_timeout(READ_TIMEOUT)?;
         // A diskless source waits for this before it sends commands.
         follower.primary.acknowledge(offset)?;
         Ok(follower)
@@ -99,25 +99,25 @@ impl<'a> Follower<'a> {
     ///
     /// # Errors
     /// When a connection is lost, or `stop` is set before the target has caught up.
-    pub(super) fn run(&mut self, stop: &Arc<AtomicBool>, level: &mut dyn FnMut()) -> Result<u64> {
+    pub(super) fn run(&mut self, stop: &Arc<AtomicBool>, on_caught_up: &mut dyn FnMut()) -> Result<u64> {
         let mut progress = Progress::begin();
         let mut end = None;
         loop {
             self.forward()?;
-            if let Stage::Walking(walk) = &mut self.stage
-                && walk.step()?
+            if let Stage::Restoring(scan) = &mut self.stage
+                && scan.step()?
             {
-                self.stage = Stage::Level;
-                self.primary.link.set_patience(PATIENCE)?;
+                self.stage = Stage::CaughtUp;
+                self.primary.link.set_read_timeout(READ_TIMEOUT)?;
                 progress.end_line();
-                level();
+                on_caught_up();
             }
             if end.is_none() && stop.load(Ordering::Relaxed) {
-                if !matches!(self.stage, Stage::Level) {
+                if !matches!(self.stage, Stage::CaughtUp) {
                     progress.end_line();
                     bail!("interrupted before the target had caught up");
                 }
-                end = Some(offset_of(&mut self.asker)?);
+                end = Some(offset_of(&mut self.offset_link)?);
             }
             if end.is_some_and(|end| self.done >= end) {
                 self.primary.acknowledge(self.done)?;
@@ -135,11 +135,11 @@ impl<'a> Follower<'a> {
     /// Acknowledges, and returns how many bytes the source is ahead.
     fn look_at_source(&mut self) -> Result<u64> {
         self.primary.acknowledge(self.done)?;
-        let source = offset_of(&mut self.asker)?;
-        let is_level = self.source_before.replace(source).is_some_and(|before| self.done >= before);
-        if let (true, Stage::Behind(delay)) = (is_level, &self.stage) {
-            self.stage = Stage::Walking(Walk::begin(self.target, *delay, self.databases)?);
-            self.primary.link.set_patience(PATIENCE_BUSY)?;
+        let source = offset_of(&mut self.offset_link)?;
+        let has_caught_up = self.source_before.replace(source).is_some_and(|before| self.done >= before);
+        if let (true, Stage::Behind(delay)) = (has_caught_up, &self.stage) {
+            self.stage = Stage::Restoring(RestoreScan::begin(self.target, *delay, self.databases)?);
+            self.primary.link.set_read_timeout(READ_TIMEOUT_BUSY)?;
         }
         Ok(source.saturating_sub(self.done))
     }
@@ -151,9 +151,9 @@ impl<'a> Follower<'a> {
         } else if self.clock.mono().since(self.heard) > SILENCE_MAX {
             return Err(LinkError::Silent(self.primary.link.name().to_owned()).into());
         }
-        while let Some(command) = self.primary.link.frame_at_hand()? {
+        while let Some(command) = self.primary.link.buffered_frame()? {
             self.taken += command.len() as u64;
-            let words = words_of(command);
+            let words = arguments_of(command);
             let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
             match name.as_slice() {
                 b"PING" => continue,
@@ -170,18 +170,18 @@ impl<'a> Follower<'a> {
             }
             let delay = match &mut self.stage {
                 Stage::Behind(delay) => *delay,
-                Stage::Walking(walk) => {
+                Stage::Restoring(scan) => {
                     let changes_place =
                         matches!(name.as_slice(), b"RENAME" | b"RENAMENX" | b"COPY" | b"MOVE");
                     if let (true, Some(key)) = (changes_place, words.get(1)) {
-                        walk.correct_one(self.db, key)?;
+                        scan.correct_one(self.db, key)?;
                     }
                     if name == b"SWAPDB" {
-                        walk.begin_again();
+                        scan.begin_again();
                     }
                     Delay::MARGIN
                 }
-                Stage::Level => Delay::MARGIN,
+                Stage::CaughtUp => Delay::MARGIN,
             };
             match delay.of_command(&words) {
                 Some(changed) => self.connection.push(&changed),
@@ -212,7 +212,7 @@ impl<'a> Follower<'a> {
 
     fn note(&mut self, failed: &Failed) -> Result<()> {
         let target = self.connection.link.name();
-        if failed.is_for_now() {
+        if failed.is_temporary() {
             bail!("{target} could not execute a command of the source: {}", failed.error);
         }
         failed.note(target, self.refusals)

@@ -155,7 +155,7 @@ impl Link {
     ///
     /// # Errors
     /// When the buffered bytes are not valid RESP.
-    pub(super) fn frame_at_hand(&mut self) -> Result<Option<&[u8]>, LinkError> {
+    pub(super) fn buffered_frame(&mut self) -> Result<Option<&[u8]>, LinkError> {
         Ok(self.has_frame()?.then(|| self.current_frame()))
     }
 
@@ -192,8 +192,8 @@ impl Link {
     ///
     /// # Errors
     /// When the connection is lost.
-    pub(super) fn set_patience(&mut self, patience: Duration) -> Result<(), LinkError> {
-        self.stream.socket().set_read_timeout(Some(patience)).map_err(|error| self.lost(error))
+    pub(super) fn set_read_timeout(&mut self, timeout: Duration) -> Result<(), LinkError> {
+        self.stream.socket().set_read_timeout(Some(timeout)).map_err(|error| self.lost(error))
     }
 
     /// Reads what has arrived, at least a byte.
@@ -252,7 +252,7 @@ impl BufRead for Link {
 }
 
 /// The arguments of an encoded command.
-pub(super) fn words_of(mut command: &[u8]) -> Vec<&[u8]> {
+pub(super) fn arguments_of(mut command: &[u8]) -> Vec<&[u8]> {
     let mut words = Vec::new();
     while let Ok(Some((item, length))) = protocol::item(command) {
         if let protocol::Item::Bulk { bytes, .. } = item {

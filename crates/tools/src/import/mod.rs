@@ -14,7 +14,6 @@
 
 mod address;
 pub mod command;
-mod deadlines;
 mod follow;
 mod link;
 mod primary;
@@ -22,11 +21,11 @@ mod progress;
 mod scan;
 mod stream;
 mod target;
+mod ttls;
 
 use address::Address;
 use anyhow::{Context, Result, anyhow, bail};
 use commands::generic::payload::{RdbReader, Record};
-use deadlines::Delay;
 use follow::Follower;
 use link::Link;
 use primary::Primary;
@@ -38,6 +37,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use stdx::Clock;
 use target::Target;
+use ttls::Delay;
 
 /// Bytes of a file that are read at once.
 const READ_BYTES: usize = 1024 * 1024;
@@ -154,7 +154,7 @@ struct Import {
 }
 
 impl Import {
-    fn make_room(&mut self, target: &mut Target) -> Result<()> {
+    fn flush_once(&mut self, target: &mut Target) -> Result<()> {
         if std::mem::take(&mut self.must_flush) { target.flush() } else { Ok(()) }
     }
 
@@ -181,7 +181,7 @@ impl Import {
             Source::Scan(address) => {
                 let mut source = Link::connect(address)?;
                 target.must_differ_from(&mut source)?;
-                self.make_room(target)?;
+                self.flush_once(target)?;
                 scan::scan(&mut source, target, progress)?;
                 Ok(None)
             }
@@ -211,11 +211,11 @@ impl Import {
         loop {
             let record =
                 reader.next_record().map_err(|error| anyhow!("the snapshot cannot be read: {error}"))?;
-            self.make_room(target)?;
+            self.flush_once(target)?;
             match record {
                 Record::Key { db, key, expire_at, code, value } => {
                     let deadline = match (expire_at, self.delay) {
-                        (Some(deadline), Some(delay)) => delay.put_off(deadline),
+                        (Some(deadline), Some(delay)) => delay.postpone(deadline),
                         (Some(deadline), None) if deadline <= now => {
                             self.expired += 1;
                             continue;

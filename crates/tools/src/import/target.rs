@@ -5,7 +5,7 @@
 //! failed temporarily are resent, and rejected ones are reported.
 
 use super::address::Address;
-use super::link::{Link, error_in, words_of};
+use super::link::{Link, arguments_of, error_in};
 use anyhow::{Context, Result, anyhow, bail};
 use commands::generic::payload::payload_of;
 use protocol::Value;
@@ -21,7 +21,7 @@ const BATCH_COMMANDS: usize = 1_000;
 /// Larger values are sent in place, without being copied into a batch.
 const COPIED_BYTES_MAX: usize = 64 * 1024;
 /// How long a server may be unavailable, and the interval between retries.
-const UNABLE_MAX: Duration = Duration::from_secs(30);
+const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Maximum number of rejections that are listed; the others are only counted.
 const NAMED_MAX: usize = 100;
@@ -31,9 +31,9 @@ const SHOWN_BYTES_MAX: usize = 200;
 const NO_CONNECTION: &str = "there is no connection to the target";
 
 /// Temporary errors: the command may be retried.
-const UNABLE: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "BUSY "];
+const TEMPORARY_ERRORS: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "BUSY "];
 /// Errors that every further command would get as well, and advice for each.
-const HOPELESS: &[(&str, &str)] = &[
+const FATAL_ERRORS: &[(&str, &str)] = &[
     ("OOM", "it has too little memory: raise its maxmemory"),
     ("MOVED", "it redirects clients to other nodes: set its `redirect` directive to `no` during the import"),
     ("NOAUTH", "it requires a password: use --requirepass"),
@@ -73,8 +73,8 @@ pub(super) struct Failed {
 
 impl Failed {
     /// Whether a retry may succeed.
-    pub(super) fn is_for_now(&self) -> bool {
-        UNABLE.iter().any(|word| self.error.starts_with(word))
+    pub(super) fn is_temporary(&self) -> bool {
+        TEMPORARY_ERRORS.iter().any(|word| self.error.starts_with(word))
     }
 
     /// Records the command as rejected.
@@ -82,10 +82,10 @@ impl Failed {
     /// # Errors
     /// When every further command would fail as well.
     pub(super) fn note(&self, server: &str, refusals: &mut Refusals) -> Result<()> {
-        if let Some((_, advice)) = HOPELESS.iter().find(|(word, _)| self.error.starts_with(word)) {
+        if let Some((_, advice)) = FATAL_ERRORS.iter().find(|(word, _)| self.error.starts_with(word)) {
             bail!("{server} answers {}: {advice}", self.error);
         }
-        let words = words_of(&self.command);
+        let words = arguments_of(&self.command);
         refusals.add(words.get(..2).unwrap_or(&words), &self.error);
         Ok(())
     }
@@ -159,11 +159,11 @@ impl TargetConnection {
         let began = clock.mono();
         loop {
             let (again, refused): (Vec<_>, Vec<_>) =
-                self.collect()?.into_iter().partition(Failed::is_for_now);
+                self.collect()?.into_iter().partition(Failed::is_temporary);
             refused.iter().try_for_each(|failed| failed.note(&name, refusals))?;
             let Some(first) = again.first() else { return Ok(()) };
-            if clock.mono().since(began) > UNABLE_MAX {
-                bail!("{name} has been unable to serve for {UNABLE_MAX:?}: {}", first.error);
+            if clock.mono().since(began) > UNAVAILABLE_MAX {
+                bail!("{name} has been unable to serve for {UNAVAILABLE_MAX:?}: {}", first.error);
             }
             sleep(PAUSE);
             again.iter().for_each(|failed| self.push(&failed.command));
@@ -305,7 +305,7 @@ impl Target {
             let mut command = Vec::new();
             protocol::encode_command(&mut command, &[b"RESTORE", key]);
             let failed = Failed { command, error };
-            if !failed.is_for_now() || clock.mono().since(began) > UNABLE_MAX {
+            if !failed.is_temporary() || clock.mono().since(began) > UNAVAILABLE_MAX {
                 return failed.note(connection.link.name(), &mut self.refusals);
             }
             sleep(PAUSE);

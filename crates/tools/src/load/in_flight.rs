@@ -159,14 +159,14 @@ impl<'a> InFlight<'a> {
             let Some(first) = connection.sent.front_mut() else {
                 return Err(WireError::Protocol("the server sent more replies than it got requests"));
             };
-            let booked = replies.min(first.count);
+            let matched = replies.min(first.count);
             // Not by send time: a request that a stall delayed past the end of the warm-up must be counted.
             if now >= self.measure_from {
                 let latency = u64::try_from(now.since(first.at).as_nanos()).unwrap_or(u64::MAX);
-                self.tally.latencies.saturating_record_n(latency, booked);
+                self.tally.latencies.saturating_record_n(latency, matched);
             }
-            first.count -= booked;
-            replies -= booked;
+            first.count -= matched;
+            replies -= matched;
             if first.count == 0 {
                 connection.sent.pop_front();
             }

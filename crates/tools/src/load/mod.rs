@@ -162,7 +162,7 @@ fn measure(options: &Options) -> Result<Report> {
             options,
             templates: &templates,
         };
-        let tally = stretch(&plan, &streams, &clock)?;
+        let tally = run_phase(&plan, &streams, &clock)?;
         let (errors, keys) = (tally.errors, options.keys);
         ensure!(errors == 0, "{errors} of {keys} keys could not be written{}", tally.first_error());
     }
@@ -177,11 +177,11 @@ fn measure(options: &Options) -> Result<Report> {
         options,
         templates: &templates,
     };
-    Ok(Report::new(options, stretch(&plan, &streams, &clock)?))
+    Ok(Report::new(options, run_phase(&plan, &streams, &clock)?))
 }
 
 /// Runs one phase of load on all threads and sums their counts.
-fn stretch(plan: &Plan<'_>, streams: &[TcpStream], clock: &Clock) -> Result<Tally> {
+fn run_phase(plan: &Plan<'_>, streams: &[TcpStream], clock: &Clock) -> Result<Tally> {
     let threads = plan.options.threads.min(streams.len()).max(1);
     let barrier = Barrier::new(threads);
     let mut drivers = Vec::with_capacity(threads);

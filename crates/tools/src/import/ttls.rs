@@ -20,7 +20,7 @@ const CENTURY_MS: u64 = 100 * 365 * 24 * 3600 * 1000;
 /// Concurrent imports into one target (one per primary of a cluster) must use different offsets.
 const CENTURIES: u64 = 1000;
 /// Keys per SCAN call.
-const WALK_KEYS: &str = "1000";
+const SCAN_KEYS: &str = "1000";
 
 /// Added to every expiry time once the target has caught up.
 const MARGIN_MS: u64 = 2_000;
@@ -39,7 +39,7 @@ impl Delay {
     }
 
     /// The expiry time to write instead of this one. One that is a century away needs no offset.
-    pub(super) fn put_off(self, deadline: u64) -> u64 {
+    pub(super) fn postpone(self, deadline: u64) -> u64 {
         if deadline < CENTURY_MS { deadline + self.0 } else { deadline }
     }
 
@@ -51,9 +51,9 @@ impl Delay {
     /// The command with the offset added to its expiry time or TTL; `None` if it has neither. Works for
     /// relative and absolute times, in seconds or milliseconds.
     pub(super) fn of_command(self, words: &[&[u8]]) -> Option<Vec<u8>> {
-        let (at, unit_ms) = place_of_deadline(words)?;
+        let (at, unit_ms) = expiry_argument(words)?;
         let number = words.get(at).and_then(|word| protocol::parse_i64(word)).filter(|number| *number > 0)?;
-        let number = self.put_off(number.unsigned_abs().saturating_mul(unit_ms)) / unit_ms;
+        let number = self.postpone(number.unsigned_abs().saturating_mul(unit_ms)) / unit_ms;
         let number = number.to_string();
         let mut words = words.to_vec();
         *words.get_mut(at)? = number.as_bytes();
@@ -64,7 +64,7 @@ impl Delay {
 }
 
 /// The index of the argument that is an expiry time or a TTL, and its unit.
-fn place_of_deadline(words: &[&[u8]]) -> Option<(usize, u64)> {
+fn expiry_argument(words: &[&[u8]]) -> Option<(usize, u64)> {
     let options_from = match words.first()?.to_ascii_uppercase().as_slice() {
         b"PEXPIREAT" | b"PEXPIRE" | b"PSETEX" | b"RESTORE" => return Some((2, 1)),
         b"EXPIREAT" | b"EXPIRE" | b"SETEX" => return Some((2, 1000)),
@@ -82,7 +82,7 @@ fn place_of_deadline(words: &[&[u8]]) -> Option<(usize, u64)> {
 }
 
 /// The scan of all keys that restores the real expiry times.
-pub(super) struct Walk {
+pub(super) struct RestoreScan {
     link: Link,
     delay: Delay,
     databases: usize,
@@ -90,10 +90,10 @@ pub(super) struct Walk {
     cursor: Vec<u8>,
 }
 
-impl Walk {
+impl RestoreScan {
     /// Starts at the first key.
-    pub(super) fn begin(address: &Address, delay: Delay, databases: usize) -> Result<Walk> {
-        Ok(Walk { link: Link::connect(address)?, delay, databases, db: 0, cursor: b"0".to_vec() })
+    pub(super) fn begin(address: &Address, delay: Delay, databases: usize) -> Result<RestoreScan> {
+        Ok(RestoreScan { link: Link::connect(address)?, delay, databases, db: 0, cursor: b"0".to_vec() })
     }
 
     /// Restarts the scan, because databases were swapped.
@@ -110,7 +110,7 @@ impl Walk {
             return Ok(true);
         }
         self.link.ask(&["SELECT", &self.db.to_string()])?;
-        let words = [&b"SCAN"[..], &self.cursor, b"COUNT", WALK_KEYS.as_bytes()];
+        let words = [&b"SCAN"[..], &self.cursor, b"COUNT", SCAN_KEYS.as_bytes()];
         let Value::Array(answer) = self.link.ask(&words)? else { return Err(self.unexpected("SCAN")) };
         let [Value::Bulk(cursor), Value::Array(keys)] = answer.as_slice() else {
             return Err(self.unexpected("SCAN"));
@@ -127,7 +127,7 @@ impl Walk {
     /// Restores the expiry time of a key that is about to be renamed or moved, so the scan might miss it.
     ///
     /// # Errors
-    /// As for [`Walk::step`].
+    /// As for [`RestoreScan::step`].
     pub(super) fn correct_one(&mut self, db: usize, key: &[u8]) -> Result<()> {
         self.link.ask(&["SELECT", &db.to_string()])?;
         self.correct(&[key])
@@ -145,7 +145,7 @@ impl Walk {
             };
             if let Some(right) = u64::try_from(deadline).ok().and_then(|deadline| self.delay.right(deadline))
             {
-                let right = Delay::MARGIN.put_off(right);
+                let right = Delay::MARGIN.postpone(right);
                 protocol::encode_command(&mut commands, &[b"PEXPIREAT", *key, right.to_string().as_bytes()]);
                 wrong += 1;
             }
@@ -170,12 +170,12 @@ mod tests {
     fn deadlines_are_put_off_and_told_again() {
         let delay = Delay(5 * CENTURY_MS);
         for deadline in [1, 1_800_000_000_000] {
-            assert_eq!(delay.right(delay.put_off(deadline)), Some(deadline));
+            assert_eq!(delay.right(delay.postpone(deadline)), Some(deadline));
             assert_eq!(delay.right(deadline), None);
-            assert_eq!(Delay(6 * CENTURY_MS).right(delay.put_off(deadline)), None);
-            assert_eq!(Delay(4 * CENTURY_MS).right(delay.put_off(deadline)), None);
+            assert_eq!(Delay(6 * CENTURY_MS).right(delay.postpone(deadline)), None);
+            assert_eq!(Delay(4 * CENTURY_MS).right(delay.postpone(deadline)), None);
         }
-        assert_eq!(delay.put_off(CENTURY_MS), CENTURY_MS);
+        assert_eq!(delay.postpone(CENTURY_MS), CENTURY_MS);
     }
 
     #[test]
@@ -183,7 +183,7 @@ mod tests {
         let check = |command: &str, expected: &str| {
             let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
             let changed = Delay(5_000).of_command(&words).map(|changed| {
-                let words = super::super::link::words_of(&changed).join(&b' ');
+                let words = super::super::link::arguments_of(&changed).join(&b' ');
                 String::from_utf8(words).expect("it was text")
             });
             assert_eq!(changed.unwrap_or_default(), expected, "{command}");
