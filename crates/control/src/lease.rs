@@ -12,7 +12,7 @@ use stdx::{MapVersion, Mono, NodeId, planted};
 use tokio::time::{sleep, timeout};
 
 use super::core::Core;
-use super::follow;
+use super::map_changes;
 use super::plane::TURN_MAX;
 use super::rpc::{Answer, Request};
 
@@ -37,7 +37,7 @@ pub(super) async fn run(core: Arc<Core>) {
 
 async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
     let mut maps = core.raft.watch();
-    let mut follower = follow::Follower::default();
+    let mut follower = map_changes::Follower::default();
     let mut is_admitted = false;
     loop {
         let map: Arc<ClusterMap> = Arc::clone(&maps.borrow_and_update());

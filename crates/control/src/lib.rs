@@ -17,14 +17,12 @@
 //!
 //! Must not know values or HTTP routes.
 
-mod agree;
 mod cloned_dir;
 mod coordinate;
 mod core;
 pub mod disk;
 mod error;
 mod events;
-mod follow;
 mod gossip;
 pub mod hex;
 mod join;
@@ -33,6 +31,8 @@ mod leader;
 mod lease;
 mod leave;
 mod link;
+mod map_changes;
+mod metadata;
 mod plane;
 mod recover;
 mod relay;

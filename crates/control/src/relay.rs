@@ -123,7 +123,7 @@ impl Core {
             if left.is_zero() {
                 break;
             }
-            let answer = match self.whom_to_ask(named.take(), attempt) {
+            let answer = match self.next_to_ask(named.take(), attempt) {
                 None => None,
                 Some(who) if who.node == self.me.node => {
                     Some(self.serve(self.myself(), request.clone()).await)
@@ -161,7 +161,7 @@ impl Core {
     }
 
     /// The leader if one is named or known; on every other attempt another node that may know more.
-    fn whom_to_ask(&self, named: Option<Whereabouts>, attempt: usize) -> Option<Whereabouts> {
+    fn next_to_ask(&self, named: Option<Whereabouts>, attempt: usize) -> Option<Whereabouts> {
         if named.is_some() {
             return named;
         }

@@ -66,7 +66,7 @@ impl SeedBook {
 
     /// The next finished look-up.
     pub(super) async fn resolved(&mut self) -> Resolved {
-        self.finds.recv().await.expect("this book holds a sender")
+        self.finds.recv().await.expect("this resolver holds a sender")
     }
 
     /// Joins the addresses that a look-up found.
@@ -112,7 +112,7 @@ impl SeedBook {
                 tokio::spawn(async move {
                     let addresses = lookup_host((at.host.as_str(), at.port)).await;
                     let addresses = addresses.map(|found| found.take(ADDRESSES_MAX).collect());
-                    // Fails only once the book is gone.
+                    // Fails only once the resolver is gone.
                     let _ = found.send((index, addresses)).await;
                 });
             }
