@@ -44,10 +44,10 @@ const BACKLOG: i32 = 511;
 const PORT_TRIES: usize = 50;
 const PORT_PAUSE: Duration = Duration::from_millis(20);
 /// Timeout for notifying the cluster of the shutdown.
-const GOODBYE_MAX: Duration = Duration::from_secs(2);
+const SHUTDOWN_NOTICE_MAX: Duration = Duration::from_secs(2);
 /// How long a stopping process waits for its clients to take their replies, and the polling interval.
-const SEE_OFF_MAX: Duration = Duration::from_secs(2);
-const SEE_OFF_PERIOD: Duration = Duration::from_millis(2);
+const DRAIN_MAX: Duration = Duration::from_secs(2);
+const DRAIN_PERIOD: Duration = Duration::from_millis(2);
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
@@ -183,7 +183,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
             // Hand over first, so that other nodes execute the clients' commands from now on.
             stopping_control.hand_over_all().await;
             close_http.send_replace(true);
-            if tokio::time::timeout(SEE_OFF_MAX, see_off(&threads.handle(), tls.as_deref(), &http_done))
+            if tokio::time::timeout(DRAIN_MAX, drain_clients(&threads.handle(), tls.as_deref(), &http_done))
                 .await
                 .is_err()
             {
@@ -219,10 +219,11 @@ fn load(
 ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
     let progress = Arc::clone(persistence);
     let progress = move || progress.loaded_bytes();
-    let door = runtime.spawn(http_api::loading::serve(listener.try_clone()?, node_name.to_owned(), progress));
+    let loading_server =
+        runtime.spawn(http_api::loading::serve(listener.try_clone()?, node_name.to_owned(), progress));
     let loaded = persistence.start(is_only_here, no_cluster);
-    door.abort();
-    if let Ok(Err(error)) = runtime.block_on(door) {
+    loading_server.abort();
+    if let Ok(Err(error)) = runtime.block_on(loading_server) {
         tracing::error!(%error, "HTTP while loading");
     }
     loaded
@@ -251,7 +252,7 @@ fn drive_control(
         runtime.block_on(async {
             // An error means that the sender is gone, which is the end as well.
             let _ended = may_end.wait_for(|end| *end).await;
-            if tokio::time::timeout(GOODBYE_MAX, control.shutdown()).await.is_err() {
+            if tokio::time::timeout(SHUTDOWN_NOTICE_MAX, control.shutdown()).await.is_err() {
                 tracing::warn!("shutdown notice timed out; peers will notice");
             }
         });
@@ -260,13 +261,13 @@ fn drive_control(
 }
 
 /// Drains the clients: serves what they have already sent, until all are gone.
-async fn see_off(threads: &io::Handle, tls: Option<&Tls>, http: &JoinHandle<std::io::Result<()>>) {
+async fn drain_clients(threads: &io::Handle, tls: Option<&Tls>, http: &JoinHandle<std::io::Result<()>>) {
     threads.see_off_clients();
-    let is_shaking = || tls.is_some_and(|tls| tls.shaking() > 0);
+    let has_handshakes = || tls.is_some_and(|tls| tls.handshakes() > 0);
     // At least once: a client may have been accepted a moment ago.
-    tokio::time::sleep(SEE_OFF_PERIOD).await;
-    while threads.see_off_clients() > 0 || !http.is_finished() || is_shaking() {
-        tokio::time::sleep(SEE_OFF_PERIOD).await;
+    tokio::time::sleep(DRAIN_PERIOD).await;
+    while threads.see_off_clients() > 0 || !http.is_finished() || has_handshakes() {
+        tokio::time::sleep(DRAIN_PERIOD).await;
     }
 }
 
@@ -326,7 +327,7 @@ fn announce(config: &Config, ports: Ports) {
 
 fn bind(config: &Config) -> Result<Bound, AnyError> {
     let open = |directive, what, port| {
-        patiently(|| listen(config.bind, port)).map_err(|e| taken(directive, what, port, config.bind, &e))
+        retry_in_use(|| listen(config.bind, port)).map_err(|e| taken(directive, what, port, config.bind, &e))
     };
     let open_some =
         |directive, what, port: Option<u16>| port.map(|port| open(directive, what, port)).transpose();
@@ -337,7 +338,7 @@ fn bind(config: &Config) -> Result<Bound, AnyError> {
         open_some("tls-port", "TLS", config.tls_port)?,
         open_some("https-port", "HTTPS", config.https_port)?,
     ];
-    let gossip = patiently(|| UdpSocket::bind((config.bind, config.gossip_port)))
+    let gossip = retry_in_use(|| UdpSocket::bind((config.bind, config.gossip_port)))
         .map_err(|e| taken("gossip-port", "gossip", config.gossip_port, config.bind, &e))?;
     let ports = Ports {
         resp: match &resp {
@@ -352,7 +353,7 @@ fn bind(config: &Config) -> Result<Bound, AnyError> {
 
 /// Retries a port that is in use for a while: the kernel closes a killed process's io_uring sockets a moment
 /// after it has exited, and a supervisor often restarts it sooner.
-fn patiently<T>(open: impl Fn() -> std::io::Result<T>) -> std::io::Result<T> {
+fn retry_in_use<T>(open: impl Fn() -> std::io::Result<T>) -> std::io::Result<T> {
     for _ in 0..PORT_TRIES {
         match open() {
             Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => std::thread::sleep(PORT_PAUSE),

@@ -33,7 +33,7 @@ pub struct Tls {
     clock: Clock,
     directives: Arc<Directives>,
     /// Handshakes in progress.
-    shaking: AtomicU64,
+    handshakes: AtomicU64,
 }
 
 impl Tls {
@@ -44,13 +44,13 @@ impl Tls {
             certificates: Certificates::load(files)?,
             clock: clock.clone(),
             directives: Arc::clone(&config.directives),
-            shaking: AtomicU64::new(0),
+            handshakes: AtomicU64::new(0),
         })))
     }
 
     /// How many connections are not handed over yet.
-    pub fn shaking(&self) -> u64 {
-        self.shaking.load(Ordering::Relaxed)
+    pub fn handshakes(&self) -> u64 {
+        self.handshakes.load(Ordering::Relaxed)
     }
 
     /// Reads the certificates again whenever they change, for as long as it is polled.
@@ -78,10 +78,10 @@ impl Tls {
             };
             match accepted {
                 // Up to `maxclients` handshakes; a client beyond that limit gets its error afterwards.
-                Ok((stream, _)) if self.shaking() <= self.directives.maxclients() => {
-                    let (shaking, hand_over) = (Shaking::one_more(&self), Arc::clone(&hand_over));
+                Ok((stream, _)) if self.handshakes() <= self.directives.maxclients() => {
+                    let (handshakes, hand_over) = (Shaking::one_more(&self), Arc::clone(&hand_over));
                     tokio::spawn(async move {
-                        let shaken = shaking.0.shake(stream).await;
+                        let shaken = handshakes.0.shake(stream).await;
                         if let Err(error) = shaken.and_then(|stream| hand_over(stream)) {
                             tracing::debug!(%error, "TLS handshake or hand-over failed");
                         }
@@ -114,13 +114,13 @@ struct Shaking(Arc<Tls>);
 
 impl Shaking {
     fn one_more(tls: &Arc<Tls>) -> Shaking {
-        tls.shaking.fetch_add(1, Ordering::Relaxed);
+        tls.handshakes.fetch_add(1, Ordering::Relaxed);
         Shaking(Arc::clone(tls))
     }
 }
 
 impl Drop for Shaking {
     fn drop(&mut self) {
-        self.0.shaking.fetch_sub(1, Ordering::Relaxed);
+        self.0.handshakes.fetch_sub(1, Ordering::Relaxed);
     }
 }
