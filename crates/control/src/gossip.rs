@@ -24,7 +24,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use super::disk::Disk;
 use super::events::EventBus;
 use config::HostPort;
-use seeds::SeedBook;
+use seeds::SeedResolver;
 
 /// Datagrams taken in before timers are looked at again.
 const RECEIVE_BATCH_MAX: usize = 256;
@@ -117,7 +117,7 @@ pub(super) struct Runner {
     clock: Clock,
     events: Arc<EventBus>,
     view: View,
-    seeds: SeedBook,
+    seeds: SeedResolver,
     out: Outputs,
     dir: PathBuf,
     is_deaf: bool,
@@ -150,7 +150,7 @@ impl Runner {
             }
         }
         let own = gossip.identity().gossip;
-        let seeds = SeedBook::new(seeds, own, now);
+        let seeds = SeedResolver::new(seeds, own, now);
         Ok(Runner {
             gossip,
             socket,

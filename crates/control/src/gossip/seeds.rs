@@ -40,15 +40,15 @@ struct Seed {
 }
 
 /// All seeds.
-pub(super) struct SeedBook {
+pub(super) struct SeedResolver {
     seeds: Vec<Seed>,
     own: SocketAddr,
     found: mpsc::Sender<Resolved>,
     finds: mpsc::Receiver<Resolved>,
 }
 
-impl SeedBook {
-    pub(super) fn new(seeds: Vec<HostPort>, own: SocketAddr, now: Mono) -> SeedBook {
+impl SeedResolver {
+    pub(super) fn new(seeds: Vec<HostPort>, own: SocketAddr, now: Mono) -> SeedResolver {
         let (found, finds) = mpsc::channel(seeds.len().max(1));
         let seed = |at| Seed {
             at,
@@ -61,7 +61,7 @@ impl SeedBook {
             warn_at: now + WARN_MIN,
             warn_pause: WARN_MIN,
         };
-        SeedBook { seeds: seeds.into_iter().map(seed).collect(), own, found, finds }
+        SeedResolver { seeds: seeds.into_iter().map(seed).collect(), own, found, finds }
     }
 
     /// The next finished look-up.
