@@ -19,7 +19,7 @@ use crate::transaction::multi::token_from;
 use crate::transaction::operands::{self, Scratch};
 use crate::wire::frame::{Route, Scope};
 use commands::table::{Blocking, lookup};
-use commands::{Access, Args, Command, Gather, Run, WriteCtx, across};
+use commands::{Access, Args, Command, Gather, Run, WriteCtx, cross_shard};
 use protocol::Reply;
 use smallvec::SmallVec;
 use stdx::limits::COPIED_BYTES_MAX;
@@ -156,7 +156,7 @@ impl Executor<'_> {
         if locks.is_empty() || (copies.is_none() && !foreign.is_empty()) {
             return Err(UNAVAILABLE);
         }
-        self.origin = across::origin(args).filter(|_| operation.action == Action::Apply);
+        self.origin = cross_shard::origin(args).filter(|_| operation.action == Action::Apply);
         let is_peek = operation.action == Action::Peek;
         let mut is_sound = true;
         self.with_locks(step, &locks, operation.mode, |executor, states, out| {
@@ -359,8 +359,8 @@ fn find(words: &[&[u8]]) -> Result<&'static Command, Stop> {
 /// What runs for an action; `None` if the command is not one for it.
 fn run_of(action: Action, command: &Command) -> Option<Run> {
     match (action, command.run) {
-        (Action::Fetch, _) => Some(Run::Read(across::fetch)),
-        (Action::Apply, _) => Some(Run::Write(across::apply)),
+        (Action::Fetch, _) => Some(Run::Read(cross_shard::fetch)),
+        (Action::Apply, _) => Some(Run::Write(cross_shard::apply)),
         (Action::Try, Run::Blocking(blocking)) => Some(blocking.attempt),
         (Action::Beforehand, Run::Blocking(Blocking { beforehand, .. })) => {
             Some(Run::Read((*beforehand)?.find))

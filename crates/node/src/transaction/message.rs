@@ -160,9 +160,9 @@ pub(crate) enum Action {
     Peek,
     /// What a blocking command finds out about one key before it runs.
     Beforehand,
-    /// [`commands::across::fetch`].
+    /// [`commands::cross_shard::fetch`].
     Fetch,
-    /// [`commands::across::apply`].
+    /// [`commands::cross_shard::apply`].
     Apply,
 }
 

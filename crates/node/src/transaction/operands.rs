@@ -1,6 +1,6 @@
 //! Commands that run on copies of keys which other nodes have.
 //!
-//! A copy is the effect that would set the key ([`commands::across::fetch`]), taken under a lock that the
+//! A copy is the effect that would set the key ([`commands::cross_shard::fetch`]), taken under a lock that the
 //! transaction still holds. A command's changes to the copies go back to their primaries as effects.
 
 use commands::context::Touched;

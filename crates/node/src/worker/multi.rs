@@ -26,7 +26,7 @@ use crate::worker::peer::PeerLinks;
 use commands::acl::{LogContext, check_command};
 use commands::session::ReplyMode;
 use commands::table::lookup;
-use commands::{Args, Command, Run, transaction as texts};
+use commands::{Args, Command, ConnectionOp, Run, transaction as texts};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use stdx::PartitionId;
@@ -92,56 +92,55 @@ impl ExecPlan {
 }
 
 impl Worker {
-    /// Runs a command of `Run::Connection`; `None` if it has to wait, else whether it answered with an error.
+    /// Runs a command of `Run::Connection(_)`; `None` if it has to wait, else whether it answered with an error.
     pub(super) fn run_connection(
         &mut self,
         conn_id: SlabId,
         connection: &mut Connection,
-        command: &'static Command,
+        op: ConnectionOp,
         args: Args<'_>,
         mode: ReplyMode,
     ) -> Option<bool> {
-        match command.name {
-            "multi" if connection.transaction.is_some() => {
+        match op {
+            ConnectionOp::Multi if connection.transaction.is_some() => {
                 self.env.answer(connection, Err(texts::MULTI_NESTED), mode)
             }
-            "multi" => {
+            ConnectionOp::Multi => {
                 let db = connection.session.db;
                 connection.transaction =
                     Some(super::client::connection::Transaction { db, ..Default::default() });
                 (connection.session.in_multi, connection.session.multi_len) = (true, 0);
                 self.env.answer(connection, Ok(()), mode)
             }
-            "discard" if connection.transaction.is_none() => {
+            ConnectionOp::Discard if connection.transaction.is_none() => {
                 self.env.answer(connection, Err(texts::DISCARD_WITHOUT_MULTI), mode)
             }
             // Tokens of a pipelined WATCH that come later would outlive them.
-            "discard" | "unwatch" if connection.watches_to_come > 0 => None,
-            "discard" => {
+            ConnectionOp::Discard | ConnectionOp::Unwatch if connection.watches_to_come > 0 => None,
+            ConnectionOp::Discard => {
                 end_transaction(connection);
                 self.env.answer(connection, Ok(()), mode)
             }
-            "unwatch" => {
+            ConnectionOp::Unwatch => {
                 connection.watches.clear();
                 connection.session.watching = 0;
                 self.env.answer(connection, Ok(()), mode)
             }
-            "watch" if connection.transaction.is_some() => {
+            ConnectionOp::Watch if connection.transaction.is_some() => {
                 self.env.answer(connection, Err(texts::WATCH_INSIDE_MULTI), mode)
             }
-            "watch" => self.watch(conn_id, connection, args, mode),
-            "exec" => self.exec(conn_id, connection, mode),
-            "wait" | "waitaof" => {
+            ConnectionOp::Watch => self.watch(conn_id, connection, args, mode),
+            ConnectionOp::Exec => self.exec(conn_id, connection, mode),
+            ConnectionOp::Wait | ConnectionOp::WaitAof => {
                 connection.in_flight_version = self.peers.in_flight_version(&self.env, connection);
-                self.clients.wait(&self.env, &mut self.queues, conn_id, connection, (command, args), mode)
+                self.clients.wait(&self.env, &mut self.queues, conn_id, connection, (op, args), mode)
             }
             // A second MONITOR gets no reply.
-            "monitor" if connection.session.monitoring => Some(false),
-            "monitor" => {
+            ConnectionOp::Monitor if connection.session.monitoring => Some(false),
+            ConnectionOp::Monitor => {
                 self.env.begin_monitoring(conn_id, connection);
                 self.env.answer(connection, Ok(()), mode)
             }
-            _ => self.env.answer(connection, Err("ERR this command is not available here"), mode),
         }
     }
 
@@ -308,7 +307,7 @@ impl Worker {
     fn run_rest(&mut self, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
         while let Some((command, db, words)) = plan.next() {
             let (connection, started) = (plan.connection, self.env.shared.clock.mono());
-            if matches!(command.run, Run::Session(_) | Run::Connection | Run::Container) {
+            if matches!(command.run, Run::Session(_) | Run::Connection(_) | Run::Container) {
                 let reply = self.run_late(connection, command, &words);
                 let nanos = self.env.shared.clock.mono().0 - started.0;
                 self.clients.account_late(&self.env, connection, (command, &words), nanos, &reply);
@@ -346,10 +345,10 @@ impl Worker {
                     commands::session::SessionCtx { session: &mut connection.session, host: &mut host };
                 run(&mut ctx, Args::new(&list), &mut reply);
             }
-            _ if command.name == "unwatch" => reply.ok(),
-            _ if command.name == "monitor" => reply.error(commands::server::monitor::DENIED),
+            Run::Connection(ConnectionOp::Unwatch) => reply.ok(),
+            Run::Connection(ConnectionOp::Monitor) => reply.error(commands::server::monitor::DENIED),
             // WAIT cannot block in a MULTI: reply with the current state.
-            _ => match self.env.wanted(command, Args::new(&list)) {
+            _ => match self.env.wanted(command.is(ConnectionOp::Wait), Args::new(&list)) {
                 Ok((wanted, _)) => self.env.reply_wait(wanted, &mut reply),
                 Err(error) => reply.error(&error),
             },

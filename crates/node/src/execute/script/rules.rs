@@ -6,7 +6,7 @@ use crate::base::subscriptions::Published;
 use crate::execute::host::NodeHost;
 use commands::acl::{LogContext, Refused, User, check_command};
 use commands::session::{Session, SessionCtx};
-use commands::{Args, Command, FindError, Flags, Run};
+use commands::{Args, Command, ConnectionOp, FindError, Flags, Properties, Run};
 use protocol::Reply;
 use scripting::Refusal;
 use std::sync::Arc;
@@ -81,12 +81,14 @@ impl Rules {
             }
             Run::Nodes { local, .. } => {
                 local(host, args, reply);
-                if let ("publish" | "spublish", [_, channel, message]) = (command.name, args.as_slice()) {
-                    published.add(command.name == "spublish", channel, message);
+                if let [_, channel, message] = args.as_slice()
+                    && command.flags.has(Flags::PUBSUB.with(Flags::MAY_REPLICATE))
+                {
+                    published.add(command.has(Properties::PUBLISHES_TO_SHARD), channel, message);
                 }
             }
             // WAIT does not block in a script.
-            Run::Connection if command.name == "wait" => {
+            Run::Connection(ConnectionOp::Wait) => {
                 match args.tail(1).iter().all(|word| protocol::parse_i64(word).is_some()) {
                     true => reply.integer(host.shared.replicas_in_sync(|| host.figures().lags)),
                     false => reply.error(commands::transaction::NOT_AN_INTEGER),

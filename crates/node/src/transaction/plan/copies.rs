@@ -9,7 +9,7 @@ use crate::transaction::message::{Action, Operation};
 use crate::transaction::operands::{Scratch, split_result};
 use crate::transaction::round::Slot;
 use commands::Run;
-use commands::across::{self, Fetched};
+use commands::cross_shard::{self, Fetched};
 use commands::generic::sort;
 use effect::{Effect, RecordBuilder};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,8 +52,8 @@ enum Value {
 
 pub(super) fn begin(planner: &mut Planner<'_>, derives_keys: bool) -> Next {
     let mut copies = Box::new(Copies { derives_keys, ..Copies::default() });
-    for across::Operand { db, key, is_overwritten } in
-        across::operands(planner.command, planner.args, planner.operation.db)
+    for cross_shard::Operand { db, key, is_overwritten } in
+        cross_shard::operands(planner.command, planner.args, planner.operation.db)
     {
         let bytes_max = if derives_keys && !is_overwritten { u64::MAX } else { SMALL_BYTES_MAX };
         copies.add(planner, (db, key.to_vec()), is_overwritten, bytes_max);
@@ -70,7 +70,7 @@ impl Copies {
         }
         for operand in &mut self.operands {
             let Value::Asked(slot) = operand.value else { continue };
-            operand.value = match across::fetched(&planner.rounds.take(slot)) {
+            operand.value = match cross_shard::fetched(&planner.rounds.take(slot)) {
                 Some(Fetched::Value(effect)) => Value::Copy(effect),
                 Some(Fetched::Large(bytes)) => Value::Large(bytes),
                 None => return planner.error(CORRUPT),

@@ -8,7 +8,7 @@ use crate::base::merge::append_elements;
 use crate::shared::routing::Routing;
 use crate::transaction::message::Action;
 use crate::transaction::round::Slot;
-use commands::across::waiting_form;
+use commands::cross_shard::waiting_form;
 use commands::table::{Blocking, OnSomeFn};
 use commands::{Args, Command, Run};
 use protocol::Value;

@@ -5,7 +5,7 @@ use crate::transaction::message::{Action, Operation};
 use crate::transaction::round::Slot;
 use crate::wire::frame::Scope;
 use commands::Run;
-use commands::across::{Transfer, transfer};
+use commands::cross_shard::{Transfer, transfer};
 use protocol::Value;
 
 /// A move whose keys are being read.

@@ -12,7 +12,7 @@ use crate::base::invalidation::Invalidation;
 use crate::transaction::multi::Watched;
 use crate::wire::frame::Argv;
 use commands::session::{ReplyMode, Session};
-use commands::{Command, Flags};
+use commands::{Command, ConnectionOp, Flags};
 use protocol::{Args as ParsedArgs, Parser};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -306,7 +306,7 @@ impl Connection {
     /// Whether a command, or one that EXEC would run, is refused while memory is full.
     pub(crate) fn needs_room(&self, command: &Command) -> bool {
         let needs = |command: &Command| command.flags.has(Flags::DENYOOM);
-        let queue = self.transaction.as_ref().filter(|_| command.name == "exec");
+        let queue = self.transaction.as_ref().filter(|_| command.is(ConnectionOp::Exec));
         needs(command)
             || queue.is_some_and(|transaction| transaction.queue.iter().any(|it| needs(it.command)))
     }

@@ -17,7 +17,7 @@ use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::Outcome;
 use crate::worker::{Flush, Worker};
 use commands::session::{Buffers, ChannelKind, ReplyMode, Session};
-use commands::{Command, pubsub};
+use commands::pubsub;
 use protocol::{Reply, Version};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -476,14 +476,6 @@ const STRANGER_OUTPUT_BYTES_MAX: usize = 64 * 1024;
 const CORK_MAX: [Duration; 2] = [Duration::from_millis(15), Duration::from_millis(1)];
 /// More output than this does not wait.
 const CORK_BYTES_MAX: usize = 16 * 1024;
-
-/// Whether other clients' CLIENT LIST and CLIENT KILL must see this command's changes at once. All other
-/// fields, including transactions and the last command, are as of the last tick.
-pub(crate) fn changes_record(command: &Command) -> bool {
-    matches!(command.name, "auth" | "hello" | "reset" | "select" | "monitor")
-        || command.name.starts_with("client|")
-        || command.name.ends_with("subscribe")
-}
 
 fn buffers_of(connection: &Connection) -> Buffers {
     Buffers {

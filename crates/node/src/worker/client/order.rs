@@ -12,7 +12,7 @@ use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use crate::worker::transaction::Transactions;
-use commands::{Args, Command, Flags, Run};
+use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use smallvec::SmallVec;
 use stdx::{NodeId, PartitionId};
 
@@ -101,7 +101,7 @@ impl Queues {
     ) -> bool {
         let is_on_the_way = connection.in_flight > 0 || !self.outgoing.is_empty();
         if !is_on_the_way
-            || !matches!(command.name, "unsubscribe" | "punsubscribe" | "sunsubscribe" | "reset")
+            || !command.has(Properties::UNSUBSCRIBES)
             || connection.session.subscriptions.total() == 0
         {
             return false;
@@ -125,15 +125,15 @@ impl PeerLinks {
         command: &Command,
         args: Args<'_>,
     ) -> bool {
-        let is_exec = command.name == "exec" && connection.transaction.is_some();
+        let is_exec = command.is(ConnectionOp::Exec) && connection.transaction.is_some();
         if connection.deferred > 0 {
             // Deferred commands may belong to a transaction that has not started, which this one can join.
             return !(transactions.may_extend_group(conn_id, connection)
                 && may_join(connection, command, args));
         }
         let is_routed =
-            !matches!(command.run, Run::Session(_) | Run::Connection) && connection.transaction.is_none();
-        if connection.in_flight == 0 || !(is_exec || is_routed || command.name == "watch") {
+            !matches!(command.run, Run::Session(_) | Run::Connection(_)) && connection.transaction.is_none();
+        if connection.in_flight == 0 || !(is_exec || is_routed || command.is(ConnectionOp::Watch)) {
             return false;
         }
         let path = || match is_exec {
@@ -181,8 +181,8 @@ impl PeerLinks {
 fn may_join(connection: &Connection, command: &Command, args: Args<'_>) -> bool {
     let is_plain =
         |command: &Command| matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. });
-    match (&connection.transaction, command.name) {
-        (Some(multi), "exec") => {
+    match (&connection.transaction, command.run) {
+        (Some(multi), Run::Connection(ConnectionOp::Exec)) => {
             // None of them is refused, so all run together.
             let is_sound =
                 |it: &Queued| is_plain(it.command) && it.command.check_words(it.words.count as usize).is_ok();
@@ -191,7 +191,7 @@ fn may_join(connection: &Connection, command: &Command, args: Args<'_>) -> bool 
                 && multi.queue.iter().all(is_sound)
         }
         (Some(_), _) => is_plain(command),
-        (None, "multi") => true,
+        (None, Run::Connection(ConnectionOp::Multi)) => true,
         (None, _) => {
             is_plain(command) && !connection.session.readonly && command.key_positions(args).nth(1).is_some()
         }

@@ -4,7 +4,7 @@ mod admission;
 mod calls;
 
 use super::connection::Connection;
-use super::connections::{changes_record, limit_output};
+use super::connections::limit_output;
 use crate::base::key_location::KeyLocation;
 use crate::base::reply_to::Owner;
 use crate::base::slab::SlabId;
@@ -21,7 +21,7 @@ use crate::worker::transaction::Transactions;
 use crate::worker::{Worker, multi};
 use commands::session::{ReplyMode, SessionCtx};
 use commands::table::SessionFn;
-use commands::{Args, Command, Flags, Run, transaction as texts};
+use commands::{Args, Command, Properties, Run, transaction as texts};
 use protocol::{Limits as ParseLimits, Parser, Reply};
 use std::ops::Range;
 use std::time::Duration;
@@ -200,7 +200,7 @@ impl Worker {
         {
             return Next::Wait;
         }
-        if connection.transaction.is_some() && !is_immediate(command) {
+        if connection.transaction.is_some() && !command.has(Properties::NOT_QUEUED) {
             return self.env.queue(connection, command, args, mode);
         }
         self.env.show_script(&connection.session, connection.session.db, command, args);
@@ -208,7 +208,7 @@ impl Worker {
             (self.env.now, self.notifier().remember_reads(conn_id, connection, command, args));
         let ran = match command.run {
             Run::Session(run) => Some(self.run_session(conn_id, connection, command, run, args, mode)),
-            Run::Connection => self.run_connection(conn_id, connection, command, args, mode),
+            Run::Connection(op) => self.run_connection(conn_id, connection, op, args, mode),
             _ => self.run_routed(conn_id, connection, command, (args, locations), mode),
         };
         let Some(failed) = ran else { return Next::Wait };
@@ -229,7 +229,7 @@ impl Worker {
         args: Args<'_>,
         mode: ReplyMode,
     ) -> bool {
-        if command.name.starts_with("client|") {
+        if command.has(Properties::CLIENT_SUBCOMMAND) {
             self.env.refresh_record(connection);
         }
         let mut bytes = Vec::new();
@@ -243,7 +243,7 @@ impl Worker {
         run(&mut SessionCtx { session: &mut connection.session, host: &mut host }, args, &mut reply);
         let is_late = host.is_late;
         self.after_session(conn_id, connection);
-        if command.name == "config|set" {
+        if command.has(Properties::SETS_CONFIG) {
             // This worker applies the change at once, the others on their next tick.
             self.env.refresh_limits();
             self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
@@ -253,7 +253,7 @@ impl Worker {
             self.env.shared.stats.of(self.env.index).error(&bytes[1..]);
         }
         // Confirmations of subscriptions are messages, not replies.
-        let is_message = command.flags.has(Flags::PUBSUB) && command.name.ends_with("subscribe");
+        let is_message = command.has(Properties::CONFIRMS_SUBSCRIPTION);
         let discard = connection.discards(mode) && !is_message;
         if is_late {
             connection.await_reply(true, discard);
@@ -355,14 +355,14 @@ impl Worker {
         }
         connection.session.last_command = command.name;
         connection.session.last_interaction = ended;
-        if command.name != "asking" {
+        if !command.has(Properties::SETS_ASKING) {
             connection.session.asking = false;
         }
         if self.env.is_slow(nanos) && !waits {
             self.env.log_if_slow(connection, command, args, nanos);
         }
         self.sampler.sample_command(&mut self.env, command, args);
-        if matches!(command.run, Run::Session(_) | Run::Connection) && changes_record(command) {
+        if command.has(Properties::CHANGES_CLIENT_INFO) {
             self.env.refresh_record(connection);
         }
     }
@@ -452,8 +452,10 @@ impl Queues {
     /// Whether a woken client must be served before the next step. Not between XADDs: a stream reader removes
     /// nothing, and can read several entries at once.
     fn is_woken_before(&self, batch: &ParsedBatch, next: usize) -> bool {
-        let name = |step: usize| batch.step(step).and_then(|step| step.command).map(|command| command.name);
-        self.has_woken && (name(next), name(next - 1)) != (Some("xadd"), Some("xadd"))
+        let appends = |at: usize| {
+            batch.step(at).and_then(|step| step.command).is_some_and(|it| it.has(Properties::APPENDS_ENTRY))
+        };
+        self.has_woken && !(appends(next) && appends(next - 1))
     }
 }
 
@@ -481,11 +483,6 @@ fn is_hasty(command: &Command, connection: &Connection) -> bool {
         // Users and functions change on all nodes at once: requests in flight must still see the old ones.
         Run::Agree(_) => connection.in_flight > 0 && connection.transaction.is_none(),
         // Tokens of a pipelined WATCH that come later would outlive it.
-        _ => command.name == "reset" && connection.watches_to_come > 0,
+        _ => command.has(Properties::RESETS_CONNECTION) && connection.watches_to_come > 0,
     }
-}
-
-/// Commands that run at once even between MULTI and EXEC.
-fn is_immediate(command: &Command) -> bool {
-    matches!(command.name, "multi" | "exec" | "discard" | "watch" | "quit" | "reset")
 }

@@ -8,7 +8,7 @@ use crate::worker::env::Env;
 use crate::worker::queues::Queues;
 use commands::blocking::milliseconds;
 use commands::session::ReplyMode;
-use commands::{Args, Command, transaction as texts};
+use commands::{Args, ConnectionOp, transaction as texts};
 use protocol::{Reply, Version};
 use std::cell::OnceCell;
 use std::time::Duration;
@@ -34,10 +34,10 @@ pub(crate) enum Wanted {
 
 impl Env {
     /// Parses the arguments of WAIT or WAITAOF: the condition, and the timeout in milliseconds.
-    pub(crate) fn wanted(&self, command: &Command, args: Args<'_>) -> Result<(Wanted, u64), String> {
+    pub(crate) fn wanted(&self, is_wait: bool, args: Args<'_>) -> Result<(Wanted, u64), String> {
         let number = |at: usize| args.get(at).and_then(protocol::parse_i64).ok_or(texts::NOT_AN_INTEGER);
         let timeout = |at: usize| milliseconds(args.at(at)).map_err(|error| error.to_string());
-        if command.name == "wait" {
+        if is_wait {
             return Ok((Wanted::Replicas(number(1)?), timeout(2)?));
         }
         let own = match number(1)? {
@@ -137,10 +137,10 @@ impl Clients {
         queues: &mut Queues,
         key: SlabId,
         connection: &mut Connection,
-        (command, args): (&Command, Args<'_>),
+        (op, args): (ConnectionOp, Args<'_>),
         mode: ReplyMode,
     ) -> Option<bool> {
-        let timeout = match env.wanted(command, args) {
+        let timeout = match env.wanted(op == ConnectionOp::Wait, args) {
             Ok((_, timeout)) => timeout,
             Err(error) => return env.answer(connection, Err(&error), mode),
         };
@@ -149,7 +149,7 @@ impl Clients {
             return None;
         }
         // Only now does the log position cover all of those writes.
-        let Ok((wanted, _)) = env.wanted(command, args) else { return None };
+        let Ok((wanted, _)) = env.wanted(op == ConnectionOp::Wait, args) else { return None };
         let slot = connection.next_slot();
         let discard = connection.discards(mode);
         connection.await_reply(true, discard);

@@ -22,7 +22,7 @@ use crate::worker::notify::{Notifications, Notifier};
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use commands::client::tracking::Mode;
-use commands::{Args, Command, Flags, Run};
+use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use stdx::{Mono, PartitionId};
@@ -123,7 +123,7 @@ impl Notifier<'_> {
             }
         };
         match &connection.transaction {
-            Some(transaction) if command.name == "exec" => {
+            Some(transaction) if command.is(ConnectionOp::Exec) => {
                 for queued in &transaction.queue {
                     let words: Vec<&[u8]> = queued.words.iter().collect();
                     note(queued.command, Args::new(&words));
@@ -173,7 +173,7 @@ impl Notifier<'_> {
 /// The keys that a MULTI reads after a queued CLIENT TRACKING or CACHING. That command takes effect only
 /// after the reads, so these keys are invalidated at once.
 pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
-    let is_before = |queued: &&Queued| !matches!(queued.command.name, "client|tracking" | "client|caching");
+    let is_before = |queued: &&Queued| !queued.command.has(Properties::CHANGES_TRACKING);
     let mut keys = Vec::new();
     for Queued { command, words, .. } in queue.iter().skip_while(is_before) {
         if command.flags.has(Flags::READONLY) || matches!(command.run, Run::Script(_)) {
@@ -228,7 +228,7 @@ impl BlockedCommands {
         } else if reads {
             connection.reads_until = connection.next_slot();
         }
-        if !command.name.starts_with("client|") {
+        if !command.has(Properties::CLIENT_SUBCOMMAND) {
             connection.session.end_caching();
         }
     }

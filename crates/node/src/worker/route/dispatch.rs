@@ -21,7 +21,7 @@ use crate::worker::transaction::Hints;
 use crate::worker::{Deferred, Worker};
 use commands::generic::sort;
 use commands::table::{Scripted, lookup};
-use commands::{Args, Command, Gather, Merge, Run};
+use commands::{Args, Command, Gather, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use stdx::{Mono, PartitionId, Random, planted};
@@ -153,7 +153,7 @@ impl Worker {
             ) => self.attempt_script(command, scripted, args, meta, reply_to, out),
             // A cluster-aware client asks every node itself.
             (Scope::Keys, Run::Nodes { .. })
-                if self.env.limits.redirects && command.name.starts_with("pubsub|") =>
+                if self.env.limits.redirects && command.has(Properties::PUBSUB_SUBCOMMAND) =>
             {
                 self.run_here(command, args, &Meta { scope: Scope::Node, ..*meta }, &[], reply_to, out).ok()
             }

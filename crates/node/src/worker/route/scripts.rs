@@ -20,7 +20,7 @@ use ::scripting::{Flags, Libraries, Refusal as Refused, Script};
 use commands::acl::User;
 use commands::agree::Plan;
 use commands::table::{Group, Scripted};
-use commands::{Args, Command, Run, scripting};
+use commands::{Args, Command, Properties, Run, scripting};
 use protocol::Reply;
 use std::sync::Arc;
 use stdx::PartitionId;
@@ -209,15 +209,13 @@ impl ScriptRuns {
         let (mut caller, mut loaded, mut is_flushed) = (None, Vec::<Script>::new(), false);
         for queued in queue {
             // These run after the keyed commands, which must nevertheless see their effects.
-            match queued.command.name {
-                "script|flush" => (loaded, is_flushed) = (Vec::new(), true),
-                "script|load" => {
-                    loaded.extend(queued.words.iter().nth(2).and_then(|body| Script::new(body).ok()));
-                }
-                "eval" | "eval_ro" if is_flushed => {
-                    loaded.extend(queued.words.iter().nth(1).and_then(|body| Script::new(body).ok()));
-                }
-                _ => {}
+            let body_at = match queued.command.run {
+                Run::Script(it) if is_flushed && !it.is_function() && !it.is_by_digest() => Some(1),
+                _ => queued.command.has(Properties::LOADS_SCRIPT).then_some(2),
+            };
+            loaded.extend(body_at.and_then(|at| Script::new(queued.words.iter().nth(at)?).ok()));
+            if queued.command.has(Properties::FLUSHES_SCRIPTS) {
+                (loaded, is_flushed) = (Vec::new(), true);
             }
             let Run::Script(scripted) = queued.command.run else { continue };
             let caller = caller.get_or_insert_with(|| self.caller_of(env, connection));

@@ -9,7 +9,7 @@ use crate::transaction::multi::{Watched, decode_transaction};
 use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::{Rounds, Slot};
 use crate::wire::frame::Scope;
-use commands::{Args, Command, Flags, Merge, Run};
+use commands::{Args, Command, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use scripting::Libraries;
 use smallvec::SmallVec;
@@ -129,8 +129,7 @@ impl Member {
 
     /// Whether it is one LMOVE or RPOPLPUSH that will run.
     pub(crate) fn is_list_move(&self) -> bool {
-        let is_move =
-            matches!(&self.statements[..], [it] if matches!(it.command.name, "lmove" | "rpoplpush"));
+        let is_move = matches!(&self.statements[..], [it] if it.command.has(Properties::MOVES_LIST_ELEMENT));
         is_move && self.scope == Scope::Keys && !self.is_full
     }
 

@@ -15,7 +15,9 @@ use commands::host::Pause;
 use commands::server::{debug, monitor};
 use commands::session::ReplyMode;
 use commands::table::lookup;
-use commands::{Args, Command, FindError, Flags, Run, pubsub, transaction as texts};
+use commands::{
+    Args, Command, ConnectionOp, FindError, Flags, Properties, Run, pubsub, transaction as texts,
+};
 use protocol::Reply;
 
 impl Env {
@@ -68,12 +70,12 @@ impl Env {
         let is_queued_write =
             |queued: &Queued| is_write(queued.command, Args::new(&queued.words.iter().collect::<Vec<_>>()));
         let transaction = connection.and_then(|(_, connection)| connection.transaction.as_ref());
-        let queue = transaction.filter(|_| command.name == "exec");
+        let queue = transaction.filter(|_| command.is(ConnectionOp::Exec));
         let writes = is_write(command, args)
             || queue.is_some_and(|transaction| transaction.queue.iter().any(is_queued_write));
         let mut paused = self.shared.clients.paused.lock();
         let Some(paused) = paused.as_mut().filter(|paused| paused.until > self.now) else { return false };
-        let holds = (paused.what == Pause::All || writes) && command.name != "client|unpause";
+        let holds = (paused.what == Pause::All || writes) && !command.has(Properties::ENDS_PAUSE);
         if holds && let Some((key, _)) = connection {
             paused.clients.insert((u16::try_from(self.index).expect("workers are few"), key));
         }
@@ -89,7 +91,7 @@ impl Env {
     ) -> Next {
         let Some(transaction) = &mut connection.transaction else { return Next::Continue };
         let db = transaction.db;
-        if command.name == "select" {
+        if command.has(Properties::SELECTS_DB) {
             let chosen = args.get(1).and_then(protocol::parse_i64).and_then(|db| u8::try_from(db).ok());
             transaction.db = chosen.filter(|db| *db < stdx::limits::DATABASES).unwrap_or(db);
         }

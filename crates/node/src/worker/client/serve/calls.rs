@@ -132,7 +132,7 @@ impl Env {
             self.check_call(user, command, args)?;
         }
         let is_limited = call.user.as_ref().is_some_and(|user| !user.is_unrestricted());
-        if matches!(command.run, Run::Session(_) | Run::Connection | Run::Container)
+        if matches!(command.run, Run::Session(_) | Run::Connection(_) | Run::Container)
             || is_limited && matches!(command.run, Run::Script(_))
         {
             return Err("ERR this command needs a connection of its own".to_owned());
