@@ -17,7 +17,7 @@ pub(crate) mod pending_invalidations;
 mod replica_data;
 mod role;
 pub(crate) mod serving;
-pub(super) mod watched_keys;
+mod watched_keys;
 
 use self::blocked_clients::BlockedClients;
 use self::branch::Branches;

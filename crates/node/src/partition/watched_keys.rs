@@ -7,7 +7,7 @@ use commands::context::{TOUCHED_ALL, Touched};
 use std::collections::HashMap;
 
 /// How many recently watched keys are always remembered; up to twice as many may be.
-pub(crate) const KEYS_MAX: usize = 512;
+const KEYS_MAX: usize = 512;
 
 /// Database and hash of a key.
 type Place = (u8, u64);

@@ -9,11 +9,10 @@ use crate::base::key_location::KeyLocation;
 use crate::base::reply_to::Owner;
 use crate::base::slab::SlabId;
 use crate::base::stats::Counter;
-use crate::partition::watched_keys::KEYS_MAX;
 use crate::shared::memory::LARGE_BYTES;
 use crate::wire::frame::Scope;
 use crate::worker::env::Env;
-use crate::worker::fast_path::parsed_batch::{self, COMMANDS_MAX, ClientRange, ParsedBatch, Tail};
+use crate::worker::fast_path::parsed_batch::{self, ParsedBatch, Tail};
 use crate::worker::peer::PeerLinks;
 use crate::worker::queues::Queues;
 use crate::worker::route::dispatch::{Meta, Outcome};
@@ -22,7 +21,7 @@ use crate::worker::{Worker, multi};
 use commands::session::{ReplyMode, SessionCtx};
 use commands::table::SessionFn;
 use commands::{Args, Command, Properties, Run, transaction as texts};
-use protocol::{Limits as ParseLimits, Parser, Reply};
+use protocol::{Limits as ParseLimits, Reply};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -408,31 +407,7 @@ impl Worker {
     /// how many. Call [`Worker::process`] for each of them next, in this order.
     pub fn prepare(&mut self, keys: &[SlabId]) -> usize {
         let mut batch = self.buffers.take_batch();
-        batch.clear();
-        let (mut prepared, mut scratch) = (0, std::mem::take(&mut batch.scratch));
-        for &key in keys {
-            if batch.steps.len() >= COMMANDS_MAX || batch.locations.len() >= KEYS_MAX {
-                break;
-            }
-            // Use a separate parser, so that the connection is unchanged if it is not processed after all.
-            if let Some(connection) = self.clients.get(key)
-                && connection.parser.is_at_start()
-            {
-                let own = (&mut Parser::new(), &mut scratch);
-                self.env.parse_batches(&mut batch, key, connection, own, (&connection.input, 0));
-                let is_left_out = |client_range: &ClientRange| {
-                    client_range.steps.is_empty() && matches!(client_range.tail, Tail::Open)
-                };
-                if batch.client_ranges.back().is_some_and(is_left_out) {
-                    // The keys of its first command do not fit.
-                    batch.client_ranges.pop_back();
-                    break;
-                }
-            }
-            prepared += 1;
-        }
-        batch.scratch = scratch;
-        self.env.prefetch_batch(&mut batch);
+        let prepared = batch.prepare(&self.env, &self.clients, keys);
         self.buffers.put_back(batch);
         prepared
     }

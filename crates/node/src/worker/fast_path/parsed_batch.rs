@@ -10,6 +10,7 @@ use crate::base::key_location::KeyLocation;
 use crate::base::slab::SlabId;
 use crate::partition::locks::CachedGuard;
 use crate::shared::routing::Routing;
+use crate::worker::client::Clients;
 use crate::worker::client::connection::Connection;
 use crate::worker::env::Env;
 use commands::{Command, FastOp, Run};
@@ -41,16 +42,16 @@ pub(crate) type Argv<'a> = SmallVec<[&'a [u8]; 16]>;
 /// Commands parsed and not yet run.
 #[derive(Default)]
 pub(crate) struct ParsedBatch {
-    pub(crate) steps: Vec<Step>,
-    pub(crate) locations: Vec<KeyLocation>,
+    steps: Vec<Step>,
+    locations: Vec<KeyLocation>,
     /// Arguments of the commands that have no known shape, and how many of these vectors are in use.
     parsed: Vec<ParsedArgs>,
     parsed_len: usize,
     /// Connections whose commands these are, in the order in which they will be run.
-    pub(crate) client_ranges: VecDeque<ClientRange>,
+    client_ranges: VecDeque<ClientRange>,
     shapes: Shapes,
-    /// Parser scratch space for [`Worker::prepare`], which leaves connections unchanged.
-    pub(crate) scratch: ParsedArgs,
+    /// Parser scratch space for [`ParsedBatch::prepare`], which leaves connections unchanged.
+    scratch: ParsedArgs,
 }
 
 /// One command.
@@ -148,8 +149,39 @@ impl Shapes {
 }
 
 impl ParsedBatch {
+    /// See [`crate::Worker::prepare`].
+    #[inline]
+    pub(crate) fn prepare(&mut self, env: &Env, clients: &Clients, keys: &[SlabId]) -> usize {
+        self.clear();
+        let (mut prepared, mut scratch) = (0, std::mem::take(&mut self.scratch));
+        for &key in keys {
+            if self.steps.len() >= COMMANDS_MAX || self.locations.len() >= KEYS_MAX {
+                break;
+            }
+            // Use a separate parser, so that the connection is unchanged if it is not processed after all.
+            if let Some(connection) = clients.get(key)
+                && connection.parser.is_at_start()
+            {
+                let own = (&mut Parser::new(), &mut scratch);
+                env.parse_batches(self, key, connection, own, (&connection.input, 0));
+                let is_left_out = |client_range: &ClientRange| {
+                    client_range.steps.is_empty() && matches!(client_range.tail, Tail::Open)
+                };
+                if self.client_ranges.back().is_some_and(is_left_out) {
+                    // The keys of its first command do not fit.
+                    self.client_ranges.pop_back();
+                    break;
+                }
+            }
+            prepared += 1;
+        }
+        self.scratch = scratch;
+        env.prefetch_batch(self);
+        prepared
+    }
+
     /// Forgets what was parsed and not run.
-    pub(crate) fn clear(&mut self) {
+    fn clear(&mut self) {
         self.steps.clear();
         self.locations.clear();
         self.parsed_len = 0;
@@ -419,7 +451,7 @@ impl Env {
         batch.client_ranges.pop_front().expect("one connection was looked at")
     }
 
-    pub(crate) fn parse_batches(
+    fn parse_batches(
         &self,
         batch: &mut ParsedBatch,
         conn_id: SlabId,
@@ -440,7 +472,7 @@ impl Env {
     }
 
     /// Prefetches the keys of all steps but those that [do so themselves](Step::is_a_batch).
-    pub(crate) fn prefetch_batch(&self, ParsedBatch { steps, locations, .. }: &mut ParsedBatch) {
+    fn prefetch_batch(&self, ParsedBatch { steps, locations, .. }: &mut ParsedBatch) {
         let mut from = 0;
         for step in steps.iter().filter(|step| step.is_a_batch()) {
             self.prefetch_key(&mut locations[from..step.locations.start as usize]);
