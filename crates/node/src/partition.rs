@@ -348,13 +348,14 @@ impl State {
         follower.give_up_copy(&mut Copy { store, now, born: *born, kept: kept.as_ref(), copying })
     }
 
-    /// Bytes of records that are kept until replicas have them, or until they are known to be committed.
+    /// Bytes of records that are kept until replicas have them, or until their outcome is known.
     pub(crate) fn record_bytes(&self) -> usize {
-        match &self.role {
+        let logged = match &self.role {
             Role::None => 0,
             Role::Primary(primary) => primary.kept_bytes(),
             Role::Follower { follower, .. } => follower.kept_bytes(),
-        }
+        };
+        logged + self.store.transaction_bytes()
     }
 
     /// Applies effects from the journal; false if they are corrupt.

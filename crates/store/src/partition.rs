@@ -339,12 +339,11 @@ impl Partition {
         (0..DATABASES).all(|db| self.len(db) == 0)
     }
 
-    /// Memory that keys, values, tables and transaction records take, as an allocator would count it; garbage
-    /// and undo logs are not in it.
+    /// Memory that keys, values and tables take, as an allocator would count it; garbage, undo logs and
+    /// transaction records are not in it.
     pub fn memory_bytes(&self) -> u64 {
         let used = self.databases.iter().take(usize::from(self.databases_end)).flatten();
-        let databases: usize = used.map(|database| database.bytes()).sum();
-        (databases + self.transactions.bytes()) as u64
+        used.map(|database| database.bytes()).sum::<usize>() as u64
     }
 
     /// Filter metrics over all databases.

@@ -43,6 +43,22 @@ fn the_node_with_less_room_keeps_a_part_for_its_own_keys() {
 }
 
 #[test]
+fn a_transaction_that_overwrites_keys_evicts_none() {
+    let limited = Some((0, LIMIT, Policy::parse("allkeys-lru").expect("one of ours")));
+    let mut cluster = Cluster::settled(Setup { limited, others_limit: LIMIT, ..Setup::default() });
+    write(&mut cluster, "key", 700, "");
+    let (client, value) = (cluster.connect(0), "w".repeat(500));
+    let pairs: String = (0..700).map(|number| format!(" key{number} {value}")).collect();
+    // Prepare records stay while a replica is slow.
+    cluster.net.stall(2, 0, true);
+    cluster.send(client, &format!("MSET{pairs}"));
+    cluster.run(Duration::from_millis(200));
+    cluster.net.stall(2, 0, false);
+    assert_eq!(crate::harness::text(&cluster.wait(client)), "OK");
+    cluster.check(client, "DBSIZE", "(700)");
+}
+
+#[test]
 fn keys_that_may_not_be_evicted_are_no_reserve() {
     let mut cluster = unequal(2, 97, "volatile-lru");
     write(&mut cluster, "stays", 400, "");

@@ -30,10 +30,6 @@ impl Transactions {
         };
         self.bytes -= former.as_deref().map_or(0, bytes_of);
     }
-
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
 }
 
 impl Partition {
@@ -45,6 +41,11 @@ impl Partition {
     /// The record of a transaction, if there is one.
     pub fn transaction(&self, id: [u8; 16]) -> Option<&[u8]> {
         self.transactions.records.get(&id).map(|record| &**record)
+    }
+
+    /// Memory that the transaction records take.
+    pub fn transaction_bytes(&self) -> usize {
+        self.transactions.bytes
     }
 
     /// Removes all transaction records and leaves the keys.
@@ -67,10 +68,15 @@ mod tests {
     fn records_are_set_replaced_and_removed() {
         let mut partition = Partition::new(1);
         set(&mut partition, 2, &[7; 1_000]);
-        assert!(partition.memory_bytes() > 1_000 && partition.is_empty() && partition.digest() == 0);
+        assert!(
+            partition.transaction_bytes() > 1_000
+                && partition.memory_bytes() == 0
+                && partition.is_empty()
+                && partition.digest() == 0
+        );
         set(&mut partition, 2, b"two");
         set(&mut partition, 1, b"one");
-        assert!(partition.memory_bytes() < 1_000);
+        assert!(partition.transaction_bytes() < 1_000);
         assert!(partition.transactions().eq([([1; 16], &b"one"[..]), ([2; 16], b"two")]));
         set(&mut partition, 1, b"");
         set(&mut partition, 3, b"");
@@ -79,7 +85,7 @@ mod tests {
             (None, Some(&b"two"[..]))
         );
         set(&mut partition, 2, b"");
-        assert_eq!(partition.memory_bytes(), 0);
+        assert_eq!(partition.transaction_bytes(), 0);
     }
 
     #[test]
@@ -91,6 +97,6 @@ mod tests {
         partition.apply(&Effect::Flush { db: 0 }, 0, Wall(1));
         assert_eq!(partition.transactions().count(), 1);
         partition.clear();
-        assert_eq!((partition.transactions().count(), partition.memory_bytes()), (0, 0));
+        assert_eq!((partition.transactions().count(), partition.transaction_bytes()), (0, 0));
     }
 }
