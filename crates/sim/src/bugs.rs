@@ -16,7 +16,7 @@ pub struct Bug {
 pub const BUGS: &[Bug] = &[
     Bug {
         name: "skip-the-fence",
-        what: "a replica takes records of a primary whose reign is over",
+        what: "a replica takes records of a primary whose primary epoch is over",
         seed: None,
     },
     Bug {
@@ -222,7 +222,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "prepare-behind-the-fence",
         what: "a participant prepares what it has promised not to",
-        seed: Some(5102),
+        seed: None,
     },
     Bug {
         name: "copy-what-is-not-committed",

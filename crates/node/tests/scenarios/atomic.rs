@@ -139,6 +139,25 @@ fn rule_14_a_write_to_two_partitions_of_one_primary_is_not_torn_by_its_failure()
 }
 
 #[test]
+fn rule_14_a_prepare_that_arrives_after_the_others_have_aborted_is_refused() {
+    let test = || {
+        let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
+        let ([a, b], client) = (keys(&cluster), cluster.connect(2));
+        cluster.net.stall(2, 1, true);
+        cluster.send(client, &format!("MSET {a} 1 {b} 1"));
+        cluster.run(Duration::from_millis(20));
+        // Node 0 has prepared. It hears no more of the coordinator, asks node 1, and aborts.
+        cluster.net.stall(2, 0, true);
+        cluster.until("node 0 has aborted", |cluster| leftovers(cluster) == 0);
+        (0..2).for_each(|node| cluster.net.stall(2, node, false));
+        assert_eq!(text(&cluster.wait(client)), "OK");
+        cluster.check(client, &format!("MGET {a} {b}"), "[\"1\" \"1\"]");
+    };
+    test();
+    assert!(crate::harness::fails_with("prepare-behind-the-fence", test));
+}
+
+#[test]
 fn with_a_participant_at_maxmemory_nothing_is_written() {
     let limited = Some((1, 20_000, Policy::NoEviction));
     let mut cluster = Cluster::settled(Setup { copies: 1, limited, ..Setup::default() });
