@@ -21,13 +21,11 @@
 #[cfg(test)]
 mod tests;
 
+use crate::{ClusterMap, MemberState};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-use serde::{Deserialize, Serialize};
 use stdx::{MapVersion, Mono, NodeId, planted};
-
-use crate::map::{ClusterMap, MemberState};
 
 /// How long a lease lasts unless configured otherwise.
 pub const LEASE_DEFAULT: Duration = Duration::from_millis(1_000);

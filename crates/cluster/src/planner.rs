@@ -10,13 +10,11 @@
 #[cfg(test)]
 mod tests;
 
+use crate::ring::{self, RingMember};
+use crate::{Assignment, ClusterMap, LastCopyPolicy, Member, MemberState, PartitionChange, PartitionOp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
-
 use stdx::{Epoch, NodeId, PartitionId};
-
-use crate::map::{Assignment, ClusterMap, LastCopyPolicy, Member, MemberState, PartitionChange, PartitionOp};
-use crate::ring::{self, RingMember};
 
 /// Limits on the changes in progress at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -31,19 +31,17 @@ mod types;
 mod upgrade;
 mod voters;
 
+use crate::{Applied, ClusterMap, MapCommand, Member};
+use launch::{Launch, Running};
+use monitor::LeadershipCell;
+use openraft::error::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
+use openraft::{ChangeMembers, RaftMetrics, ServerState, SnapshotPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
-
-use openraft::error::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
-use openraft::{ChangeMembers, RaftMetrics, ServerState, SnapshotPolicy};
 use stdx::NodeId;
 use tokio::sync::watch;
-
-use crate::map::{Applied, ClusterMap, MapCommand, Member};
-use launch::{Launch, Running};
-use monitor::LeadershipCell;
 
 pub use disk::{LogDisk, MemoryDisk};
 pub use journal::last_map;

@@ -1,6 +1,6 @@
 //! Shared by the blocking commands: timeouts, keys, and the reply on timeout.
 
-use crate::args::Args;
+use crate::Args;
 use crate::error::{CommandError, Outcome, at_least};
 use crate::table::Wait;
 use protocol::Reply;

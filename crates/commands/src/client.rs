@@ -5,14 +5,14 @@
 pub mod list;
 pub mod tracking;
 
-use crate::args::Args;
 use crate::host::{Pause, Unblock};
 use crate::server::rows::{
     ADMIN, EMPTY, NONDETERMINISTIC, NOT_AN_INTEGER, SESSION, SYNTAX_ERROR, reply_help,
     subcommand_syntax_error,
 };
 use crate::session::{ReplyMode, SessionCtx};
-use crate::table::{Categories, Command, Group, Properties, Run};
+use crate::table::{Categories, Group};
+use crate::{Args, Command, Properties, Run};
 use protocol::Reply;
 use std::time::Duration;
 

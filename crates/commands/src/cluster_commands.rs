@@ -7,7 +7,7 @@
 
 mod rows;
 
-use crate::args::Args;
+use crate::Args;
 use crate::host::{ClusterNode, ClusterView, NodeHealth, SlotRange};
 use crate::server::rows::NOT_AN_INTEGER;
 use crate::session::SessionCtx;

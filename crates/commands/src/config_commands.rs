@@ -3,12 +3,10 @@
 //! The host owns the table of directives, their types and what may change while running; matching of patterns
 //! and the shape of errors are here.
 
-use crate::args::Args;
-use crate::glob;
 use crate::host::ConfigError;
 use crate::server::rows::{ADMIN, ALL_NODES_SUCCEED, EMPTY, SYNTAX_ERROR, reply_help};
 use crate::session::SessionCtx;
-use crate::table::{Command, Properties, Run};
+use crate::{Args, Command, Properties, Run, glob};
 use protocol::Reply;
 use std::collections::BTreeSet;
 

@@ -5,12 +5,12 @@
 //! any node that answers CLUSTER SLOTS.
 
 use crate::acl::{DEFAULT_USER, LogContext, Reason, Refused};
-use crate::args::Args;
 use crate::client::{INVALID_NAME, list, valid_name};
 use crate::info::REDIS_VERSION;
 use crate::server::rows::{EMPTY, LOADING_STALE_FAST, NOT_AN_INTEGER, OPEN, SYNTAX_ERROR};
 use crate::session::{ChannelKind, ReplyMode, SessionCtx};
-use crate::table::{Categories, Command, Flags, Group, Properties, Run};
+use crate::table::{Categories, Group};
+use crate::{Args, Command, Flags, Properties, Run};
 use protocol::{Reply, Version};
 use std::sync::Arc;
 use stdx::limits::DATABASES;

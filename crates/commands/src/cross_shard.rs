@@ -3,10 +3,9 @@
 //! Any such command can run on copies of its operands ([`fetch`]), after which its effects on the copies are
 //! applied to the keys ([`apply`]). One that moves a single element needs no copies ([`transfer`]).
 
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::CommandError;
-use crate::table::{Command, KeyFlags, lookup};
+use crate::table::{KeyFlags, lookup};
+use crate::{Args, Command, ReadCtx, WriteCtx};
 use effect::RecordBuilder;
 use protocol::Reply;
 use std::collections::BTreeMap;

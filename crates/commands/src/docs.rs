@@ -2,7 +2,8 @@
 //! test, which also writes it anew when `HYPERCACHE_UPDATE_DOCS` is set.
 
 use crate::syntax::syntax;
-use crate::table::{self, Command, Find, Group, Run};
+use crate::table::{self, Find, Group};
+use crate::{Command, Run};
 
 /// What a reader who knows Redis has to know of a group, after its table.
 const NOTES: &[(Group, &str)] = &[

@@ -11,8 +11,8 @@ pub use before::Before;
 pub use rule::EventRule;
 pub(crate) use rule::{adds, list_event};
 
-use crate::args::Args;
-use crate::table::{Command, ListEnds};
+use crate::table::ListEnds;
+use crate::{Args, Command};
 use effect::{Cause, Effect, StreamChange};
 use rule::Name;
 

@@ -1,8 +1,8 @@
 //! Where a family of commands is registered: its group, its ACL category and its rows.
 
+use crate::Command;
 use crate::events::Events;
 use crate::flags::bit_set;
-use crate::table::Command;
 
 macro_rules! groups {
     ($($group:ident = $name:literal, $title:literal, $class:expr;)*) => {

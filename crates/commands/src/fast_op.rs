@@ -4,10 +4,8 @@
 //! partition, the key's location, how to log a change) is known here, so a pipeline of them pays only for the
 //! store and the reply. They behave exactly like the ordinary handlers and share their parts.
 
-use crate::connection;
-use crate::context::Access;
-use crate::string;
-use crate::table::{Command, ReadFn, Run, SessionFn, WriteFn};
+use crate::table::{ReadFn, SessionFn, WriteFn};
+use crate::{Access, Command, Run, connection, string};
 use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;

@@ -3,7 +3,7 @@
 //! One accumulator for all of them (DBSIZE adds, KEYS collects, RANDOMKEY chooses), so that the node's loop
 //! over partitions and its merge over nodes know two fields and a rule, not the commands.
 
-use crate::table::Merge;
+use crate::Merge;
 use protocol::Reply;
 use stdx::Random;
 

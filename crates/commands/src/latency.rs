@@ -2,12 +2,11 @@
 
 mod graph;
 
-use crate::args::Args;
 use crate::host::LatencyEvent;
 use crate::info::CommandStats;
 use crate::server::rows::{ADMIN, ALL_NODES_SPECIAL, EMPTY, reply_help};
 use crate::session::SessionCtx;
-use crate::table::{Command, Run};
+use crate::{Args, Command, Run};
 use protocol::Reply;
 
 const DISABLED: &str = "I'm sorry, Dave, I can't do that. Latency monitoring is disabled in this Redis instance. You \

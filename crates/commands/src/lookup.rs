@@ -4,10 +4,9 @@
 //! initialisation, no allocation, one hash and usually one comparison per command. Subcommands stand in the
 //! index under their full name (`client|kill`), so that one hash over the arguments finds either.
 
-use crate::args::Args;
 use crate::families::FAMILIES;
-use crate::table::{Command, Properties, Run};
 use crate::transaction::EXEC_REFUSED;
+use crate::{Args, Command, Properties, Run};
 use std::fmt;
 
 /// Why no row was found. `to_string` is the whole error reply.

@@ -5,12 +5,11 @@
 //! answers for the whole cluster. Confirmations and messages are pushes; RESP2 gets the same items as an
 //! array.
 
-use crate::args::Args;
-use crate::glob;
 use crate::host::Host;
 use crate::server::rows::{EMPTY, LOADING_STALE, SESSION, reply_help};
 use crate::session::{ChannelKind, SessionCtx};
-use crate::table::{Command, Flags, Group, KeyFlags, KeySpec, Keys, Merge, Permission, Properties, Run};
+use crate::table::{Group, KeyFlags, KeySpec, Keys, Permission};
+use crate::{Args, Command, Flags, Merge, Properties, Run, glob};
 use protocol::Reply;
 
 /// Most names a connection may be subscribed to, all kinds together.

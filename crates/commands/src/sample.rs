@@ -1,6 +1,6 @@
 //! Random sampling, shared by HRANDFIELD, SRANDMEMBER, SPOP and ZRANDMEMBER.
 
-use crate::args::Args;
+use crate::Args;
 use crate::error::{CommandError, Outcome, integer};
 use std::collections::HashSet;
 use stdx::Random;

@@ -10,11 +10,11 @@ mod persistence;
 pub(crate) mod refused;
 pub(crate) mod rows;
 
-use crate::args::Args;
 use crate::host::ShutdownMode;
 use crate::info::REDIS_VERSION;
 use crate::session::SessionCtx;
-use crate::table::{Categories, Command, Flags, Run};
+use crate::table::Categories;
+use crate::{Args, Command, Flags, Run};
 use protocol::Reply;
 use rows::{
     ADMIN, EMPTY, LOADING_STALE, LOADING_STALE_FAST, NONDETERMINISTIC, NOT_AN_INTEGER, SESSION, SYNTAX_ERROR,

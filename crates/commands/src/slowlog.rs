@@ -1,9 +1,8 @@
 //! SLOWLOG: the commands of this node that took longest.
 
-use crate::args::Args;
 use crate::server::rows::{ALL_NODES_SUCCEED, EMPTY, LOADING_STALE, reply_help, subcommand_syntax_error};
 use crate::session::SessionCtx;
-use crate::table::{Command, Flags, Run};
+use crate::{Args, Command, Flags, Run};
 use protocol::Reply;
 
 /// Entries that GET returns when no count is given.

@@ -4,7 +4,7 @@
 //! the item or `{ }` group before it, and upper-case words are literal tokens. An argument's type follows
 //! from its name, unless it is given explicitly (`start:string`).
 
-use crate::table::Command;
+use crate::Command;
 use protocol::Reply;
 use std::collections::HashMap;
 use std::sync::LazyLock;

@@ -5,18 +5,16 @@
 //! the documentation) is derived from the row. Subcommands are rows of their container.
 
 pub use crate::acl::Permission;
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 pub use crate::cross_shard::{CrossShard, ListEnds};
 pub use crate::events::EventRule;
 pub use crate::families::{Categories, Group};
 pub use crate::flags::{Flags, KeyFlags, Properties};
-use crate::gather::Gather;
 use crate::host::Host;
 pub use crate::key_specs::{Find, KeyIter, KeySpec, Keys};
 use crate::key_specs::{SPECS_MAX, range_end};
 pub use crate::lookup::{FindError, all, count, find, find_row, lookup, lookup_subcommand, table};
 use crate::session::SessionCtx;
+use crate::{Args, Gather, ReadCtx, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
 use std::fmt;

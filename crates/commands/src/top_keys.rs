@@ -1,10 +1,9 @@
 //! HOTKEYS and BIGKEYS, which Redis lacks: the cluster's most requested keys, and its largest.
 
-use crate::args::Args;
 use crate::error::CommandError;
 use crate::host::Host;
 use crate::server::rows::{EMPTY, LOADING_STALE};
-use crate::table::{Command, Flags, Merge, Run};
+use crate::{Args, Command, Flags, Merge, Run};
 use protocol::Reply;
 
 /// Keys that are returned when no count is given.

@@ -4,9 +4,8 @@
 //! for replicas. The reply texts are kept here, next to the rows.
 
 use crate::server::rows::{EMPTY, SESSION};
-use crate::table::{
-    Categories, Command, ConnectionOp, Flags, Group, KeyFlags, KeySpec, Keys, Properties, Run,
-};
+use crate::table::{Categories, Group, KeyFlags, KeySpec, Keys};
+use crate::{Command, ConnectionOp, Flags, Properties, Run};
 
 /// Reply to a command that is queued for EXEC.
 pub const QUEUED: &str = "QUEUED";

@@ -31,28 +31,27 @@ mod encrypt;
 mod tests;
 mod version;
 
+use super::hex;
 use cluster::FeatureLevel;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
 use sha2::Sha256;
 use std::collections::BTreeSet;
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use std::{fmt, io};
 use stdx::NodeId;
 use stdx::random::entropy;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
+use version::Versions;
 
-use super::hex;
 pub(super) use accept::{Greeted, Greeting};
 pub(super) use encrypt::{Carrier, Encryption};
 pub(super) use version::Version;
-use version::Versions;
 
 /// Where links are asked for.
 pub const LINK_PATH: &str = "/internal/link";

@@ -2,8 +2,7 @@
 //!
 //! A trait, so that a cluster of control planes can be tested in one process without keys and workers.
 
-use cluster::map::PartitionChange;
-use cluster::{Applied, ClusterMap, LastCopyPolicy};
+use cluster::{Applied, ClusterMap, LastCopyPolicy, PartitionChange};
 use net::io::{self, Connection};
 use node::stats::{BUCKETS, Counter};
 use node::{Coordinator, LinkPeer, Shared};

@@ -3,9 +3,8 @@
 //! Each node has its own runtime and is killed by dropping it: its sockets close without notice.
 
 use super::*;
-use cluster::map::{PartitionChange, PartitionOp};
 use cluster::planner::{hand_overs_at_stop, wanted_hand_overs};
-use cluster::{Applied, ClusterMap};
+use cluster::{Applied, ClusterMap, PartitionChange, PartitionOp};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use net::io::Connection;

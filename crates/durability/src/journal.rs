@@ -1,16 +1,14 @@
 //! The node's journal: appends the partitions' records to the log, which a dedicated thread writes.
 
+use super::state::PartitionState;
 use node::{Journal, Shared};
 use parking_lot::Mutex;
 use persistence::{AppendError, Appender, BackgroundSync, Flusher, Position, SyncPolicy};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc;
+use std::sync::{OnceLock, mpsc};
 use std::thread::Thread;
 use std::time::Duration;
 use stdx::{Epoch, PartitionId, Seq};
-
-use super::state::PartitionState;
 
 /// Longest time bytes stay in memory, unless every write is awaited: what a process crash may lose.
 const WRITE_PERIOD: Duration = Duration::from_millis(5);

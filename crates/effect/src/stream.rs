@@ -2,10 +2,9 @@
 //!
 //! An entry is appended unless the stream is past its id; every other change sets absolute state.
 
-use crate::Corrupt;
-use crate::Elements;
-use crate::items::{Item, Items};
+use crate::items::Item;
 use crate::varint::{Reader, write_varint};
+use crate::{Corrupt, Elements, Items};
 use std::fmt;
 use stdx::Wall;
 

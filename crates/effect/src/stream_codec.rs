@@ -1,8 +1,8 @@
 //! The encoding of stream changes: type, key, then the change's fields. Format: `docs/formats/effects.md`.
 
-use crate::items::{Item, Items};
+use crate::items::Item;
 use crate::varint::{Reader, write_bytes, write_varint};
-use crate::{Corrupt, Elements, StreamChange, StreamId};
+use crate::{Corrupt, Elements, Items, StreamChange, StreamId};
 use stdx::Wall;
 
 const APPEND: u8 = 0x01;

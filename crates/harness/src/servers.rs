@@ -1,11 +1,10 @@
 //! The servers under comparison: where their programs are, how they are started, and what they cost.
 
-use crate::Result;
 use crate::cluster::resident_bytes;
-use crate::floor;
 use crate::generator::words;
 use crate::ports::free_ports;
 use crate::resp_client::{Reply, RespClient};
+use crate::{Result, floor};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::io::{Read, Write};

@@ -15,3 +15,18 @@ pub(crate) mod slab;
 pub mod stats;
 pub(crate) mod subscriptions;
 pub(crate) mod transaction_id;
+
+pub(crate) use self::argv::{Argv, ArgvIter};
+pub(crate) use self::errors::{
+    CLUSTER_DOWN, FENCED, IN_DOUBT, NO_QUORUM, OUT_OF_MEMORY, TRY_AGAIN, unconfirmed,
+};
+pub(crate) use self::invalidation::Invalidation;
+pub(crate) use self::key_location::KeyLocation;
+pub(crate) use self::merge::{ScanPlan, merge_parts};
+pub(crate) use self::platform::Limits;
+pub(crate) use self::proposal::{ProposalOutcome, difference};
+pub(crate) use self::reply_to::{Delivery, Owner, ReplyTo, wakes};
+pub(crate) use self::slab::{IdHasher, Slab, SlabId};
+pub(crate) use self::stats::{Counter, Stats, denied};
+pub(crate) use self::subscriptions::{Outgoing, Published, Subscriber};
+pub(crate) use self::transaction_id::TransactionId;

@@ -9,19 +9,15 @@ mod keyspace_events;
 pub(crate) mod participant;
 pub(crate) mod script;
 
-use self::script::{Reached, Runner};
-use crate::base::key_location::KeyLocation;
-use crate::base::platform::Limits;
-use crate::base::reply_to::ReplyTo;
-use crate::base::stats::Stats;
-use crate::base::subscriptions::{Outgoing, Published};
+pub(crate) use self::host::NodeHost;
+pub(crate) use self::participant::Stop;
+pub(crate) use self::script::{INLINE_MAX, Prepared, Reached, Rules, Runner, ScriptCall, Suspended};
+
 use crate::base::transaction_id::Mode;
-use crate::partition::State;
-use crate::partition::key_locks::ALL_KEYS;
-use crate::partition::locks::{Locked, LockedState, PartitionLocks};
-use crate::partition::serving::Refusal;
+use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats};
+use crate::partition::{ALL_KEYS, Locked, LockedState, PartitionLocks, Refusal, State};
 use crate::shared::Shared;
-use crate::wire::frame::{Route, Scope};
+use crate::wire::{Route, Scope};
 use commands::acl::Refused;
 use commands::error::TOO_MUCH;
 use commands::events::Event;

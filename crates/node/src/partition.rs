@@ -19,15 +19,21 @@ mod role;
 pub(crate) mod serving;
 mod watched_keys;
 
+pub(crate) use self::branch::{Vote, Votes};
+pub(crate) use self::journal::{Copying, HeldAnswer, Journal, Kept};
+pub(crate) use self::key_locks::{ALL_KEYS, Blocker, locked_out};
+pub(crate) use self::locks::{CachedGuard, Locked, LockedState, PartitionLocks};
+pub(crate) use self::min_replicas::NO_REPLICAS;
+pub(crate) use self::serving::Refusal;
+
 use self::blocked_clients::BlockedClients;
 use self::branch::Branches;
 use self::change_times::ChangeTimes;
 use self::data_meter::DataMeter;
-use self::journal::{Copying, Kept};
 use self::pending_invalidations::PendingInvalidations;
 use self::replica_data::{Chunks, Copy, apply_all};
 use self::watched_keys::Watches;
-use crate::base::reply_to::ReplyTo;
+use crate::base::ReplyTo;
 use commands::context::Touched;
 use effect::RecordBuilder;
 use replication::{ChunkSource, Follower, FollowerStage, Message, Primary};

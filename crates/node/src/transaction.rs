@@ -39,3 +39,9 @@ pub(crate) mod multi;
 pub(crate) mod operands;
 pub(crate) mod plan;
 pub(crate) mod round;
+
+pub(crate) use self::message::{Conflict, Operation};
+pub(crate) use self::multi::{Watched, decode_transaction, encode_token};
+pub(crate) use self::operands::Scratch;
+pub(crate) use self::plan::Planner;
+pub(crate) use self::round::Rounds;

@@ -3,3 +3,8 @@
 pub(crate) mod changes;
 pub(crate) mod frame;
 pub(crate) mod memory_budget;
+
+pub(crate) use self::frame::{
+    FRAME_BYTES_MAX, Frame, Malformed, Notice, RESPONSE_HEADER_BYTES, Request, RequestRef, Route, Scope,
+    SingleKeyRequest, Status, WITHDRAWN,
+};

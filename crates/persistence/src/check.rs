@@ -1,16 +1,15 @@
 //! Read-only inspection of a directory: what each file holds, what is damaged and what can be recovered. Also
 //! extracts every valid frame, for when recovery refuses.
 
-use crate::disk::Disk;
-use crate::error::{Damage, IoError, RecoveryError};
 use crate::fields::Fields;
-use crate::frame::{Kind, Seed};
+use crate::frame::Seed;
 use crate::manifest::Manifest;
-use crate::names;
 use crate::reader::{FrameReader, Item};
-use crate::recovery::{Plan, Progress, Recoverable, Tail};
-use crate::segment::{self, SEGMENT_HEADER_BYTES};
 use crate::snapshot::SNAPSHOT_HEADER_BYTES;
+use crate::{
+    Damage, Disk, IoError, Kind, Plan, Progress, Recoverable, RecoveryError, SEGMENT_HEADER_BYTES, Tail,
+    names, segment,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use stdx::{PartitionId, Seq};

@@ -1,12 +1,10 @@
 //! One error type per family: disk, permanent log failure, appending, snapshots, recovery, and damage, which
 //! is a finding rather than a system error.
 
-use std::fmt;
-use std::io;
+use crate::Position;
 use std::sync::Arc;
+use std::{fmt, io};
 use stdx::PartitionId;
-
-use crate::log::Position;
 
 /// A disk operation failed.
 #[derive(Debug)]

@@ -9,12 +9,10 @@
 //! Any write or sync error fails the log permanently: the kernel may have dropped the pages and marked them
 //! clean, so a second sync that succeeds proves nothing.
 
-use crate::disk::{AppendFile, Disk, SyncFile};
-use crate::error::{Failure, IoError};
-use crate::frame::{FRAME_HEADER_BYTES, Header, Kind, Seed};
-use crate::log::{Position, Shared};
-use crate::names;
+use crate::frame::{Header, Seed};
+use crate::log::Shared;
 use crate::segment::{self, Ending};
+use crate::{AppendFile, Disk, FRAME_HEADER_BYTES, Failure, IoError, Kind, Position, SyncFile, names};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -8,10 +8,10 @@
 //! that recovery would refuse is refused here, while the bug can still be traced; frames that refer to the
 //! previous record get its sequence from the table; and a snapshot can prove that it covers every partition.
 
-use crate::error::{AppendError, Failure};
 use crate::fields::Fields;
-use crate::frame::{FRAME_HEADER_BYTES, Header, Kind, Seed};
+use crate::frame::{Header, Seed};
 use crate::track::{Hold, Track};
+use crate::{AppendError, FRAME_HEADER_BYTES, Failure, Kind};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};

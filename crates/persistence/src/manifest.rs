@@ -3,9 +3,9 @@
 //! Replacing it is the one step that commits a snapshot. It is text, so that a person can read it, with a
 //! checksum in its last line; only the very text that is written is accepted.
 
-use crate::disk::{Disk, read_small};
-use crate::error::{Damage, IoError, RecoveryError};
+use crate::disk::read_small;
 use crate::names::{MANIFEST, MANIFEST_NEW};
+use crate::{Damage, Disk, IoError, RecoveryError};
 use std::fmt::Write;
 use std::io;
 

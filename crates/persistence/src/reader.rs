@@ -4,8 +4,8 @@
 //! After a damaged header the next frame is searched for at every byte; it is accepted only if header and
 //! payload are both valid, so noise would have to match 64 bits of checksum.
 
-use crate::disk::ReadFile;
-use crate::frame::{FRAME_HEADER_BYTES, Header, Seed};
+use crate::frame::{Header, Seed};
+use crate::{FRAME_HEADER_BYTES, ReadFile};
 use std::io;
 
 /// Bytes read at once, unless a frame needs more.

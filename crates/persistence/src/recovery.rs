@@ -26,12 +26,10 @@ mod trace;
 pub use begin::{Log, Options, make_room};
 pub use replay::{Recovered, RecoverySink, Share};
 
-use crate::disk::Disk;
-use crate::error::{Damage, IoError, RecoveryError};
 use crate::manifest::Manifest;
-use crate::names;
 use crate::snapshot::Snapshot;
 use crate::track::Hold;
+use crate::{Damage, Disk, IoError, RecoveryError, names};
 use scan::Scan;
 use std::collections::BTreeMap;
 use std::sync::Arc;

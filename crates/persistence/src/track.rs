@@ -3,7 +3,7 @@
 //! The same rules are checked where frames are appended and where they are read: what the first refuses as a
 //! mistake of the caller, the second refuses as damage.
 
-use crate::frame::Kind;
+use crate::Kind;
 use stdx::Seq;
 
 /// Whether the log holds a partition's data.

@@ -4,11 +4,10 @@ use std::io::IsTerminal;
 use std::sync::OnceLock;
 use std::time::Duration;
 use stdx::Mono;
-use tracing_subscriber::Registry;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::{Layer, SubscriberExt};
-use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Registry, reload};
 
 /// What is logged, to be changed; there is one log in a process.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();

@@ -8,13 +8,10 @@
 //! Unlike the request parser this side is strict about line ends, because a peer that gets them wrong is
 //! broken.
 
-use memchr::memchr;
-
-use crate::error::DecodeError;
-use crate::float::parse_f64;
 use crate::limits::{ELEMENTS_RESERVED_MAX, NESTING_DEPTH_MAX, REPLY_ELEMENTS_MAX, REPLY_LINE_BYTES_MAX};
-use crate::number::{parse_i64, short_length};
-use crate::value::Value;
+use crate::number::short_length;
+use crate::{DecodeError, Value, parse_f64, parse_i64};
+use memchr::memchr;
 
 /// Longest bulk of a reply: the longest value, with a verbatim string's format.
 const REPLY_BULK_BYTES_MAX: usize = stdx::limits::BULK_BYTES_MAX + 4;

@@ -13,11 +13,10 @@
 //! whenever they fit 20 digits before and 17 after the point, and falls back to 64-bit addition outside of
 //! that.
 
+use crate::FloatError;
+use crate::limits::FLOAT_BYTES_MAX;
 use std::fmt::Write as _;
 use std::io::Write as _;
-
-use crate::error::FloatError;
-use crate::limits::FLOAT_BYTES_MAX;
 
 /// Digits after the point of the human form.
 const HUMAN_DECIMALS: usize = 17;

@@ -5,10 +5,8 @@
 //! only `\'`. A closing quote must be followed by a blank or the end of the line. A line without quotes,
 //! which is nearly all of them, yields ranges of the input like any other command.
 
+use crate::{Args, ProtocolError};
 use memchr::memchr2;
-
-use crate::args::Args;
-use crate::error::ProtocolError;
 
 /// Splits `line`, which starts at the first byte of the parsed buffer and excludes its line break, into
 /// `args`.

@@ -4,7 +4,7 @@
 //! [`format_long_double_fixed`] is `%.17Lf` without trailing zeros (coordinates). A double converts exactly,
 //! so the texts match Redis's; for long double arithmetic see [`crate::add_floats`].
 
-use crate::float::format_double;
+use crate::format_double;
 use std::io::Write as _;
 
 /// Digits that `%.17Lg` shows, and decimals of `%.17Lf`.

@@ -9,13 +9,11 @@
 //!
 //! As in Redis, the byte after a `\r` and the two bytes after a bulk are skipped without being looked at.
 
+use crate::args::Span;
+use crate::limits::COMMAND_BYTES_MAX;
+use crate::number::short_length;
+use crate::{Args, Limits, ProtocolError, inline, parse_i64};
 use memchr::memchr;
-
-use crate::args::{Args, Span};
-use crate::error::ProtocolError;
-use crate::inline;
-use crate::limits::{COMMAND_BYTES_MAX, Limits};
-use crate::number::{parse_i64, short_length};
 
 /// Length of the `\r\n` that ends a line or a bulk.
 const TERMINATOR_BYTES: usize = 2;

@@ -5,9 +5,10 @@
 //! begins with them: one comparison instead of two lengths and a name. It handles only short heads, few
 //! arguments and complete commands; everything else is left to the parser, which alone reports errors.
 
-use crate::args::{Args, Span};
-use crate::limits::{COMMAND_BYTES_MAX, Limits};
+use crate::args::Span;
+use crate::limits::COMMAND_BYTES_MAX;
 use crate::number::short_length;
+use crate::{Args, Limits};
 
 /// Longest head: a name of eight letters. The line end is excluded, as the parser does not check it either.
 const HEAD_BYTES_MAX: usize = 16;

@@ -3,7 +3,7 @@
 //! Servers write replies with [`Reply`] and never build this tree; it is for code that reads replies: links,
 //! the merging of fan-out replies, the HTTP gateway, the load generator and tests.
 
-use crate::reply::{Reply, Version};
+use crate::{Reply, Version};
 
 /// One reply of RESP2 or RESP3.
 #[derive(Clone, PartialEq, Debug)]

@@ -2,9 +2,7 @@
 //!
 //! Links are TCP and authenticated, so a message has no checksum of its own; records in a file have one.
 
-use crate::difference::{Span, SpanDigest};
-use crate::message::Message;
-use crate::records::Records;
+use crate::{Message, Records, Span, SpanDigest};
 use std::fmt;
 use stdx::{Epoch, Seq};
 

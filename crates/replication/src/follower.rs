@@ -1,9 +1,8 @@
 //! A follower: applies the primary's stream to its store and acknowledges its progress.
 
-use crate::difference::{Span, SpanDigest, salt};
-use crate::log::Log;
-use crate::message::Message;
-use crate::records::{Records, only_record};
+use crate::difference::salt;
+use crate::records::only_record;
+use crate::{Log, Message, Records, Span, SpanDigest};
 use stdx::{Epoch, Seq, planted};
 
 /// The store behind a follower.

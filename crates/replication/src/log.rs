@@ -3,7 +3,8 @@
 //! They are stored contiguously in wire format: a write copies its effects into the log once, and peers are
 //! sent slices of it. A record needs no allocation of its own.
 
-use crate::records::{Records, put_record};
+use crate::Records;
+use crate::records::put_record;
 use std::collections::VecDeque;
 use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Epoch, Seq, planted};

@@ -1,7 +1,6 @@
 //! Messages between the primary and a follower of one partition.
 
-use crate::difference::{Span, SpanDigest};
-use crate::records::Records;
+use crate::{Records, Span, SpanDigest};
 use std::borrow::Cow;
 use stdx::{Epoch, Seq};
 

@@ -2,10 +2,9 @@
 
 mod send;
 
-use crate::difference::{Difference, Span, SpanDigest};
-use crate::log::{Log, RETAINED_BYTES_MAX};
-use crate::message::Message;
-use crate::records::Records;
+use crate::difference::Difference;
+use crate::log::RETAINED_BYTES_MAX;
+use crate::{Log, Message, Records, Span, SpanDigest};
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq, planted};
 
 /// The store behind a primary, read in chunks.

@@ -1,9 +1,7 @@
 //! The arguments of a callback, checked as Lua's auxiliary library does (`luaL_checknumber` and its
 //! siblings), with the same error texts.
 
-use crate::number;
-use crate::raise;
-use crate::stack;
+use crate::{number, raise, stack};
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
 /// The arguments of one call; positions count from one, as in error texts.

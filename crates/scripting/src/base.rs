@@ -4,13 +4,9 @@
 //! cannot stop the garbage collector; `math.random` is Redis's.
 
 use crate::arguments::{Arguments, type_name};
-use crate::bridge;
 use crate::limits::TICK_STEPS;
-use crate::memory;
-use crate::number;
-use crate::raise;
-use crate::run;
 use crate::session::session;
+use crate::{bridge, memory, number, raise, run};
 use mlua::{Function, Lua, MultiValue, Result, Table, Value};
 
 /// Bytecode begins with this byte, and no valid source text does.

@@ -12,12 +12,10 @@
 pub(crate) mod entry;
 pub(crate) mod native;
 
-use crate::engine::Engine;
-use crate::host::{Host, Tick};
 use crate::limits::STACK_SLOTS_MAX;
-use crate::number;
 use crate::raise::Reply as Raised;
 use crate::session::Words;
+use crate::{Engine, Host, Tick, number};
 use mlua::ffi::{self, lua_CFunction, lua_State};
 use mlua::{AppDataRef, Function, IntoLuaMulti, LightUserData, Lua, Result};
 use native::Results;

@@ -1,12 +1,8 @@
 //! The engine of one thread.
 
-use crate::error::ScriptError;
-use crate::host::Host;
-use crate::library::{Libraries, Library};
-use crate::limits::MEMORY_BYTES_MAX;
 use crate::loaded::Loaded;
-use crate::script::Script;
 use crate::scripts::Scripts;
+use crate::{Host, Libraries, Library, MEMORY_BYTES_MAX, Script, ScriptError};
 use mlua::Error;
 use protocol::Value;
 

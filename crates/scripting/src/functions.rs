@@ -1,15 +1,11 @@
 //! Loading a library: `redis.register_function` and what surrounds it.
 
-use crate::bridge;
-use crate::error::ScriptError;
-use crate::flags::Flags;
-use crate::host::Host;
 use crate::interpreter::Interpreter;
-use crate::library::{FunctionInfo, Library, is_valid_name};
-use crate::memory;
+use crate::library::is_valid_name;
 use crate::raise::{self, Caught, Reply};
 use crate::run::{self, Natives};
 use crate::session::{Loading, session};
+use crate::{Flags, FunctionInfo, Host, Library, ScriptError, bridge, memory};
 use mlua::{Error, Function, Lua, MultiValue, Result, Table, Value};
 
 /// Runs a library's code, records the functions that it registers, and returns their callbacks by name.

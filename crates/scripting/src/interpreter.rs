@@ -2,14 +2,9 @@
 
 use crate::bridge::entry::{Entry, Functions};
 use crate::bridge::{self, Line};
-use crate::engine::Settings;
-use crate::error::ScriptError;
-use crate::host::Host;
-use crate::raise;
-use crate::reply;
-use crate::run;
 use crate::sandbox::{Kind, Sandbox};
 use crate::session::{Failure, Session, session};
+use crate::{Host, ScriptError, Settings, raise, reply, run};
 use mlua::{Error, Lua, LuaOptions, Nil, Result, StdLib, Table};
 use protocol::Value;
 use std::cell::Cell;

@@ -1,11 +1,7 @@
 //! Libraries of functions, as a node knows them: their code and what they registered. Plain data, to be
 //! shared among threads; each thread's engine loads what it calls.
 
-use crate::engine::Engine;
-use crate::error::ScriptError;
-use crate::flags::Flags;
-use crate::host::Host;
-use crate::script::{Sha, sha1_hex};
+use crate::{Engine, Flags, Host, ScriptError, Sha, sha1_hex};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 

@@ -1,14 +1,8 @@
 //! The interpreter of functions and the libraries loaded in it.
 
-use crate::engine::Settings;
-use crate::error::ScriptError;
-use crate::functions;
-use crate::host::Host;
 use crate::interpreter::Interpreter;
-use crate::library::{Libraries, Library};
-use crate::refusal::Refusal;
 use crate::sandbox::Kind;
-use crate::script::Sha;
+use crate::{Host, Libraries, Library, Refusal, ScriptError, Settings, Sha, functions};
 use mlua::{BString, Nil, Result};
 use protocol::Value;
 use std::collections::HashMap;

@@ -2,13 +2,9 @@
 
 use crate::arguments::Arguments;
 use crate::bridge::{self, NO_TEXT, NO_WORDS};
-use crate::engine::Settings;
-use crate::host::Level;
-use crate::memory;
-use crate::number;
 use crate::raise::Reply;
-use crate::reply;
 use crate::session::Words;
+use crate::{Level, Settings, memory, number, reply};
 use mlua::{Lua, MultiValue, Result, Table, Value as LuaValue};
 use protocol::Value;
 

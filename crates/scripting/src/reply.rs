@@ -1,9 +1,8 @@
 //! Replies of commands as values of Lua, and values of Lua as replies to clients.
 
 use crate::bridge::native::{Call, Fault, Seen};
-use crate::limits::REPLY_DEPTH_MAX;
-use crate::number;
 use crate::raise::{self, Reply};
+use crate::{REPLY_DEPTH_MAX, number};
 use mlua::{BString, Lua, Result, Table, Value as LuaValue};
 use protocol::Value;
 

@@ -1,14 +1,10 @@
 //! Supervising a script: the hook that counts instructions, the handler that records why a run failed, and
 //! calls from callbacks into script functions.
 
-use crate::base;
-use crate::bridge;
-use crate::host::Tick;
-use crate::limits::{LOOK_INSTRUCTIONS, TICK_INSTRUCTIONS};
-use crate::memory;
+use crate::limits::LOOK_INSTRUCTIONS;
 use crate::raise::{self, Caught, Raise};
 use crate::session::{Failure, session};
-use crate::stack;
+use crate::{TICK_INSTRUCTIONS, Tick, base, bridge, memory, stack};
 use mlua::debug::Debug;
 use mlua::{Error, Function, HookTriggers, IntoLuaMulti, Lua, MultiValue, Result, Table, Value, VmState};
 

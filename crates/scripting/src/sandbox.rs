@@ -8,22 +8,12 @@
 //! The globals are those that Redis 7.2 leaves: neither `print`, `dofile`, `loadfile`, `require`, `io`, `os`,
 //! `package` and `debug`, nor, since its security releases of 2025, `getfenv`, `setfenv` and `newproxy`.
 
-use crate::arguments;
-use crate::base;
-use crate::bits;
 use crate::bridge::{self, native};
-use crate::cjson;
-use crate::cmsgpack;
-use crate::engine::Settings;
-use crate::functions;
-use crate::memory;
-use crate::raise;
-use crate::redis;
-use crate::run;
 use crate::session::{Guarded, session};
 use crate::stack::PRELUDE_NAME;
-use crate::strings;
-use crate::structs;
+use crate::{
+    Settings, arguments, base, bits, cjson, cmsgpack, functions, memory, raise, redis, run, strings, structs,
+};
 use mlua::{Function, Lua, LuaString, Result, Table, Value};
 
 const PRELUDE: &str = include_str!("prelude.lua");

@@ -1,7 +1,6 @@
 //! A script for EVAL: its body, its digest and what its first line says.
 
-use crate::error::ScriptError;
-use crate::flags::Flags;
+use crate::{Flags, ScriptError};
 use sha1::{Digest, Sha1};
 use std::sync::Arc;
 

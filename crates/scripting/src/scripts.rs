@@ -1,13 +1,8 @@
 //! The interpreter of EVAL and the scripts compiled in it.
 
-use crate::engine::Settings;
-use crate::error::ScriptError;
-use crate::host::Host;
 use crate::interpreter::Interpreter;
-use crate::limits::COMPILED_SCRIPTS_MAX;
-use crate::run;
 use crate::sandbox::Kind;
-use crate::script::{Script, Sha};
+use crate::{COMPILED_SCRIPTS_MAX, Host, Script, ScriptError, Settings, Sha, run};
 use mlua::{Nil, Result};
 use protocol::Value;
 use std::collections::VecDeque;

@@ -1,9 +1,8 @@
 //! What the callbacks of one interpreter share, kept as mlua's application data.
 
-use crate::error::ScriptError;
-use crate::library::FunctionInfo;
 use crate::random::Random;
 use crate::stack::Position;
+use crate::{FunctionInfo, ScriptError};
 use mlua::{AppDataRefMut, Lua, Table};
 use smallvec::SmallVec;
 use std::collections::HashMap;

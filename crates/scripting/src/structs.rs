@@ -2,9 +2,7 @@
 
 use crate::arguments::Arguments;
 use crate::limits::{RESULTS_MAX, STRUCT_INTEGER_BYTES_MAX};
-use crate::memory;
-use crate::number;
-use crate::raise;
+use crate::{memory, number, raise};
 use mlua::{Error, Lua, MultiValue, Result, Table, Value};
 
 /// The alignment of `!` without a number: that of a double.

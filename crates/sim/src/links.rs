@@ -5,7 +5,7 @@
 
 use crate::machine::index_of;
 use crate::world::{Event, Place, World};
-use cluster::map::Role;
+use cluster::Role;
 use node::{LinkPeer, SlabId, WantedLink, Worker};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -3,10 +3,10 @@
 //! The control plane of a process has its own runtime, whose time only [`Process::run`] advances. So a
 //! process can be stopped or killed at any moment, follows its machine's clock, and is exactly reproducible.
 
+use crate::Setup;
 use crate::message_queue::{Outbox, QueueWire};
 use crate::platform::SimPlatform;
 use crate::raft_disk::RaftDisk;
-use crate::setup::Setup;
 use cluster::raft::RaftConfig;
 use config::Config;
 use control::simulated::Surroundings;

@@ -4,9 +4,9 @@
 //! fault, and never pausing would be expensive. So they work in bursts, at random times and just before every
 //! fault: all begin within one network delay, on the same keys, and send a few operations back to back.
 
+use crate::Setup;
 use crate::clients::PATIENCE;
 use crate::connection::Connection;
-use crate::setup::Setup;
 use crate::world::{Event, Place, World};
 use node::SlabId;
 use protocol::Value;

@@ -1,11 +1,8 @@
 //! One run: a cluster forms, faults strike while clients work, all is repaired, and nothing may be lost.
 
-use crate::bugs::Bug;
 use crate::clients::{Clients, name};
-use crate::counters;
-use crate::setup::{Report, Setup};
-use crate::ttl_keys;
 use crate::world::World;
+use crate::{Bug, Report, Setup, counters, ttl_keys};
 use cluster::planner;
 use history::linear::{self, Verdict};
 use history::{End, Seen};

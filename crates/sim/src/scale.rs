@@ -2,7 +2,7 @@
 //!
 //! Every node runs its whole control plane. There are no clients, so only replicas need data links.
 
-use crate::setup::Setup;
+use crate::Setup;
 use crate::world::World;
 use cluster::planner;
 use std::collections::BTreeSet;

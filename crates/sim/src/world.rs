@@ -3,6 +3,7 @@
 //! Nothing here runs concurrently. A worker's turn, a control plane's next three milliseconds and the arrival
 //! of bytes happen one after the other, at times that the seed has chosen.
 
+use crate::Setup;
 use crate::clients::Clients;
 use crate::conditions::NetworkConditions;
 use crate::invariants::Witness;
@@ -10,7 +11,6 @@ use crate::links::Links;
 use crate::machine::{Machine, Standstill};
 use crate::message_queue::MessageQueue;
 use crate::multi_key::MultiKeyClients;
-use crate::setup::Setup;
 use node::{Flush, SlabId, Worker};
 use std::collections::BTreeMap;
 use std::time::Duration;

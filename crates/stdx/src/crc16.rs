@@ -8,7 +8,7 @@
 //!
 //! Source: the Redis Cluster specification, "Key distribution model" and appendix A.
 
-use crate::id::Slot;
+use crate::Slot;
 
 /// Slots of a cluster.
 pub const SLOTS: u16 = 16_384;

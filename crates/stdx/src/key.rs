@@ -4,10 +4,8 @@
 //! overlap, once for everything: the search for a hash tag, the slot's CRC (by multiplication where the
 //! processor can, see `carryless`), and the hash.
 
-use crate::carryless;
 use crate::crc16::{self, SLOTS};
-use crate::hash;
-use crate::id::Slot;
+use crate::{Slot, carryless, hash};
 
 /// Bytes of a word.
 const WORD: usize = 8;

@@ -6,10 +6,10 @@
 //! and keeps what it found from one pass to the next (group prefetching: Chen et al., "Improving Hash Join
 //! Performance through Prefetching", 2004).
 
-use crate::entry::{EntryRef, is_expired};
+use crate::entry::is_expired;
 use crate::key_record::KeyRecord;
-use crate::partition::Partition;
 use crate::segment::{Segment, mark_of};
+use crate::{EntryRef, Partition};
 use stdx::Wall;
 
 /// Keys whose misses overlap: more than a CPU keeps in flight, and few enough for its L1 cache.

@@ -6,17 +6,14 @@
 
 mod undo;
 
-use crate::filter::Filter;
 use crate::garbage::Remains;
-use crate::hash::{self, ExpiringHash, HashRef};
+use crate::hash::{self, ExpiringHash};
 use crate::key_record::KeyRecord;
-use crate::list::{self, List, ListRef};
+use crate::list::{self, List};
 use crate::members::Members;
 use crate::memory::allocation_bytes;
-use crate::set::{self, SetRef};
-use crate::sorted_set::{self, SortedSet, SortedSetRef};
-use crate::stream::{self, Stream};
-use crate::string::StringRef;
+use crate::sorted_set::{self, SortedSet};
+use crate::{Filter, HashRef, ListRef, SetRef, SortedSetRef, Stream, StringRef, set, stream};
 use effect::{Effect, Elements, ElementsBuilder, Kind, StreamChange};
 use stdx::Wall;
 pub(crate) use undo::CollectionUndo;

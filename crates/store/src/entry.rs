@@ -1,7 +1,7 @@
 //! What a reader sees of a key.
 
+use crate::ValueRef;
 use crate::access::seconds_of;
-use crate::collection::ValueRef;
 use crate::deadlines::TICKET_BYTES;
 use crate::key_record::KeyRecord;
 use crate::segment::SLOT_BYTES;

@@ -1,14 +1,13 @@
 //! Eviction hooks: what a partition reports to the evictor, and how a token finds a key.
 
-use crate::Partition;
-use crate::access::{Counting, Moment, Use, seconds_of};
+use crate::access::{Counting, Moment, seconds_of};
 use crate::deadlines::TICKET_BYTES;
 use crate::eviction::{AccessClock, Facts, Note, Scope, Token};
-use crate::hash_range::{PLACE_END, place, place_of};
+use crate::hash_range::{place, place_of};
 use crate::key_record::KeyRecord;
-use crate::locator::Locator;
 use crate::segment::SLOT_BYTES;
 use crate::table::POSITIONS;
+use crate::{Locator, PLACE_END, Partition, Use};
 use effect::Effect;
 use std::cell::Cell;
 use std::ops::ControlFlow;

@@ -2,9 +2,8 @@
 //!
 //! Walking all keys would give the same numbers but block the caller.
 
-use crate::collection::ValueRef;
-use crate::filter::{Filter, FilterKind};
 use crate::key_record::KeyRecord;
+use crate::{Filter, FilterKind, ValueRef};
 use std::ops::{AddAssign, SubAssign};
 
 /// Metrics of all filters of one kind, or of one filter.

@@ -6,12 +6,12 @@
 //! hand on. `raw` shows the memory layout of both.
 
 use crate::access::Access;
-use crate::collection::{Collection, ValueRef, packed_ref, place};
-use crate::filter::Filter;
+use crate::collection::{Collection, packed_ref, place};
 use crate::hash::ExpiringHash;
 pub(crate) use crate::raw::KeyRecord;
 use crate::raw::{INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, RAW, shape_of};
-use crate::string::{INTEGER_CHARS_MAX, Repr, StringRef};
+use crate::string::{INTEGER_CHARS_MAX, Repr};
+use crate::{Filter, StringRef, ValueRef};
 use effect::Kind;
 use stdx::{Wall, copying};
 

@@ -3,9 +3,9 @@
 //! It uses the same table as the keys, so it grows by segments and is scanned by positions that survive
 //! growth. A member takes one block and one slot.
 
+use crate::Locator;
 use crate::garbage::Remains;
 use crate::key_record::KeyRecord;
-use crate::locator::Locator;
 use crate::raw::{Alias, PACKED_BYTES_MAX};
 use crate::segment::mark_of;
 use crate::table::{POSITIONS, Table};

@@ -8,15 +8,13 @@
 //! Filters, and any type not named here, are sent whole. List elements have no names; `list::copies`
 //! describes how lists are sent.
 
-use crate::collection::ValueRef;
-use crate::hash::HashRef;
 use crate::key_record::KeyRecord;
-use crate::list::{List, ListRef, PART};
+use crate::list::{List, PART};
 use crate::members::Members;
 use crate::snapshot::with_effect;
-use crate::stream::Stream;
 use crate::string::INTEGER_CHARS_MAX;
 use crate::table::POSITIONS;
+use crate::{HashRef, ListRef, Stream, ValueRef};
 use effect::{Delivery, Effect, Elements, ElementsBuilder, Kind, RecordBuilder, StreamChange, StreamId};
 use stdx::Wall;
 

@@ -20,9 +20,9 @@
 //! [`Alias`] relies on its owner to keep it valid. Miri runs all tests of the crate.
 #![allow(unsafe_code)]
 
+use crate::Filter;
 use crate::access::Access;
 use crate::collection::Collection;
-use crate::filter::Filter;
 use crate::memory::allocation_bytes;
 use effect::Kind;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};

@@ -6,14 +6,13 @@
 //! yet) until its chunk sets all of it, and a key removed before its chunk is in neither. A large value takes
 //! several chunks (see `parts`). Left out: access data, which is local to a node.
 
-use crate::Partition;
-use crate::collection::ValueRef;
 use crate::hash_range::{place, place_of};
 use crate::key_record::KeyRecord;
 use crate::parts::copy_part;
 use crate::segment::mark_of;
 use crate::string::INTEGER_CHARS_MAX;
 use crate::table::POSITIONS;
+use crate::{Partition, ValueRef};
 use effect::{Effect, Elements, Kind, RecordBuilder};
 use std::ops::{ControlFlow, Range};
 use stdx::hash::{hash64, mix64};

@@ -7,8 +7,8 @@
 //! A *position* is a place in the order of marks, 0 to [`POSITIONS`]. It names the same place through every
 //! growth and split, because a record's mark never changes: that is the cursor of SCAN and of snapshots.
 
+use crate::Locator;
 use crate::key_record::KeyRecord;
-use crate::locator::Locator;
 use crate::memory::slice_bytes;
 use crate::segment::{MARK_BITS, SEGMENT_SLOTS_MAX, Segment, TAG_BITS, mark_of};
 use std::ops::{ControlFlow, Range};

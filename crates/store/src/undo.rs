@@ -20,10 +20,11 @@ mod random;
 #[cfg(test)]
 mod tests;
 
+use crate::Garbage;
 use crate::collection::CollectionUndo;
 use crate::database::Database;
 use crate::filter::FilterUndo;
-use crate::garbage::{Garbage, Remains};
+use crate::garbage::Remains;
 use crate::key_record::{KeyRecord, SpliceUndo};
 use std::collections::BTreeMap;
 use std::ops::Range;

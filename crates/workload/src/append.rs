@@ -10,8 +10,8 @@ mod graph;
 #[cfg(test)]
 mod tests;
 
-use crate::operation::{CommandLine, Form, Operation, Outcome, line, number};
-use crate::violation::{Anomaly, Violation};
+use crate::operation::{Form, Outcome, line, number};
+use crate::{Anomaly, CommandLine, Operation, Violation};
 use graph::{Dependency, Graph};
 use protocol::Value;
 use std::collections::{BTreeMap, BTreeSet};

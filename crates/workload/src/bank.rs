@@ -3,8 +3,8 @@
 //! A missing account holds 0 and balances may be negative, so the total is 0 and needs no setup. A transfer
 //! under `WATCH` writes balances that the client has computed, so a lost update changes the total too.
 
-use crate::operation::{CommandLine, Form, Operation, Outcome, line, number, writes};
-use crate::violation::{Anomaly, Violation};
+use crate::operation::{Form, Outcome, line, number, writes};
+use crate::{Anomaly, CommandLine, Operation, Violation};
 use protocol::Value;
 use stdx::Random;
 

@@ -1,6 +1,7 @@
 //! Counts of what the workloads did: a run without violations proves little if nothing succeeded.
 
-use crate::operation::{Form, Operation, Outcome, keys_of, row};
+use crate::Operation;
+use crate::operation::{Form, Outcome, keys_of, row};
 use protocol::Value;
 use std::collections::BTreeMap;
 

@@ -13,10 +13,11 @@ mod search;
 
 pub(crate) use search::{STEPS_MAX, check};
 
-use crate::operation::{CommandLine, Form, Operation, line};
-use crate::pick;
+use crate::operation::{Form, line};
+use crate::{CommandLine, Operation, pick};
 use arguments::Arguments;
-use commands::table::{Command, Find, Group, KeyFlags, KeySpec, Run};
+use commands::table::{Find, Group, KeyFlags, KeySpec};
+use commands::{Command, Run};
 use std::sync::LazyLock;
 use stdx::Random;
 

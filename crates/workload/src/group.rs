@@ -1,9 +1,8 @@
 //! A few keys that one workload uses for a while, and the history of all operations on them.
 
-use crate::generic::Generic;
-use crate::operation::{CommandLine, Form, Operation};
-use crate::violation::Violation;
-use crate::{append, bank, generic};
+use crate::generic::{self, Generic};
+use crate::operation::Form;
+use crate::{CommandLine, Operation, Violation, append, bank};
 use stdx::Random;
 
 /// Operations of a group at most, refused ones included.

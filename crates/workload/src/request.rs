@@ -3,7 +3,8 @@
 //! All scripts and functions are the same few lines of Lua, which call the commands given as arguments. So a
 //! checker needs no Lua to know what a script does, and a server cannot learn its keys from its text.
 
-use crate::operation::{CommandLine, Form, Operation, Outcome, Script, keys_of, line, show};
+use crate::operation::{Form, Outcome, Script, keys_of, line, show};
+use crate::{CommandLine, Operation};
 use protocol::Value;
 use sha1::{Digest, Sha1};
 use std::sync::LazyLock;

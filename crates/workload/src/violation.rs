@@ -1,6 +1,6 @@
 //! What a checker reports: the kind of anomaly, and the few operations that show it.
 
-use crate::operation::Operation;
+use crate::Operation;
 use std::fmt;
 
 /// A kind of violation. G0, G1 and G2 are Adya's names, as Elle uses them.

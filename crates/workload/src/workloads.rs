@@ -1,10 +1,7 @@
 //! All workloads of a run, as a driver sees them: pipelines out, replies in.
 
-use crate::figures::Figures;
-use crate::group::{KeyGroup, Workload};
-use crate::operation::{Client, CommandLine, Form, Operation, Outcome, line, show};
-use crate::request;
-use crate::violation::{Anomaly, Violation};
+use crate::operation::{Form, Outcome, line, show};
+use crate::{Anomaly, Client, CommandLine, Figures, KeyGroup, Operation, Violation, Workload, request};
 use protocol::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::{Mono, Random};

@@ -2,11 +2,10 @@
 //!
 //! Kept apart from the public calls, which decide when; this decides what follows.
 
-use super::config;
 use super::effects::{Effects, Note};
 use super::report::{Event, MemberState, Outputs};
 use super::timers::Due;
-use super::{Engine, Gossip, Identity, LOCAL_HEALTH_MAX};
+use super::{Engine, Gossip, Identity, LOCAL_HEALTH_MAX, config};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

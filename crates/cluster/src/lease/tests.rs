@@ -1,7 +1,7 @@
 //! The lease rule, step by step and then over random histories of two leaders and two nodes.
 
 use super::*;
-use crate::map::{MapCommand, Member, PartitionChange, PartitionOp};
+use crate::{MapCommand, Member, PartitionChange, PartitionOp};
 use std::net::SocketAddr;
 use stdx::{Epoch, PartitionId, Random};
 

@@ -1,7 +1,7 @@
 //! Planner convergence: whatever happens to the members, following the plan reaches the ring's placement.
 
 use super::*;
-use crate::map::{ChangeOutcome, MapCommand, Member, MemberState};
+use crate::{ChangeOutcome, MapCommand, Member, MemberState};
 use std::net::SocketAddr;
 use stdx::Random;
 

@@ -10,25 +10,24 @@
 //! openraft stores snapshots and the log in separate, unordered tasks. To keep the log valid after any crash,
 //! a purge waits for the snapshot that covers it, and a snapshot never replaces a newer one.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
-use std::io;
-use std::ops::RangeBounds;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
+use super::disk::LogDisk;
+use super::machine::State;
+use super::types::{RaftNode, StartError, TypeConfig};
+use crate::map::LEAP;
+use crate::{ClusterMap, FeatureLevel, MapCommand};
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{
     CommittedLeaderId, Entry, EntryPayload, LogId, Membership, OptionalSend, RaftLogReader, SnapshotMeta,
     StorageError, StorageIOError, StoredMembership, Vote,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::io;
+use std::ops::RangeBounds;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stdx::planted;
 use tokio::sync::watch;
-
-use super::disk::LogDisk;
-use super::machine::State;
-use super::types::{RaftNode, StartError, TypeConfig};
-use crate::map::{ClusterMap, FeatureLevel, LEAP, MapCommand};
 
 /// Bytes appended that trigger a compaction; the compaction after a snapshot usually comes first.
 const COMPACT_BYTES: usize = 4 * 1024 * 1024;

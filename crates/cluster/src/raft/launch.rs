@@ -1,11 +1,5 @@
 //! Starts openraft on this node's log: at process start, and again when a new history begins.
 
-use std::pin::Pin;
-use std::sync::Arc;
-use std::time::Duration;
-
-use tokio::sync::watch;
-
 use super::disk::LogDisk;
 use super::journal::Journal;
 use super::library_config;
@@ -13,7 +7,11 @@ use super::machine::Machine;
 use super::monitor::{self, LeadershipCell};
 use super::network::{Network, RaftTransport};
 use super::types::{RaftConfig, StartError, TypeConfig};
-use crate::map::ClusterMap;
+use crate::ClusterMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
 
 /// How often the size of the log is looked at.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);

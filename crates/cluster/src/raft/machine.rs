@@ -1,18 +1,16 @@
 //! The Raft state machine: applies committed commands to the map and publishes every new version.
 
-use std::io::Cursor;
-use std::sync::Arc;
-
+use super::journal::{Journal, StoredSnapshot};
+use super::types::{RaftNode, TypeConfig};
+use crate::{Applied, ClusterMap};
 use openraft::storage::RaftStateMachine;
 use openraft::{
     Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
     StorageIOError, StoredMembership,
 };
+use std::io::Cursor;
+use std::sync::Arc;
 use tokio::sync::watch;
-
-use super::journal::{Journal, StoredSnapshot};
-use super::types::{RaftNode, TypeConfig};
-use crate::map::{Applied, ClusterMap};
 
 /// The map after some entry of the log.
 #[derive(Clone, Default)]

@@ -3,12 +3,8 @@
 //! A request names its target node, so that a process which has taken over another's address refuses it
 //! instead of answering in the wrong name. Snapshots are sent whole: the map is small.
 
-use std::future::Future;
-use std::io;
-use std::io::Cursor;
-use std::sync::Arc;
-use std::time::Duration;
-
+use super::types::{RaftNode, TypeConfig};
+use crate::ClusterMap;
 use openraft::error::{
     Fatal, InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, ReplicationClosed,
     StreamingError, Unreachable,
@@ -20,9 +16,10 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, Snapshot, SnapshotMeta, Vote};
 use serde::{Deserialize, Serialize};
-
-use super::types::{RaftNode, TypeConfig};
-use crate::map::ClusterMap;
+use std::future::Future;
+use std::io::{self, Cursor};
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Pause before a node that could not be reached is tried again.
 const UNREACHABLE_PAUSE: Duration = Duration::from_millis(100);

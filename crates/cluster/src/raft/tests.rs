@@ -4,7 +4,7 @@ mod crashes;
 mod upgrade;
 
 use super::*;
-use crate::map::MemberState;
+use crate::MemberState;
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;

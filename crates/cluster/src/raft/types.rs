@@ -1,14 +1,12 @@
 //! The types of the Raft group's interface: configuration, errors, status.
 
+use crate::{Applied, MapCommand, Member};
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::io::Cursor;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
-
-use serde::{Deserialize, Serialize};
 use stdx::{Clock, Mono, NodeId};
-
-use crate::map::{Applied, MapCommand, Member};
 
 openraft::declare_raft_types!(
     /// What the Raft library is instantiated with.

@@ -8,12 +8,10 @@
 //! - A node joins with it. So the leader never admits a node and raises the level at the same time, and
 //!   before either it waits for the outcome of proposals that are still in doubt.
 
-use std::io;
-
-use stdx::NodeId;
-
 use super::{ProposeError, RaftHandle};
-use crate::map::{Applied, FeatureLevel, MapCommand, Member, Refusal};
+use crate::{Applied, FeatureLevel, MapCommand, Member, Refusal};
+use std::io;
+use stdx::NodeId;
 
 impl RaftHandle {
     /// Records on this node's disk that only a release that supports `level` may open its log from now on.

@@ -6,12 +6,10 @@
 //! return under its old id. The count stays odd, as an even one needs a larger quorum and survives no more
 //! failures. A witness is preferred to any other candidate, but is never left as the only voter.
 
+use crate::{ClusterMap, Member, MemberState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
 use stdx::NodeId;
-
-use crate::map::{ClusterMap, Member, MemberState};
 
 /// What the choice is made from.
 pub(super) struct Situation<'a, F> {

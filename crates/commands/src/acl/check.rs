@@ -6,10 +6,9 @@
 
 use super::selector::{Access, ChannelUse, KeyUse, Reason, Selector};
 use super::user::User;
-use crate::args::Args;
 use crate::flags::KeyFlags;
 use crate::session::{ChannelKind, Subscriptions};
-use crate::table::Command;
+use crate::{Args, Command};
 use smallvec::SmallVec;
 
 /// The ACL permissions that a command's arguments need.

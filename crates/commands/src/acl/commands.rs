@@ -2,7 +2,7 @@
 
 use super::{plan, show};
 use crate::server::rows::{ADMIN, ALL_NODES_SUCCEED, EMPTY, SESSION, reply_help, subcommand_syntax_error};
-use crate::table::{Command, Run};
+use crate::{Command, Run};
 
 /// The container's row.
 pub(crate) const ACL: Command = Command {

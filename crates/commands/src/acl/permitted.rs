@@ -4,7 +4,7 @@
 
 use super::rule::{RuleError, has_blanks};
 use crate::flags::Categories;
-use crate::table::{self, Command, Properties};
+use crate::{Command, Properties, table};
 
 const WORDS: usize = crate::lookup::ROWS_COUNT.div_ceil(64);
 

@@ -2,8 +2,8 @@
 
 use super::user::{DEFAULT_USER, User};
 use super::users::Users;
+use crate::Args;
 use crate::agree::{Answer, Change, Entries, Plan, Subject};
-use crate::args::Args;
 use crate::host::Host;
 
 const NO_FILE: &str = "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the \

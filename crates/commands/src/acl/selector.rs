@@ -2,10 +2,8 @@
 
 use super::permitted::Permitted;
 use super::rule::{RuleError, has_blanks};
-use crate::args::Args;
 use crate::flags::{Flags, KeyFlags};
-use crate::glob;
-use crate::table::Command;
+use crate::{Args, Command, glob};
 
 /// What may be done with a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

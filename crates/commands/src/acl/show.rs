@@ -3,11 +3,10 @@
 use super::check::check_command;
 use super::selector::{Form, Selector};
 use super::users;
-use crate::args::Args;
 use crate::flags::Categories;
 use crate::server::rows::{NOT_AN_INTEGER, subcommand_syntax_error};
 use crate::session::SessionCtx;
-use crate::table::{self, FindError};
+use crate::{Args, FindError, table};
 use protocol::Reply;
 
 /// Default password length in bits.

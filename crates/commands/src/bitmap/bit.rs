@@ -1,11 +1,10 @@
 //! Single bits: SETBIT and GETBIT.
 
 use super::{READS, ROW, bit_offset};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer_integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::Effect;
 
 pub(crate) const COMMANDS: &[Command] = &[

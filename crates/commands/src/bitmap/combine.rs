@@ -1,11 +1,10 @@
 //! BITOP: one string out of several, bit by bit.
 
 use super::ROW;
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer_integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "bitop",

@@ -1,11 +1,9 @@
 //! BITCOUNT and BITPOS: counting and finding bits in a range of a string.
 
 use super::{READS, ROW, bits};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer_integer, integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
-use crate::table::{Command, Flags, Run};
+use crate::{Args, Command, Flags, ReadCtx, Run};
 use std::ops::Range;
 
 pub(crate) const COMMANDS: &[Command] = &[

@@ -5,11 +5,10 @@
 
 use super::integer::{IntegerType, Overflow, Window};
 use super::{READS, ROW, bit_offset, scaled_offset};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, check_length, string_of};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Permission, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys, Permission};
+use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 

@@ -12,8 +12,9 @@ pub mod combine;
 pub mod count;
 pub mod field;
 
+use crate::Command;
 use crate::error::{CommandError, Outcome};
-use crate::table::{Categories, Command, Group, KeyFlags, KeySpec, Keys};
+use crate::table::{Categories, Group, KeyFlags, KeySpec, Keys};
 use stdx::limits;
 
 /// Defaults for every row of the family.

@@ -3,11 +3,10 @@
 //! The host returns every connection of the node as data. Filtering and printing happen here, on the same
 //! record, so that LIST and KILL cannot disagree about what a filter means.
 
-use crate::args::Args;
 use crate::host::{ClientFlags, ClientInfo, ClientKind};
 use crate::server::rows::SYNTAX_ERROR;
 use crate::session::SessionCtx;
-use crate::table;
+use crate::{Args, table};
 use protocol::Reply;
 
 const INVALID_ID: &str = "ERR Invalid client ID";

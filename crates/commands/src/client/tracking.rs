@@ -3,7 +3,7 @@
 //! This file has one connection's options and the message formats. The `node` crate tracks which client read
 //! which key, and delivers invalidations across nodes.
 
-use crate::args::Args;
+use crate::Args;
 use crate::client::on_off;
 use crate::server::rows::{NOT_AN_INTEGER, SYNTAX_ERROR};
 use crate::session::SessionCtx;

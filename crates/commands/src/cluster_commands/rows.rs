@@ -1,7 +1,8 @@
 //! The rows of CLUSTER. Redis's manual map edits are refused: here membership changes drive the map.
 
 use crate::server::rows::{EMPTY, LOADING_STALE, NONDETERMINISTIC, reply_help};
-use crate::table::{Command, Flags, Group, Run};
+use crate::table::Group;
+use crate::{Command, Flags, Run};
 use stdx::crc16::slot_of;
 
 const NO_SLOTS: &str = "ERR slots are not assigned by hand: they follow from the members of the cluster, see \

@@ -2,9 +2,7 @@
 //! consumers, and an LTRIM that removes nothing.
 
 use super::{Event, Events};
-use crate::args::Args;
-use crate::context::WriteCtx;
-use crate::table::Command;
+use crate::{Args, Command, WriteCtx};
 use smallvec::SmallVec;
 use std::collections::HashSet;
 use store::ValueRef;

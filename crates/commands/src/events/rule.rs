@@ -1,6 +1,6 @@
 //! What a command's row says about its keyspace events.
 
-use crate::args::Args;
+use crate::Args;
 use crate::cross_shard::ListEnds;
 use effect::Effect;
 

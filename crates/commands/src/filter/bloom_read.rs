@@ -1,10 +1,8 @@
 //! Looking into Bloom filters.
 
 use super::{BLOOM_ROW, NOT_FOUND, READING, any, existing};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::table::{Command, Run};
+use crate::{Args, Command, ReadCtx, Run};
 use protocol::Reply;
 use store::bloom::BloomFilter;
 use store::{Filter, FilterKind};

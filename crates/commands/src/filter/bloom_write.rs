@@ -1,10 +1,8 @@
 //! Making Bloom filters and adding items.
 
 use super::{ADDING, ADDS, Adding, BLOOM_ROW, NOT_FOUND, add, check_free, create, filter_of, is_there};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer};
-use crate::table::{Command, Run};
+use crate::{Args, Command, Run, WriteCtx};
 use protocol::Reply;
 use store::bloom::{BloomConfig, EXPANSION_MAX};
 use store::{Added, Filter, FilterKind};

@@ -1,10 +1,8 @@
 //! Looking into cuckoo filters.
 
 use super::{CUCKOO_ROW, READING, any, existing};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{Outcome, answer};
-use crate::table::{Command, Run};
+use crate::{Args, Command, ReadCtx, Run};
 use protocol::Reply;
 use store::cuckoo::{self, CuckooFilter};
 use store::{Filter, FilterKind};

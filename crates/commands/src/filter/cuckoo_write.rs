@@ -1,11 +1,11 @@
 //! Making cuckoo filters, adding and deleting items.
 
-use super::{ADDING, ADDS, Adding, CUCKOO_ROW, FilterChange, NOT_FOUND};
-use super::{add, check_free, create, filter_of, is_there};
-use crate::args::Args;
-use crate::context::WriteCtx;
+use super::{
+    ADDING, ADDS, Adding, CUCKOO_ROW, FilterChange, NOT_FOUND, add, check_free, create, filter_of, is_there,
+};
 use crate::error::{CommandError, Outcome, answer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use protocol::{Reply, Version};
 use store::cuckoo::{CuckooConfig, SUB_FILTERS_MAX};
 use store::{Added, Filter, FilterKind};

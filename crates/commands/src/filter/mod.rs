@@ -14,9 +14,9 @@ pub mod cuckoo_read;
 pub mod cuckoo_write;
 pub mod pieces;
 
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome};
-use crate::table::{Categories, Command, Flags, Group, KeyFlags, KeySpec, Keys};
+use crate::table::{Categories, Group, KeyFlags, KeySpec, Keys};
+use crate::{Command, Flags, ReadCtx, WriteCtx};
 use effect::{Effect, Hashes};
 use store::{Added, EntryRef, Filter, FilterKind, ValueRef};
 

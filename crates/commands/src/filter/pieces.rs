@@ -3,12 +3,11 @@
 //! The pieces are of our own format, for RedisBloom's filters have another layout and another hash. They are
 //! loaded in the order in which they were dumped.
 
-use super::{ADDING, ADDS, BLOOM_ROW, CUCKOO_ROW, FilterChange, ITEM_EXISTS, NOT_FOUND, READING};
-use super::{existing, filter_of};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
+use super::{
+    ADDING, ADDS, BLOOM_ROW, CUCKOO_ROW, FilterChange, ITEM_EXISTS, NOT_FOUND, READING, existing, filter_of,
+};
 use crate::error::{CommandError, Outcome, answer};
-use crate::table::{Command, Run};
+use crate::{Args, Command, ReadCtx, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 use store::{Filter, FilterKind};

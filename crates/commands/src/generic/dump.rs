@@ -2,12 +2,10 @@
 
 use super::ROW;
 use super::payload::{self, PayloadError};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::filter;
 use crate::string::{INTEGER_TEXT_BYTES_MAX, signed};
-use crate::table::{Categories, Command, Find, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{Categories, Find, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx, filter};
 use protocol::Reply;
 use stdx::Wall;
 use store::{Filter, Use, ValueRef};

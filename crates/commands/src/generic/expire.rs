@@ -2,11 +2,10 @@
 //! expiry time; a time in the past removes the key.
 
 use super::ROW;
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer_integer, integer};
 use crate::string::{Unit, signed};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;

@@ -1,9 +1,8 @@
 //! Commands that check for keys or delete them. All but TYPE span the cluster.
 
 use super::ROW;
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Merge, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Merge, ReadCtx, Run, WriteCtx};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[

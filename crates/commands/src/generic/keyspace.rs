@@ -1,12 +1,9 @@
 //! Commands over every key of a database: they run in each partition and gather.
 
 use super::ROW;
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::CommandError;
-use crate::gather::Gather;
-use crate::glob;
-use crate::table::{Categories, Command, Flags, Group, Merge, Run};
+use crate::table::{Categories, Group};
+use crate::{Args, Command, Flags, Gather, Merge, Run, WriteCtx, glob};
 use effect::{Effect, RecordBuilder};
 use stdx::limits;
 

@@ -14,7 +14,8 @@ pub mod ttl;
 pub(crate) use dump::dumped;
 pub(crate) use object::MEMORY_USAGE;
 
-use crate::table::{Categories, Command, Group};
+use crate::Command;
+use crate::table::{Categories, Group};
 
 /// Defaults for every row of the family.
 pub(crate) const ROW: Command =

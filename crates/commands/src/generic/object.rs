@@ -1,11 +1,10 @@
 //! OBJECT and MEMORY USAGE: what the store knows about one key. None of them counts as an access.
 
 use super::ROW;
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::session::SessionCtx;
-use crate::table::{Categories, Command, Flags, Group, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Categories, Group, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::Reply;
 use store::ValueRef;
 

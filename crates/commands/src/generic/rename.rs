@@ -3,11 +3,10 @@
 
 use super::ROW;
 use super::payload::Restored;
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, copies, integer};
 use crate::string::INTEGER_TEXT_BYTES_MAX;
-use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::{Cause, Effect, Kind};
 use protocol::Reply;
 use stdx::{Wall, limits};

@@ -10,11 +10,8 @@
 //! The guarantee is Redis's: a key that exists during the whole iteration is returned at least once.
 
 use super::ROW;
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, integer};
-use crate::glob;
-use crate::table::{Command, Flags, Run};
+use crate::{Args, Command, Flags, ReadCtx, Run, glob};
 use protocol::Reply;
 use stdx::PartitionId;
 

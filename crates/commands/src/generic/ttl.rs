@@ -1,10 +1,9 @@
 //! Commands that read the expiry time of a key: relative or absolute, in seconds or milliseconds.
 
 use super::ROW;
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::string::signed;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::Reply;
 
 /// What the rows of this file share, unless a row says otherwise.

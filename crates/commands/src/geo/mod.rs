@@ -9,8 +9,9 @@ mod cell;
 pub mod points;
 pub mod search;
 
+use crate::Command;
 use crate::error::{CommandError, Outcome};
-use crate::table::{Categories, Command, Group};
+use crate::table::{Categories, Group};
 use protocol::{Reply, Version, format_long_double_fixed};
 use store::SortedSetRef;
 

@@ -2,12 +2,11 @@
 
 use super::area::distance;
 use super::{Position, ROW, cell, reply_distance, reply_position, unit};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::sorted_set::add::{Conditions, add};
 use crate::sorted_set::{Scored, sorted_set_of};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[

@@ -4,11 +4,10 @@
 
 use super::ttl::fields_at;
 use super::{ROW, hash_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
 use std::collections::HashSet;

@@ -7,8 +7,9 @@ pub mod read;
 pub mod ttl;
 pub mod write;
 
+use crate::Command;
 use crate::error::{CommandError, Outcome};
-use crate::table::{Categories, Command, Group};
+use crate::table::{Categories, Group};
 use store::{EntryRef, HashRef, ValueRef};
 
 /// Defaults for every row of the family.

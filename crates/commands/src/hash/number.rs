@@ -1,10 +1,9 @@
 //! Commands that add to a number in a field.
 
 use super::{ROW, hash_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use effect::Kind;
 use protocol::{FloatError, Reply};
 use stdx::Wall;

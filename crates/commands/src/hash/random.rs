@@ -1,11 +1,10 @@
 //! HRANDFIELD.
 
 use super::{ROW, hash_of};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{Outcome, answer};
 use crate::sample::{Sample, count_and_option};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::{Reply, Version};
 use stdx::Random;
 use store::HashRef;

@@ -1,12 +1,10 @@
 //! Commands that read fields and their values.
 
 use super::{ROW, hash_of};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{Outcome, answer, answer_integer};
 use crate::generic::scan::{parse_cursor, parse_options, reply_scan};
-use crate::glob;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
 use protocol::Reply;
 
 /// What the rows of this file share, unless a row says otherwise.

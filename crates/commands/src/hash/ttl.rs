@@ -2,10 +2,9 @@
 
 use super::expire::{NO_DEADLINE, NO_FIELD, reply_numbers};
 use super::{ROW, hash_of};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::Reply;
 
 const BASE: Command = Command {

@@ -1,11 +1,10 @@
 //! Commands that set and delete fields.
 
 use super::{ROW, hash_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
 

@@ -4,12 +4,11 @@ use super::sketch::{Encoding, Sketch, body, encoding_of};
 use super::sparse::Runs;
 use super::write::{Former, store};
 use super::{ROW, dense, selftest, sketch_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer};
 use crate::session::SessionCtx;
 use crate::string::INTEGER_TEXT_BYTES_MAX;
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[

@@ -24,9 +24,10 @@ pub mod debug;
 pub mod read;
 pub mod write;
 
+use crate::Command;
 use crate::error::{CommandError, Outcome};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
-use crate::table::{Categories, Command, Group};
+use crate::table::{Categories, Group};
 use store::EntryRef;
 
 /// Defaults for every row of the family.

@@ -2,11 +2,10 @@
 
 use super::sketch::{self, Union};
 use super::{ROW, sketch_of};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{Outcome, answer_integer};
 use crate::string::INTEGER_TEXT_BYTES_MAX;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {

@@ -3,11 +3,10 @@
 
 use super::sketch::{COUNT_STALE_AT, Encoding, Sketch, Union, encoding_of, would_change};
 use super::{ROW, sketch_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{Outcome, answer, answer_integer};
 use crate::string::INTEGER_TEXT_BYTES_MAX;
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;

@@ -3,13 +3,10 @@
 use super::ends::{pop_first, reply_popped};
 use super::transfer::move_element;
 use super::{End, Found, ROW, list_of};
-use crate::args::Args;
 use crate::blocking::{PopFirst, keys_then_timeout, null_array, on_some_counted, on_some_keys, timeout};
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{Outcome, answer};
-use crate::table::{
-    Blocking, Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, ListEnds, Run, Wait,
-};
+use crate::table::{Blocking, CrossShard, EventRule, KeyFlags, KeySpec, Keys, ListEnds, Wait};
+use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
 use store::ValueRef;

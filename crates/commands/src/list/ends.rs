@@ -1,12 +1,11 @@
 //! Pushes and pops: the commands on the ends of one list.
 
 use super::{End, Found, ROW, list_of};
-use crate::args::Args;
 use crate::blocking::PopFirst;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::events::{adds, list_event};
-use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 use store::ListRef;

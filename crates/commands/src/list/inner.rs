@@ -1,10 +1,9 @@
 //! Commands that change a list in the middle: LSET, LINSERT, LREM and LTRIM.
 
 use super::{Found, ROW, list_of, place, range};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use protocol::Reply;
 use store::ListRef;
 

@@ -9,9 +9,9 @@ pub mod inner;
 pub mod read;
 pub mod transfer;
 
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome};
-use crate::table::{Categories, Command, EventRule, Group};
+use crate::table::{Categories, EventRule, Group};
+use crate::{Command, WriteCtx};
 use effect::{Effect, Elements};
 use store::{EntryRef, ListRef, ValueRef};
 

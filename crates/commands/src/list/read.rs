@@ -2,10 +2,9 @@
 //! either direction, whatever the list's length.
 
 use super::{ROW, list_of, range};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::Reply;
 use store::ListRef;
 

@@ -1,12 +1,9 @@
 //! LMOVE and RPOPLPUSH: an element from an end of one list to an end of another, or of the same.
 
 use super::{End, Found, ROW, list_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{Outcome, answer};
-use crate::table::{
-    Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, ListEnds, Properties, Run,
-};
+use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, ListEnds};
+use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use protocol::Reply;
 
 const KEYS: Keys = Keys(&[

@@ -1,11 +1,11 @@
 //! SCRIPT: a node's script cache, keyed by digest.
 
 use super::ROW;
-use crate::args::Args;
 use crate::host::Host;
 use crate::server::rows::reply_help;
 use crate::session::SessionCtx;
-use crate::table::{Categories, Command, Flags, Merge, Properties, Run};
+use crate::table::Categories;
+use crate::{Args, Command, Flags, Merge, Properties, Run};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {

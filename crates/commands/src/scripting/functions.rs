@@ -5,13 +5,13 @@
 
 use super::ROW;
 use crate::agree::{Answer, Change, Entries, Plan, Subject};
-use crate::args::Args;
 use crate::generic::payload::{dump_libraries, restore_libraries};
 use crate::glob::matches_ignoring_case;
 use crate::host::{Host, LibraryInfo, Restore};
 use crate::server::rows::{reply_help, subcommand_syntax_error};
 use crate::session::SessionCtx;
-use crate::table::{Categories, Command, Flags, Merge, Run};
+use crate::table::Categories;
+use crate::{Args, Command, Flags, Merge, Run};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {

@@ -8,9 +8,9 @@
 pub mod cache;
 pub mod functions;
 
-use crate::args::Args;
 use crate::error::{CommandError, Outcome};
-use crate::table::{Categories, Command, Flags, Group, KeyFlags, KeySpec, Keys, Run, Scripted};
+use crate::table::{Categories, Group, KeyFlags, KeySpec, Keys, Scripted};
+use crate::{Args, Command, Flags, Run};
 
 /// Defaults for every row of the family.
 pub(crate) const ROW: Command =

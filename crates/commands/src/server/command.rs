@@ -7,14 +7,10 @@ use super::rows::{
     EMPTY, LOADING_STALE, NONDETERMINISTIC_ORDER, SYNTAX_ERROR, reply_help, subcommand_syntax_error,
 };
 use crate::acl::only_reads;
-use crate::args::Args;
 use crate::flags::{Categories, Flags, KeyFlags};
-use crate::glob;
 use crate::session::SessionCtx;
-use crate::syntax;
-use crate::table::{
-    self, Command, Find, KeySpec, Keys, Permission, Properties, Run, lookup, lookup_subcommand,
-};
+use crate::table::{self, Find, KeySpec, Keys, Permission, lookup, lookup_subcommand};
+use crate::{Args, Command, Properties, Run, glob, syntax};
 use protocol::Reply;
 
 const BASE: Command =

@@ -4,11 +4,10 @@
 //! its own here, because keys decide where a command runs.
 
 use super::rows::{ADMIN, EMPTY, HELP_SUMMARY, reply_help, subcommand_syntax_error};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::generic::dumped;
 use crate::session::{Session, SessionCtx};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run};
 use protocol::Reply;
 use std::net::SocketAddr;
 use std::time::Duration;

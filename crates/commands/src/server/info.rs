@@ -4,7 +4,7 @@
 //! (forks, Lua memory) are printed with the value Redis has when they are idle, because readers such as
 //! redis_exporter take their absence for an error. What only HyperCache has stands in a section of its own.
 
-use crate::args::Args;
+use crate::Args;
 use crate::host::Host;
 use crate::info::{CommandStats, HYPERCACHE_VERSION, InfoData, REDIS_VERSION};
 use crate::session::SessionCtx;

@@ -2,9 +2,8 @@
 
 use super::info::ratio;
 use super::rows::{ALL_SHARDS_SPECIAL, EMPTY, reply_help};
-use crate::args::Args;
 use crate::session::SessionCtx;
-use crate::table::{Command, Run};
+use crate::{Args, Command, Run};
 use protocol::Reply;
 
 /// Below this much memory in use Redis's doctor refuses to diagnose.

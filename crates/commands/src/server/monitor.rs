@@ -1,8 +1,7 @@
 //! MONITOR: the lines sent to monitoring clients. The `node` crate keeps track of those clients.
 
 use super::rows::{ADMIN, EMPTY};
-use crate::args::Args;
-use crate::table::{Command, ConnectionOp, Flags, Properties, Run};
+use crate::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use std::io::Write;
 use stdx::Wall;
 

@@ -5,11 +5,11 @@
 
 use super::info::Text;
 use super::rows::{EMPTY, LOADING_STALE_FAST, NONDETERMINISTIC, SYNTAX_ERROR};
-use crate::args::Args;
 use crate::host::SaveError;
 use crate::info::{InfoData, PersistenceInfo};
 use crate::session::SessionCtx;
-use crate::table::{Categories, Command, Flags, Run};
+use crate::table::Categories;
+use crate::{Args, Command, Flags, Run};
 use protocol::Reply;
 
 /// Flags of commands that save.

@@ -4,7 +4,7 @@
 //! cluster's membership, so commands that name a master or a replica have no meaning.
 
 use super::rows::{ADMIN, EMPTY, reply_help};
-use crate::table::{Command, Flags, Run};
+use crate::{Command, Flags, Run};
 
 const CONFIGURES: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE);
 const SYNCS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING).with(Flags::NO_MULTI);

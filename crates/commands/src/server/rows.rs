@@ -3,7 +3,8 @@
 //! Rows are written as struct literals over [`EMPTY`], so that a row states what is particular to it; the
 //! flag sets that Redis gives whole families are named here once.
 
-use crate::table::{Command, Flags, Group};
+use crate::table::Group;
+use crate::{Command, Flags};
 use protocol::Reply;
 
 /// The default values of a row; never in the table itself.

@@ -3,10 +3,9 @@
 //! All keys must be at one primary.
 
 use super::{ROW, set_of};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::{ElementsBuilder, Kind};
 use protocol::Reply;
 use stdx::hash::BytesSet;

@@ -5,8 +5,9 @@ pub mod random;
 pub mod read;
 pub mod write;
 
+use crate::Command;
 use crate::error::{CommandError, Outcome};
-use crate::table::{Categories, Command, Group};
+use crate::table::{Categories, Group};
 use store::{EntryRef, SetRef, ValueRef};
 
 /// Defaults for every row of the family.

@@ -1,11 +1,10 @@
 //! Random members: SRANDMEMBER and SPOP.
 
 use super::{ROW, set_of};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer};
 use crate::sample::{Sample, count_of, places};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
 use std::collections::HashSet;

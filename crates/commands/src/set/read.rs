@@ -1,12 +1,10 @@
 //! Commands that read members.
 
 use super::{ROW, set_of};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{Outcome, answer, answer_integer};
 use crate::generic::scan::{parse_cursor, parse_options, reply_scan};
-use crate::glob;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[

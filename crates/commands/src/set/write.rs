@@ -1,12 +1,11 @@
 //! Commands that add, remove and move members.
 
 use super::{ROW, set_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::distinct::distinct;
 use crate::error::{Outcome, answer_integer};
 use crate::events::adds;
-use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::Kind;
 
 pub(crate) const COMMANDS: &[Command] = &[

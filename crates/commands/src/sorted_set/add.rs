@@ -3,10 +3,9 @@
 //! The effect holds the resulting scores, and only of members that are new or whose score changed.
 
 use super::{ROW, Scored, put_scored, sorted_set_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::collections::HashMap;

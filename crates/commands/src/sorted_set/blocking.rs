@@ -2,11 +2,10 @@
 
 use super::remove::{End, pop_from_first, popped, show, take};
 use super::{ROW, sorted_set_of};
-use crate::args::Args;
 use crate::blocking::{PopFirst, keys_then_timeout, null_array, on_some_counted, on_some_keys, timeout};
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{Outcome, answer};
-use crate::table::{Blocking, Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run, Wait};
+use crate::table::{Blocking, EventRule, KeyFlags, KeySpec, Keys, Wait};
+use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
 use store::ValueRef;

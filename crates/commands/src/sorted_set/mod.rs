@@ -9,9 +9,9 @@ pub mod range;
 pub mod read;
 pub mod remove;
 
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome};
-use crate::table::{Categories, Command, Group};
+use crate::table::{Categories, Group};
+use crate::{Command, WriteCtx};
 use effect::Kind;
 use protocol::{Reply, Version};
 use store::{EntryRef, SortedSetRef, ValueRef};

@@ -2,10 +2,9 @@
 
 use super::bounds::{Selection, limited};
 use super::{ROW, reply_scored, sorted_set_of};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::{ElementsBuilder, Kind};
 use protocol::Reply;
 use store::{SortedSetEntries, SortedSetRef};

@@ -2,12 +2,10 @@
 
 use super::bounds::Selection;
 use super::{ROW, sorted_set_of};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::generic::scan::{parse_cursor, parse_options, reply_scan};
-use crate::glob;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
 use protocol::{Reply, format_double, format_long_double};
 
 /// What the rows of this file share, unless a row says otherwise.

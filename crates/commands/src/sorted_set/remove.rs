@@ -2,14 +2,12 @@
 
 use super::bounds::Selection;
 use super::{ROW, reply_element, sorted_set_of};
-use crate::args::Args;
 use crate::blocking::PopFirst;
-use crate::context::WriteCtx;
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, answer_integer, at_least};
-use crate::table::{Command, CrossShard, EventRule, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
-use effect::Effect;
-use effect::Kind;
+use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
+use effect::{Effect, Kind};
 use protocol::{Reply, Version};
 use std::ops::Range;
 use store::SortedSetRef;

@@ -2,10 +2,9 @@
 
 use super::pending::idle_of;
 use super::{ROW, change, group_of, ids, reply_entry, reply_id};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use effect::{Delivery, Items, StreamChange, StreamId};
 use protocol::Reply;
 use std::collections::{BTreeMap, BTreeSet};

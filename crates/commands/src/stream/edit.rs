@@ -1,10 +1,9 @@
 //! XDEL and XSETID: deleting entries by id, and setting the last id.
 
 use super::{ROW, change, ids, stream_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use effect::{Items, StreamChange, StreamId};
 use protocol::Reply;
 

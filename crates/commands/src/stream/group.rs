@@ -1,11 +1,10 @@
 //! XGROUP: consumer groups and their consumers.
 
 use super::{ROW, change, ids, stream_of, subcommand_syntax};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::session::SessionCtx;
-use crate::table::{Categories, Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Categories, EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use effect::{StreamChange, StreamId};
 use protocol::Reply;
 use store::{Group, Stream};

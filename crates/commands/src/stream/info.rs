@@ -2,11 +2,10 @@
 
 use super::group::no_such_group;
 use super::{ROW, lag, reply_entries, reply_entry, reply_id, stream_of, subcommand_syntax};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::session::SessionCtx;
-use crate::table::{Categories, Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{Categories, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run};
 use effect::StreamId;
 use protocol::Reply;
 use stdx::Wall;

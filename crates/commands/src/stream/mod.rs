@@ -12,9 +12,9 @@ pub mod range;
 pub mod read;
 pub mod write;
 
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome};
-use crate::table::{Categories, Command, Group as Family};
+use crate::table::{Categories, Group as Family};
+use crate::{Command, WriteCtx};
 use effect::{Effect, StreamChange, StreamId};
 use protocol::Reply;
 use store::{EntryRef, Group, Stream, StreamEntry, ValueRef};

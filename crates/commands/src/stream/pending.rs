@@ -1,10 +1,9 @@
 //! What is pending in a group: XACK and XPENDING.
 
 use super::{ROW, change, group_of, ids, reply_id, stream_of};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::{Items, StreamChange, StreamId};
 use protocol::Reply;
 use stdx::Wall;

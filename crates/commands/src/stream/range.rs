@@ -1,10 +1,9 @@
 //! XLEN, XRANGE and XREVRANGE.
 
 use super::{ROW, ids, reply_entries, stream_of};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[

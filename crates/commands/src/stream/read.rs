@@ -1,13 +1,10 @@
 //! XREAD and XREADGROUP: entries of several streams, from where the reader or its group is.
 
 use super::{ROW, change, group_of, ids, lag, reply_entries, reply_entry, reply_id, stream_of};
-use crate::args::Args;
 use crate::blocking::{milliseconds, null_array, wait};
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::table::{
-    BY_NOW, Beforehand, Blocking, Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run, Wait,
-};
+use crate::table::{BY_NOW, Beforehand, Blocking, EventRule, KeyFlags, KeySpec, Keys, Wait};
+use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::{Delivery, Items, Kind, StreamChange, StreamId};
 use protocol::{Reply, Version};
 use stdx::Wall;

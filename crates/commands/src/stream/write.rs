@@ -2,10 +2,9 @@
 
 use super::ids::{self, NewId};
 use super::{ROW, change, reply_id, stream_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::{Elements, StreamChange, StreamId};
 use protocol::Reply;
 use store::{Stream, Trim};

@@ -1,10 +1,9 @@
 //! GET, and the commands that read a string and then delete the key or change its TTL.
 
 use super::{ROW, Unit, holds, reply_string};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 use store::EntryRef;

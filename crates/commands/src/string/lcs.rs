@@ -2,10 +2,9 @@
 //! equally long answers the same one is given.
 
 use super::{INTEGER_TEXT_BYTES_MAX, ROW, string_of};
-use crate::args::Args;
-use crate::context::ReadCtx;
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::Reply;
 use stdx::limits;
 

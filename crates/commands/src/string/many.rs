@@ -2,10 +2,9 @@
 //! primary, because it writes all of them or none.
 
 use super::{ROW, reply_string};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer_integer};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Merge, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Merge, ReadCtx, Run, WriteCtx};
 use protocol::Reply;
 use store::EntryRef;
 

@@ -7,8 +7,9 @@ pub mod number;
 pub mod range;
 pub mod set;
 
+use crate::Command;
 use crate::error::{CommandError, Outcome, integer};
-use crate::table::{Categories, Command, Group};
+use crate::table::{Categories, Group};
 use protocol::Reply;
 use stdx::{Wall, limits};
 use store::{EntryRef, StringRef, ValueRef};

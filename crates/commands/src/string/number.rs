@@ -1,10 +1,9 @@
 //! Strings as counters. The effect of an increment is the resulting string, so that a replica never computes.
 
 use super::{INTEGER_TEXT_BYTES_MAX, ROW, string_of};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use protocol::{FloatError, Reply};
 
 /// What the rows of this file share, unless a row says otherwise.

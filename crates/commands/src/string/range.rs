@@ -1,10 +1,9 @@
 //! Parts of strings: APPEND, SETRANGE, GETRANGE and STRLEN. Their effects carry only the bytes that change.
 
 use super::{INTEGER_TEXT_BYTES_MAX, ROW, check_length, string_of};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Properties, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 

@@ -1,10 +1,9 @@
 //! SET and the commands that are a SET with fixed options.
 
 use super::{ROW, Unit, holds, reply_string};
-use crate::args::Args;
-use crate::context::WriteCtx;
 use crate::error::{CommandError, Outcome, answer};
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Permission, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys, Permission};
+use crate::{Args, Command, Flags, Run, WriteCtx};
 use protocol::Reply;
 use stdx::Wall;
 use store::EntryRef;

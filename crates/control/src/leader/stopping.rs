@@ -3,8 +3,7 @@
 //! Each may go once others have a copy of all that it has. Two that hold the same partition would count on
 //! each other, and it would end with them: so the leader lets one go and the other wait for new copies.
 
-use cluster::map::Assignment;
-use cluster::{ClusterMap, Member};
+use cluster::{Assignment, ClusterMap, Member};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stdx::{Mono, NodeId};

@@ -1,6 +1,6 @@
 //! Changes of keys as client-side caching sees them, and its statistics.
 
-use super::reply_to::ReplyTo;
+use crate::base::ReplyTo;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

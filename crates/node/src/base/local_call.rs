@@ -1,6 +1,6 @@
 //! Requests from outside the workers: HTTP handlers and embedded users.
 
-use super::argv::Argv;
+use crate::base::Argv;
 use commands::acl::User;
 use protocol::Version;
 use std::sync::Arc;

@@ -4,8 +4,8 @@
 //! table and the operating system; the simulator and tests have their own small implementations.
 
 use super::proposal::ProposalAnswer;
-use super::slab::SlabId;
-use cluster::map::{LastCopyPolicy, MapCommand};
+use crate::base::SlabId;
+use cluster::{LastCopyPolicy, MapCommand};
 use commands::acl::Users;
 use commands::events::Events;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};

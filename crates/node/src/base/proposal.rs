@@ -1,6 +1,6 @@
 //! Proposing and applying changes to the tables that Raft replicates: ACL users and function libraries.
 
-use cluster::map::{AgreedTable, AgreedUpdate, MapCommand};
+use cluster::{AgreedTable, AgreedUpdate, MapCommand};
 use commands::acl::{User, Users};
 use commands::agree::{Change, Entries, Subject};
 use std::sync::Arc;

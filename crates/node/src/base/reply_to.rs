@@ -1,6 +1,6 @@
 //! Where a reply goes when it cannot be written at once.
 
-use super::slab::SlabId;
+use crate::base::SlabId;
 
 /// What a reply is destined for.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -3,8 +3,7 @@
 //! One registry serves all workers: a publisher looks up the subscribers and hands each worker its share. A
 //! worker encodes the message for its own subscribers, since only it knows their protocol versions.
 
-use super::argv::Argv;
-use super::slab::SlabId;
+use crate::base::{Argv, SlabId};
 use commands::glob;
 use commands::session::ChannelKind;
 use parking_lot::RwLock;

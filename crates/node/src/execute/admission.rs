@@ -1,13 +1,9 @@
 //! Whether a command may run as one step, now that the mutexes of its partitions are held.
 
-use super::Executor;
 use crate::base::transaction_id::Mode;
-use crate::partition::key_locks::ALL_KEYS;
-use crate::partition::locks::LockedState;
-use crate::partition::serving;
-use crate::partition::serving::Refusal;
-use crate::partition::{AccessState, State};
-use crate::wire::frame::Route;
+use crate::execute::Executor;
+use crate::partition::{ALL_KEYS, AccessState, LockedState, Refusal, State, serving};
+use crate::wire::Route;
 use commands::table::KeyFlags;
 use commands::{Args, Command, Flags};
 use stdx::{PartitionId, planted};

@@ -1,12 +1,10 @@
 //! Blocking commands under their partitions' locks: queueing clients, and serving them in order.
 
-use super::{Executor, access};
-use crate::base::reply_to::ReplyTo;
-use crate::partition::State;
+use crate::base::ReplyTo;
+use crate::execute::{Executor, access};
 use crate::partition::blocked_clients::Client;
-use crate::partition::locks::LockedState;
-use crate::partition::serving::Refusal;
-use crate::wire::frame::{Route, Scope};
+use crate::partition::{LockedState, Refusal, State};
+use crate::wire::{Route, Scope};
 use commands::table::Blocking;
 use commands::{Access, Args, Command, ReadCtx};
 use std::sync::atomic::Ordering;

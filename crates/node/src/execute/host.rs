@@ -1,17 +1,12 @@
 //! The node as commands see it: implements [`Host`] over the shared state and the platform.
 
 use crate::base::platform::Ended;
-use crate::base::reply_to::{Delivery, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::base::stats::denied;
-use crate::base::subscriptions::{Outgoing, Subscriber};
+use crate::base::{Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
 use crate::partition::locks::LockedStates;
 use crate::partition::{Role, State};
-use crate::shared::clients::ClientRecord;
-use crate::shared::mail::Mail;
 use crate::shared::totals::Figures;
-use crate::shared::{Shared, libraries};
-use cluster::map::Role as MapRole;
+use crate::shared::{ClientRecord, Mail, Shared, libraries};
+use cluster::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
 use commands::host::{
     ClientInfo, ClusterView, ConfigError, Host, LatencyEvent, LibraryInfo, LibraryText, Pause, Restore,

@@ -1,6 +1,6 @@
 //! Running commands while keyspace events are enabled (`notify-keyspace-events`).
 
-use super::Executor;
+use crate::execute::Executor;
 use commands::events::{Before, Event, events_of};
 use commands::table::WriteFn;
 use commands::{Args, Command, ReadCtx, WriteCtx};

@@ -5,19 +5,15 @@
 
 mod ending;
 
-use super::{Executor, access};
-use crate::base::argv::ArgvIter;
-use crate::base::reply_to::ReplyTo;
-use crate::base::slab::SlabId;
 use crate::base::transaction_id::Mode;
-use crate::partition::State;
-use crate::partition::key_locks::{ALL_KEYS, Blocker, Denial, Requester};
-use crate::partition::locks::LockedState;
-use crate::partition::serving::Refusal;
-use crate::transaction::message::{Action, Conflict, End, Header, Kind, Operation, Refused, Response};
+use crate::base::{ArgvIter, ReplyTo, SlabId};
+use crate::execute::{Executor, access};
+use crate::partition::key_locks::{Denial, Requester};
+use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal, State};
+use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
 use crate::transaction::multi::token_from;
-use crate::transaction::operands::{self, Scratch};
-use crate::wire::frame::{Route, Scope};
+use crate::transaction::{Conflict, Operation, Scratch, operands};
+use crate::wire::{Route, Scope};
 use commands::table::{Blocking, lookup};
 use commands::{Access, Args, Command, Gather, Run, WriteCtx, cross_shard};
 use protocol::Reply;

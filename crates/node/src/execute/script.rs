@@ -18,13 +18,11 @@ pub(crate) use self::rules::Rules;
 pub(crate) use self::suspended::{Called, Interpreters, Question, Suspended, Verdict};
 
 use self::host::ScriptHost;
-use super::{Executed, Executor};
 use crate::base::script_caller::Caller;
-use crate::partition::State;
-use crate::partition::serving::Refusal;
-use crate::shared::Shared;
-use crate::shared::script_cache::DIGEST_CHARS;
-use crate::wire::frame::Route;
+use crate::execute::{Executed, Executor};
+use crate::partition::{Refusal, State};
+use crate::shared::{DIGEST_CHARS, Shared};
+use crate::wire::Route;
 use ::scripting::{Engine, Flags, Host, Libraries, Library, Refusal as Refused, Script, Settings};
 use commands::table::Scripted;
 use commands::{Args, Command, Run, scripting};

@@ -7,8 +7,7 @@
 //! under the partition's lock and do not migrate: when this node stops being primary, all clients are woken
 //! and look for the new one.
 
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::slab::SlabId;
+use crate::base::{Owner, ReplyTo, SlabId};
 use commands::Args;
 use commands::context::{TOUCHED_ALL, Touched};
 use commands::table::Blocking;

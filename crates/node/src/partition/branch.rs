@@ -6,11 +6,11 @@
 //! Prepare and outcome records are replicated with the partition ([`effect::TransactionRecord`]). A new
 //! primary opens a branch for each prepare record, and locks the whole partition until they are decided.
 
-use super::State;
-use super::key_locks::{ALL_KEYS, LockTable};
+use super::key_locks::LockTable;
 use super::replica_data::apply_all;
-use crate::base::slab::SlabId;
-use crate::base::transaction_id::{Mode, TransactionId};
+use crate::base::transaction_id::Mode;
+use crate::base::{SlabId, TransactionId};
+use crate::partition::{ALL_KEYS, State};
 use commands::context::Touched;
 use commands::events::Event;
 use effect::{Effect, TransactionRecord};

@@ -1,8 +1,8 @@
 //! The commit gate: a reply waits until all that its command wrote or read is on the in-sync replicas and,
 //! with `appendfsync always`, on disk.
 
-use super::{Role, State, WRITES_LOOKED_AT_MAX, Waiter};
-use crate::base::reply_to::ReplyTo;
+use crate::base::ReplyTo;
+use crate::partition::{Role, State, WRITES_LOOKED_AT_MAX, Waiter};
 use replication::Message;
 use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Mono, NodeId, planted};

@@ -1,6 +1,6 @@
 //! Counts the bytes of all partitions as they change.
 
-use super::State;
+use crate::partition::State;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 

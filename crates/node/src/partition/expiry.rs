@@ -1,6 +1,6 @@
 //! Active expiry in one partition: expired keys are removed by effects, as one record.
 
-use super::State;
+use crate::partition::State;
 use commands::context::Touched;
 use commands::events::Event;
 use effect::{Cause, Effect, Elements, Kind};

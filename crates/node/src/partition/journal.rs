@@ -3,7 +3,7 @@
 //! Every change goes to the journal under the partition's lock, so the journal has them in order. A restart
 //! restores what came since the partition was last emptied or fully synced. No journal, no persistence.
 
-use crate::base::slab::SlabId;
+use crate::base::SlabId;
 use parking_lot::Mutex;
 use replication::Message;
 use std::sync::Arc;

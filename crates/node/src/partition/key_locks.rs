@@ -10,8 +10,8 @@
 //! mark wants. Commands outside transactions take no locks and ignore marks; their own count as oldest.
 
 use crate::base::errors::BUSY;
-use crate::base::slab::IdHasher;
-use crate::base::transaction_id::{Mode, TransactionId};
+use crate::base::transaction_id::Mode;
+use crate::base::{IdHasher, TransactionId};
 use smallvec::SmallVec;
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;

@@ -7,8 +7,8 @@
 //! No thread waits for a lock while holding another, except the one script that holds the node's script turn,
 //! which locks partitions on demand ([`PartitionLocks::lock_more`]). So there is no deadlock.
 
-use super::State;
-use crate::wire::frame::Route;
+use crate::partition::State;
+use crate::wire::Route;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use smallvec::SmallVec;
 use std::time::Duration;

@@ -3,8 +3,8 @@
 //! The receiving node checks its map; the primary checks again, under the partition's lock. A request that it
 //! has to refuse is rerun as a transaction, so that no part of it is executed anywhere.
 
-use super::{Role, State};
-use crate::base::platform::Limits;
+use crate::base::Limits;
+use crate::partition::{Role, State};
 use stdx::{Mono, planted};
 
 /// The error text, as in Redis.

@@ -1,7 +1,7 @@
 //! The keys that a partition has changed, until they are sent to the clients that cache them.
 
+use crate::base::ReplyTo;
 use crate::base::invalidation::Change;
-use crate::base::reply_to::ReplyTo;
 
 /// Changes of one partition for which no invalidation has been sent yet.
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@
 //!
 //! Transaction records are not compared: a sync drops the follower's, and its last chunk has the primary's.
 
-use super::journal::{Copying, Kept};
+use crate::partition::{Copying, Kept};
 use effect::{Cause, Effect, RecordBuilder};
 use replication::{Applier, ChunkSource, Span, SpanDigest};
 use stdx::{Cursor, Epoch, Seq, Wall, planted};

@@ -1,9 +1,8 @@
 //! Role changes: what a new assignment does to a partition's data, log and waiting replies.
 
-use super::journal::Kept;
 use super::watched_keys::Watches;
-use super::{Aftermath, Role, State, note_uncommitted};
-use cluster::map::{Assignment, Role as MapRole};
+use crate::partition::{Aftermath, Kept, Role, State, note_uncommitted};
+use cluster::{Assignment, Role as MapRole};
 use replication::{Follower, FollowerStage, Log, Primary};
 use stdx::{Epoch, Mono, NodeId, Wall, planted};
 

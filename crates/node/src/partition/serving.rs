@@ -9,8 +9,7 @@
 //! Fast paths take only the case in which nothing needs a closer look, [`State::serves`]. They leave all
 //! other cases to the general path, which tells them apart.
 
-use crate::partition::key_locks::Blocker;
-use crate::partition::{AccessState, Role, State};
+use crate::partition::{AccessState, Blocker, Role, State};
 use stdx::Epoch;
 
 /// Why a command was not run. Nothing has happened; it may be tried again.

@@ -3,7 +3,7 @@
 //! A repeated scan covers all partitions that this node is primary of, a few keys at a time. Reports show the
 //! last complete scan or, before there is one, what the first has found so far.
 
-use super::Shared;
+use crate::shared::Shared;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::time::Duration;

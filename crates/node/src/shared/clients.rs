@@ -1,9 +1,7 @@
 //! The clients of all workers: their records, MONITOR and `CLIENT PAUSE`.
 
-use super::Shared;
-use super::mail::Mail;
-use crate::base::slab::SlabId;
-use crate::base::subscriptions::Subscriber;
+use crate::base::{SlabId, Subscriber};
+use crate::shared::{Mail, Shared};
 use commands::host::{ClientInfo, Pause};
 use commands::server::monitor;
 use commands::{Args, Command};

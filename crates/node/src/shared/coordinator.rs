@@ -10,9 +10,8 @@
 //! force (a promoted learner is required, commands for a partition being handed over are deferred), and an
 //! `Assert` is proposed to raise the epoch.
 
-use super::Shared;
-use cluster::map::{Applied, Assignment, ClusterMap, PartitionChange, PartitionOp, SlowReplica};
-use cluster::planner;
+use crate::shared::Shared;
+use cluster::{Applied, Assignment, ClusterMap, PartitionChange, PartitionOp, SlowReplica, planner};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

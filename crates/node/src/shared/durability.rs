@@ -1,8 +1,8 @@
 //! Releases the replies and acknowledgements that wait for the disk.
 
-use super::Shared;
-use super::mail::Mail;
-use crate::partition::journal::{Awaiting, HeldAnswer, Journal, Kept};
+use crate::partition::journal::Awaiting;
+use crate::partition::{HeldAnswer, Journal, Kept};
+use crate::shared::{Mail, Shared};
 use parking_lot::{Mutex, RwLock};
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -4,9 +4,8 @@
 //! counts all its data against its limit, replicas included, but evicts only as primary.
 //! [`crate::shared::memory_budget`] keeps the replicas from crowding out its own keys.
 
-use super::Shared;
-use crate::partition::locks::PartitionLocks;
-use crate::partition::{Role, State};
+use crate::partition::{PartitionLocks, Role, State};
+use crate::shared::Shared;
 use commands::context::Touched;
 use commands::events::Event;
 use parking_lot::Mutex;

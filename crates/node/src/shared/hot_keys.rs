@@ -4,7 +4,7 @@
 //! smallest, whose count becomes its error. Only the count beyond the error is reported, so a key that is
 //! seen once does not look hot. Counts decay to about a third in ten seconds, and so measure a rate.
 
-use super::Shared;
+use crate::shared::Shared;
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,10 +1,9 @@
 //! A node's statistics and its view of the cluster, as INFO and CLUSTER show them.
 
-use super::Shared;
-use super::routing::Routing;
 use super::totals::Figures;
-use crate::base::stats::Counter;
-use cluster::map::MemberState;
+use crate::base::Counter;
+use crate::shared::{Routing, Shared};
+use cluster::MemberState;
 use commands::host::{ClientInfo, ClusterNode, ClusterView, NodeHealth, SlotRange};
 use commands::info::{InfoData, KeyspaceInfo, SyncInfo, TrackingInfo};
 use commands::session::ChannelKind;

@@ -1,6 +1,6 @@
 //! A node's current state, for cluster-wide invariant checks.
 
-use super::Shared;
+use crate::shared::Shared;
 use stdx::{Epoch, PartitionId};
 
 impl Shared {

@@ -1,8 +1,7 @@
 //! Whether this node may serve: its lease, fencing, and loss of the quorum.
 
-use super::Shared;
-use super::mail::Mail;
-use crate::base::reply_to::{Delivery, ReplyTo};
+use crate::base::{Delivery, ReplyTo};
+use crate::shared::{Mail, Shared};
 use std::sync::atomic::{AtomicBool, Ordering};
 use stdx::{Mono, planted};
 

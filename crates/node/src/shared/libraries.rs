@@ -3,8 +3,8 @@
 //! Nodes agree on a library's text: its code and the functions that it registers. So applying a map runs no
 //! code; an engine loads a library when it first calls one of its functions.
 
-use crate::base::proposal::difference;
-use cluster::map::AgreedTable;
+use crate::base::difference;
+use cluster::AgreedTable;
 use commands::host::{FunctionInfo, LibraryInfo, Restore};
 use parking_lot::{Mutex, RwLock};
 use protocol::Reply;

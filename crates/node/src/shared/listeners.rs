@@ -1,10 +1,10 @@
 //! The workers and links that get every key change, for `CLIENT TRACKING` (docs/design/0013-tracking.md).
 
-use super::Shared;
+use crate::base::SlabId;
 use crate::base::invalidation::Figures;
-use crate::base::slab::SlabId;
 use crate::partition::locks::Cell;
 use crate::partition::pending_invalidations::PendingInvalidations;
+use crate::shared::Shared;
 use parking_lot::RwLock;
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, Ordering};

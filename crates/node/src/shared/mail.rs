@@ -1,9 +1,7 @@
 //! What one thread sends to a worker.
 
-use crate::base::proposal::ProposalOutcome;
-use crate::base::reply_to::{Delivery, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::wire::frame::Request;
+use crate::base::{Delivery, ProposalOutcome, ReplyTo, SlabId};
+use crate::wire::Request;
 use commands::agree::Subject;
 use stdx::NodeId;
 

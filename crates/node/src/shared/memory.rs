@@ -9,9 +9,9 @@ mod reservations;
 
 pub use self::reservations::Reservation;
 use self::reservations::Reservations;
-use super::{Shared, Waker};
-use crate::base::platform::Limits;
+use crate::base::Limits;
 use crate::partition::data_meter::DataMeter;
+use crate::shared::{Shared, Waker};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;

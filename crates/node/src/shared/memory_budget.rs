@@ -6,9 +6,9 @@
 //! answers with a budget, and it keeps to the smallest as far as its own reserve allows. See
 //! `docs/design/0020-memory-in-a-cluster.md`.
 
-use super::Shared;
-use crate::base::platform::Limits;
+use crate::base::Limits;
 use crate::partition::Role;
+use crate::shared::Shared;
 use std::time::Duration;
 use store::Partition;
 use store::eviction::{Policy, Scope};

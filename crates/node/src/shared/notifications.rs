@@ -1,6 +1,6 @@
 //! Keyspace events that wait to be published.
 
-use super::Shared;
+use crate::shared::Shared;
 use commands::events::{Event, Events};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};

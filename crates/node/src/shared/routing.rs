@@ -1,7 +1,7 @@
 //! The routing table: the primary of every partition, flattened from the cluster map for the hot path.
 
-use crate::wire::frame::Route;
-use cluster::map::{Assignment, ClusterMap, MemberState, Role};
+use crate::wire::Route;
+use cluster::{Assignment, ClusterMap, MemberState, Role};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use stdx::{Epoch, MapVersion, NodeId, PartitionId};

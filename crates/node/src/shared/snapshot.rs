@@ -3,9 +3,8 @@
 //! Applied in order, its chunks and the writes between them give the partition as it was at the end. Chunks
 //! are handed out as they are taken, because one partition may be all of a node's data.
 
-use super::Shared;
-use crate::partition::journal::Copying;
-use crate::partition::locks::PartitionLocks;
+use crate::partition::{Copying, PartitionLocks};
+use crate::shared::Shared;
 use std::sync::Arc;
 use stdx::{Cursor, Epoch, PartitionId};
 

@@ -1,6 +1,6 @@
 //! The slow log, latency events, and the counters of hot and big keys.
 
-use super::Shared;
+use crate::shared::Shared;
 use crate::shared::big_keys::BigKeys;
 use crate::shared::hot_keys::HotKeys;
 use commands::host::{LatencyEvent, SlowlogEntry};

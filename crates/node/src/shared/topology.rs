@@ -1,16 +1,9 @@
 //! What a new version of the map means for the partitions of a node.
 
-use super::Shared;
-use super::mail::Mail;
-use super::routing::Routing;
-use crate::base::reply_to::{Delivery, ReplyTo};
-use crate::base::stats::Counter;
-use crate::partition::Aftermath;
-use crate::partition::journal::Kept;
-use crate::partition::locks::PartitionLocks;
-use crate::shared::NodeConfig;
-use cluster::FeatureLevel;
-use cluster::map::{Assignment, ClusterMap, MemberState};
+use crate::base::{Counter, Delivery, ReplyTo};
+use crate::partition::{Aftermath, Kept, PartitionLocks};
+use crate::shared::{Mail, NodeConfig, Routing, Shared};
+use cluster::{Assignment, ClusterMap, FeatureLevel, MemberState};
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

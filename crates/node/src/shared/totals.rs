@@ -1,7 +1,7 @@
 //! Totals of what a node holds: sums over its partitions, computed on demand.
 
-use super::Shared;
 use crate::partition::{Role, State};
+use crate::shared::Shared;
 use commands::info::{ReplicaInfo, ReplicationInfo};
 use std::collections::BTreeMap;
 use stdx::NodeId;

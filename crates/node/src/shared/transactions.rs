@@ -1,6 +1,6 @@
 //! Shared transaction state: whether the cluster supports them, and which partitions have some.
 
-use super::Shared;
+use crate::shared::Shared;
 use std::sync::atomic::{AtomicU64, Ordering};
 use stdx::PartitionId;
 

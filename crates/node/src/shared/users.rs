@@ -3,9 +3,9 @@
 //! Readers keep an immutable table. A change replaces it and raises the *generation*, which a connection
 //! checks before each command: no client runs under revoked permissions, and the check costs one load.
 
-use super::Shared;
-use crate::base::proposal::difference;
-use cluster::map::AgreedTable;
+use crate::base::difference;
+use crate::shared::Shared;
+use cluster::AgreedTable;
 use commands::acl::{AclLog, Refused, User, Users};
 use parking_lot::{Mutex, RwLock};
 use std::net::IpAddr;

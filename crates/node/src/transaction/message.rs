@@ -10,10 +10,9 @@
 //!
 //! The frame's routes name the partitions concerned. A reply that begins with `-` is a link error.
 
-use crate::base::argv::{Argv, ArgvIter};
-use crate::base::transaction_id::{Mode, TransactionId};
-use crate::partition::branch::Votes;
-use crate::partition::key_locks::Blocker;
+use crate::base::transaction_id::Mode;
+use crate::base::{Argv, ArgvIter, TransactionId};
+use crate::partition::{Blocker, Votes};
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;

@@ -14,12 +14,13 @@ mod moves;
 
 pub(crate) use self::each::parts_by_primary;
 
-use super::message::{Action, Operation};
-use super::round::{Rounds, Slot};
-use crate::base::merge::{ScanPlan, merge_parts};
+use super::message::Action;
+use super::round::Slot;
 use crate::base::transaction_id::Mode;
-use crate::shared::routing::Routing;
-use crate::wire::frame::Scope;
+use crate::base::{ScanPlan, merge_parts};
+use crate::shared::Routing;
+use crate::transaction::{Operation, Rounds};
+use crate::wire::Scope;
 use commands::generic::{scan, sort};
 use commands::table::Blocking;
 use commands::{Args, Command, Merge, Run};
@@ -233,6 +234,6 @@ fn partitions_of(routing: &Routing, command: &Command, args: Args<'_>) -> SmallV
     keys.map(|key| PartitionId::of_key(key, routing.partitions())).collect()
 }
 
-fn is_error(reply: &[u8]) -> bool {
+pub(super) fn is_error(reply: &[u8]) -> bool {
     reply.first() == Some(&b'-')
 }

@@ -3,10 +3,11 @@
 //! Operations are collected until a result is needed. So a request whose parts do not depend on each other
 //! takes one round, which ends with the prepare.
 
-use super::message::{End, Header, Kind, Operation, encode_partitions};
-use crate::base::argv::{Argv, ArgvIter};
-use crate::shared::routing::Routing;
-use crate::wire::frame::Route;
+use super::message::{End, Header, Kind, encode_partitions};
+use crate::base::{Argv, ArgvIter};
+use crate::shared::Routing;
+use crate::transaction::Operation;
+use crate::wire::Route;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use stdx::{NodeId, PartitionId};

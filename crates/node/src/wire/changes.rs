@@ -4,11 +4,9 @@
 //! that replicates the partition hands them to the listeners (`shared::listeners`): local workers that have
 //! tracking clients, and links over which other nodes have subscribed. See `docs/design/0013-tracking.md`.
 
-use super::frame::Malformed;
 use crate::base::invalidation::Change;
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::wire::frame;
+use crate::base::{Owner, ReplyTo, SlabId};
+use crate::wire::{Malformed, frame};
 
 /// Kinds of frames, beside those of [`crate::wire::frame`].
 const CHANGES: u8 = 4;

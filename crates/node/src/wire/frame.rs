@@ -25,10 +25,9 @@ mod scope;
 
 pub(crate) use self::decode::{decode, decode_single_key};
 pub(crate) use self::scope::{Notice, Scope};
-use super::changes;
+use crate::base::ArgvIter;
 pub(crate) use crate::base::argv::Argv;
-use crate::base::argv::ArgvIter;
-use crate::wire::memory_budget;
+use crate::wire::{changes, memory_budget};
 use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Epoch, PartitionId};

@@ -1,7 +1,6 @@
 //! Frames by which primary and replica agree on how much memory the primary may use.
 
-use super::frame::Malformed;
-use crate::wire::frame;
+use crate::wire::{Malformed, frame};
 
 /// Kinds of frames, beside those of [`crate::wire::frame`].
 pub(crate) const USES: u8 = 6;

@@ -11,7 +11,7 @@ pub(crate) mod wait;
 use self::connection::Connection;
 use self::wait::Wait;
 use crate::base::local_call::Call;
-use crate::base::slab::{Slab, SlabId};
+use crate::base::{Slab, SlabId};
 use crate::worker::Caller;
 use std::collections::VecDeque;
 use stdx::Mono;

@@ -6,9 +6,7 @@ mod maxmemory;
 mod replica_memory;
 
 use self::expiry::Expiry;
-use crate::worker::env::Env;
-use crate::worker::notify::Notifications;
-use crate::worker::queues::Queues;
+use crate::worker::{Env, Notifications, Queues};
 use std::time::Duration;
 use stdx::{Mono, NodeId};
 

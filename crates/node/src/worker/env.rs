@@ -1,10 +1,9 @@
 //! The context of a worker, which its parts take as their first parameter.
 
-use crate::base::platform::Limits;
-use crate::partition::locks::PartitionLocks;
-use crate::shared::Shared;
-use crate::shared::routing::Routing;
-use crate::worker::client::connection::CHOKE_BYTES;
+use crate::base::Limits;
+use crate::partition::PartitionLocks;
+use crate::shared::{Routing, Shared};
+use crate::worker::CHOKE_BYTES;
 use std::sync::Arc;
 use stdx::{Mono, Random, Wall};
 

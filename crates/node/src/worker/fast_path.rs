@@ -7,11 +7,8 @@ mod reads;
 
 use self::batch::Replies;
 use self::parsed_batch::ParsedBatch;
-use crate::worker::cron::Cron;
-use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
-use crate::worker::queues::Queues;
 use crate::worker::stats::hot_key_sampling::Sampler;
+use crate::worker::{Cron, Env, PeerLinks, Queues};
 
 /// Buffers that every batch reuses.
 #[derive(Default)]

@@ -10,19 +10,16 @@
 mod run;
 mod watch;
 
-use super::Worker;
-use super::client::connection::{Connection, Queued};
+use super::client::connection::Connection;
 use super::client::order::Path;
-use super::multi_node::scatter_gather::{Kind, meta_of};
+use super::multi_node::scatter_gather::Kind;
 use super::notify::tracking;
-use super::route::dispatch::{Meta, Outcome};
-use super::transaction::Hints;
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::transaction::multi::{Watched, command_header, encode_watches, split_array};
-use crate::wire::frame::{Argv, Request, Scope};
-use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
+use crate::base::{Delivery, Owner, ReplyTo, SlabId};
+use crate::transaction::Watched;
+use crate::transaction::multi::{command_header, encode_watches, split_array};
+use crate::wire::frame::Argv;
+use crate::wire::{Request, Scope};
+use crate::worker::{Env, Hints, Meta, Outcome, PeerLinks, Queued, Worker, meta_of};
 use commands::acl::{LogContext, check_command};
 use commands::session::ReplyMode;
 use commands::table::lookup;

@@ -5,7 +5,7 @@ mod scan;
 pub(crate) mod scatter_gather;
 
 use self::scatter_gather::MultiNodeOp;
-use crate::base::slab::Slab;
+use crate::base::Slab;
 
 /// Commands whose parts are in flight to several nodes.
 #[derive(Default)]

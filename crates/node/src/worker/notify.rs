@@ -4,18 +4,13 @@ mod invalidation;
 mod keyspace;
 mod monitor;
 pub(crate) mod tracking;
-mod tracking_table;
+pub(super) mod tracking_table;
 
 use self::tracking::Trackers;
 use crate::base::invalidation::Change;
-use crate::base::slab::SlabId;
-use crate::base::subscriptions::Published;
+use crate::base::{Published, SlabId};
 use crate::partition::State;
-use crate::worker::client::Clients;
-use crate::worker::env::Env;
-use crate::worker::multi_node::MultiNodeOps;
-use crate::worker::peer::PeerLinks;
-use crate::worker::queues::Queues;
+use crate::worker::{Clients, Env, MultiNodeOps, PeerLinks, Queues};
 use commands::events::Event;
 
 /// Events, messages and invalidations that are still to be sent.

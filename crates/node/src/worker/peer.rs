@@ -15,14 +15,9 @@ mod waiting_clients;
 use self::links::Link;
 use self::missed_messages::Missed;
 use self::relay::Relay;
-use crate::base::slab::{Slab, SlabId};
-use crate::worker::Forward;
-use crate::worker::blocking::BlockedCommands;
-use crate::worker::env::Env;
-use crate::worker::multi_node::MultiNodeOps;
-use crate::worker::notify::Notifications;
+use crate::base::{Slab, SlabId};
 use crate::worker::peer::forwarder::Peers;
-use crate::worker::queues::Queues;
+use crate::worker::{BlockedCommands, Env, Forward, MultiNodeOps, Notifications, Queues};
 use std::collections::{BTreeMap, HashMap};
 use stdx::{Mono, NodeId};
 

@@ -1,12 +1,9 @@
 //! The queues of a worker's turn.
 
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::base::subscriptions::Outgoing;
-use crate::partition::key_locks::Blocker;
-use crate::shared::mail::Mail;
-use crate::worker::Flush;
-use crate::worker::env::Env;
+use crate::base::{Delivery, Outgoing, Owner, ReplyTo, SlabId};
+use crate::partition::Blocker;
+use crate::shared::Mail;
+use crate::worker::{Env, Flush};
 use commands::acl::Refused;
 use std::collections::VecDeque;
 use stdx::PartitionId;

@@ -6,12 +6,7 @@ pub(crate) mod dispatch;
 pub(crate) mod scripts;
 pub(crate) mod stale_reads;
 
-use crate::worker::Deferred;
-use crate::worker::cron::Cron;
-use crate::worker::env::Env;
-use crate::worker::notify::Notifications;
-use crate::worker::queues::Queues;
-use crate::worker::route::scripts::ScriptRuns;
+use crate::worker::{Cron, Deferred, Env, Notifications, Queues, ScriptRuns};
 use std::collections::VecDeque;
 
 /// Commands that cannot run yet.

@@ -1,9 +1,9 @@
 //! A worker's roles in transactions ([`crate::transaction`]): coordinator, participant and recovery.
 
 mod coordinator;
-mod execution;
-mod group;
-mod member;
+pub(super) mod execution;
+pub(super) mod group;
+pub(super) mod member;
 mod participant;
 mod recovery;
 mod scheduling;
@@ -14,20 +14,13 @@ pub(super) use self::scheduling::Hints;
 
 use self::group::Group;
 use self::participant::WaitingStep;
-use crate::base::slab::{IdHasher, Slab, SlabId};
-use crate::base::transaction_id::TransactionId;
+use crate::base::{IdHasher, Slab, SlabId, TransactionId};
 use crate::execute::script::Interpreters;
 use crate::shared::Shared;
-use crate::worker::blocking::BlockedCommands;
-use crate::worker::client::Clients;
-use crate::worker::cron::Cron;
-use crate::worker::env::Env;
-use crate::worker::multi_node::MultiNodeOps;
-use crate::worker::notify::{Notifications, Notifier};
-use crate::worker::peer::{PeerLinks, Sender};
-use crate::worker::queues::Queues;
-use crate::worker::route::LocalRunner;
-use crate::worker::route::scripts::ScriptRuns;
+use crate::worker::{
+    BlockedCommands, Clients, Cron, Env, LocalRunner, MultiNodeOps, Notifications, Notifier, PeerLinks,
+    Queues, ScriptRuns, Sender,
+};
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
 use stdx::PartitionId;

@@ -5,17 +5,14 @@
 //! unneeded files; begin a new segment. An old segment is never appended to.
 
 use super::Plan;
-use crate::disk::Disk;
-use crate::error::{AppendError, Failure, IoError, RecoveryError};
-use crate::flusher::{Flusher, create_segment};
+use crate::flusher::create_segment;
 use crate::frame::Seed;
-use crate::log::{Appender, Shared};
+use crate::log::Shared;
 use crate::manifest::{Manifest, WriteError};
-use crate::names;
 use crate::segment::Ending;
-use crate::snapshot::Snapshots;
 use crate::snapshot::remove_unneeded;
 use crate::track::Track;
+use crate::{AppendError, Appender, Disk, Failure, Flusher, IoError, RecoveryError, Snapshots, names};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use stdx::PartitionId;

@@ -2,11 +2,9 @@
 //! because obsolete files (an old snapshot, a segment not yet removed) look the same as needed ones.
 
 use crate::check::log_id;
-use crate::disk::Disk;
-use crate::error::{IoError, RecoveryError};
-use crate::manifest::{Entry, Manifest, SNAPSHOTS_KEPT_MAX};
-use crate::names;
+use crate::manifest::{Entry, Manifest};
 use crate::snapshot::{Snapshot, first_segment};
+use crate::{Disk, IoError, RecoveryError, SNAPSHOTS_KEPT_MAX, names};
 
 /// A manifest of all segments and the newest complete snapshots; `None` if there are no segments.
 pub(super) fn manifest(disk: &dyn Disk, names: &[String]) -> Result<Option<Manifest>, IoError> {

@@ -3,12 +3,10 @@
 use super::trace::{Place, Source};
 use super::{Plan, Recoverable};
 use crate::by_partition::ByPartition;
-use crate::error::{Damage, IoError, RecoveryError};
-use crate::frame::{Header, Kind, Seed};
-use crate::names;
+use crate::frame::{Header, Seed};
 use crate::reader::{FrameReader, Item};
-use crate::segment::SEGMENT_HEADER_BYTES;
 use crate::snapshot::SnapshotFrame;
+use crate::{Damage, IoError, Kind, RecoveryError, SEGMENT_HEADER_BYTES, names};
 use stdx::{PartitionId, Seq};
 
 /// How many frames ahead a sink gets prefetch hints.

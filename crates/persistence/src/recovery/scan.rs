@@ -5,14 +5,12 @@
 
 use super::trace::{Place, Traces};
 use super::{Progress, Tail};
-use crate::disk::{Disk, ReadFile};
-use crate::error::{Damage, IoError, RecoveryError};
-use crate::frame::{Kind, Seed};
+use crate::frame::Seed;
 use crate::manifest::Manifest;
-use crate::names;
 use crate::reader::{FrameReader, Item};
-use crate::segment::{self, Ending, SEGMENT_HEADER_BYTES};
+use crate::segment::{self, Ending};
 use crate::snapshot::Snapshot;
+use crate::{Damage, Disk, IoError, Kind, ReadFile, RecoveryError, SEGMENT_HEADER_BYTES, names};
 
 /// Bytes read at once for the checksum of a damaged segment.
 const BLOCK_BYTES: u64 = 256 * 1024;

@@ -1,13 +1,12 @@
 //! Valid frames in an order that no writer produces: damage that a checksum cannot see.
 
 use super::{Plan, Progress, Share};
-use crate::disk::Disk;
-use crate::frame::{Kind, Seed, put_frame};
+use crate::frame::{Seed, put_frame};
 use crate::manifest::Manifest;
-use crate::names;
 use crate::segment::{self, Ending};
 use crate::sim::SimDisk;
 use crate::sim::model::Model;
+use crate::{Disk, Kind, names};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::sync::Arc;

@@ -1,12 +1,11 @@
 //! What the frames of one partition amount to: from where it can be recovered, or why it cannot.
 
 use crate::by_partition::ByPartition;
-use crate::error::Damage;
-use crate::frame::{Header, Kind};
+use crate::frame::Header;
 use crate::log::decode_mark;
-use crate::names;
 use crate::snapshot::Snapshot;
 use crate::track::{Hold, Track};
+use crate::{Damage, Kind, names};
 use stdx::PartitionId;
 
 /// A frame's place in the log.

@@ -8,7 +8,7 @@
 use super::model::Model;
 use super::work::Work;
 use super::{Fault, Image, Replay, SimDisk};
-use crate::recovery::{Plan, Progress};
+use crate::{Plan, Progress};
 use std::io::ErrorKind;
 use std::sync::Arc;
 use stdx::Random;

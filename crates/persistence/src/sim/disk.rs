@@ -1,7 +1,7 @@
 //! The simulated disk: files in memory, a journal of all that was done, and errors where a test wants them.
 
 use super::image::Inodes;
-use crate::disk::{AppendFile, Disk, ReadFile, SyncFile};
+use crate::{AppendFile, Disk, ReadFile, SyncFile};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -5,8 +5,7 @@
 use super::SimDisk;
 use super::model::Model;
 use super::work::Work;
-use crate::error::RecoveryError;
-use crate::recovery::{Plan, Progress};
+use crate::{Plan, Progress, RecoveryError};
 use std::sync::Arc;
 use stdx::Random;
 

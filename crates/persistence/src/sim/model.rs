@@ -3,8 +3,7 @@
 //! A record is one item; a chunk is several. The same type is the sink of recovery, so what is recovered is
 //! compared with what was appended by one number.
 
-use crate::recovery::{Plan, RecoverySink, Share};
-use crate::{Recovered, RecoveryError};
+use crate::{Plan, Recovered, RecoveryError, RecoverySink, Share};
 use std::collections::BTreeMap;
 use stdx::hash::{hash64, mix64};
 use stdx::{PartitionId, Seq};

@@ -2,10 +2,9 @@
 
 use super::SimDisk;
 use super::model::{Held, Model, encode_chunk};
-use crate::error::SnapshotError;
-use crate::recovery::{Log, Options, Plan, Progress};
-use crate::snapshot::SnapshotWriter;
-use crate::{Failure, Position, SyncPolicy, Synced};
+use crate::{
+    Failure, Log, Options, Plan, Position, Progress, SnapshotError, SnapshotWriter, SyncPolicy, Synced,
+};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,11 +1,8 @@
 //! Begins and commits snapshots, and removes what is no longer needed.
 
 use super::writer::SnapshotWriter;
-use crate::disk::Disk;
-use crate::error::{IoError, SnapshotError};
-use crate::log::Appender;
-use crate::manifest::{Entry, Manifest, SNAPSHOTS_KEPT_MAX, WriteError};
-use crate::names;
+use crate::manifest::{Entry, Manifest, WriteError};
+use crate::{Appender, Disk, IoError, SNAPSHOTS_KEPT_MAX, SnapshotError, names};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

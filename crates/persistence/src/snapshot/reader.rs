@@ -1,13 +1,11 @@
 //! Reads a snapshot: its table first, then any partition by itself.
 
 use super::format::{Extent, SNAPSHOT_HEADER_BYTES, Table, VERSION, decode_as_of, encode_header};
-use crate::disk::{Disk, ReadFile};
-use crate::error::{Damage, IoError, RecoveryError};
 use crate::fields::Fields;
-use crate::frame::{FRAME_HEADER_BYTES, Kind, Seed};
+use crate::frame::Seed;
 use crate::manifest::Entry;
-use crate::names;
 use crate::reader::{FrameReader, Item};
+use crate::{Damage, Disk, FRAME_HEADER_BYTES, IoError, Kind, ReadFile, RecoveryError, names};
 use stdx::{PartitionId, Seq};
 
 /// How many times longer than an LZ4 block its contents can be.

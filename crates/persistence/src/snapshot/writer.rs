@@ -1,11 +1,8 @@
 //! Writes one snapshot, partition by partition, chunk by chunk.
 
 use super::format::{Extent, SNAPSHOT_HEADER_BYTES, Table, VERSION, encode_as_of, encode_header};
-use crate::disk::{AppendFile, Disk};
-use crate::error::{IoError, SnapshotError};
-use crate::frame::{Header, Kind, Seed, put_frame};
-use crate::log::{Appender, Position};
-use crate::names;
+use crate::frame::{Header, Seed, put_frame};
+use crate::{AppendFile, Appender, Disk, IoError, Kind, Position, SnapshotError, names};
 use stdx::{Epoch, PartitionId, Seq};
 
 /// Bytes gathered before they are handed to the disk.

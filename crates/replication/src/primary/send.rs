@@ -2,10 +2,9 @@
 
 use super::{ChunkSource, Peer, Primary, Stage, Syncs};
 use crate::difference::{Next, salt};
-use crate::log::Log;
-use crate::message::Message;
-use crate::records::Records;
-use crate::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, CHUNKS_IN_PURSUIT_MAX, RECORDS_BYTES_MAX};
+use crate::{
+    CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, CHUNKS_IN_PURSUIT_MAX, Log, Message, RECORDS_BYTES_MAX, Records,
+};
 use stdx::{Cursor, Epoch, NodeId};
 
 /// Chunk bytes due per record byte, and their cap: chunks are captured under the partition's lock.

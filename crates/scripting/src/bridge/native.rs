@@ -8,12 +8,8 @@
 #![allow(unsafe_code)]
 
 use super::{Line, line, text_at};
-use crate::arguments;
-use crate::host::Tick;
 use crate::limits::JSON_DEPTH_MAX;
-use crate::number;
-use crate::raise;
-use crate::run;
+use crate::{Tick, arguments, number, raise, run};
 use mlua::ffi::{self, lua_State};
 use mlua::{Error, Function, LightUserData, Lua, Result};
 use std::cell::Cell;

@@ -3,11 +3,8 @@
 use super::matcher::{Captured, Fault, Matcher};
 use super::{anchor, c_string};
 use crate::arguments::{Arguments, type_name};
-use crate::bridge;
-use crate::number;
-use crate::raise;
-use crate::run;
 use crate::session::session;
+use crate::{bridge, number, raise, run};
 use mlua::{Error, Function, Lua, MultiValue, Result, Table, Value};
 
 /// What takes the place of a match.

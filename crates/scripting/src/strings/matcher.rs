@@ -1,7 +1,7 @@
 //! The matcher of Lua's patterns, bounded in depth and open to interruption.
 
+use crate::Tick;
 use crate::bridge::Line;
-use crate::host::Tick;
 use crate::limits::{CAPTURES_MAX, MATCH_DEPTH_MAX, TICK_STEPS};
 use smallvec::SmallVec;
 

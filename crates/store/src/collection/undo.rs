@@ -1,11 +1,11 @@
 //! Undo records for large collections: the former state of the members, elements or entries that changed.
 
 use super::{Change, Collection, scored};
+use crate::SortedSetRef;
 use crate::garbage::Remains;
 use crate::hash::ExpiringHash;
 use crate::list::ListUndo;
 use crate::members::{FormerMember, Members};
-use crate::sorted_set::SortedSetRef;
 use crate::stream::StreamUndo;
 use effect::{Elements, ElementsBuilder};
 use stdx::Wall;

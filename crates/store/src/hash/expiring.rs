@@ -7,8 +7,8 @@
 use crate::garbage::Remains;
 use crate::members::{FormerMember, Members};
 use crate::memory::allocation_bytes;
-use crate::packed;
-use crate::sorted_set::{SortedSet, SortedSetRef};
+use crate::sorted_set::SortedSet;
+use crate::{SortedSetRef, packed};
 use effect::Elements;
 use std::ops::Bound;
 use stdx::Wall;

@@ -4,8 +4,8 @@ use super::Partition;
 use crate::collection::Change;
 use crate::garbage::Remains;
 use crate::key_record::KeyRecord;
-use crate::locator::Locator;
-use crate::undo::{Entry, Inverse, Undo};
+use crate::undo::{Entry, Inverse};
+use crate::{Locator, Undo};
 use effect::Effect;
 use stdx::Wall;
 

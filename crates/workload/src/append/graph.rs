@@ -1,7 +1,6 @@
 //! The dependencies between committed transactions, and the shortest cycle among them.
 
-use crate::operation::Operation;
-use crate::violation::{Anomaly, Violation};
+use crate::{Anomaly, Operation, Violation};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Why one transaction comes before another in any serial order; with the key that shows it.

@@ -1,7 +1,8 @@
 //! Every anomaly of the list-append checker, each on a history that has it and on one that nearly does.
 
+use crate::Anomaly;
 use crate::operation::handmade::history;
-use crate::violation::Anomaly::{self, *};
+use crate::violation::Anomaly::*;
 
 /// `R k` stands for a read of the list `k`, and `A k` for an append to it.
 fn check(operations: &[&str], expected: &[Anomaly]) -> String {

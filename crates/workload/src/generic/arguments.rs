@@ -4,8 +4,7 @@
 //! values never succeeds, and a test says so: give their names a line in [`Arguments::value`].
 
 use super::MEMBERS;
-use crate::operation::CommandLine;
-use crate::pick;
+use crate::{CommandLine, pick};
 use commands::Command;
 use commands::syntax::{Argument, arguments_of};
 use stdx::Random;

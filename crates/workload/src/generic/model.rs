@@ -3,8 +3,9 @@
 //! The differential test checks the handlers against Redis; here they only define what a command does in
 //! isolation. A state is the partition's content as encoded effects, so the search can keep and compare many.
 
-use crate::operation::{CommandLine, Form, Operation, Outcome, row, with_args};
+use crate::operation::{Form, Outcome, row, with_args};
 use crate::request::code;
+use crate::{CommandLine, Operation};
 use commands::table::Group;
 use commands::{Access, Args, ReadCtx, Run, WriteCtx};
 use effect::RecordBuilder;

@@ -4,8 +4,8 @@
 //! after its request, or never. Exhausting the step budget is a violation of its own kind, never a pass.
 
 use super::model::{Model, State, explains};
-use crate::operation::{CommandLine, Operation, show, writes};
-use crate::violation::{Anomaly, Violation};
+use crate::operation::{show, writes};
+use crate::{Anomaly, CommandLine, Operation, Violation};
 use std::collections::HashSet;
 use std::rc::Rc;
 

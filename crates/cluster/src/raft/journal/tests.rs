@@ -2,7 +2,7 @@
 
 use super::super::disk::MemoryDisk;
 use super::*;
-use crate::map::AgreedUpdate;
+use crate::AgreedUpdate;
 
 fn entry(index: u64) -> Entry<TypeConfig> {
     let log_id = LogId::new(CommittedLeaderId::new(3, 1), index);

@@ -1,7 +1,7 @@
 //! Raising the feature level while nodes of an older release join.
 
 use super::*;
-use crate::map::{FeatureLevel, Refusal};
+use crate::{FeatureLevel, Refusal};
 
 const NEXT: FeatureLevel = FeatureLevel::TRANSACTIONS;
 

@@ -8,9 +8,8 @@ mod pattern;
 mod request;
 mod rows;
 
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer};
+use crate::{Args, ReadCtx, WriteCtx};
 use effect::{ElementsBuilder, Kind};
 use pattern::Pattern;
 use protocol::Reply;

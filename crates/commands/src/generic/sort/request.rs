@@ -1,7 +1,7 @@
 //! The options of SORT, read in the order in which Redis reads them.
 
 use super::pattern::Pattern;
-use crate::args::Args;
+use crate::Args;
 use crate::error::{CommandError, Outcome, integer};
 use std::ops::Range;
 

@@ -2,7 +2,8 @@
 
 use super::{sort, sort_ro};
 use crate::generic::ROW;
-use crate::table::{Categories, Command, EventRule, Find, Flags, KeyFlags, KeySpec, Keys, Permission, Run};
+use crate::table::{Categories, EventRule, Find, KeyFlags, KeySpec, Keys, Permission};
+use crate::{Command, Flags, Run};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {

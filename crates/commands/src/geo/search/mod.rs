@@ -4,10 +4,9 @@ mod request;
 mod rows;
 
 use super::{Position, cell, reply_distance, reply_position};
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{Outcome, answer};
 use crate::sorted_set::sorted_set_of;
+use crate::{Args, ReadCtx, WriteCtx};
 use effect::{ElementsBuilder, Kind};
 use protocol::Reply;
 use request::{Form, Request, Sort};

@@ -1,6 +1,6 @@
 //! The arguments of a search, parsed and validated in Redis's order (`georadiusGeneric`).
 
-use crate::args::Args;
+use crate::Args;
 use crate::error::{CommandError, Outcome, integer};
 use crate::geo::area::{Area, Shape};
 use crate::geo::{Position, unit};

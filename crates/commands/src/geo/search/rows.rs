@@ -2,7 +2,8 @@
 
 use super::{georadius, georadius_ro, georadiusbymember, georadiusbymember_ro, geosearch, geosearchstore};
 use crate::geo::ROW;
-use crate::table::{Command, EventRule, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::{Command, Flags, Run};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {

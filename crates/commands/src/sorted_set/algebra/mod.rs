@@ -6,9 +6,8 @@ mod combine;
 mod rows;
 
 use super::reply_scored;
-use crate::args::Args;
-use crate::context::{ReadCtx, WriteCtx};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
+use crate::{Args, ReadCtx, WriteCtx};
 use combine::{Aggregate, Input, Operation, combine, count_intersection};
 use effect::{ElementsBuilder, Kind};
 use protocol::Reply;

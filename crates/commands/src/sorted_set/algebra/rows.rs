@@ -2,7 +2,8 @@
 
 use super::{zdiff, zdiffstore, zinter, zintercard, zinterstore, zunion, zunionstore};
 use crate::sorted_set::ROW;
-use crate::table::{Command, Flags, KeyFlags, KeySpec, Keys, Run};
+use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::{Command, Flags, Run};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {

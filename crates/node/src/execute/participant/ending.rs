@@ -2,15 +2,12 @@
 //!
 //! Prepare records and votes wait for in-sync replicas whatever `acks` is: other partitions rely on them.
 
-use super::{Step, Stop, UNAVAILABLE};
-use crate::base::transaction_id::TransactionId;
-use crate::execute::{Executed, Executor};
-use crate::partition::State;
-use crate::partition::branch::{Vote, Votes};
-use crate::partition::key_locks::ALL_KEYS;
-use crate::partition::locks::LockedState;
+use super::{Step, UNAVAILABLE};
+use crate::base::TransactionId;
+use crate::execute::{Executed, Executor, Stop};
+use crate::partition::{ALL_KEYS, LockedState, State, Vote, Votes};
 use crate::transaction::message::{End, Kind, Response, decode_partitions};
-use crate::wire::frame::Route;
+use crate::wire::Route;
 use std::time::Duration;
 use stdx::{PartitionId, planted};
 

@@ -3,11 +3,10 @@
 //! The script is abandoned as soon as it needs a key of another node, a key that a transaction has locked, or
 //! more time. The worker then undoes it and restarts it as a transaction.
 
-use super::{INLINE_MAX, Ran, Reached, Rules};
+use super::Ran;
 use crate::base::transaction_id::Mode;
-use crate::execute::Executor;
-use crate::execute::host::NodeHost;
-use crate::shared::routing::Routing;
+use crate::execute::{Executor, INLINE_MAX, NodeHost, Reached, Rules};
+use crate::shared::Routing;
 use commands::acl::check_command;
 use commands::generic::sort;
 use commands::server::monitor;

@@ -1,11 +1,9 @@
 //! The partitions that a MULTI or a script has locked; a script adds more on demand.
 
-use crate::base::subscriptions::Published;
+use crate::base::Published;
 use crate::execute::Executor;
-use crate::partition::State;
-use crate::partition::locks::{Locked, LockedState};
-use crate::partition::serving::Refusal;
-use crate::wire::frame::Route;
+use crate::partition::{Locked, LockedState, Refusal, State};
+use crate::wire::Route;
 use smallvec::SmallVec;
 use stdx::PartitionId;
 use store::Undo;

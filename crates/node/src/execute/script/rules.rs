@@ -1,9 +1,8 @@
 //! What a script may call, and its keyless commands; shared by inline scripts and those in transactions.
 
-use super::Prepared;
+use crate::base::Published;
 use crate::base::script_caller::Caller;
-use crate::base::subscriptions::Published;
-use crate::execute::host::NodeHost;
+use crate::execute::{NodeHost, Prepared};
 use commands::acl::{LogContext, Refused, User, check_command};
 use commands::session::{Session, SessionCtx};
 use commands::{Args, Command, ConnectionOp, FindError, Flags, Properties, Run};

@@ -1,8 +1,8 @@
 //! A script on its own stack, which is suspended while its worker handles each of its calls.
 
 use super::fiber::{Fiber, Stack, Step};
-use super::{Prepared, Rules, Runner};
-use crate::base::argv::Argv;
+use crate::base::Argv;
+use crate::execute::{Prepared, Rules, Runner};
 use crate::shared::running_scripts::ScriptTurn;
 use crate::transaction::plan::Next;
 use commands::acl::{User, check_command};

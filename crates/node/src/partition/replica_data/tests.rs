@@ -1,7 +1,7 @@
 //! Transaction records are included in every kind of sync and snapshot.
 
 use super::*;
-use crate::partition::journal::Journal;
+use crate::partition::Journal;
 use parking_lot::Mutex;
 use replication::{Follower, FollowerStage, Log, Message, Primary};
 use std::sync::Arc;

@@ -4,10 +4,11 @@
 //! coordinator; otherwise at the primary with the most large data, which gets copies of the rest. Changes to
 //! copies are then applied to the keys.
 
-use super::{Answer, Next, Plan, Planner};
-use crate::transaction::message::{Action, Operation};
-use crate::transaction::operands::{Scratch, split_result};
+use super::{Answer, Next, Plan};
+use crate::transaction::message::Action;
+use crate::transaction::operands::split_result;
 use crate::transaction::round::Slot;
+use crate::transaction::{Operation, Planner, Scratch};
 use commands::Run;
 use commands::cross_shard::{self, Fetched};
 use commands::generic::sort;

@@ -2,10 +2,11 @@
 //!
 //! They run on neighbouring keys of one primary at a time. The keys that were found empty stay locked.
 
-use super::{Answer, Next, Plan, Planner, is_error, partitions_of};
-use crate::base::argv::Argv;
+use super::{Answer, Next, Plan, is_error, partitions_of};
+use crate::base::Argv;
 use crate::base::merge::append_elements;
-use crate::shared::routing::Routing;
+use crate::shared::Routing;
+use crate::transaction::Planner;
 use crate::transaction::message::Action;
 use crate::transaction::round::Slot;
 use commands::cross_shard::waiting_form;

@@ -1,9 +1,10 @@
 //! LMOVE, SMOVE and similar between two primaries: only the element is sent, not the collections.
 
-use super::{Answer, Next, Plan, Planner, is_error};
-use crate::transaction::message::{Action, Operation};
+use super::{Answer, Next, Plan, is_error};
+use crate::transaction::message::Action;
 use crate::transaction::round::Slot;
-use crate::wire::frame::Scope;
+use crate::transaction::{Operation, Planner};
+use crate::wire::Scope;
 use commands::Run;
 use commands::cross_shard::{Transfer, transfer};
 use protocol::Value;

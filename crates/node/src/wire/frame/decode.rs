@@ -1,12 +1,11 @@
 //! Frames are read in place, and nothing in them is trusted.
 
-use super::{
-    FRAME_BYTES_MAX, Frame, KEYS, Malformed, PIECE, REPLICATION, REQUEST, RESPONSE, RequestRef, Route,
-    SINGLE_KEY_HEADER_BYTES, Scope, SingleKeyRequest, Status,
+use super::{KEYS, PIECE, REPLICATION, REQUEST, RESPONSE, SINGLE_KEY_HEADER_BYTES};
+use crate::base::ArgvIter;
+use crate::wire::{
+    FRAME_BYTES_MAX, Frame, Malformed, Notice, RequestRef, Route, Scope, SingleKeyRequest, Status, changes,
+    memory_budget,
 };
-use crate::base::argv::ArgvIter;
-use crate::wire::frame::Notice;
-use crate::wire::{changes, memory_budget};
 use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Epoch, PartitionId};

@@ -1,11 +1,10 @@
 //! The primary's side of [`crate::worker::blocking`]: clients of any node blocked on this node's keys.
 
-use crate::base::reply_to::{ReplyTo, wakes};
+use crate::base::{ReplyTo, wakes};
+use crate::partition::Refusal;
 use crate::partition::blocked_clients::Client;
-use crate::partition::serving::Refusal;
-use crate::wire::frame::Route;
-use crate::worker::route::LocalRunner;
-use crate::worker::route::dispatch::{Meta, Outcome};
+use crate::wire::Route;
+use crate::worker::{LocalRunner, Meta, Outcome};
 use commands::table::Blocking;
 use commands::{Args, Command};
 use std::sync::atomic::Ordering;

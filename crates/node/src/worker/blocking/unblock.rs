@@ -1,18 +1,12 @@
 //! How blocking ends: a reply, timeout, CLIENT UNBLOCK or disconnect. The client leaves all its wait queues.
 
-use super::{Blocked, By, End, State, UNBLOCKED};
-use crate::base::reply_to::{Delivery, Owner, ReplyTo, wakes};
-use crate::base::slab::SlabId;
-use crate::partition::serving::Refusal;
-use crate::wire::frame::{Request, Scope};
-use crate::worker::blocking::BlockedCommands;
-use crate::worker::client::Clients;
-use crate::worker::env::Env;
-use crate::worker::multi_node::scatter_gather::meta_of;
-use crate::worker::peer::Sender;
-use crate::worker::queues::Queues;
-use crate::worker::route::dispatch::{Meta, Routes};
-use crate::worker::{Forward, Worker};
+use super::{By, End, State, UNBLOCKED};
+use crate::base::{Delivery, Owner, ReplyTo, SlabId, wakes};
+use crate::partition::Refusal;
+use crate::wire::{Request, Scope};
+use crate::worker::{
+    Blocked, BlockedCommands, Clients, Env, Forward, Meta, Queues, Routes, Sender, Worker, meta_of,
+};
 use commands::Args;
 use commands::host::Unblock;
 use protocol::Reply;

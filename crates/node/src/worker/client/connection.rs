@@ -7,10 +7,10 @@
 mod flow;
 
 pub(crate) use self::flow::{CHOKE_BYTES, Flow, PRESSED_BYTES, transit_bytes};
-use super::order::Pending;
-use crate::base::invalidation::Invalidation;
-use crate::transaction::multi::Watched;
+use crate::base::Invalidation;
+use crate::transaction::Watched;
 use crate::wire::frame::Argv;
+use crate::worker::Pending;
 use commands::session::{ReplyMode, Session};
 use commands::{Command, ConnectionOp, Flags};
 use protocol::{Args as ParsedArgs, Parser};

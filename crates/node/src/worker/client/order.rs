@@ -5,13 +5,10 @@
 //! other nodes if it can wake or notify another client, if it has several keys, or under `pipeline-order
 //! strict`. Since a script may touch any key, every later command waits for it in the same way.
 
-use super::connection::{Connection, Queued};
-use crate::base::slab::SlabId;
-use crate::shared::routing::Destination;
-use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
-use crate::worker::queues::Queues;
-use crate::worker::transaction::Transactions;
+use super::connection::Connection;
+use crate::base::SlabId;
+use crate::shared::Destination;
+use crate::worker::{Env, PeerLinks, Queued, Queues, Transactions};
 use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use smallvec::SmallVec;
 use stdx::{NodeId, PartitionId};

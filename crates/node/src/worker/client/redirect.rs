@@ -2,13 +2,10 @@
 //! replicas. All other clients get the primary's answer through any node.
 
 use super::connection::Connection;
-use crate::base::reply_to::ReplyTo;
-use crate::shared::routing::Destination;
-use crate::wire::frame::Scope;
-use crate::worker::env::Env;
-use crate::worker::route::LocalRunner;
-use crate::worker::route::dispatch::Meta;
-use crate::worker::route::stale_reads::only_reads;
+use crate::base::ReplyTo;
+use crate::shared::Destination;
+use crate::wire::Scope;
+use crate::worker::{Env, LocalRunner, Meta, only_reads};
 use commands::{Args, Command, Flags};
 use protocol::Reply;
 use stdx::PartitionId;

@@ -1,16 +1,10 @@
 //! Connections whose ACL users have changed, and commands that ACLs deny.
 
 use super::connection::Connection;
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::script_caller;
-use crate::base::slab::SlabId;
-use crate::base::stats::denied;
-use crate::transaction::multi::decode_transaction;
-use crate::wire::frame::Scope;
-use crate::worker::blocking::BlockedCommands;
-use crate::worker::client::Clients;
-use crate::worker::env::Env;
-use crate::worker::queues::Queues;
+use crate::base::{Owner, ReplyTo, SlabId, denied, script_caller};
+use crate::transaction::decode_transaction;
+use crate::wire::Scope;
+use crate::worker::{BlockedCommands, Clients, Env, Queues};
 use commands::acl::{Denial, LogContext, Reason, Refused, User, outlives_subscriptions};
 use commands::{Args, Command};
 use std::sync::Arc;

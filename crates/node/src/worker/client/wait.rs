@@ -1,11 +1,8 @@
 //! WAIT and WAITAOF: how far replicas and on-disk logs have confirmed a connection's writes.
 
 use super::connection::Connection;
-use crate::base::reply_to::{Delivery, Owner};
-use crate::base::slab::SlabId;
-use crate::worker::client::Clients;
-use crate::worker::env::Env;
-use crate::worker::queues::Queues;
+use crate::base::{Delivery, Owner, SlabId};
+use crate::worker::{Clients, Env, Queues};
 use commands::blocking::milliseconds;
 use commands::session::ReplyMode;
 use commands::{Args, ConnectionOp, transaction as texts};

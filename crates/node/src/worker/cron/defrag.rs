@@ -2,9 +2,8 @@
 //!
 //! Workers do it, not a dedicated thread: allocator pages are per thread, so only their owner can fill gaps.
 
-use crate::base::stats::Counter;
-use crate::worker::cron::Cron;
-use crate::worker::env::Env;
+use crate::base::Counter;
+use crate::worker::{Cron, Env};
 use std::time::Duration;
 use stdx::PartitionId;
 use store::DefragCursor;

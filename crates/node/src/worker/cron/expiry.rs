@@ -11,14 +11,10 @@
 //! All workers may write to one partition faster than its own worker can expire keys. When a partition has
 //! had expired keys for as long, expiry is *behind*, and every worker goes through all partitions.
 
-use crate::base::reply_to::wakes;
-use crate::base::stats::Counter;
+use crate::base::{Counter, wakes};
 use crate::partition::State;
 use crate::partition::locks::Cell;
-use crate::worker::cron::Cron;
-use crate::worker::env::Env;
-use crate::worker::notify::Notifications;
-use crate::worker::queues::Queues;
+use crate::worker::{Cron, Env, Notifications, Queues};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,15 +1,9 @@
 //! Enforcing `maxmemory`: before commands that need memory, and between turns.
 
-use crate::base::slab::SlabId;
-use crate::base::stats::Counter;
-use crate::shared::eviction::Room;
-use crate::shared::mail::Mail;
-use crate::shared::memory::LARGE_BYTES;
+use crate::base::{Counter, SlabId};
+use crate::shared::{LARGE_BYTES, Mail, Room};
 use crate::wire::memory_budget::Message;
-use crate::worker::cron::Cron;
-use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
-use crate::worker::queues::Queues;
+use crate::worker::{Cron, Env, PeerLinks, Queues};
 use commands::{Args, Command, Flags};
 use std::sync::atomic::Ordering;
 use std::time::Duration;

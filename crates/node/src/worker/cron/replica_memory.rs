@@ -1,11 +1,9 @@
 //! Whether a node has memory for more replicas: under-replication beats an OOM kill of the last copies.
 
 use crate::partition::State;
-use crate::shared::eviction::Room;
-use crate::worker::cron::Cron;
-use crate::worker::env::Env;
-use crate::worker::queues::Queues;
-use cluster::map::{Assignment, ClusterMap};
+use crate::shared::Room;
+use crate::worker::{Cron, Env, Queues};
+use cluster::{Assignment, ClusterMap};
 use replication::Message;
 use std::time::Duration;
 use stdx::Wall;

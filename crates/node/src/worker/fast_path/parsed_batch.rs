@@ -6,13 +6,11 @@
 //! their entries; then each connection runs its steps. Only speed depends on this: a prefetched key may be
 //! gone, or its partition moved, when its command runs.
 
-use crate::base::key_location::KeyLocation;
-use crate::base::slab::SlabId;
-use crate::partition::locks::CachedGuard;
-use crate::shared::routing::Routing;
-use crate::worker::client::Clients;
+use crate::base::{KeyLocation, SlabId};
+use crate::partition::CachedGuard;
+use crate::shared::Routing;
 use crate::worker::client::connection::Connection;
-use crate::worker::env::Env;
+use crate::worker::{Clients, Env};
 use commands::{Command, FastOp, Run};
 use protocol::{Args as ParsedArgs, Limits as ParseLimits, Parsed, Parser, ProtocolError, Shape, ShapedArgs};
 use smallvec::SmallVec;

@@ -8,23 +8,17 @@
 //! The fast path itself refuses and defers nothing. The general path handles a request that is deferred,
 //! stale or would overtake another (see `peer::requests`), and all other replication messages.
 
-use super::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult, Tally};
-use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
-use crate::base::key_location::KeyLocation;
-use crate::base::reply_to::{Delivery, Owner, ReplyTo, wakes};
-use crate::base::slab::SlabId;
-use crate::base::stats::Stats;
-use crate::partition::journal::HeldAnswer;
-use crate::partition::locks::CachedGuard;
-use crate::wire::frame::{self, SingleKeyRequest, Status};
-use crate::worker::client::connection::{PendingReply, RepliesToCome};
-use crate::worker::env::Env;
-use crate::worker::fast_path::FastPath;
+use super::batch::Tally;
+use crate::base::{Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, Stats, TRY_AGAIN, wakes};
+use crate::partition::{CachedGuard, HeldAnswer};
+use crate::wire::{SingleKeyRequest, Status, frame};
 use crate::worker::peer::links::LinkPeer;
 use crate::worker::peer::requests::SCRATCH_KEEP_BYTES;
-use cluster::map::Role;
-use commands::fast_op::FastOp;
-use commands::{Args, Command};
+use crate::worker::{
+    BATCHED_BYTES_MAX, BatchRunner, CommandResult, Env, FastPath, PendingReply, RepliesToCome,
+};
+use cluster::Role;
+use commands::{Args, Command, FastOp};
 use replication::Message;
 use smallvec::SmallVec;
 use stdx::PartitionId;

@@ -2,13 +2,13 @@
 //!
 //! These functions are never inlined: their loops are so short that one register makes a difference.
 
-use super::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult};
-use super::parsed_batch::{ParsedBatch, Step};
-use crate::base::key_location::KeyLocation;
-use crate::partition::State;
-use crate::partition::locks::CachedGuard;
-use crate::shared::routing::Routing;
-use commands::fast_op::{self, Client, FastOp};
+use super::parsed_batch::Step;
+use crate::base::KeyLocation;
+use crate::partition::{CachedGuard, State};
+use crate::shared::Routing;
+use crate::worker::{BATCHED_BYTES_MAX, BatchRunner, CommandResult, ParsedBatch};
+use commands::FastOp;
+use commands::fast_op::{self, Client};
 use protocol::Reply;
 use store::Wanted;
 

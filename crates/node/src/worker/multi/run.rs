@@ -1,16 +1,14 @@
 //! A transaction at the primary of its keys: all queued commands under the same locks.
 
-use crate::base::errors::OUT_OF_MEMORY;
-use crate::base::reply_to::{Owner, ReplyTo};
 use crate::base::script_caller::{self, Caller};
 use crate::base::transaction_id::Mode;
-use crate::execute::script::{Reached, ScriptCall};
-use crate::execute::{Executed, Executor};
-use crate::partition::serving::Refusal;
-use crate::transaction::multi::{WireCommand, WirePlan, decode_transaction};
-use crate::wire::frame::Route;
-use crate::worker::route::LocalRunner;
-use crate::worker::route::dispatch::Meta;
+use crate::base::{OUT_OF_MEMORY, Owner, ReplyTo};
+use crate::execute::{Executed, Executor, Reached, ScriptCall};
+use crate::partition::Refusal;
+use crate::transaction::decode_transaction;
+use crate::transaction::multi::{WireCommand, WirePlan};
+use crate::wire::Route;
+use crate::worker::{LocalRunner, Meta};
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Run};
 use protocol::Reply;

@@ -2,12 +2,11 @@
 
 use crate::base::transaction_id::Mode;
 use crate::execute::Executed;
-use crate::partition::WatchToken;
-use crate::partition::serving::{Refusal, check_available};
-use crate::transaction::multi::encode_token;
-use crate::wire::frame::Route;
-use crate::worker::env::Env;
-use crate::worker::route::dispatch::Meta;
+use crate::partition::serving::check_available;
+use crate::partition::{Refusal, WatchToken};
+use crate::transaction::encode_token;
+use crate::wire::Route;
+use crate::worker::{Env, Meta};
 use commands::Args;
 use protocol::{Reply, Version};
 use stdx::PartitionId;

@@ -5,12 +5,10 @@
 //! reachable node has applied it. So a revoked permission is revoked everywhere, and `AUTH` as a new user, or
 //! FCALL of a new function, works on every node.
 
+use crate::base::ReplyTo;
 use crate::base::proposal::command_of;
-use crate::base::reply_to::ReplyTo;
-use crate::shared::mail::{Answered, Mail};
-use crate::worker::env::Env;
-use crate::worker::route::LocalRunner;
-use crate::worker::route::dispatch::{Meta, Outcome};
+use crate::shared::{Answered, Mail};
+use crate::worker::{Env, LocalRunner, Meta, Outcome};
 use commands::Args;
 use commands::agree::Subject;
 use commands::table::PlanFn;

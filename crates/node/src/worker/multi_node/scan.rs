@@ -3,14 +3,11 @@
 //! One call examines about `COUNT` keys. If that takes several primaries, all are asked at once, each for its
 //! share of the next partitions; results are used up to the first unfinished partition.
 
-use crate::base::reply_to::ReplyTo;
+use crate::base::ReplyTo;
 use crate::execute::Executed;
-use crate::partition::locks::CachedGuard;
-use crate::partition::serving::Refusal;
-use crate::wire::frame::Route;
-use crate::worker::env::Env;
-use crate::worker::route::LocalRunner;
-use crate::worker::route::dispatch::Meta;
+use crate::partition::{CachedGuard, Refusal};
+use crate::wire::Route;
+use crate::worker::{Env, LocalRunner, Meta};
 use commands::Args;
 use commands::generic::scan;
 use protocol::Reply;

@@ -1,26 +1,19 @@
 //! Commands that span nodes: split by primary, run in parts, merged into one reply.
 
-use crate::base::errors::{IN_DOUBT, TRY_AGAIN, unconfirmed};
-use crate::base::merge::{ScanPlan, merge_parts};
-use crate::base::proposal::ProposalOutcome;
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::base::transaction_id::TransactionId;
-use crate::shared::mail::Answered;
-use crate::shared::routing::Destination;
+use crate::base::{
+    Delivery, IN_DOUBT, Owner, ProposalOutcome, ReplyTo, ScanPlan, SlabId, TRY_AGAIN, TransactionId,
+    merge_parts, unconfirmed,
+};
+use crate::shared::{Answered, Destination};
+use crate::transaction::Watched;
 use crate::transaction::message::Response;
-use crate::transaction::multi::Watched;
-use crate::wire::frame::{Argv, Request, Scope};
-use crate::worker::Worker;
-use crate::worker::client::Clients;
-use crate::worker::env::Env;
+use crate::wire::frame::Argv;
+use crate::wire::{Request, Scope};
 use crate::worker::multi::ExecPlan;
-use crate::worker::multi_node::MultiNodeOps;
 use crate::worker::multi_node::metadata::name_of;
 use crate::worker::notify::tracking;
-use crate::worker::peer::Sender;
-use crate::worker::route::dispatch::{Meta, Outcome, Routes, refuse};
 use crate::worker::transaction::Recovery;
+use crate::worker::{Clients, Env, Meta, MultiNodeOps, Outcome, Routes, Sender, Worker, refuse};
 use commands::agree::Subject;
 use commands::generic::scan;
 use commands::top_keys::count_asked;

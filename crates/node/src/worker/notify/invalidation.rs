@@ -1,18 +1,12 @@
 //! Which invalidations tracking clients get, and when; see [`crate::worker::notify::tracking`].
 
 use super::tracking::{Part, Tracker};
-use super::tracking_table::Table;
-use crate::base::invalidation::{Change, Invalidation};
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::partition::locks::{CachedGuard, PartitionLocks};
-use crate::shared::mail::Mail;
-use crate::shared::routing::Routing;
+use crate::base::invalidation::Change;
+use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
+use crate::partition::{CachedGuard, PartitionLocks};
+use crate::shared::{Mail, Routing};
 use crate::wire::changes;
-use crate::worker::client::Clients;
-use crate::worker::env::Env;
-use crate::worker::notify::{Notifications, Notifier};
-use crate::worker::queues::Queues;
+use crate::worker::{Clients, Env, Notifications, Notifier, Queues, Table};
 use commands::client::tracking::{self as messages, Mode};
 use protocol::{Reply, Version};
 use std::collections::{BTreeMap, HashMap};

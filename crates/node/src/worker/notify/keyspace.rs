@@ -4,16 +4,12 @@
 //! worker per node publishes all events, to keep them in order: those of a turn go to each node in one
 //! request. Messages from scripts are sent the same way, but by the worker that ran the script.
 
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::shared::mail::Mail;
-use crate::wire::frame::{Argv, Notice, Request, Scope};
+use crate::base::{Owner, ReplyTo, SlabId};
+use crate::shared::Mail;
+use crate::wire::frame::Argv;
+use crate::wire::{Notice, Request, Scope};
 use crate::worker::blocking::primary::split_last;
-use crate::worker::env::Env;
-use crate::worker::peer::Sender;
-use crate::worker::peer::relay::NextHop;
-use crate::worker::route::LocalRunner;
-use crate::worker::route::dispatch::Routes;
+use crate::worker::{Env, LocalRunner, NextHop, Routes, Sender};
 use commands::Args;
 use commands::acl::Refused;
 use commands::events::Events;

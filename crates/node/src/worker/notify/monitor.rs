@@ -3,13 +3,9 @@
 //! As in Redis, a command is shown once it has run, even if its reply is not known yet. While any client
 //! monitors, no command takes the fast path. Forwarded commands are shown only on their client's node.
 
-use crate::base::slab::SlabId;
-use crate::base::stats::Counter;
-use crate::base::subscriptions::Subscriber;
-use crate::worker::client::Clients;
+use crate::base::{Counter, SlabId, Subscriber};
 use crate::worker::client::connection::Connection;
-use crate::worker::env::Env;
-use crate::worker::queues::Queues;
+use crate::worker::{Clients, Env, Queues};
 use commands::server::monitor;
 use commands::session::Session;
 use commands::{Args, Command, Run};

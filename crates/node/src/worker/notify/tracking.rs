@@ -8,19 +8,13 @@
 //! A key is tracked before its read runs or is forwarded, and an invalidation is sent only after the replies
 //! that were in flight when it arrived. So, whichever arrives first, the client drops a stale value.
 
-use super::tracking_table::Table;
-use crate::base::invalidation::Invalidation;
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::slab::SlabId;
+use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
 use crate::shared::listeners::Listener;
 use crate::wire::changes;
-use crate::worker::blocking::BlockedCommands;
-use crate::worker::client::connection::{Connection, Queued};
-use crate::worker::env::Env;
-use crate::worker::multi_node::MultiNodeOps;
-use crate::worker::notify::{Notifications, Notifier};
-use crate::worker::peer::PeerLinks;
-use crate::worker::queues::Queues;
+use crate::worker::client::connection::Connection;
+use crate::worker::{
+    BlockedCommands, Env, MultiNodeOps, Notifications, Notifier, PeerLinks, Queued, Queues, Table,
+};
 use commands::client::tracking::Mode;
 use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use std::collections::{BTreeMap, HashMap};

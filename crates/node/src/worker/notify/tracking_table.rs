@@ -1,6 +1,6 @@
 //! Which clients of a worker have read which keys. Kept by partition, so that one can be dropped as a whole.
 
-use crate::base::slab::SlabId;
+use crate::base::SlabId;
 use smallvec::SmallVec;
 use std::collections::HashMap;
 use stdx::PartitionId;

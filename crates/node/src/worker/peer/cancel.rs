@@ -1,15 +1,9 @@
 //! `CLIENT KILL` stops the client's script on whichever node it runs, and the commands pipelined after it.
 
-use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
-use crate::base::reply_to::{Delivery, Owner};
-use crate::base::slab::SlabId;
-use crate::wire::frame::{RequestRef, Scope, Status};
-use crate::worker::Forward;
-use crate::worker::env::Env;
+use crate::base::{Delivery, IN_DOUBT, Owner, SlabId, TRY_AGAIN};
+use crate::wire::{RequestRef, Scope, Status};
 use crate::worker::peer::rows::find;
-use crate::worker::peer::{PeerLinks, Sender};
-use crate::worker::queues::Queues;
-use crate::worker::route::DeferredCommands;
+use crate::worker::{DeferredCommands, Env, Forward, PeerLinks, Queues, Sender};
 use commands::{Args, Run};
 use smallvec::SmallVec;
 

@@ -2,14 +2,11 @@
 //!
 //! The frame and the bookkeeping are those of any other forwarded command; see `route::dispatch`.
 
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::slab::{IdHasher, Slab, SlabId};
-use crate::shared::routing::Routing;
+use crate::base::{IdHasher, Owner, ReplyTo, Slab, SlabId};
+use crate::shared::Routing;
 use crate::wire::frame;
-use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
 use crate::worker::peer::links::Link;
-use crate::worker::{Flush, Forward};
+use crate::worker::{Env, Flush, Forward, PeerLinks};
 use protocol::Version;
 use smallvec::{SmallVec, smallvec};
 use std::collections::HashMap;

@@ -1,19 +1,10 @@
 //! Forwarded commands, tracked until their responses arrive, their links break or they time out.
 
-use super::relay::NextHop;
 use super::rows::find;
-use crate::base::errors::{IN_DOUBT, NO_QUORUM, TRY_AGAIN};
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::base::stats::Counter;
-use crate::wire::frame::{self, Request, Scope, Status};
-use crate::worker::env::Env;
+use crate::base::{Counter, Delivery, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN};
+use crate::wire::{Request, Scope, Status, frame};
 use crate::worker::notify::tracking;
-use crate::worker::peer::{PeerLinks, Sender};
-use crate::worker::queues::Queues;
-use crate::worker::route::dispatch::Routes;
-use crate::worker::route::scripts::may_write;
-use crate::worker::{Deferred, Forward, Worker};
+use crate::worker::{Deferred, Env, Forward, NextHop, PeerLinks, Queues, Routes, Sender, Worker, may_write};
 use commands::{Args, Flags};
 use smallvec::SmallVec;
 use std::collections::HashMap;

@@ -3,13 +3,10 @@
 //! A long request's sender waits after the first piece for a reservation here ([`Status::Proceed`]). That
 //! lasts until the replicas have the write, but not during a lock wait: the lock's holder may need memory.
 
-use crate::base::slab::SlabId;
-use crate::shared::mail::Mail;
-use crate::shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
-use crate::wire::frame::{self, Status, WITHDRAWN};
-use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
-use crate::worker::queues::Queues;
+use crate::base::SlabId;
+use crate::shared::{LARGE_BYTES, Mail, Reservation, STALL_MAX};
+use crate::wire::{Status, WITHDRAWN, frame};
+use crate::worker::{Env, PeerLinks, Queues};
 use stdx::{Mono, planted};
 
 /// A request is in its frame and in the record for replicas, and then in that and in the log.

@@ -5,23 +5,16 @@
 
 use super::inbox::Inbox;
 use super::outbox::Outbox;
-use super::requests::{DeferredRoutes, GatedReplies};
+use super::requests::GatedReplies;
 use super::waiting_clients::WaitingClients;
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::base::stats::Counter;
-use crate::partition::locks::{CachedGuard, PartitionLocks};
-use crate::shared::mail::Mail;
-use crate::wire::changes;
-use crate::wire::frame::{self, Frame, Status};
-use crate::worker::client::connection::{BUFFER_KEEP_BYTES, CHOKE_BYTES};
-use crate::worker::client::connections::TURN_TIME;
-use crate::worker::env::Env;
-use crate::worker::fast_path::peer_batch::FrameRun;
-use crate::worker::notify::Notifications;
-use crate::worker::peer::PeerLinks;
-use crate::worker::queues::Queues;
-use crate::worker::{Flush, Worker};
+use crate::base::{Counter, Delivery, Owner, ReplyTo, SlabId};
+use crate::partition::{CachedGuard, PartitionLocks};
+use crate::shared::Mail;
+use crate::wire::{Frame, Status, changes, frame};
+use crate::worker::{
+    BUFFER_KEEP_BYTES, CHOKE_BYTES, DeferredRoutes, Env, Flush, FrameRun, Notifications, PeerLinks, Queues,
+    TURN_TIME, Worker,
+};
 use replication::Message;
 use smallvec::SmallVec;
 use std::collections::HashMap;

@@ -3,13 +3,11 @@
 //!
 //! The publisher's node records the channels, and notifies the other node as soon as it is reachable.
 
-use crate::base::reply_to::ReplyTo;
-use crate::shared::mail::Mail;
-use crate::wire::frame::Notice;
-use crate::wire::frame::{Argv, Request, Scope};
-use crate::worker::env::Env;
-use crate::worker::multi_node::MultiNodeOps;
-use crate::worker::peer::{PeerLinks, Sender};
+use crate::base::ReplyTo;
+use crate::shared::Mail;
+use crate::wire::frame::Argv;
+use crate::wire::{Notice, Request, Scope};
+use crate::worker::{Env, MultiNodeOps, PeerLinks, Sender};
 use commands::Args;
 use commands::session::ChannelKind;
 use std::collections::BTreeSet;

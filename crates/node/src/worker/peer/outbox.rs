@@ -9,13 +9,10 @@
 //!   resends them once the client has read its replies.
 
 use super::links::Link;
-use crate::base::slab::{Slab, SlabId};
-use crate::shared::memory::LARGE_BYTES;
-use crate::wire::frame::{self, FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Status, WITHDRAWN};
-use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
-use crate::worker::queues::Queues;
-use crate::worker::{Flush, Forward};
+use crate::base::{Slab, SlabId};
+use crate::shared::LARGE_BYTES;
+use crate::wire::{FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Status, WITHDRAWN, frame};
+use crate::worker::{Env, Flush, Forward, PeerLinks, Queues};
 use std::collections::{HashMap, HashSet, VecDeque};
 use stdx::{Mono, PartitionId, planted};
 

@@ -12,12 +12,10 @@
 //!
 //! Requests of tracking clients are not relayed: this node would get no invalidations (`notify::tracking`).
 
-use super::requests::DeferredRoutes;
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::wire::frame::{self, Argv, Frame, Request, RequestRef, Scope, Status};
-use crate::worker::env::Env;
-use crate::worker::peer::{PeerLinks, Sender};
+use crate::base::{Owner, ReplyTo, SlabId};
+use crate::wire::frame::{self, Argv};
+use crate::wire::{Frame, Request, RequestRef, Scope, Status};
+use crate::worker::{DeferredRoutes, Env, PeerLinks, Sender};
 use std::time::Duration;
 use stdx::{Mono, NodeId};
 

@@ -1,24 +1,15 @@
 //! Requests forwarded by other nodes: run at once, deferred, refused or waiting for their commits.
 
 use super::rows::find;
-use crate::base::errors::OUT_OF_MEMORY;
-use crate::base::key_location::KeyLocation;
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::slab::{IdHasher, SlabId};
-use crate::partition::serving::Refusal;
-use crate::shared::memory::Reservation;
-use crate::wire::frame::{
-    self, Frame, RESPONSE_HEADER_BYTES, RequestRef, Route, Scope, SingleKeyRequest, Status,
-};
-use crate::worker::client::connection::PendingReply;
-use crate::worker::env::Env;
-use crate::worker::fast_path::peer_batch::{FRAMES_MAX, FrameRun};
-use crate::worker::peer::PeerLinks;
+use crate::base::{Delivery, IdHasher, KeyLocation, OUT_OF_MEMORY, Owner, ReplyTo, SlabId};
+use crate::partition::Refusal;
+use crate::shared::Reservation;
+use crate::wire::{Frame, RESPONSE_HEADER_BYTES, RequestRef, Route, Scope, SingleKeyRequest, Status, frame};
+use crate::worker::fast_path::peer_batch::FRAMES_MAX;
 use crate::worker::peer::links::LinkPeer;
-use crate::worker::queues::Queues;
-use crate::worker::route::DeferredCommands;
-use crate::worker::route::dispatch::{Meta, Outcome, Routes};
-use crate::worker::{Deferred, Worker};
+use crate::worker::{
+    Deferred, DeferredCommands, Env, FrameRun, Meta, Outcome, PeerLinks, PendingReply, Queues, Routes, Worker,
+};
 use commands::{Args, Command, Flags};
 use protocol::Reply;
 use smallvec::SmallVec;

@@ -1,7 +1,7 @@
 //! Maps a request of each scope to its command table row, for execution and statistics.
 
 use crate::base::script_caller::CALLER_WORDS;
-use crate::wire::frame::Scope;
+use crate::wire::Scope;
 use commands::table::lookup;
 use commands::{Args, Command};
 

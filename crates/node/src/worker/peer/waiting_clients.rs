@@ -1,6 +1,6 @@
 //! A peer's clients whose requests have not taken effect here yet: their later requests wait behind those.
 
-use crate::base::slab::IdHasher;
+use crate::base::IdHasher;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::hash::BuildHasherDefault;

@@ -1,20 +1,13 @@
 //! Deferred commands: each is retried, in order, when something has changed, until its deadline.
 
-use super::dispatch::Outcome;
-use crate::base::errors::{CLUSTER_DOWN, FENCED, NO_QUORUM};
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::partition::key_locks::locked_out;
-use crate::wire::frame::{Request, Scope};
-use crate::worker::client::Clients;
+use crate::base::{CLUSTER_DOWN, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
+use crate::partition::locked_out;
+use crate::wire::{Request, Scope};
 use crate::worker::client::order::Path;
-use crate::worker::env::Env;
-use crate::worker::multi_node::MultiNodeOps;
-use crate::worker::multi_node::scatter_gather::meta_of;
-use crate::worker::peer::PeerLinks;
 use crate::worker::peer::rows::find;
-use crate::worker::queues::Queues;
-use crate::worker::route::DeferredCommands;
-use crate::worker::{Deferred, Worker};
+use crate::worker::{
+    Clients, Deferred, DeferredCommands, Env, MultiNodeOps, Outcome, PeerLinks, Queues, Worker, meta_of,
+};
 use commands::{Args, Run};
 use protocol::Reply;
 use smallvec::SmallVec;

@@ -1,10 +1,8 @@
 //! Deliveries: a reply, a commit notification or a wake-up goes to its recipient.
 
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::stats::Counter;
-use crate::shared::mail::Mail;
-use crate::worker::Worker;
-use crate::worker::client::connection::PendingReply;
+use crate::base::{Counter, Delivery, Owner, ReplyTo};
+use crate::shared::Mail;
+use crate::worker::{PendingReply, Worker};
 
 impl Worker {
     /// Processes deliveries and ready connections until none is left.

@@ -6,19 +6,12 @@
 
 mod local;
 
-use crate::base::errors::{CLUSTER_DOWN, NO_QUORUM};
-use crate::base::key_location::KeyLocation;
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::stats::Counter;
-use crate::partition::serving::Refusal;
-use crate::shared::routing::Destination;
-use crate::wire::frame::{Argv, Request, Route, Scope};
-use crate::worker::env::Env;
-use crate::worker::queues::Queues;
-use crate::worker::route::DeferredCommands;
-use crate::worker::route::stale_reads::only_reads;
-use crate::worker::transaction::Hints;
-use crate::worker::{Deferred, Worker};
+use crate::base::{CLUSTER_DOWN, Counter, KeyLocation, NO_QUORUM, Owner, ReplyTo};
+use crate::partition::Refusal;
+use crate::shared::Destination;
+use crate::wire::frame::Argv;
+use crate::wire::{Request, Route, Scope};
+use crate::worker::{Deferred, DeferredCommands, Env, Hints, Queues, Worker, only_reads};
 use commands::generic::sort;
 use commands::table::{Scripted, lookup};
 use commands::{Args, Command, Gather, Merge, Properties, Run};

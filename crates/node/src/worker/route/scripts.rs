@@ -1,21 +1,15 @@
 //! Routing of scripts and functions, from the client's node to the primary of their keys.
 
-use super::dispatch::Meta;
-use crate::base::reply_to::ReplyTo;
 use crate::base::script_caller::{self, Callers};
-use crate::base::slab::SlabId;
-use crate::execute::Executed;
-use crate::execute::host::NodeHost;
-use crate::execute::script::{Runner, ScriptCall};
-use crate::partition::serving::Refusal;
-use crate::shared::libraries;
-use crate::shared::script_cache::DIGEST_CHARS;
-use crate::wire::frame::{Argv, Route, Scope};
-use crate::worker::client::connection::{Connection, Queued};
-use crate::worker::env::Env;
+use crate::base::{ReplyTo, SlabId};
+use crate::execute::{Executed, NodeHost, Runner, ScriptCall};
+use crate::partition::Refusal;
+use crate::shared::{DIGEST_CHARS, libraries};
+use crate::wire::frame::Argv;
+use crate::wire::{Route, Scope};
+use crate::worker::client::connection::Connection;
 use crate::worker::multi::Entry;
-use crate::worker::peer::Sender;
-use crate::worker::route::LocalRunner;
+use crate::worker::{Env, LocalRunner, Meta, Queued, Sender};
 use ::scripting::{Flags, Libraries, Refusal as Refused, Script};
 use commands::acl::User;
 use commands::agree::Plan;

@@ -7,16 +7,10 @@
 //! Scripts, transactions, blocking and whole-keyspace commands are excluded: a partial result would look
 //! complete.
 
-use super::dispatch::{Meta, Routes};
-use crate::base::errors::CLUSTER_DOWN;
-use crate::base::reply_to::ReplyTo;
-use crate::base::slab::SlabId;
-use crate::base::stats::Counter;
-use crate::wire::frame::{Request, Scope};
-use crate::worker::env::Env;
-use crate::worker::peer::PeerLinks;
+use crate::base::{CLUSTER_DOWN, Counter, ReplyTo, SlabId};
+use crate::wire::{Request, Scope};
 use crate::worker::peer::rows::find;
-use crate::worker::route::LocalRunner;
+use crate::worker::{Env, LocalRunner, Meta, PeerLinks, Routes};
 use commands::{Args, Command, Run};
 use protocol::Reply;
 use smallvec::SmallVec;

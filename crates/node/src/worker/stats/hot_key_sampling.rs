@@ -1,7 +1,7 @@
 //! Samples client commands at a fixed rate, whatever the load, to find hot keys.
 
-use crate::worker::env::Env;
-use crate::worker::fast_path::parsed_batch::{Argv, ParsedBatch};
+use crate::worker::fast_path::parsed_batch::Argv;
+use crate::worker::{Env, ParsedBatch};
 use commands::{Args, Command};
 use std::time::Duration;
 use stdx::{Mono, Random};

@@ -1,10 +1,9 @@
 //! The slow log and latency events.
 
-use crate::base::slab::SlabId;
+use crate::base::SlabId;
 use crate::wire::frame::Argv;
-use crate::worker::client::Clients;
 use crate::worker::client::connection::Connection;
-use crate::worker::env::Env;
+use crate::worker::{Clients, Env};
 use commands::host::LatencyEvent;
 use commands::{Args, Command, Flags};
 use smallvec::SmallVec;

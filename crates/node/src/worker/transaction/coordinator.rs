@@ -1,22 +1,18 @@
 //! The coordinator sends a transaction's rounds and acts on the results: continue, commit, retry or fail.
 
-use super::execution::Pause;
-use super::group::{Attempt, Group, Phase};
-use super::member::Member;
-use crate::base::errors::{CLUSTER_DOWN, FENCED, IN_DOUBT, NO_QUORUM, TRY_AGAIN, UPGRADING};
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::base::stats::Counter;
-use crate::base::transaction_id::TransactionId;
-use crate::partition::key_locks::locked_out;
-use crate::partition::min_replicas::NO_REPLICAS;
+use crate::base::errors::UPGRADING;
+use crate::base::{
+    CLUSTER_DOWN, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
+    TransactionId,
+};
+use crate::partition::{NO_REPLICAS, locked_out};
+use crate::transaction::Rounds;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
-use crate::transaction::round::Rounds;
-use crate::wire::frame::{Argv, Request, Route, Scope};
-use crate::worker::env::Env;
+use crate::wire::frame::Argv;
+use crate::wire::{Request, Route, Scope};
 use crate::worker::multi_node::scatter_gather;
 use crate::worker::notify::tracking::Part;
-use crate::worker::transaction::{TransactionRunner, Transactions};
+use crate::worker::{Attempt, Env, Group, Member, Pause, Phase, TransactionRunner, Transactions};
 use commands::error::TOO_MUCH;
 use protocol::Version;
 use smallvec::SmallVec;

@@ -1,24 +1,19 @@
 //! A coordinator turns the requests of a transaction into operations, as far as it can without results.
 
-use super::group::{Attempt, Group};
-use super::member::Member;
-use crate::base::errors::OUT_OF_MEMORY;
-use crate::base::reply_to::ReplyTo;
 use crate::base::transaction_id::Mode;
-use crate::transaction::message::{Action, Operation};
-use crate::transaction::multi::encode_token;
-use crate::transaction::plan::{Next, Planner};
-use crate::transaction::round::Rounds;
-use crate::wire::frame::Scope;
-use crate::worker::env::Env;
-use crate::worker::transaction::TransactionRunner;
+use crate::base::{OUT_OF_MEMORY, ReplyTo};
+use crate::transaction::message::Action;
+use crate::transaction::plan::Next;
+use crate::transaction::{Operation, Planner, Rounds, encode_token};
+use crate::wire::Scope;
+use crate::worker::{Attempt, Env, Group, Member, TransactionRunner};
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command};
 use protocol::Reply;
 use stdx::{Mono, PartitionId, Wall};
 
 /// Why planning has stopped.
-pub(super) enum Pause {
+pub(crate) enum Pause {
     /// Results are needed, or enough operations have collected.
     Round,
     /// A script has used up its time slice.

@@ -1,14 +1,12 @@
 //! A client's request as part of a transaction: one command, or those of a MULTI with its watched keys.
 
-use crate::base::argv::Argv;
-use crate::base::reply_to::ReplyTo;
-use crate::base::script_caller;
 use crate::base::transaction_id::Mode;
-use crate::execute::script::Suspended;
-use crate::transaction::multi::{Watched, decode_transaction};
+use crate::base::{Argv, ReplyTo, script_caller};
+use crate::execute::Suspended;
 use crate::transaction::plan::{Answer, Plan};
-use crate::transaction::round::{Rounds, Slot};
-use crate::wire::frame::Scope;
+use crate::transaction::round::Slot;
+use crate::transaction::{Rounds, Watched, decode_transaction};
+use crate::wire::Scope;
 use commands::{Args, Command, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use scripting::Libraries;

@@ -1,17 +1,11 @@
 //! Handles coordinators' messages. A step that has to wait does so here, without blocking its link.
 
-use crate::base::argv::ArgvIter;
-use crate::base::reply_to::{Delivery, Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::base::stats::Counter;
-use crate::execute::participant::{Step, Stop};
+use crate::base::{ArgvIter, Counter, Delivery, Owner, ReplyTo, SlabId};
+use crate::execute::Stop;
+use crate::execute::participant::Step;
 use crate::transaction::message::{Header, Kind, Refused, Response, decode_outcome};
 use crate::wire::frame::Argv;
-use crate::worker::client::connection::PendingReply;
-use crate::worker::env::Env;
-use crate::worker::queues::Queues;
-use crate::worker::route::dispatch::Routes;
-use crate::worker::transaction::{TransactionRunner, Transactions};
+use crate::worker::{Env, PendingReply, Queues, Routes, TransactionRunner, Transactions};
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;

@@ -12,17 +12,12 @@
 //! A prepared partition cannot mistake "committed and forgotten" for "no record": an outcome is forgotten
 //! only once every participant has replicated it, as the coordinator announces or the same query reveals.
 
-use crate::base::reply_to::Owner;
-use crate::base::stats::Counter;
-use crate::base::transaction_id::TransactionId;
-use crate::partition::State;
-use crate::partition::branch::{Vote, Votes};
+use crate::base::{Counter, Owner, TransactionId};
+use crate::partition::{State, Vote, Votes};
 use crate::transaction::message::{Header, Kind, Response, encode_outcome};
-use crate::wire::frame::Route;
-use crate::worker::env::Env;
+use crate::wire::Route;
 use crate::worker::multi_node::scatter_gather;
-use crate::worker::route::dispatch::Routes;
-use crate::worker::transaction::{TransactionRunner, Transactions};
+use crate::worker::{Env, Routes, TransactionRunner, Transactions};
 use protocol::Version;
 use std::collections::BTreeMap;
 use std::sync::Arc;

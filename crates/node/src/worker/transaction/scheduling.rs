@@ -1,15 +1,10 @@
 //! Which transaction a request joins, and when that starts: see [`crate::worker::transaction::group`].
 
-use super::group::{Group, Phase};
-use super::member::{Member, Progress, statements_of};
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::base::stats::Counter;
-use crate::partition::serving::Refusal;
+use super::member::{Progress, statements_of};
+use crate::base::{Counter, Owner, ReplyTo, SlabId};
+use crate::partition::Refusal;
 use crate::worker::client::connection::Connection;
-use crate::worker::env::Env;
-use crate::worker::route::dispatch::{Meta, Outcome, refuse};
-use crate::worker::transaction::{TransactionRunner, Transactions};
+use crate::worker::{Env, Group, Member, Meta, Outcome, Phase, TransactionRunner, Transactions, refuse};
 use commands::{Args, Command};
 use scripting::Libraries;
 use smallvec::SmallVec;

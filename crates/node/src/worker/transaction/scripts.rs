@@ -1,19 +1,15 @@
 //! Scripts in transactions. A worker cannot wait for another node inside Lua, so such a script has its own
 //! stack and is suspended, for a call's results and between time slices, while other clients are served.
 
-use super::execution::{Context, Pause};
-use super::group::Attempt;
-use super::member::{Member, Statement};
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::script_caller;
-use crate::base::slab::SlabId;
-use crate::execute::host::NodeHost;
-use crate::execute::script::{Called, INLINE_MAX, Question, Rules, Step, Suspended, Verdict, prepare};
-use crate::transaction::message::Operation;
+use super::execution::Context;
+use super::member::Statement;
+use crate::base::{Owner, ReplyTo, SlabId, script_caller};
+use crate::execute::script::{Called, Question, Step, Verdict, prepare};
+use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
+use crate::transaction::Operation;
 use crate::transaction::plan::{Answer, Next};
-use crate::wire::frame::Scope;
-use crate::worker::env::Env;
-use crate::worker::transaction::{TransactionRunner, Transactions};
+use crate::wire::Scope;
+use crate::worker::{Attempt, Env, Member, Pause, TransactionRunner, Transactions};
 use commands::server::monitor;
 use commands::{Args, Command, FastOp, Flags, Run};
 use protocol::Reply;

@@ -1,7 +1,8 @@
 //! A connection's transit memory, and the state with which `client::connections::flow` bounds it.
 
-use super::{BUFFER_KEEP_BYTES, Connection};
-use crate::shared::memory::Reservation;
+use super::Connection;
+use crate::shared::Reservation;
+use crate::worker::BUFFER_KEEP_BYTES;
 use std::collections::VecDeque;
 use stdx::Mono;
 

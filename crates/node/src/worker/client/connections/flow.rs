@@ -7,17 +7,10 @@
 //! - A client that cannot wait is disconnected: a subscriber whose messages do not fit, and a client that
 //!   holds scarce memory and makes no progress for [`STALL_MAX`].
 
-use crate::base::reply_to::{Owner, ReplyTo};
-use crate::base::slab::SlabId;
-use crate::base::stats::Counter;
-use crate::shared::Waker;
-use crate::shared::mail::Mail;
-use crate::shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
-use crate::worker::Flush;
-use crate::worker::client::Clients;
-use crate::worker::client::connection::{CHOKE_BYTES, Connection, PRESSED_BYTES};
-use crate::worker::env::Env;
-use crate::worker::queues::Queues;
+use crate::base::{Counter, Owner, ReplyTo, SlabId};
+use crate::shared::{LARGE_BYTES, Mail, Reservation, STALL_MAX, Waker};
+use crate::worker::client::connection::{Connection, PRESSED_BYTES};
+use crate::worker::{CHOKE_BYTES, Clients, Env, Flush, Queues};
 use std::sync::Arc;
 
 /// A request is in the input and in one more place: the record for replicas, or the request for another node.

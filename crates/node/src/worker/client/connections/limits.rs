@@ -1,14 +1,9 @@
 //! Limits on one connection: its share of a turn, unread output, and idle time.
 
-use super::{STRANGER_OUTPUT_BYTES_MAX, TURN_TIME};
-use crate::base::platform::Limits;
-use crate::base::slab::SlabId;
-use crate::base::stats::{Counter, Stats};
-use crate::worker::Flush;
-use crate::worker::client::Clients;
+use super::STRANGER_OUTPUT_BYTES_MAX;
+use crate::base::{Counter, Limits, SlabId, Stats};
 use crate::worker::client::connection::Connection;
-use crate::worker::env::Env;
-use crate::worker::queues::Queues;
+use crate::worker::{Clients, Env, Flush, Queues, TURN_TIME};
 
 impl Clients {
     /// Closes clients that have read too slowly for too long.

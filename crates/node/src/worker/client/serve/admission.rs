@@ -1,15 +1,11 @@
 //! Whether a command may run now: it may be refused, paused, or queued in a transaction instead.
 
 use super::Next;
-use crate::base::errors::OUT_OF_MEMORY;
-use crate::base::slab::SlabId;
-use crate::partition::min_replicas::NO_REPLICAS;
+use crate::base::{OUT_OF_MEMORY, SlabId};
+use crate::partition::NO_REPLICAS;
 use crate::wire::frame::Argv;
-use crate::worker::client::connection::{Connection, Queued};
-use crate::worker::cron::Cron;
-use crate::worker::env::Env;
-use crate::worker::queues::Queues;
-use crate::worker::route::scripts::may_write;
+use crate::worker::client::connection::Connection;
+use crate::worker::{Cron, Env, Queued, Queues, may_write};
 use commands::acl::{LogContext, check_command};
 use commands::host::Pause;
 use commands::server::{debug, monitor};

@@ -1,16 +1,9 @@
 //! Commands of callers inside the process, which have no connection.
 
-use crate::base::errors::{OUT_OF_MEMORY, unconfirmed};
-use crate::base::reply_to::{Delivery, Owner};
-use crate::base::slab::SlabId;
-use crate::base::stats::Counter;
-use crate::shared::memory::LARGE_BYTES;
-use crate::wire::frame::Request;
-use crate::worker::client::Clients;
-use crate::worker::env::Env;
-use crate::worker::route::dispatch::Outcome;
-use crate::worker::route::stale_reads::only_reads;
-use crate::worker::{Caller, Worker};
+use crate::base::{Counter, Delivery, OUT_OF_MEMORY, Owner, SlabId, unconfirmed};
+use crate::shared::LARGE_BYTES;
+use crate::wire::Request;
+use crate::worker::{Caller, Clients, Env, Outcome, Worker, only_reads};
 use commands::{Args, Command, Flags, Run};
 use protocol::Reply;
 

@@ -1,12 +1,9 @@
 //! The replies of a batch, withheld until the lease has been checked.
 
-use super::CommandResult;
-use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
-use crate::base::reply_to::{Delivery, Owner};
-use crate::base::slab::SlabId;
-use crate::worker::client::connection::{Connection, RepliesToCome};
-use crate::worker::fast_path::FastPath;
+use crate::base::{Delivery, IN_DOUBT, Owner, SlabId, TRY_AGAIN};
+use crate::worker::client::connection::Connection;
 use crate::worker::fast_path::parsed_batch::COMMANDS_MAX;
+use crate::worker::{CommandResult, FastPath, RepliesToCome};
 
 /// The replies of a batch; most need only be counted.
 #[derive(Default)]

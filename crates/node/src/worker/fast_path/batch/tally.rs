@@ -1,6 +1,6 @@
 //! Statistics are written once per batch, not per command.
 
-use crate::base::stats::{Counter, Stats};
+use crate::base::{Counter, Stats};
 use commands::Command;
 use smallvec::SmallVec;
 

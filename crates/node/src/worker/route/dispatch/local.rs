@@ -1,14 +1,11 @@
 //! Runs a request on this node's partitions: its reply is ready, waits for a commit, or is withheld.
 
-use super::{Meta, Outcome, refuse};
-use crate::base::errors::{IN_DOUBT, TRY_AGAIN};
-use crate::base::reply_to::{Delivery, ReplyTo, wakes};
-use crate::base::stats::Counter;
 use crate::base::transaction_id::Mode;
+use crate::base::{Counter, Delivery, IN_DOUBT, ReplyTo, TRY_AGAIN, wakes};
 use crate::execute::{Executed, Executor};
-use crate::partition::serving::Refusal;
-use crate::wire::frame::{Route, Scope};
-use crate::worker::route::LocalRunner;
+use crate::partition::Refusal;
+use crate::wire::{Route, Scope};
+use crate::worker::{LocalRunner, Meta, Outcome, refuse};
 use commands::table::Blocking;
 use commands::{Args, Command, Gather, Merge, Run};
 use protocol::Reply;
