@@ -101,9 +101,6 @@ pub struct Gossip {
 
 impl Gossip {
     /// Creates a node that knows no other members yet.
-    ///
-    /// # Errors
-    /// If the configuration cannot work.
     pub fn new(config: Config, now: Mono) -> Result<Gossip, ConfigError> {
         config.validate()?;
         let Config { identity, secret, timing, seed, nonces } = config;

@@ -139,9 +139,6 @@ pub fn open(
 
 impl Disk {
     /// Notes in which directory this node keeps its append-only log from now on, if it does.
-    ///
-    /// # Errors
-    /// If that cannot be written.
     pub fn keep_log(&mut self, appenddirname: Option<&str>) -> io::Result<()> {
         if self.log_kept.as_deref() == appenddirname {
             return Ok(());

@@ -130,9 +130,6 @@ impl Control {
     }
 
     /// Answers a request that a [`Wire`] has carried here from the process `from`: node and incarnation.
-    ///
-    /// # Errors
-    /// When it is malformed.
     pub async fn answer(&self, from: (NodeId, u64), request: &[u8]) -> io::Result<Vec<u8>> {
         let (node, incarnation) = from;
         wire::answer(&self.core, Asker { node, incarnation, version: Version::LATEST }, request).await

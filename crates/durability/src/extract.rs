@@ -53,9 +53,6 @@ pub struct Extracted {
 
 /// Writes the commands that make what `disk` holds to `out`: SELECT, SET, for filters and streams RESTORE,
 /// for other collections the commands that add to them. Changes nothing on the disk.
-///
-/// # Errors
-/// If the disk cannot be read, or `out` cannot be written.
 pub fn extract(
     disk: Arc<dyn Disk>,
     now: Wall,

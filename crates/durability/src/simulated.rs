@@ -45,9 +45,6 @@ impl SimulatedLog {
     }
 
     /// One round of the writer thread: makes everything appended durable, and notifies the node.
-    ///
-    /// # Errors
-    /// When the disk has failed.
     pub fn turn(&mut self) -> Result<(), AnyError> {
         let now = self.shared.clock().mono();
         let turn = self.flusher.turn(SyncPolicy::Always, now).map_err(|failure| failure.to_string())?;

@@ -132,9 +132,6 @@ pub struct Member {
 
 impl Cluster {
     /// Starts all nodes at once and returns without waiting for them to form.
-    ///
-    /// # Errors
-    /// When the program does not exist or no ports or directories are available.
     pub fn start(binary: &Path, options: &Options) -> Result<Cluster> {
         if !binary.exists() {
             return Err(format!("{} is not built", binary.display()).into());
@@ -166,17 +163,11 @@ impl Cluster {
     }
 
     /// Starts one more node, which joins through the first; returns its index.
-    ///
-    /// # Errors
-    /// As for [`Cluster::start`].
     pub fn add_node(&mut self) -> Result<usize> {
         self.add_node_of(&self.binary.clone())
     }
 
     /// Like [`Cluster::add_node`], with another server binary.
-    ///
-    /// # Errors
-    /// As for [`Cluster::start`].
     pub fn add_node_of(&mut self, binary: &Path) -> Result<usize> {
         self.define_node()?;
         let index = self.nodes.len() - 1;
@@ -189,9 +180,6 @@ impl Cluster {
     ///
     /// From then on the first node gets `--join`, as an operator would have to give it: with no state and no
     /// seed it would create a new cluster.
-    ///
-    /// # Errors
-    /// Those of the operating system.
     pub fn wipe(&mut self, index: usize) -> Result<()> {
         let node = &mut self.nodes[index];
         fs::remove_dir_all(&node.data)?;
@@ -224,9 +212,6 @@ impl Cluster {
 
     /// Waits until every running node reports: settled, none under-replicated, exactly `size` members, all
     /// up.
-    ///
-    /// # Errors
-    /// As for [`Cluster::wait_ready`].
     pub fn wait_settled(&self, size: usize, timeout: Duration) -> Result<Duration> {
         self.wait_for("settled", timeout, |node| {
             node.ready(size)?;
@@ -325,9 +310,6 @@ impl Drop for Cluster {
 
 impl Node {
     /// Starts the process with its usual command line.
-    ///
-    /// # Errors
-    /// When it cannot be started.
     pub fn start(&mut self) -> Result<()> {
         fs::create_dir_all(&self.data)?;
         let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
@@ -344,9 +326,6 @@ impl Node {
     }
 
     /// Runs another server program from the next start on.
-    ///
-    /// # Errors
-    /// When the command line starts no server.
     pub fn set_binary(&mut self, binary: &Path) -> Result<()> {
         let place = self.command.windows(2).position(|words| words[1] == "server");
         self.command[place.ok_or("the command line starts no server")?] = binary.display().to_string();
@@ -354,17 +333,11 @@ impl Node {
     }
 
     /// The process id of the running process.
-    ///
-    /// # Errors
-    /// When it is not running.
     pub fn pid(&self) -> Result<u32> {
         Ok(self.child.as_ref().ok_or_else(|| self.not_running())?.id())
     }
 
     /// `kill -9`, and waits until the process is gone. Nothing happens when it does not run.
-    ///
-    /// # Errors
-    /// Those of the operating system.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill()?;
@@ -374,17 +347,11 @@ impl Node {
     }
 
     /// SIGSTOP: the process stays but does nothing.
-    ///
-    /// # Errors
-    /// Those of the operating system.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
     /// SIGCONT.
-    ///
-    /// # Errors
-    /// Those of the operating system.
     pub fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
     }
@@ -413,9 +380,6 @@ impl Node {
     }
 
     /// Asks the node to leave the cluster, which it does by itself; then its process ends.
-    ///
-    /// # Errors
-    /// When it refuses, or does not answer in time.
     pub fn leave(&self, timeout: Duration) -> Result<()> {
         let reply =
             HttpClient::new(self.address.http, timeout).request("POST", "/api/cluster/leave", b"{}")?;
@@ -426,34 +390,22 @@ impl Node {
     }
 
     /// Lines of its log, of all its processes so far, with `text` in them.
-    ///
-    /// # Errors
-    /// Those of the file system.
     pub fn logged(&self, text: &str) -> Result<usize> {
         Ok(fs::read_to_string(self.log_path())?.lines().filter(|line| line.contains(text)).count())
     }
 
     /// SIGTERM, and the exit status of the clean shutdown that must follow.
-    ///
-    /// # Errors
-    /// When it does not stop in time.
     pub fn terminate(&mut self) -> Result<ExitStatus> {
         self.signal(Signal::TERM)?;
         self.wait_exit(STOP_TIMEOUT)
     }
 
     /// The resident memory of the process, in bytes.
-    ///
-    /// # Errors
-    /// When it does not run.
     pub fn resident_bytes(&self) -> Result<u64> {
         resident_bytes(self.pid()?)
     }
 
     /// The cluster status as this node reports it.
-    ///
-    /// # Errors
-    /// When it does not respond, or not with a status.
     pub fn status(&self) -> Result<Status> {
         let reply =
             HttpClient::new(self.address.http, STATUS_TIMEOUT).request("GET", "/api/cluster/status", b"")?;
@@ -504,9 +456,6 @@ impl Node {
 }
 
 /// The resident memory of any process, in bytes.
-///
-/// # Errors
-/// When there is no such process.
 pub fn resident_bytes(pid: u32) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line =

@@ -26,9 +26,6 @@ pub struct Context {
 
 impl Context {
     /// Splits the command line into the names of scenarios and their context.
-    ///
-    /// # Errors
-    /// An option that does not exist, lacks its value, or whose value is not a number.
     pub fn parse(arguments: &[String]) -> Result<(Vec<String>, Context)> {
         let root = repository_root();
         let mut context = Context {

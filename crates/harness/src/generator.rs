@@ -100,9 +100,6 @@ impl<'a> Generator<'a> {
     }
 
     /// Writes every key once; returns what that took.
-    ///
-    /// # Errors
-    /// As for [`Generator::run`].
     pub fn fill(&self, keys: u64, value_bytes: u64, ttl_s: Option<u64>) -> Result<Found> {
         let mut arguments = words(&["--command", "set", "--distribution", "sequential", "--warmup", "0"]);
         arguments.extend(words(&["--pipeline", FILL_PIPELINE, "--connections", "8"]));
@@ -114,9 +111,6 @@ impl<'a> Generator<'a> {
 
     /// Reads missing keys, with the pipeline depth of [`Generator::fill`]. Once a server has touched its
     /// buffers, its memory growth shows only what it stores for keys.
-    ///
-    /// # Errors
-    /// As for [`Generator::run`].
     pub fn touch(&self) -> Result<Found> {
         let mut arguments = words(&["--command", "get", "--warmup", "0", "--pipeline", FILL_PIPELINE]);
         arguments.extend(words(&["--connections", "8", "--keys", "1000", "--requests", TOUCHES]));
@@ -124,9 +118,6 @@ impl<'a> Generator<'a> {
     }
 
     /// Runs it once and divides what it cost the process `pids` by its operations.
-    ///
-    /// # Errors
-    /// As for [`Generator::run`].
     pub fn sample(&self, pids: &[u32], arguments: &[String]) -> Result<Sample> {
         let total = || pids.iter().map(|pid| cpu_of(*pid)).sum::<Result<Duration>>();
         let before = total()?;

@@ -25,9 +25,6 @@ pub struct HttpReply {
 
 impl HttpReply {
     /// The body as JSON.
-    ///
-    /// # Errors
-    /// When it is not JSON.
     pub fn json(&self) -> Result<Value> {
         serde_json::from_slice(&self.body)
             .map_err(|error| format!("{error} in {:?}", String::from_utf8_lossy(&self.body)).into())

@@ -98,9 +98,6 @@ struct Connection {
 }
 
 /// Runs one phase of load.
-///
-/// # Errors
-/// When a connection cannot be made, ends, or stalls.
 pub fn run(load: &Load<'_>) -> Result<Measured> {
     let mut poll = Poll::new()?;
     let mut events = Events::with_capacity(load.connections);
@@ -208,9 +205,6 @@ fn resp_length(bytes: &[u8]) -> Option<usize> {
 }
 
 /// The length of the one response at the front, when its head is there.
-///
-/// # Errors
-/// When the head has no content length, which a keep-alive connection requires.
 fn http_length(bytes: &[u8]) -> Result<Option<usize>> {
     const NAME: &[u8] = b"content-length:";
     let Some(head_end) = find(bytes, b"\r\n\r\n") else { return Ok(None) };
@@ -227,9 +221,6 @@ fn find(bytes: &[u8], pattern: &[u8]) -> Option<usize> {
 }
 
 /// Keeps the calling thread on one processor.
-///
-/// # Errors
-/// When there is no such processor.
 pub fn pin_to(processor: usize) -> Result<()> {
     let mut set = CpuSet::new();
     set.set(processor);

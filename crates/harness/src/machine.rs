@@ -19,9 +19,6 @@ pub struct Machine {
 
 impl Machine {
     /// With an empty disk and the right time, in a directory that exists.
-    ///
-    /// # Errors
-    /// When there is no C compiler, or without root.
     pub fn new(dir: &Path) -> Result<Machine> {
         let machine = Machine { dir: dir.to_path_buf() };
         machine.set_clock(0)?;
@@ -49,9 +46,6 @@ impl Machine {
     }
 
     /// Fills the disk.
-    ///
-    /// # Errors
-    /// Those of the file system, except "disk full".
     pub fn fill_disk(&self) -> Result<()> {
         let mut ballast = File::create(self.ballast())?;
         loop {
@@ -64,17 +58,11 @@ impl Machine {
     }
 
     /// Frees the disk space again.
-    ///
-    /// # Errors
-    /// Those of the file system.
     pub fn free_disk(&self) -> Result<()> {
         Ok(fs::remove_file(self.ballast())?)
     }
 
     /// Sets the clock `ahead_seconds` ahead of the real time, immediately.
-    ///
-    /// # Errors
-    /// Those of the file system.
     pub fn set_clock(&self, ahead_seconds: i64) -> Result<()> {
         // In place, because the node's process has this file memory-mapped.
         let mut file = File::options().create(true).write(true).truncate(false).open(self.clock())?;

@@ -14,9 +14,6 @@ pub struct Tags(Vec<Vec<String>>);
 
 impl Tags {
     /// Finds them in a settled cluster.
-    ///
-    /// # Errors
-    /// As for [`keys_by_primary`].
     pub fn find(nodes: &[NodeAddress]) -> Result<Tags> {
         let tags = nodes.iter().map(|node| Ok(keys_by_primary(node, &node.name, 2)?.there));
         Ok(Tags(tags.collect::<Result<_>>()?))
@@ -31,9 +28,6 @@ impl Tags {
 }
 
 /// Writes commands in one piece without waiting for replies.
-///
-/// # Errors
-/// Those of the socket.
 pub fn send(client: &mut RespClient, commands: &[impl AsRef<str>]) -> Result<()> {
     let mut request = Vec::new();
     for command in commands {
@@ -43,18 +37,12 @@ pub fn send(client: &mut RespClient, commands: &[impl AsRef<str>]) -> Result<()>
 }
 
 /// Sends commands in one piece and returns their replies.
-///
-/// # Errors
-/// Those of the socket.
 pub fn pipeline(client: &mut RespClient, commands: &[impl AsRef<str>]) -> Result<Vec<Reply>> {
     send(client, commands)?;
     commands.iter().map(|_| Ok(client.receive()?)).collect()
 }
 
 /// Sends commands that must all succeed, and returns the last reply.
-///
-/// # Errors
-/// Those of the socket, and any error reply.
 pub fn execute(client: &mut RespClient, commands: &[impl AsRef<str>]) -> Result<Reply> {
     let mut replies = pipeline(client, commands)?;
     match first_error(&replies) {
@@ -187,9 +175,6 @@ pub struct Prepared {
 
 impl Prepared {
     /// Sets up `keys` as `$a` and `$b`.
-    ///
-    /// # Errors
-    /// When a single-key command fails.
     pub fn new(case: &'static Case, keys: [String; 2], client: &mut RespClient) -> Result<Prepared> {
         let prepared = Prepared { case, keys, before: String::new() };
         execute(client, &prepared.with_keys(case.setup))?;
@@ -197,9 +182,6 @@ impl Prepared {
     }
 
     /// Sends the request and judges its outcome.
-    ///
-    /// # Errors
-    /// When the connection or a single-key read fails.
     pub fn run(&self, client: &mut RespClient) -> Result<Verdict> {
         let replies = pipeline(client, &self.with_keys(self.case.request))?;
         let (reply, state) = (replies.last().map(show).unwrap_or_default(), self.state(client)?);

@@ -36,9 +36,6 @@ pub struct Loss {
 }
 
 /// Runs a scenario on `nodes` hosts plus one for clients, or skips it if namespaces are unavailable.
-///
-/// # Errors
-/// As for [`Network::new`] and [`Network::at_clients`].
 pub fn play_on_hosts(nodes: usize, play: impl FnOnce(&Network) -> Result<Report> + Send) -> Result<Report> {
     if !rustix::process::geteuid().is_root() {
         return Ok(Report::not_for_here("hosts of our own are for root to make"));
@@ -49,9 +46,6 @@ pub fn play_on_hosts(nodes: usize, play: impl FnOnce(&Network) -> Result<Report>
 
 impl Network {
     /// Creates `nodes` hosts for nodes, and one for clients.
-    ///
-    /// # Errors
-    /// When namespaces, bridges or packet filters are unavailable, as without root.
     pub fn new(nodes: usize) -> Result<Network> {
         let network = Network { prefix: format!("hc{}", std::process::id()), hosts: nodes + 1 };
         let switch = network.switch();
@@ -169,9 +163,6 @@ fn run(program: &str, arguments: &[&str]) -> Result<()> {
 }
 
 /// Runs a program that reads `input`.
-///
-/// # Errors
-/// When it fails: its error output.
 pub fn feed(program: &str, arguments: &[&str], input: &str) -> Result<()> {
     let mut child = Command::new(program)
         .args(arguments)

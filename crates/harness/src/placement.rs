@@ -17,9 +17,6 @@ pub struct Placed {
 }
 
 /// Writes candidates until `count` keys of each kind are known.
-///
-/// # Errors
-/// When writes fail, or the node is primary of next to nothing, or of next to everything.
 pub fn keys_by_primary(through: &NodeAddress, primary: &str, count: usize) -> Result<Placed> {
     let mut client = HttpClient::new(through.http, TIMEOUT);
     let mut placed = Placed { there: Vec::new(), elsewhere: Vec::new() };

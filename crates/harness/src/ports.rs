@@ -15,9 +15,6 @@ const ATTEMPTS_MAX: usize = 1_000;
 
 /// Picks `count` loopback ports that are free for TCP and UDP. Each is given out only once, because the port
 /// of a killed server looks free until it is restarted.
-///
-/// # Errors
-/// When so many ports are taken that something else must be wrong.
 pub fn free_ports(count: usize) -> Result<Vec<u16>> {
     static NEXT: LazyLock<AtomicU64> =
         LazyLock::new(|| AtomicU64::new(Random::system().below(PORT_HIGH - PORT_LOW)));

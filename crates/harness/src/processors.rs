@@ -12,9 +12,6 @@ pub struct Processors {
 
 impl Processors {
     /// The counters as they stand.
-    ///
-    /// # Errors
-    /// When the kernel does not report them.
     pub fn now() -> Result<Processors> {
         parse(&fs::read_to_string("/proc/stat")?)
     }

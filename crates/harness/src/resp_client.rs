@@ -47,9 +47,6 @@ pub struct RespClient {
 
 impl RespClient {
     /// Connects, with `timeout` for every later read and write.
-    ///
-    /// # Errors
-    /// Those of the socket.
     pub fn connect(address: SocketAddr, timeout: Duration) -> io::Result<RespClient> {
         let stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
@@ -70,9 +67,6 @@ impl RespClient {
     }
 
     /// Sends a command that answers with a count.
-    ///
-    /// # Errors
-    /// Those of the connection, and any other reply.
     pub fn count<A: AsRef<[u8]>>(&mut self, arguments: &[A]) -> crate::Result<u64> {
         match self.command(arguments)? {
             Reply::Integer(number) => Ok(u64::try_from(number)?),
@@ -81,9 +75,6 @@ impl RespClient {
     }
 
     /// A numeric field of a section of INFO.
-    ///
-    /// # Errors
-    /// Those of the connection, and when there is no such number.
     pub fn figure(&mut self, section: &str, name: &str) -> crate::Result<u64> {
         let Reply::Bulk(text) = self.command(&["INFO", section])? else {
             return Err(format!("INFO {section} is no text").into());
@@ -95,17 +86,11 @@ impl RespClient {
     }
 
     /// Writes already encoded commands.
-    ///
-    /// # Errors
-    /// Those of the socket.
     pub fn send(&mut self, encoded: &[u8]) -> io::Result<()> {
         self.stream.write_all(encoded)
     }
 
     /// Waits for the next reply.
-    ///
-    /// # Errors
-    /// As for [`RespClient::command`].
     pub fn receive(&mut self) -> io::Result<Reply> {
         loop {
             if let Some((reply, length)) = decode(&self.received[self.consumed..])? {

@@ -70,9 +70,6 @@ pub struct Target {
 
 impl Target {
     /// HyperCache on the event loop that it chooses by itself.
-    ///
-    /// # Errors
-    /// When the program does not run.
     pub fn hypercache(program: &Path) -> Result<Target> {
         let version = version(program, "--version")?;
         let kind = Kind::HyperCache { backend: None };
@@ -85,9 +82,6 @@ impl Target {
     }
 
     /// memcached as Debian packages it.
-    ///
-    /// # Errors
-    /// When the program does not run.
     pub fn memcached() -> Result<Target> {
         let program = PathBuf::from("/usr/bin/memcached");
         let version = version(&program, "-V")?;
@@ -95,9 +89,6 @@ impl Target {
     }
 
     /// Redis as Debian packages it.
-    ///
-    /// # Errors
-    /// When the program does not run.
     pub fn redis() -> Result<Target> {
         let program = PathBuf::from("/usr/bin/redis-server");
         let version = version(&program, "--version")?;
@@ -105,9 +96,6 @@ impl Target {
     }
 
     /// The Valkey that is installed in the checkout at `root`.
-    ///
-    /// # Errors
-    /// When it does not run, or was built without jemalloc.
     pub fn valkey(root: &Path) -> Result<Target> {
         let program = root.join(VALKEY_PROGRAM);
         let version = version(&program, "--version")
@@ -119,9 +107,6 @@ impl Target {
     }
 
     /// A server that does nothing, see `floor`: with or without a log that is synced before each reply.
-    ///
-    /// # Errors
-    /// When this program does not know where it is.
     pub fn floor(log: bool) -> Result<Target> {
         let program = std::env::current_exe()?;
         Ok(Target { name: FLOOR, version: String::new(), kind: Kind::Floor { log }, program })
@@ -221,9 +206,6 @@ impl Running {
     }
 
     /// Like [`Running::start`], with more arguments.
-    ///
-    /// # Errors
-    /// As for [`Running::start`].
     pub fn start_with(target: &Target, processors: &str, threads: usize, more: &[String]) -> Result<Running> {
         let ports: [u16; 3] =
             free_ports(3)?.try_into().map_err(|_| "free_ports gives what it is asked for")?;
@@ -301,9 +283,6 @@ impl Running {
 
     /// Waits until the server is idle after being filled: allocators clean up and huge pages are assembled.
     /// In a virtual machine the latter can take half a minute per gigabyte.
-    ///
-    /// # Errors
-    /// When it stays busy without any requests.
     pub fn come_to_rest(&self, name: &str) -> Result<()> {
         let started = Instant::now();
         while started.elapsed() < REST_TIMEOUT {
@@ -317,17 +296,11 @@ impl Running {
     }
 
     /// Pauses the process until it is resumed, so that it takes no processor time.
-    ///
-    /// # Errors
-    /// When the process has ended.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
     /// Resumes the process, and waits until it takes writes again.
-    ///
-    /// # Errors
-    /// When it does not.
     pub fn resume(&mut self, name: &str) -> Result<()> {
         self.signal(Signal::CONT)?;
         self.wait_until_writable(name, START_TIMEOUT)
@@ -338,9 +311,6 @@ impl Running {
     }
 
     /// Checks that a server holds all its keys: one that silently evicts or rejects would look lean and fast.
-    ///
-    /// # Errors
-    /// When it does not.
     pub fn expect_keys(&self, keys: u64, name: &str) -> Result<()> {
         let held = self.keys()?;
         if held == keys { Ok(()) } else { Err(format!("{name} holds {held} of {keys} keys").into()) }
@@ -369,9 +339,6 @@ impl Running {
     }
 
     /// Resident memory.
-    ///
-    /// # Errors
-    /// When the process has ended.
     pub fn resident(&self) -> Result<u64> {
         resident_bytes(self.child.id())
     }

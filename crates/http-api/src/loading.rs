@@ -24,9 +24,6 @@ const CONNECTIONS_MAX: usize = 256;
 const REQUEST_MAX: Duration = Duration::from_secs(5);
 
 /// Serves until it is dropped. `progress` returns the bytes loaded and the total.
-///
-/// # Errors
-/// When the listener cannot be used at all.
 pub async fn serve(
     listener: std::net::TcpListener,
     node_name: String,

@@ -93,9 +93,6 @@ pub fn check(disk: &Arc<dyn Disk>) -> Result<Report, IoError> {
 }
 
 /// Gives every valid frame of every segment and snapshot to `take`, file by file. Changes nothing.
-///
-/// # Errors
-/// If the disk cannot be read.
 pub fn extract(disk: &dyn Disk, take: &mut dyn FnMut(Entry<'_>)) -> Result<(), IoError> {
     walk(disk, take).map(|_| ())
 }

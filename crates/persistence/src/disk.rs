@@ -29,21 +29,12 @@ pub trait Disk: Send + Sync {
     fn open(&self, name: &str) -> io::Result<Box<dyn ReadFile>>;
 
     /// Makes all that was ever written to `name` durable, by whichever process.
-    ///
-    /// # Errors
-    /// Any I/O error.
     fn sync_file(&self, name: &str) -> io::Result<()>;
 
     /// Cuts `name` to `length` bytes; durable after [`Disk::sync_file`].
-    ///
-    /// # Errors
-    /// Any I/O error.
     fn truncate(&self, name: &str, length: u64) -> io::Result<()>;
 
     /// Gives `from` the name `to`, replacing what had it.
-    ///
-    /// # Errors
-    /// Any I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes `name`.
@@ -53,15 +44,9 @@ pub trait Disk: Send + Sync {
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// The names of all files, sorted.
-    ///
-    /// # Errors
-    /// Any I/O error.
     fn list(&self) -> io::Result<Vec<String>>;
 
     /// Makes all creations, renames and removals so far durable.
-    ///
-    /// # Errors
-    /// Any I/O error.
     fn sync_directory(&self) -> io::Result<()>;
 }
 
@@ -81,9 +66,6 @@ pub trait AppendFile: Send {
     fn make_room(&mut self, bytes: usize) -> io::Result<()>;
 
     /// Cuts off what is left of the zeros; durable after the next sync.
-    ///
-    /// # Errors
-    /// Any I/O error.
     fn cut_room(&mut self) -> io::Result<()>;
 
     /// Makes all that was appended durable.
@@ -108,9 +90,6 @@ pub trait SyncFile: Send + Sync {
 /// A file that is read at any place.
 pub trait ReadFile: Send {
     /// Bytes in the file.
-    ///
-    /// # Errors
-    /// Any I/O error.
     fn length(&self) -> io::Result<u64>;
 
     /// Fills `out` from `offset` on.

@@ -93,9 +93,6 @@ pub struct BackgroundSync {
 
 impl BackgroundSync {
     /// Runs it. The outcome is for [`Flusher::synced`].
-    ///
-    /// # Errors
-    /// The log has failed, now or before.
     pub fn run(self) -> Result<Synced, Failure> {
         self.syncing.sync()?;
         Ok(Synced(self))
@@ -152,9 +149,6 @@ impl Flusher {
     }
 
     /// Writes everything appended so far and returns its end position. Rotates first if the segment is full.
-    ///
-    /// # Errors
-    /// The log has failed, now or before.
     pub fn write(&mut self) -> Result<Position, Failure> {
         if self.ending.length >= self.segment_bytes_max {
             self.rotate()?;
@@ -177,9 +171,6 @@ impl Flusher {
     }
 
     /// Makes everything written durable and returns its end position. Skips the sync if nothing is new.
-    ///
-    /// # Errors
-    /// The log has failed, now or before.
     pub fn sync(&mut self) -> Result<Position, Failure> {
         self.shared.check()?;
         if self.synced < self.ending.length {
@@ -195,9 +186,6 @@ impl Flusher {
 
     /// Writes a mark of how far the segment is durable, if the file lacks one; for idle moments. Recovery can
     /// then tell damage before that offset from a torn tail.
-    ///
-    /// # Errors
-    /// The log has failed, now or before.
     pub fn mark(&mut self) -> Result<(), Failure> {
         self.shared.check()?;
         if self.marked < self.synced {
@@ -210,9 +198,6 @@ impl Flusher {
     }
 
     /// Takes note of a sync that another thread has run: what it covers is durable.
-    ///
-    /// # Errors
-    /// The log has failed since.
     pub fn synced(&mut self, Synced(sync): Synced) -> Result<(), Failure> {
         self.shared.check()?;
         self.is_syncing = false;
@@ -230,9 +215,6 @@ impl Flusher {
     /// One iteration of the flusher's thread: writes pending data, and syncs if `policy` requires it: inline
     /// if replies wait for it, else by returning a background sync, one at a time. Writes a mark after two
     /// idle iterations in a row, since one also occurs between the writes of clients that await replies.
-    ///
-    /// # Errors
-    /// The log has failed, now or before.
     pub fn turn(&mut self, policy: SyncPolicy, now: Mono) -> Result<Turn, Failure> {
         let before = (self.written, self.durable);
         self.write()?;
@@ -270,9 +252,6 @@ impl Flusher {
 
     /// Ends the segment and begins another: everything written is durable afterwards. Done before a snapshot,
     /// it lets the snapshot free everything before.
-    ///
-    /// # Errors
-    /// The log has failed, now or before.
     pub fn rotate(&mut self) -> Result<(), Failure> {
         self.sync()?;
         self.cut_room()?;
@@ -288,9 +267,6 @@ impl Flusher {
     }
 
     /// Writes and syncs everything, and marks the file complete, so that any later damage is detected.
-    ///
-    /// # Errors
-    /// The log has failed, now or before.
     pub fn close(&mut self) -> Result<Position, Failure> {
         self.write()?;
         let end = self.sync()?;

@@ -265,9 +265,6 @@ impl Appender {
     }
 
     /// The position of everything appended so far.
-    ///
-    /// # Errors
-    /// If the log has failed.
     pub fn appended(&self) -> Result<Position, Failure> {
         Ok(self.shared.lock()?.end)
     }
@@ -288,9 +285,6 @@ impl Appender {
     }
 
     /// Bytes that wait for the flusher.
-    ///
-    /// # Errors
-    /// If the log has failed.
     pub fn waiting_bytes(&self) -> Result<usize, Failure> {
         Ok(self.shared.lock()?.bytes.len() - FRAME_HEADER_BYTES)
     }

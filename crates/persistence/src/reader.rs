@@ -65,9 +65,6 @@ impl FrameReader {
     }
 
     /// What comes next; `None` at the end.
-    ///
-    /// # Errors
-    /// If the disk cannot be read.
     pub(crate) fn next(&mut self) -> io::Result<Option<Item<'_>>> {
         let offset = self.next;
         if offset >= self.end {

@@ -129,9 +129,6 @@ impl Plan {
 
     /// Like [`Plan::read`], for salvage, when no log will be opened afterwards: a damaged or missing manifest
     /// is rebuilt from the other files, and a snapshot's table from its frames.
-    ///
-    /// # Errors
-    /// If the disk cannot be read.
     pub fn read_leniently(disk: Arc<dyn Disk>, progress: Arc<Progress>) -> Result<Plan, RecoveryError> {
         let names = disk.list().map_err(IoError::of("reading", ""))?;
         let (manifest, mut damage) = match Manifest::read(&*disk) {

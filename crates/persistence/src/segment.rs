@@ -41,9 +41,6 @@ pub(crate) fn encode(seed: Seed, log_id: u64, number: u64, before: Ending) -> Ve
 }
 
 /// The ending of the segment before, from the header of segment `number`.
-///
-/// # Errors
-/// What is wrong with it.
 pub(crate) fn decode(seed: Seed, log_id: u64, number: u64, bytes: &[u8]) -> Result<Ending, &'static str> {
     let short = "the header of the segment is cut short";
     let (header, _) = bytes.split_first_chunk::<SEGMENT_HEADER_BYTES>().ok_or(short)?;

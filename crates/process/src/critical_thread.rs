@@ -17,9 +17,6 @@ impl Drop for Guard {
 }
 
 /// Starts a thread whose panic aborts the process, like any other crash.
-///
-/// # Errors
-/// If the system cannot create a thread.
 pub fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         let _guard = Guard;

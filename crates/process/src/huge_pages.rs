@@ -145,9 +145,6 @@ struct Spare(NonNull<libc::c_void>);
 
 impl Spare {
     /// Reserves the addresses.
-    ///
-    /// # Errors
-    /// When there are none.
     fn new() -> io::Result<Spare> {
         let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
         // SAFETY: a new mapping at an address of the kernel's choice touches no other (mmap(2)).

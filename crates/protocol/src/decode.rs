@@ -29,9 +29,6 @@ pub fn decode(buf: &[u8]) -> Result<Option<(Value, usize)>, DecodeError> {
 
 /// Length in bytes of the first reply of `buf`; `None` while it is incomplete. Checks how values are framed,
 /// not what the text of a number says.
-///
-/// # Errors
-/// When the bytes can never become a reply.
 pub fn frame_len(buf: &[u8]) -> Result<Option<usize>, DecodeError> {
     FrameScanner::new().scan(buf)
 }
@@ -52,9 +49,6 @@ impl FrameScanner {
 
     /// Goes on scanning `buf`, whose first byte is still the reply's first. `Some(len)` when the reply is
     /// complete; the scanner is then ready for the next one.
-    ///
-    /// # Errors
-    /// When the bytes can never become a reply.
     pub fn scan(&mut self, buf: &[u8]) -> Result<Option<usize>, DecodeError> {
         while self.pending > 0 {
             let rest = buf.get(self.position..).unwrap_or_default();
@@ -111,9 +105,6 @@ pub enum Item<'a> {
 }
 
 /// Reads the item at the start of `rest`, and tells its length in bytes. `None` while it is incomplete.
-///
-/// # Errors
-/// When the bytes can never become one.
 #[inline]
 pub fn item(rest: &[u8]) -> Result<Option<(Item<'_>, usize)>, DecodeError> {
     let Some(kind) = rest.first().copied() else { return Ok(None) };

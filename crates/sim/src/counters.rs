@@ -7,9 +7,6 @@ use history::{Action, End, Operation, Seen};
 use stdx::Mono;
 
 /// Checks a counter whose final read returned `last`.
-///
-/// # Errors
-/// What is wrong with it.
 pub(crate) fn check(operations: &[Operation], last: Option<i64>) -> Result<(), String> {
     let increments = operations.iter().filter(|operation| operation.action == Action::Incr);
     let (mut answered, mut in_doubt): (Vec<(Mono, Mono, i64)>, i64) = (Vec::new(), 0);

@@ -38,9 +38,6 @@ pub struct Scale {
 }
 
 /// Runs a cluster of `nodes`. A majority of its voters survives.
-///
-/// # Errors
-/// When it does not form, or does not serve again, in time.
 pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
     let partitions = u16::try_from(nodes.next_power_of_two()).expect("few nodes").max(256);
     let setup = Setup {

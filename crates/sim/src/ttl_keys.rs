@@ -11,9 +11,6 @@ pub(crate) fn is_ttl_key(operations: &[Operation]) -> bool {
 }
 
 /// Checks a key that was read after everything had ended.
-///
-/// # Errors
-/// What is wrong with it.
 pub(crate) fn check(operations: &[Operation]) -> Result<(), String> {
     let Some(Action::SetWithTtl(value, _)) = operations.first().map(|operation| operation.action) else {
         return Err("it was never written".to_owned());

@@ -113,9 +113,6 @@ impl BloomFilter {
     }
 
     /// [`BloomFilter::insert`], given the item's hash.
-    ///
-    /// # Errors
-    /// As [`BloomFilter::insert`].
     pub fn insert_hash(&mut self, hash: u64) -> Result<bool, BloomFull> {
         self.insert_noted(hash, &mut |_| {})
     }

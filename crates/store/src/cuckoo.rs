@@ -145,25 +145,16 @@ impl CuckooFilter {
     }
 
     /// [`CuckooFilter::insert`], given the item's hash.
-    ///
-    /// # Errors
-    /// As [`CuckooFilter::insert`].
     pub fn insert_hash(&mut self, hash: u64) -> Result<(), CuckooFull> {
         self.insert_probe(self.probe(hash), &mut |_| {})
     }
 
     /// Adds `item` unless the filter says that it is there; true if it was added.
-    ///
-    /// # Errors
-    /// As [`CuckooFilter::insert`].
     pub fn insert_absent(&mut self, item: &[u8]) -> Result<bool, CuckooFull> {
         self.insert_absent_hash(Self::hash(item))
     }
 
     /// [`CuckooFilter::insert_absent`], given the item's hash.
-    ///
-    /// # Errors
-    /// As [`CuckooFilter::insert`].
     pub fn insert_absent_hash(&mut self, hash: u64) -> Result<bool, CuckooFull> {
         self.insert_noted(hash, true, &mut |_| {})
     }

@@ -110,9 +110,6 @@ impl FilterKind {
 
 impl Filter {
     /// Decodes a filter. A prefix with a complete header gives a [`Filter::Loading`].
-    ///
-    /// # Errors
-    /// When the bytes are neither.
     pub fn decode(bytes: &[u8]) -> Result<Filter, NoFilter> {
         let kind = FilterKind::of_encoded(bytes).ok_or(NoFilter)?;
         let (header_len, whole_len) = encoded_lens(kind, bytes)?;
@@ -123,9 +120,6 @@ impl Filter {
     }
 
     /// The empty filter with this header.
-    ///
-    /// # Errors
-    /// When the bytes are not exactly the header of an empty filter.
     pub fn decode_empty(header: &[u8]) -> Result<Filter, NoFilter> {
         match FilterKind::of_encoded(header).ok_or(NoFilter)? {
             FilterKind::Cuckoo => {

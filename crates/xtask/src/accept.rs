@@ -44,9 +44,6 @@ const DISK_CAMPAIGNS: &[(&str, &str)] =
     &[("crash-images", "campaign_of_crash_images"), ("bit-flips", "campaign_of_bit_flips")];
 
 /// Runs acceptance scenarios; `all` when none is named.
-///
-/// # Errors
-/// When the build or a scenario fails.
 pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     if arguments.first().is_none_or(|first| first.starts_with('-')) {

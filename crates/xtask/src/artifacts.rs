@@ -24,9 +24,6 @@ pub(crate) struct Build(Vec<Executable>);
 
 impl Build {
     /// Runs `cargo build` with these options.
-    ///
-    /// # Errors
-    /// When the build fails.
     pub(crate) fn run(dir: &Path, options: &[&str]) -> Result<Build> {
         let build = ["build", "--locked", "--message-format", "json-render-diagnostics"];
         let messages = cargo_output(dir, &[&build[..], options].concat())?;
@@ -34,9 +31,6 @@ impl Build {
     }
 
     /// The path of the program of this name.
-    ///
-    /// # Errors
-    /// When it was no part of the build.
     pub(crate) fn program(&self, name: &str) -> Result<&str> {
         let program = self.0.iter().find(|executable| !executable.is_test && executable.name == name);
         program.map(|program| program.path.as_str()).ok_or_else(|| format!("{name} was not built"))

@@ -68,9 +68,6 @@ impl Options {
 }
 
 /// Format, house rules and lints, then [`test`]. Without `--full` a failure skips the long build.
-///
-/// # Errors
-/// The steps that failed, or an option that does not exist.
 pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     let options = Options::parse(arguments)?;
     let mut summary = Summary::default();
@@ -92,9 +89,6 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
 }
 
 /// Unit and integration tests, simulated clusters and scenarios. A failed step does not stop the others.
-///
-/// # Errors
-/// As for [`ci`].
 pub(crate) fn test(root: &Path, arguments: &[String]) -> Result<()> {
     let options = Options::parse(arguments)?;
     let mut summary = Summary::default();
@@ -103,9 +97,6 @@ pub(crate) fn test(root: &Path, arguments: &[String]) -> Result<()> {
 }
 
 /// Installs all that `test --full` needs.
-///
-/// # Errors
-/// What could not be installed.
 pub(crate) fn setup(root: &Path) -> Result<()> {
     let mut summary = Summary::default();
     install(root, true, &mut summary);
@@ -223,9 +214,6 @@ fn check_fuzz_targets(root: &Path) -> Result<()> {
 }
 
 /// Unit tests under Miri, which sees undefined behaviour that a passing test does not.
-///
-/// # Errors
-/// When a test fails, or when Miri cannot be installed.
 pub(crate) fn miri(root: &Path) -> Result<()> {
     tools::install_miri(root)?;
     run_miri(root)
@@ -240,9 +228,6 @@ fn run_miri(root: &Path) -> Result<()> {
 }
 
 /// Licences, banned crates and sources; known vulnerabilities where their database is available.
-///
-/// # Errors
-/// What is not allowed, as cargo-deny reports it.
 pub(crate) fn deny(root: &Path) -> Result<()> {
     let program = tools::cargo_deny(root)?.display().to_string();
     run(root, &program, &["--log-level", "error", "check", "licenses", "bans", "sources"])?;

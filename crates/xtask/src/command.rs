@@ -27,17 +27,11 @@ pub(crate) fn command(dir: &Path, program: &str) -> Command {
 }
 
 /// Runs a program in `dir` with its output going where ours goes.
-///
-/// # Errors
-/// When it cannot be started or does not succeed.
 pub(crate) fn run(dir: &Path, program: &str, arguments: &[&str]) -> Result<()> {
     run_command(command(dir, program).args(arguments).stdout(Stdio::inherit())).map(drop)
 }
 
 /// Runs a command and returns its standard output, unless that was sent elsewhere.
-///
-/// # Errors
-/// As for [`run`].
 #[allow(clippy::disallowed_methods, reason = "this crate has no other, so that it builds in seconds")]
 pub(crate) fn run_command(command: &mut Command) -> Result<String> {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
@@ -61,17 +55,11 @@ pub(crate) fn output_of(dir: &Path, program: &str, arguments: &[&str]) -> Option
 }
 
 /// Runs cargo, the very one that runs us.
-///
-/// # Errors
-/// As for [`run`].
 pub(crate) fn cargo(dir: &Path, arguments: &[&str]) -> Result<()> {
     run(dir, &cargo_program(), arguments)
 }
 
 /// Runs cargo and returns its standard output; its progress and errors go where ours go.
-///
-/// # Errors
-/// As for [`run`].
 pub(crate) fn cargo_output(dir: &Path, arguments: &[&str]) -> Result<String> {
     run_command(command(dir, &cargo_program()).args(arguments))
 }

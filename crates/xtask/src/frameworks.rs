@@ -44,9 +44,6 @@ const FRAMEWORKS: &[(&str, Source)] = &[
 ];
 
 /// Installs what is missing.
-///
-/// # Errors
-/// When it cannot be noted what is still missing.
 pub(crate) fn install(root: &Path) -> Result<()> {
     for (name, source) in FRAMEWORKS {
         note_missing(root, name, install_one(root, name, source).err().as_deref())?;
@@ -55,9 +52,6 @@ pub(crate) fn install(root: &Path) -> Result<()> {
 }
 
 /// Installs only Redis, which takes no root.
-///
-/// # Errors
-/// As for [`install`].
 pub(crate) fn install_redis(root: &Path) -> Result<()> {
     note_missing(root, REDIS_NAME, install_from_conda(root, &REDIS).err().as_deref())
 }

@@ -12,9 +12,6 @@ const SOURCES: &[&str] = &["/etc/apt/sources.list", "/etc/apt/sources.list.d"];
 const KEYRING: &str = "debian-archive-keyring";
 
 /// Puts them under `.tools/redis-tests`, unless they are there.
-///
-/// # Errors
-/// When this is not Debian, or the package cannot be fetched.
 pub(crate) fn install(root: &Path) -> Result<()> {
     let dir = tools_dir(root).join("redis-tests");
     if dir.join("tests").is_dir() {

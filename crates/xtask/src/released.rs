@@ -23,9 +23,6 @@ const CHEAP_PROFILE: &[&str] = &[
 ];
 
 /// Builds `.tools/released/hypercache` unless it exists. A missing git or commit is recorded instead.
-///
-/// # Errors
-/// When the commit is there but cannot be built.
 pub(crate) fn install(root: &Path) -> Result<()> {
     let dir = tools_dir(root).join(NAME);
     let (server, stamp) = (dir.join("hypercache"), Stamp::new(&dir, "server", &[COMMIT]));

@@ -8,9 +8,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 /// Runs all of them with `path` as their `PATH`, and prints the whole output of those that fail.
-///
-/// # Errors
-/// Names every executable that failed.
 pub(crate) fn run_all(tests: &[&Executable], path: &OsStr) -> Result<()> {
     // Tests that start servers never run concurrently: they compete for ports and have timeouts.
     let (with_servers, others): (Vec<&Executable>, Vec<&Executable>) =

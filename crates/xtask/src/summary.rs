@@ -44,9 +44,6 @@ impl Summary {
     }
 
     /// Prints one line for each step.
-    ///
-    /// # Errors
-    /// When any step failed.
     pub(crate) fn finish(self) -> Result<()> {
         println!();
         for (name, outcome) in &self.steps {

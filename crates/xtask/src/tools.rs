@@ -64,9 +64,6 @@ pub(crate) fn install_clients(root: &Path) -> Result<()> {
 }
 
 /// Records under `.tools/missing` why a tool is unavailable; `None` clears the record. Scenarios read these.
-///
-/// # Errors
-/// Those of the file system.
 pub(crate) fn note_missing(root: &Path, name: &str, reason: Option<&str>) -> Result<()> {
     let dir = tools_dir(root).join("missing");
     let note = dir.join(name);
@@ -79,9 +76,6 @@ pub(crate) fn note_missing(root: &Path, name: &str, reason: Option<&str>) -> Res
 }
 
 /// The tools that are noted as missing, each with the reason.
-///
-/// # Errors
-/// Those of the file system.
 pub(crate) fn missing(root: &Path) -> Result<Vec<(String, String)>> {
     let dir = tools_dir(root).join("missing");
     if !dir.exists() {
@@ -114,9 +108,6 @@ pub(crate) fn path_for_tests(root: &Path) -> Result<OsString> {
 }
 
 /// The `cargo-deny` program, installed if this version is nowhere yet.
-///
-/// # Errors
-/// When it cannot be built.
 pub(crate) fn cargo_deny(root: &Path) -> Result<PathBuf> {
     let ours = tools_dir(root).join("bin/cargo-deny");
     let wanted = format!("cargo-deny {CARGO_DENY_VERSION}");
@@ -145,9 +136,6 @@ pub(crate) fn has_miri(root: &Path) -> bool {
 }
 
 /// Installs Miri's toolchain if it is not there yet.
-///
-/// # Errors
-/// When it cannot be fetched, or when toolchains are not managed by rustup here.
 pub(crate) fn install_miri(root: &Path) -> Result<()> {
     if has_miri(root) {
         return Ok(());
@@ -174,9 +162,6 @@ fn install_system_programs(root: &Path) -> Result<()> {
 }
 
 /// Installs packages of the system.
-///
-/// # Errors
-/// When the package manager is another one, or fails.
 pub(crate) fn install_debian_packages(root: &Path, packages: &[&str]) -> Result<()> {
     if !on_path("apt-get") {
         return Err(format!("please install by hand: {}", packages.join(", ")));
@@ -187,9 +172,6 @@ pub(crate) fn install_debian_packages(root: &Path, packages: &[&str]) -> Result<
 }
 
 /// Installs a server of conda-forge.
-///
-/// # Errors
-/// When there is no program to do it with, or it fails.
 pub(crate) fn install_from_conda(root: &Path, server: &CondaServer) -> Result<()> {
     let dir = tools_dir(root).join(server.dir);
     let stamp = Stamp::new(&dir, "server", &[server.package]);
@@ -258,9 +240,6 @@ impl Stamp {
     }
 
     /// Records that they are installed.
-    ///
-    /// # Errors
-    /// Those of the file system.
     pub(crate) fn write(&self) -> Result<()> {
         fs::write(&self.path, &self.content).map_err(|error| format!("{}: {error}", self.path.display()))
     }

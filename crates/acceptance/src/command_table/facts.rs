@@ -16,9 +16,6 @@ pub(super) struct Row {
 }
 
 /// The rows of all commands and subcommands by their full names.
-///
-/// # Errors
-/// Those of the connection, and a malformed COMMAND reply.
 pub(super) fn rows(link: &mut Link) -> Result<BTreeMap<String, Row>> {
     let reply = link.ask(&["COMMAND"])?;
     let mut rows = BTreeMap::new();

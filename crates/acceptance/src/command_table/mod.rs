@@ -19,9 +19,6 @@ use harness::report::Report;
 use std::collections::BTreeSet;
 
 /// Compares all rows and sends all commands.
-///
-/// # Errors
-/// When a server does not start, or does not answer COMMAND.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let reference = match reference(context) {
         Ok(reference) => reference,

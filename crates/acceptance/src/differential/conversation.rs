@@ -27,9 +27,6 @@ pub(super) struct Conversation<'a> {
 
 impl Conversation<'_> {
     /// Finds out whether both replies are right, and makes both servers equal again.
-    ///
-    /// # Errors
-    /// Those of the connections.
     pub(super) fn hold(&mut self, check: Check, judge: &Judge, rules: &mut Rules) -> Result<Verdict> {
         match check {
             Check::Estimate => return self.estimate(judge, rules),

@@ -35,9 +35,6 @@ pub(super) struct Listener {
 
 impl Listener {
     /// Turns events on at these nodes, and subscribes at the first.
-    ///
-    /// # Errors
-    /// Those of the connections.
     pub(super) fn start(addresses: &[SocketAddr]) -> Result<Listener> {
         let nodes = addresses.iter().map(|address| Link::connect(*address)).collect::<Result<_>>()?;
         let mut listener =
@@ -48,9 +45,6 @@ impl Listener {
     }
 
     /// Turns events off.
-    ///
-    /// # Errors
-    /// Those of the connections.
     pub(super) fn stop(mut self) -> Result<()> {
         // Not by closing: the next program may count subscriptions before the server has noticed that.
         self.subscriber.ask(&["PUNSUBSCRIBE"])?;
@@ -58,9 +52,6 @@ impl Listener {
     }
 
     /// Takes the events of all commands that have been answered. Leaves keys of its own behind.
-    ///
-    /// # Errors
-    /// Those of the connections.
     pub(super) fn catch_up(&mut self) -> Result<()> {
         let pairs = (0..MARKS).flat_map(|number| [format!("{MARK}{number}"), String::new()]);
         self.nodes[0].ask(&std::iter::once("MSET".to_owned()).chain(pairs).collect::<Vec<_>>())?;

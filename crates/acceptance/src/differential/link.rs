@@ -22,9 +22,6 @@ pub(crate) struct Link {
 
 impl Link {
     /// Connects.
-    ///
-    /// # Errors
-    /// Those of the socket.
     pub(crate) fn connect(address: SocketAddr) -> Result<Link> {
         let stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
@@ -39,9 +36,6 @@ impl Link {
     }
 
     /// Sends the pipeline.
-    ///
-    /// # Errors
-    /// Those of the socket.
     pub(crate) fn flush(&mut self) -> Result<()> {
         let sent = self.reader.get_mut().write_all(&self.out);
         self.out.clear();
@@ -57,9 +51,6 @@ impl Link {
     }
 
     /// Sends one command and waits for its reply.
-    ///
-    /// # Errors
-    /// As for [`Link::receive`].
     pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Value> {
         self.push(words);
         self.flush()?;
@@ -67,9 +58,6 @@ impl Link {
     }
 
     /// Sends several commands together and waits for all their replies.
-    ///
-    /// # Errors
-    /// As for [`Link::receive`].
     pub(crate) fn ask_all(&mut self, commands: &[Words]) -> Result<Vec<Value>> {
         commands.iter().for_each(|words| self.push(words));
         self.flush()?;

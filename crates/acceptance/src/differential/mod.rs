@@ -48,9 +48,6 @@ const DIFFERENT_MAX: u64 = 1_000;
 const INTERRUPTED_PER_MILLE_MAX: f64 = 5.0;
 
 /// Compares until enough commands have run.
-///
-/// # Errors
-/// When a server does not start, or the reference fails.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let wanted = context.operations(COMMANDS, COMMANDS_SHORT);
     let known = |name: &String| families::FAMILIES.iter().any(|family| family.name == *name);

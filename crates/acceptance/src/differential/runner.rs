@@ -81,9 +81,6 @@ enum Stop {
 
 impl Runner<'_> {
     /// Runs a program in empty servers.
-    ///
-    /// # Errors
-    /// When the reference fails, or one of ours does not take connections any more.
     pub(super) fn run(self, program: &Program) -> Result<Option<Difference>> {
         let Runner { redis, ours, rules, counts } = self;
         redis.choose_node(0);

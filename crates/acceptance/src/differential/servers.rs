@@ -41,9 +41,6 @@ impl Party {
     }
 
     /// Replaces all connections by new ones.
-    ///
-    /// # Errors
-    /// When a server is not there any more.
     pub(super) fn reconnect(&mut self) -> Result<()> {
         self.links.clear();
         for address in &self.addresses {
@@ -55,9 +52,6 @@ impl Party {
     }
 
     /// Turns keyspace events on, with a subscriber that has received nothing yet, or off.
-    ///
-    /// # Errors
-    /// Those of the connections.
     pub(super) fn listen(&mut self, has_events: bool) -> Result<()> {
         self.listener.take().map_or(Ok(()), Listener::stop)?;
         self.listener = has_events.then(|| Listener::start(&self.addresses)).transpose()?;
@@ -90,9 +84,6 @@ pub(super) struct Servers {
 
 impl Servers {
     /// Starts all of them and connects.
-    ///
-    /// # Errors
-    /// When one of them does not come up.
     pub(super) fn start(context: &Context, reference: &Path) -> Result<Servers> {
         let process = RedisProcess::start(reference, &[])?;
         let single = Options::nodes(1).flag("--replication-factor", "1");
@@ -120,9 +111,6 @@ pub(crate) struct RedisProcess {
 
 impl RedisProcess {
     /// Starts a server, without persistence unless the `further` arguments enable it.
-    ///
-    /// # Errors
-    /// When it does not answer in time.
     pub(crate) fn start(program: &Path, further: &[&str]) -> Result<RedisProcess> {
         let [port] = free_ports(1)?[..] else { return Err("one port was asked for".into()) };
         let dir = std::env::temp_dir().join(format!("hypercache-reference-{port}"));

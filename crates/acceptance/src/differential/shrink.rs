@@ -7,9 +7,6 @@ use harness::Result;
 const RUNS_MAX: usize = 300;
 
 /// The shortest program found that still shows the difference, cut off after it.
-///
-/// # Errors
-/// Those of the runs.
 pub(super) fn shrink(
     program: &Program,
     found: &Difference,

@@ -36,9 +36,6 @@ fn one(name: &str, word: &[u8]) -> Words {
 }
 
 /// Compares one key in two servers; the key may have another name in each.
-///
-/// # Errors
-/// Those of the connections.
 pub(super) fn compare_key(
     (redis, their_key): (&mut Link, &[u8]),
     (ours, our_key): (&mut Link, &[u8]),
@@ -56,9 +53,6 @@ pub(super) fn compare_key(
 }
 
 /// Compares all keys of all databases: names, types, times to live and values. Counts the keys.
-///
-/// # Errors
-/// Those of the connections.
 pub(super) fn compare_all(
     redis: &mut Link,
     ours: &mut Link,
@@ -96,9 +90,6 @@ pub(super) fn compare_all(
 }
 
 /// Checks that two servers hold the same data; returns the key count. `began` bounds differences in times.
-///
-/// # Errors
-/// The first difference, and those of the connections.
 pub(crate) fn require_same(redis: &mut Link, ours: &mut Link, began: Instant) -> Result<u64> {
     let (judge, mut rules, mut keys) =
         (Judge { began: Some(began), ..Judge::default() }, Rules::default(), 0);

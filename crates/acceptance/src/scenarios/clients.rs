@@ -59,9 +59,6 @@ pub(super) struct Script<'a> {
 
 impl<'a> Script<'a> {
     /// A script, unless its library could not be installed: then the report says why.
-    ///
-    /// # Errors
-    /// When it has to be compiled and cannot be.
     pub(super) fn new(
         context: &Context,
         report: &mut Report,
@@ -95,9 +92,6 @@ fn compiled(context: &Context, source: &Path, library: &str) -> Result<PathBuf> 
 }
 
 /// Runs a script with the ports of two nodes, and reports how many checks it made.
-///
-/// # Errors
-/// When it cannot be started.
 pub(super) fn run_script(
     context: &Context,
     report: &mut Report,

@@ -24,9 +24,6 @@ enum Form {
 }
 
 /// Restarts every server from either form, with one processor and with two.
-///
-/// # Errors
-/// When a server does not come back, or without all its keys.
 pub(super) fn run(settings: &Settings, servers: &Servers, report: &mut Report) -> Result<()> {
     for (processors, threads) in [(SERVER_PROCESSOR, 1), (BOTH_PROCESSORS, 2)] {
         for (form, name) in [(Form::Log, "the log"), (Form::Snapshot, "a snapshot")] {

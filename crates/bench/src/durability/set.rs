@@ -74,9 +74,6 @@ impl Contender {
 }
 
 /// Measures all in turns.
-///
-/// # Errors
-/// When a server does not start or misbehaves.
 pub(super) fn run(settings: &Settings, servers: &Servers, report: &mut Report) -> Result<()> {
     let start = |name, target, log: &[&str]| Contender::start(settings, name, target, log);
     let mut contenders = vec![

@@ -34,9 +34,6 @@ struct Phase {
 }
 
 /// Saves under writes, on every server.
-///
-/// # Errors
-/// When a server misbehaves or the save fails.
 pub(super) fn run(settings: &Settings, servers: &Servers, report: &mut Report) -> Result<()> {
     for target in servers.all() {
         measure(settings, target, report)?;

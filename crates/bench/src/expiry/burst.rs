@@ -49,9 +49,6 @@ struct Round {
 }
 
 /// Runs all rounds, one server after the other.
-///
-/// # Errors
-/// When a server does not start or refuses anything.
 pub(super) fn run(
     ours: &Target,
     redis: Option<&Target>,

@@ -17,9 +17,6 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects to a server; `token` comes back with its events.
-    ///
-    /// # Errors
-    /// Those of the socket.
     pub(super) fn open(address: SocketAddr, registry: &Registry, token: usize) -> Result<Connection> {
         let plain = std::net::TcpStream::connect(address)?;
         plain.set_nodelay(true)?;
@@ -35,9 +32,6 @@ impl Connection {
     }
 
     /// Sends what the socket takes.
-    ///
-    /// # Errors
-    /// Those of the socket.
     pub(super) fn flush(&mut self) -> Result<()> {
         while self.written < self.out.len() {
             match self.stream.write(&self.out[self.written..]) {
@@ -53,9 +47,6 @@ impl Connection {
     }
 
     /// Reads all available input; returns the number of completed replies.
-    ///
-    /// # Errors
-    /// Those of the socket, and an error reply.
     pub(super) fn receive(&mut self, buffer: &mut [u8]) -> Result<u64> {
         let mut ended = 0;
         loop {
@@ -80,9 +71,6 @@ struct Replies {
 
 impl Replies {
     /// Replies that end within these bytes.
-    ///
-    /// # Errors
-    /// An error reply, or malformed input.
     fn count(&mut self, mut bytes: &[u8]) -> Result<u64> {
         let mut ended = 0;
         while !bytes.is_empty() {

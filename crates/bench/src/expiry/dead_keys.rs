@@ -52,9 +52,6 @@ impl Found {
 }
 
 /// Runs the stream against one server after the other.
-///
-/// # Errors
-/// When a server does not start or refuses anything.
 pub(super) fn run(ours: &Target, redis: Option<&Target>, seconds: u32, seed: u64) -> Result<Report> {
     let mut report = Report::default();
     let found = measure(ours, seconds, seed)?;
@@ -95,9 +92,6 @@ fn measure(target: &Target, seconds: u32, seed: u64) -> Result<Found> {
 }
 
 /// Keys that a server holds, dead or alive.
-///
-/// # Errors
-/// When it does not answer.
 pub(super) fn keys_held(client: &mut RespClient) -> Result<u64> {
     match client.command(&["DBSIZE"])? {
         Reply::Integer(keys) => Ok(u64::try_from(keys)?),

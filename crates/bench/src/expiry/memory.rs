@@ -67,9 +67,6 @@ impl Found {
 }
 
 /// Loads a server with each policy for `duration`, and Redis with its LRU.
-///
-/// # Errors
-/// When a server does not start or refuses anything.
 pub(super) fn run(ours: &Target, redis: Option<&Target>, duration: Duration, seed: u64) -> Result<Report> {
     let mut report = Report::default();
     for policy in POLICIES {

@@ -27,9 +27,6 @@ pub(super) struct Paced {
 
 impl Paced {
     /// Connects; the schedule begins now.
-    ///
-    /// # Errors
-    /// Those of the sockets.
     pub(super) fn connect(address: SocketAddr, connections: usize, per_second: u32) -> Result<Paced> {
         let poll = Poll::new()?;
         let open =
@@ -53,9 +50,6 @@ impl Paced {
 
     /// Sends the scheduled requests up to the given time since the schedule began, and waits for all replies.
     /// `request` adds one request, given its number and its scheduled time.
-    ///
-    /// # Errors
-    /// Those of the sockets, an error reply, and a server that does not answer at all.
     pub(super) fn run_until(
         &mut self,
         end: Duration,

@@ -36,9 +36,6 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects to a server.
-    ///
-    /// # Errors
-    /// Those of the socket.
     pub(super) fn open(address: SocketAddr) -> Result<Connection> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
@@ -62,9 +59,6 @@ impl Connection {
     }
 
     /// Sends what was added.
-    ///
-    /// # Errors
-    /// Those of the socket.
     pub(super) fn send(&mut self) -> Result<()> {
         self.receiving.get_mut().write_all(&self.out)?;
         self.out.clear();
@@ -72,9 +66,6 @@ impl Connection {
     }
 
     /// Sends a command at once and waits for its reply.
-    ///
-    /// # Errors
-    /// Those of the socket, and an error reply.
     pub(super) fn ask(&mut self, words: &[&str]) -> Result<Answer> {
         encode(words, &mut self.out);
         self.send()?;
@@ -82,9 +73,6 @@ impl Connection {
     }
 
     /// Keys that the server holds.
-    ///
-    /// # Errors
-    /// As for [`Connection::ask`].
     pub(super) fn keys(&mut self) -> Result<u64> {
         match self.ask(&["DBSIZE"])? {
             Answer::Integer(keys) => Ok(keys),
@@ -93,9 +81,6 @@ impl Connection {
     }
 
     /// Waits for the next reply.
-    ///
-    /// # Errors
-    /// Those of the socket, and an error reply.
     pub(super) fn answer(&mut self) -> Result<Answer> {
         self.line.clear();
         self.receiving.read_until(b'\n', &mut self.line)?;
@@ -134,9 +119,6 @@ fn key(id: u64) -> Vec<u8> {
 }
 
 /// A field of `INFO memory`.
-///
-/// # Errors
-/// When there is none of this name.
 pub(super) fn memory_figure(address: SocketAddr, name: &str) -> Result<u64> {
     RespClient::connect(address, REPLY_TIMEOUT)?.figure("memory", name)
 }

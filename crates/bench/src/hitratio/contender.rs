@@ -32,9 +32,6 @@ impl<'a> Contender<'a> {
     }
 
     /// Replays a trace in a cache of the row's size.
-    ///
-    /// # Errors
-    /// When the server does not start or refuses anything.
     pub(super) fn measure(&self, row: &Row, requests: &[Request]) -> Result<Found> {
         match row.unit {
             Unit::Objects => self.by_objects(row.size, requests),

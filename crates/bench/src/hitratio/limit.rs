@@ -43,9 +43,6 @@ impl Limit {
     }
 
     /// Measures the memory of `wanted` keys of one value size in a throwaway server without a limit.
-    ///
-    /// # Errors
-    /// When the server refuses anything.
     pub(super) fn measured(
         server: &Running,
         target: &Target,
@@ -74,9 +71,6 @@ impl Limit {
     }
 
     /// Sets the limit on the server and waits until it takes effect.
-    ///
-    /// # Errors
-    /// When it refuses.
     pub(super) fn apply(&self, connection: &mut Connection) -> Result<()> {
         match connection.ask(&["CONFIG", "SET", "maxmemory", &self.bytes.to_string()])? {
             Answer::Done => {
@@ -88,9 +82,6 @@ impl Limit {
     }
 
     /// Corrects the limit, given the keys `held` and `stored` so far. Returns whether the cache is full.
-    ///
-    /// # Errors
-    /// When the server refuses the limit.
     pub(super) fn correct(&mut self, connection: &mut Connection, held: u64, stored: u64) -> Result<bool> {
         let evicted = stored.saturating_sub(held);
         if evicted == 0 && held < self.wanted {
@@ -122,9 +113,6 @@ pub(super) fn value_bytes(keys: u64, requests: usize) -> usize {
 }
 
 /// Memory that a server counts against its limit: Redis all of it, HyperCache what came after its start.
-///
-/// # Errors
-/// When the server does not report it.
 pub(super) fn counted(server: &Running, target: &Target) -> Result<u64> {
     let used = memory_figure(server.address, "used_memory")?;
     let startup =

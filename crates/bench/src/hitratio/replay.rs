@@ -32,9 +32,6 @@ pub(super) struct Found {
 }
 
 /// Replays a trace whose values all have the size `value_bytes`, or those of the trace if there is none.
-///
-/// # Errors
-/// When the server refuses anything.
 pub(super) fn replay(
     connection: &mut Connection,
     requests: &[Request],

@@ -19,9 +19,6 @@ pub(super) struct Request {
 }
 
 /// All requests of a trace.
-///
-/// # Errors
-/// When the file is missing or damaged.
 pub(super) fn read(path: &Path) -> Result<Vec<Request>> {
     let file = File::open(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let mut decoder = ruzstd::decoding::StreamingDecoder::new(BufReader::new(file))

@@ -123,9 +123,6 @@ fn scale(settings: &Settings) -> u64 {
 }
 
 /// Resident memory per element of each shape.
-///
-/// # Errors
-/// When a server does not start or misbehaves.
 pub(super) fn memory(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     if !settings.wants(COLLECTIONS) {
         return Ok(());
@@ -209,9 +206,6 @@ fn expect_added(reply: &Reply, target: &Target) -> Result<()> {
 
 /// Latency while each large collection is created, partly read, expired, recreated and deleted: for the
 /// client that does it, and for another that reads a different key.
-///
-/// # Errors
-/// As for [`memory`].
 pub(super) fn big_values(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     if !settings.wants(BIG_VALUES) {
         return Ok(());

@@ -35,9 +35,6 @@ struct Growth {
 /// and a delay counts only if it recurs at about the same key count: a shared machine stalls occasionally,
 /// but hardly ever at the same point. The overall maximum and the number of slow batches are shown too, also
 /// for a server that does nothing.
-///
-/// # Errors
-/// When a server does not start, or loses a key.
 pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     if !settings.wants(GROWTH) {
         return Ok(());

@@ -41,9 +41,6 @@ pub(super) fn settle(settings: &Settings) -> Duration {
 }
 
 /// Resident memory per key beyond the bytes of key and value.
-///
-/// # Errors
-/// When a server does not start or misbehaves.
 pub(super) fn per_key(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     if !settings.wants(MEMORY) {
         return Ok(());

@@ -23,9 +23,6 @@ const POLL: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Rounds of both, and the ratio of their medians.
-///
-/// # Errors
-/// When a server does not start or misbehaves.
 pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     let valkey = targets.iter().find(|target| target.name == VALKEY);
     let (true, Some(ours), Some(valkey)) = (settings.wants(MOVING), main_target(targets), valkey) else {

@@ -19,9 +19,6 @@ const NODES: usize = 3;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// CPU per operation of two server threads against one, on the same two processors as the load.
-///
-/// # Errors
-/// When a server does not start or misbehaves.
 pub(super) fn second_thread(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     let Some(target) = main_target(targets).filter(|_| settings.wants(SECOND_THREAD)) else { return Ok(()) };
     let keys = settings.keys(KEYS);
@@ -64,9 +61,6 @@ pub(super) fn second_thread(settings: &Settings, targets: &[Target], results: &m
 }
 
 /// Replicated SETs: ours through one node of three, Valkey's with WAIT after every pipeline.
-///
-/// # Errors
-/// As for [`second_thread`].
 pub(super) fn replicated(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     let valkey = targets.iter().find(|target| target.name == VALKEY);
     let Some(valkey) = valkey.filter(|_| settings.wants(REPLICATED)) else { return Ok(()) };

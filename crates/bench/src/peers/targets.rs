@@ -7,9 +7,6 @@ use harness::servers::{MEMCACHED, REDIS, Running, SERVER_PROCESSOR, Target};
 use std::process::Command;
 
 /// All servers that can be run here, ours first; what cannot is noted.
-///
-/// # Errors
-/// When there is no HyperCache or no Valkey to compare it with.
 pub(super) fn targets(settings: &Settings, results: &mut Results) -> Result<Vec<Target>> {
     let mut targets = ours(settings, results)?;
     if settings.compares("valkey") {

@@ -27,9 +27,6 @@ struct Filled<'a> {
 }
 
 /// All rounds of all closed-loop workloads that were asked for, and of latency at a rate.
-///
-/// # Errors
-/// When a server does not start or misbehaves.
 pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     for (index, dataset) in DATASETS.iter().enumerate() {
         let chosen: Vec<&Workload> =

@@ -202,9 +202,6 @@ impl Mirror {
 }
 
 /// The map as far as the log on `disk` has it, committed or not; an empty one if there is no log.
-///
-/// # Errors
-/// If the disk cannot be read.
 pub fn last_map(disk: &dyn LogDisk) -> Result<ClusterMap, StartError> {
     Ok(Mirror::read(disk)?.newest().map)
 }

@@ -46,9 +46,6 @@ impl Scripts {
     }
 
     /// Caches a script that every node has.
-    ///
-    /// # Errors
-    /// As [`Scripts::add`].
     pub(crate) fn load(&mut self, body: &[u8]) -> Result<Script, ScriptError> {
         let script = self.add(body)?;
         self.loaded.insert(*script.sha());

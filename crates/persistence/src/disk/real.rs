@@ -41,9 +41,6 @@ impl RealDisk {
     }
 
     /// Opens `dir` read-only and without the lock. A log that is being written may end mid-frame.
-    ///
-    /// # Errors
-    /// Any I/O error.
     pub fn open_to_read(dir: &Path) -> io::Result<RealDisk> {
         Ok(RealDisk { dir: dir.to_owned(), handle: File::open(dir)?, lock: None })
     }
@@ -58,9 +55,6 @@ impl RealDisk {
 }
 
 /// Creates `dir` and any missing parents, each durably and accessible only to this process's user.
-///
-/// # Errors
-/// Any I/O error.
 pub fn make_directory(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());

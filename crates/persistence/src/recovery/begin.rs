@@ -109,9 +109,6 @@ impl Plan {
 
 /// Removes unneeded files left by an earlier process, such as an unfinished snapshot: for a disk too full to
 /// begin anything else. Returns the number removed. No log may be open on `disk`.
-///
-/// # Errors
-/// If the manifest cannot be read, or a disk operation fails.
 pub fn make_room(disk: &dyn Disk) -> Result<usize, RecoveryError> {
     let Some(manifest) = Manifest::read(disk)? else { return Ok(0) };
     // As in `Plan::begin`: the manifest must be durable before files are removed.

@@ -139,9 +139,6 @@ impl Plan {
     /// Feeds the valid part of each refused partition to `sink`, from its newest beginning up to the damage,
     /// so data removed or replaced after that reappears. Changes nothing in the directory. Partitions with
     /// nothing before the damage are omitted from the result.
-    ///
-    /// # Errors
-    /// If the disk cannot be read.
     pub fn salvage(&self, sink: &mut dyn RecoverySink) -> Result<Vec<Recovered>, RecoveryError> {
         let mut active = ByPartition::default();
         for partition in self.refused.keys() {

@@ -79,9 +79,6 @@ impl Model {
 
     /// Recovers what `plan` offers, as if `threads` did it one after the other. Partitions with damage are
     /// left out and returned beside.
-    ///
-    /// # Errors
-    /// What [`Plan::replay`] says.
     pub fn recover(plan: &Plan, threads: u16) -> Result<(Model, Vec<Recovered>), RecoveryError> {
         let mut model = Model::default();
         let mut damaged = Vec::new();

@@ -56,9 +56,6 @@ struct Writing {
 
 impl Work {
     /// Recovers what is on `disk` and opens the log after it.
-    ///
-    /// # Errors
-    /// When a disk operation fails.
     pub fn start(disk: &SimDisk, seed: u64) -> Result<Work, crate::RecoveryError> {
         let plan = Plan::read(Arc::new(disk.clone()), Arc::new(Progress::default()))?;
         let (model, damaged) = Model::recover(&plan, 1)?;
@@ -91,9 +88,6 @@ impl Work {
     }
 
     /// Does `steps` random steps.
-    ///
-    /// # Errors
-    /// Once the log has failed.
     pub fn run(&mut self, steps: usize) -> Result<(), Failure> {
         for _ in 0..steps {
             let result = self.step();
@@ -104,9 +98,6 @@ impl Work {
     }
 
     /// Closes the log in order.
-    ///
-    /// # Errors
-    /// Once the log has failed.
     pub fn close(&mut self) -> Result<(), Failure> {
         let Some(mut log) = self.log.take() else { return Ok(()) };
         log.flusher.close()?;
@@ -116,9 +107,6 @@ impl Work {
     }
 
     /// Makes everything appended durable, and leaves no mark of it.
-    ///
-    /// # Errors
-    /// Once the log has failed.
     pub fn flush(&mut self) -> Result<(), Failure> {
         self.write()?;
         self.flusher()?.sync()?;

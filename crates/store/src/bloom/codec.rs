@@ -71,9 +71,6 @@ impl BloomFilter {
     }
 
     /// The empty filter with this header.
-    ///
-    /// # Errors
-    /// When the bytes are not exactly the header of an empty filter.
     pub(crate) fn decode_empty(bytes: &[u8]) -> Result<BloomFilter, FilterDecodeError> {
         let (header, rest) = Header::read(bytes)?;
         if !rest.is_empty() {
@@ -86,9 +83,6 @@ impl BloomFilter {
     }
 
     /// Lengths of the header and of the whole encoded filter.
-    ///
-    /// # Errors
-    /// When the bytes do not begin with a header.
     pub(crate) fn encoded_lens(bytes: &[u8]) -> Result<(usize, usize), FilterDecodeError> {
         let (header, _) = Header::read(bytes)?;
         Ok((HEADER_BYTES, HEADER_BYTES + header.data_len()))

@@ -68,9 +68,6 @@ impl CuckooFilter {
     }
 
     /// The empty filter with this header.
-    ///
-    /// # Errors
-    /// When the bytes are not exactly the header of an empty filter.
     pub(crate) fn decode_empty(bytes: &[u8]) -> Result<CuckooFilter, FilterDecodeError> {
         let (header, rest) = Header::read(bytes)?;
         if !rest.is_empty() {
@@ -83,9 +80,6 @@ impl CuckooFilter {
     }
 
     /// Lengths of the header and of the whole encoded filter.
-    ///
-    /// # Errors
-    /// When the bytes do not begin with a header.
     pub(crate) fn encoded_lens(bytes: &[u8]) -> Result<(usize, usize), FilterDecodeError> {
         let (header, rest) = Header::read(bytes)?;
         let header_len = bytes.len() - rest.len();

@@ -51,9 +51,6 @@ impl std::error::Error for CuckooConfigError {}
 impl CuckooConfig {
     /// A filter that holds `capacity` items and then answers at most `false_positive_rate` (0.0 to 1.0) of
     /// look-ups of absent items wrongly. It does not grow unless [`CuckooConfig::with_expansion`] says so.
-    ///
-    /// # Errors
-    /// When the capacity or the rate is out of range.
     pub fn new(capacity: u64, false_positive_rate: f64) -> Result<CuckooConfig, CuckooConfigError> {
         if !(false_positive_rate > 0.0 && false_positive_rate < 1.0) {
             return Err(CuckooConfigError::FalsePositiveRate);
@@ -65,9 +62,6 @@ impl CuckooConfig {
     }
 
     /// A filter for `capacity` items with fingerprints of `fingerprint_bits` bits.
-    ///
-    /// # Errors
-    /// When the capacity or the width is out of range.
     pub fn with_bits(capacity: u64, fingerprint_bits: u32) -> Result<CuckooConfig, CuckooConfigError> {
         if !(FINGERPRINT_BITS_MIN..=FINGERPRINT_BITS_MAX).contains(&fingerprint_bits) {
             return Err(CuckooConfigError::FingerprintBits);

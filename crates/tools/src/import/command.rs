@@ -79,9 +79,6 @@ pub enum Failure {
 }
 
 /// Runs the import. Returns the report, and whether everything was imported.
-///
-/// # Errors
-/// When the import cannot start or is aborted.
 pub fn run(matches: &ArgMatches) -> Result<(String, bool), Failure> {
     let options = options(matches).map_err(|error| Failure::Usage(format!("{error:#}")))?;
     let Outcome { text, is_complete } =

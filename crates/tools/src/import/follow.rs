@@ -96,9 +96,6 @@ impl<'a> Follower<'a> {
     }
 
     /// Replicates until `stop` is set and all writes made by then are applied.
-    ///
-    /// # Errors
-    /// When a connection is lost, or `stop` is set before the target has caught up.
     pub(super) fn run(&mut self, stop: &Arc<AtomicBool>, on_caught_up: &mut dyn FnMut()) -> Result<u64> {
         let mut progress = Progress::begin();
         let mut end = None;

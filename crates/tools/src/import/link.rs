@@ -119,18 +119,12 @@ impl Link {
     }
 
     /// Sends encoded commands, or a part of one.
-    ///
-    /// # Errors
-    /// When the connection is lost.
     pub(super) fn send(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
         let sent = self.stream.write_all(bytes).and_then(|()| self.stream.flush());
         sent.map_err(|error| self.lost(error))
     }
 
     /// The next reply, decoded.
-    ///
-    /// # Errors
-    /// When the connection is lost.
     pub(super) fn reply(&mut self) -> Result<Value, LinkError> {
         let frame = self.frame()?;
         let decoded = protocol::decode(frame);
@@ -141,9 +135,6 @@ impl Link {
     }
 
     /// The next reply or command as raw bytes. Waits for it.
-    ///
-    /// # Errors
-    /// When the connection is lost.
     pub(super) fn frame(&mut self) -> Result<&[u8], LinkError> {
         while !self.has_frame()? {
             self.fill().map_err(|error| self.lost(error))?;
@@ -152,9 +143,6 @@ impl Link {
     }
 
     /// The next frame, if it is already buffered.
-    ///
-    /// # Errors
-    /// When the buffered bytes are not valid RESP.
     pub(super) fn buffered_frame(&mut self) -> Result<Option<&[u8]>, LinkError> {
         Ok(self.has_frame()?.then(|| self.current_frame()))
     }
@@ -177,9 +165,6 @@ impl Link {
     }
 
     /// Waits for more input, up to the configured timeout.
-    ///
-    /// # Errors
-    /// When the connection is lost.
     pub(super) fn wait(&mut self) -> Result<bool, LinkError> {
         match self.fill() {
             Ok(()) => Ok(true),
@@ -189,9 +174,6 @@ impl Link {
     }
 
     /// Sets how long [`Link::wait`] waits.
-    ///
-    /// # Errors
-    /// When the connection is lost.
     pub(super) fn set_read_timeout(&mut self, timeout: Duration) -> Result<(), LinkError> {
         self.stream.socket().set_read_timeout(Some(timeout)).map_err(|error| self.lost(error))
     }

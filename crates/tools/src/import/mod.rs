@@ -81,9 +81,6 @@ struct Outcome {
 }
 
 /// Runs an import.
-///
-/// # Errors
-/// When the import cannot start or finish.
 fn run(options: &Options) -> Result<Outcome> {
     let mut target = Target::connect(&options.target, options.connections)?;
     if options.existing == Existing::Refuse && target.keys_before > 0 {

@@ -80,9 +80,6 @@ impl Primary {
     }
 
     /// Acknowledges all commands up to this offset.
-    ///
-    /// # Errors
-    /// When the connection is lost.
     pub(super) fn acknowledge(&mut self, offset: u64) -> Result<()> {
         let mut command = Vec::new();
         protocol::encode_command(&mut command, &["REPLCONF", "ACK", &offset.to_string()]);
@@ -91,9 +88,6 @@ impl Primary {
 }
 
 /// A primary's current replication offset.
-///
-/// # Errors
-/// When the connection is lost, or INFO lacks the offset.
 pub(super) fn offset_of(link: &mut Link) -> Result<u64> {
     let answer = link.ask(&["INFO", "replication"])?;
     let text = String::from_utf8_lossy(answer.as_bytes().unwrap_or_default());

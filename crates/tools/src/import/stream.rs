@@ -57,9 +57,6 @@ pub(super) enum Stream {
 
 impl Stream {
     /// TLS over a connection to this host. The handshake comes with the first bytes.
-    ///
-    /// # Errors
-    /// When a file cannot be used.
     pub(super) fn over_tls(stream: TcpStream, host: &str, trust: &Trust) -> Result<Stream> {
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(host)?;

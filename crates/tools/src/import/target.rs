@@ -118,17 +118,11 @@ impl TargetConnection {
     }
 
     /// Sends the batch.
-    ///
-    /// # Errors
-    /// When the connection is lost.
     pub(super) fn send(&mut self) -> Result<()> {
         Ok(self.link.send(&self.batch)?)
     }
 
     /// Waits for all replies to the sent batch and returns the errors. The batch is empty afterwards.
-    ///
-    /// # Errors
-    /// When the connection is lost.
     pub(super) fn collect(&mut self) -> Result<Vec<Failed>> {
         let (mut failed, mut rest, mut passed) = (Vec::new(), self.batch.as_slice(), 0);
         for nth in 0..self.commands {
@@ -218,9 +212,6 @@ impl Target {
     }
 
     /// Deletes all keys of all databases.
-    ///
-    /// # Errors
-    /// When the server refuses.
     pub(super) fn flush(&mut self) -> Result<()> {
         self.ask(&[b"FLUSHALL"]).map(drop)
     }
@@ -255,9 +246,6 @@ impl Target {
     }
 
     /// Writes a key with an encoded value, replacing any existing one. A `deadline` of 0 means no expiry.
-    ///
-    /// # Errors
-    /// When the connection is lost, or the server would reject every other key too.
     pub(super) fn restore(
         &mut self,
         db: usize,
@@ -326,9 +314,6 @@ impl Target {
     }
 
     /// Waits until everything sent is applied.
-    ///
-    /// # Errors
-    /// As for [`Target::restore`].
     pub(super) fn finish(&mut self) -> Result<()> {
         for _ in 0..self.connections.len() {
             self.next_connection()?;
@@ -343,9 +328,6 @@ fn command_len(commands: &[u8]) -> usize {
 }
 
 /// The number of keys in each database.
-///
-/// # Errors
-/// When the connection is lost or the server refuses.
 pub(super) fn sizes(link: &mut Link) -> Result<Vec<u64>> {
     let mut sizes = Vec::new();
     // The first database that is not there answers with an error.

@@ -102,9 +102,6 @@ impl RestoreScan {
     }
 
     /// Processes the next batch of keys; true when all are done.
-    ///
-    /// # Errors
-    /// When the connection is lost or the server refuses.
     pub(super) fn step(&mut self) -> Result<bool> {
         if self.db == self.databases {
             return Ok(true);
@@ -125,9 +122,6 @@ impl RestoreScan {
     }
 
     /// Restores the expiry time of a key that is about to be renamed or moved, so the scan might miss it.
-    ///
-    /// # Errors
-    /// As for [`RestoreScan::step`].
     pub(super) fn correct_one(&mut self, db: usize, key: &[u8]) -> Result<()> {
         self.link.ask(&["SELECT", &db.to_string()])?;
         self.correct(&[key])

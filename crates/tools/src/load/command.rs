@@ -86,9 +86,6 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs what the command line asks for: the report, and whether there were no errors.
-///
-/// # Errors
-/// As for [`super::run`].
 pub fn run(matches: &ArgMatches) -> Result<(String, bool), String> {
     let report = super::run(&options(matches))?;
     let format = if word(matches, "output") == "json" { Format::Json } else { Format::Text };

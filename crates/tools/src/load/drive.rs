@@ -42,9 +42,6 @@ pub(super) struct Driver<'a> {
 
 impl<'a> Driver<'a> {
     /// A thread that uses duplicates of `streams`, so that they outlive this phase.
-    ///
-    /// # Errors
-    /// When the system has no more descriptors.
     pub(super) fn new(
         plan: &'a Plan<'a>,
         thread: usize,
@@ -58,9 +55,6 @@ impl<'a> Driver<'a> {
     }
 
     /// Sends and receives until the limit, then waits for what is in flight.
-    ///
-    /// # Errors
-    /// When a connection closes, a reply is malformed, or the server stalls.
     pub(super) fn run(self) -> Result<Tally> {
         // The ring belongs to the thread that makes it, so it is made here.
         let ring = match self.backend {

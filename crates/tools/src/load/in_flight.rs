@@ -135,9 +135,6 @@ impl<'a> InFlight<'a> {
     }
 
     /// Processes the bytes that arrived on a connection at `now`.
-    ///
-    /// # Errors
-    /// When they are not valid replies to the requests.
     pub(super) fn receive(&mut self, index: usize, bytes: &[u8], now: Mono) -> Result<(), WireError> {
         let counts = self.connections[index].scanner.feed(bytes).map_err(WireError::Protocol)?;
         self.tally.bytes_received += bytes.len() as u64;

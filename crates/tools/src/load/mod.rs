@@ -139,9 +139,6 @@ pub struct Options {
 }
 
 /// Runs the benchmark.
-///
-/// # Errors
-/// When the server is unreachable, disconnects, uses another protocol, or stalls.
 pub fn run(options: &Options) -> Result<Report, String> {
     measure(options).map_err(|error| format!("{error:#}"))
 }

@@ -14,21 +14,12 @@ use stdx::Clock;
 /// Does the I/O of the connections, which are identified by their index in `InFlight`.
 pub(super) trait Wire {
     /// Sends what a connection has to send, at the latest with the next wait.
-    ///
-    /// # Errors
-    /// When the connection is broken.
     fn send(&mut self, index: usize, in_flight: &mut InFlight<'_>) -> Result<(), WireError>;
 
     /// Submits what `send` has queued.
-    ///
-    /// # Errors
-    /// When the kernel refuses.
     fn push(&mut self) -> Result<(), WireError>;
 
     /// Waits up to `patience` for replies and records them.
-    ///
-    /// # Errors
-    /// When a connection breaks or a reply is malformed.
     fn wait(
         &mut self,
         patience: Duration,

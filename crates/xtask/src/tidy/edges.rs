@@ -86,9 +86,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const TOP: &[&str] = &["hypercache", "sim", "acceptance", "bench", "xtask"];
 
 /// Checks every crate's manifest and the opening of its root file.
-///
-/// # Errors
-/// When a manifest cannot be read.
 pub(crate) fn check(root: &Path) -> Result<Vec<String>> {
     let mut findings = Vec::new();
     let crates = root.join("crates");

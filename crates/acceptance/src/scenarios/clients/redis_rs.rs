@@ -10,9 +10,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const KEYS: usize = 300;
 
 /// Runs all checks; returns how many there were.
-///
-/// # Errors
-/// The first check that does not hold, or the library's error.
 pub(super) fn check(node: &NodeAddress, beside: &NodeAddress) -> Result<usize> {
     let mut checks = Checks { passed: 0 };
     plain(&mut checks, node, beside)?;

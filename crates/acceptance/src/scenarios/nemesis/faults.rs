@@ -119,9 +119,6 @@ impl Trouble {
     }
 
     /// Starts the fault, except for packet loss.
-    ///
-    /// # Errors
-    /// Those of the operating system.
     pub(crate) fn begin(&self, cluster: &mut Cluster, network: &Network) -> Result<()> {
         if self.fault == Fault::KillBesideBusy {
             keep_busy(&cluster.nodes[self.other])?;
@@ -141,9 +138,6 @@ impl Trouble {
     }
 
     /// Ends the fault, except for packet loss.
-    ///
-    /// # Errors
-    /// Those of the operating system.
     pub(crate) fn end(&self, cluster: &mut Cluster, network: &Network) -> Result<()> {
         if self.fault == Fault::Wipe {
             cluster.wipe(self.victim)?;

@@ -151,9 +151,6 @@ impl<R: BufRead> RdbReader<R> {
     }
 
     /// The next key or library. Must not be called after the end.
-    ///
-    /// # Errors
-    /// When the file is damaged or the source fails.
     pub fn next_record(&mut self) -> Result<Record<'_>, RdbError> {
         self.input.begin();
         if self.version.is_none() {

@@ -99,9 +99,6 @@ pub(crate) struct Suspended {
 
 impl Suspended {
     /// One that begins with the first [`Suspended::resume`].
-    ///
-    /// # Errors
-    /// When there is no memory for a stack.
     pub(crate) fn new(
         prepared: Prepared<'_>,
         libraries: Arc<Libraries>,
