@@ -46,7 +46,7 @@ use self::peer::relay::NextHop;
 use self::peer::requests::DeferredRoutes;
 use self::peer::{PeerLinks, Sender};
 use self::queues::Queues;
-use self::route::dispatch::{Meta, Outcome, Routes, refuse};
+use self::route::dispatch::{Invocation, Meta, Outcome, Routes, refuse};
 use self::route::scripts::{ScriptRuns, may_write};
 use self::route::stale_reads::only_reads;
 use self::route::{DeferredCommands, LocalRunner};

@@ -24,7 +24,7 @@ use crate::shared::Destination;
 use crate::transaction::plan::parts_by_primary;
 use crate::wire::frame::Argv;
 use crate::wire::{Request, Scope};
-use crate::worker::{Clients, Env, Meta, Outcome, Queues, Routes, Worker, meta_of};
+use crate::worker::{Clients, Env, Invocation, Meta, Outcome, Queues, Routes, Worker, meta_of};
 use commands::table::{Blocking, Wait};
 use commands::{Args, Command};
 use protocol::{Reply, Value};
@@ -111,19 +111,17 @@ impl Worker {
     /// Runs a blocking command. `None` if it cannot run now.
     pub(super) fn attempt_blocking(
         &mut self,
-        command: &'static Command,
+        call: &Invocation<'_>,
         blocking: &'static Blocking,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
+        let Invocation { command, args, meta, .. } = *call;
         let until = match (blocking.wait)(args) {
             Err(text) => {
                 Reply::new(out, meta.version).error(&text);
                 return Some(Outcome::Ready);
             }
-            Ok(Wait::No) => return self.attempt_routed(command, args, meta, reply_to, out),
+            Ok(Wait::No) => return self.attempt_routed(call, out),
             Ok(Wait::For(time)) => Some(self.env.now + time),
             Ok(Wait::Forever) => None,
         };
@@ -134,7 +132,7 @@ impl Worker {
                 let mark = out.len();
                 let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
                 let meta = Meta { scope: Scope::Attempt, ..*meta };
-                match self.local().run_one_step(command, args, &meta, &routes, reply_to, out) {
+                match self.local().run_one_step(&Invocation { meta: &meta, ..*call }, &routes, out) {
                     Ok(outcome) if out.len() > mark => return Some(outcome),
                     Ok(_) | Err(Refusal::Locked(_) | Refusal::NeedsTransaction) => {}
                     Err(_) => return None,
@@ -142,19 +140,12 @@ impl Worker {
             }
             Destination::Here | Destination::There(_) | Destination::Split => {}
         }
-        Some(self.block(command, blocking, args, meta, until, reply_to))
+        Some(self.block(call, blocking, until))
     }
 
     /// Blocks the client and starts the first round; `until` is its timeout.
-    fn block(
-        &mut self,
-        command: &'static Command,
-        blocking: &'static Blocking,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        until: Option<Mono>,
-        reply_to: ReplyTo,
-    ) -> Outcome {
+    fn block(&mut self, call: &Invocation<'_>, blocking: &'static Blocking, until: Option<Mono>) -> Outcome {
+        let Invocation { command, args, reply_to, .. } = *call;
         let blocked = Blocked {
             command,
             blocking,
@@ -218,7 +209,7 @@ impl Worker {
                 .error("ERR the command cannot be run on a part of its keys");
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out)));
         };
-        match self.submit(command, Args::new(&list), &meta, reply_to, &mut out) {
+        match self.submit(&Invocation { command, args: Args::new(&list), meta: &meta, reply_to }, &mut out) {
             Outcome::Ready => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
             Outcome::Gated(gates) => self.blocking.gate_blocked(&self.env, &mut self.queues, key, out, gates),
             Outcome::Elsewhere | Outcome::Deferred => {}

@@ -19,7 +19,7 @@ use crate::transaction::Watched;
 use crate::transaction::multi::{command_header, encode_watches, split_array};
 use crate::wire::frame::Argv;
 use crate::wire::{Request, Scope};
-use crate::worker::{Env, Hints, Meta, Outcome, PeerLinks, Queued, Worker, meta_of};
+use crate::worker::{Env, Hints, Invocation, Meta, Outcome, PeerLinks, Queued, Worker, meta_of};
 use commands::acl::{LogContext, check_command};
 use commands::session::ReplyMode;
 use commands::table::lookup;
@@ -216,7 +216,8 @@ impl Worker {
         };
         let (mut out, mark, direct) = Self::room_for_reply(connection);
         let command = lookup(b"exec").expect("EXEC is in the table");
-        let outcome = self.submit(command, Args::new(&words), &meta, reply_to, &mut out);
+        let outcome =
+            self.submit(&Invocation { command, args: Args::new(&words), meta: &meta, reply_to }, &mut out);
         if outcome == Outcome::Elsewhere {
             connection.note_sent(self.peers.path_to(&self.env, partitions), has_scripts);
         }
@@ -265,10 +266,8 @@ impl Worker {
             let (meta, hints, mut out) =
                 (meta_of(&request, self.env.deadline()), Hints { libraries, refusal: None }, Vec::new());
             if self.transaction_runner().begin_transaction(
-                (command, Args::new(&words)),
-                &meta,
+                &Invocation { command, args: Args::new(&words), meta: &meta, reply_to: part },
                 hints,
-                part,
                 &mut out,
             ) == Outcome::Ready
             {

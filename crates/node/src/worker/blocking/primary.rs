@@ -4,7 +4,7 @@ use crate::base::{ReplyTo, wakes};
 use crate::partition::Refusal;
 use crate::partition::blocked_clients::Client;
 use crate::wire::Route;
-use crate::worker::{LocalRunner, Meta, Outcome};
+use crate::worker::{Invocation, LocalRunner, Meta, Outcome};
 use commands::table::Blocking;
 use commands::{Args, Command};
 use std::sync::atomic::Ordering;
@@ -13,13 +13,11 @@ impl LocalRunner<'_> {
     /// Registers a blocked client whose await came over a link; replies as soon as there may be data.
     pub(crate) fn run_await(
         &mut self,
-        command: &'static Command,
+        call: &Invocation<'_>,
         blocking: &'static Blocking,
-        args: Args<'_>,
-        meta: &Meta<'_>,
         routes: &[Route],
-        reply_to: ReplyTo,
     ) -> Result<Outcome, Refusal> {
+        let Invocation { command, args, meta, reply_to } = *call;
         let Some((since, own)) = split_last(args) else { return Ok(Outcome::Ready) };
         let client = Client::new(blocking, Args::new(own), since, reply_to);
         let is_ready = self.executor(meta, reply_to, |executor| {
@@ -29,14 +27,8 @@ impl LocalRunner<'_> {
     }
 
     /// Cancels an await, given its request id.
-    pub(crate) fn run_cancel(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        routes: &[Route],
-        reply_to: ReplyTo,
-    ) -> Result<Outcome, Refusal> {
+    pub(crate) fn run_cancel(&mut self, call: &Invocation<'_>, routes: &[Route]) -> Result<Outcome, Refusal> {
+        let Invocation { command, args, meta, reply_to } = *call;
         let Some((id, words)) = split_last(args) else { return Ok(Outcome::Ready) };
         // The command's own arguments are followed by the time the client blocked.
         let own = &words[..words.len().saturating_sub(1).max(1)];

@@ -5,7 +5,7 @@ use super::connection::Connection;
 use crate::base::ReplyTo;
 use crate::shared::Destination;
 use crate::wire::Scope;
-use crate::worker::{Env, LocalRunner, Meta, only_reads};
+use crate::worker::{Env, Invocation, LocalRunner, Meta, only_reads};
 use commands::{Args, Command, Flags};
 use protocol::Reply;
 use stdx::PartitionId;
@@ -17,12 +17,11 @@ impl LocalRunner<'_> {
     /// A running transaction or script is never redirected, nor is a command whose keys span nodes.
     pub(crate) fn answer_in_place(
         &mut self,
+        call: &Invocation<'_>,
         connection: &Connection,
-        (command, args): (&'static Command, Args<'_>),
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> bool {
+        let Invocation { command, args, meta, .. } = *call;
         if !self.env.knows_cluster(connection) || meta.scope != Scope::Keys {
             return false;
         }
@@ -38,10 +37,7 @@ impl LocalRunner<'_> {
             && session.tracking.is_none()
             && connection.in_flight == 0
             && only_reads(command);
-        if reads_copies
-            && destination != Destination::Here
-            && self.read_copies(command, args, meta, &partitions, reply_to, out)
-        {
+        if reads_copies && destination != Destination::Here && self.read_copies(call, &partitions, out) {
             return true;
         }
         let Destination::There(node) = destination else { return false };

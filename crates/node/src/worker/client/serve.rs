@@ -9,7 +9,9 @@ use crate::base::{Counter, KeyLocation, Owner, SlabId};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Scope;
 use crate::worker::fast_path::parsed_batch::{self, Tail};
-use crate::worker::{Env, Meta, Outcome, ParsedBatch, PeerLinks, Queues, Transactions, Worker, multi};
+use crate::worker::{
+    Env, Invocation, Meta, Outcome, ParsedBatch, PeerLinks, Queues, Transactions, Worker, multi,
+};
 use commands::session::{ReplyMode, SessionCtx};
 use commands::table::SessionFn;
 use commands::{Args, Command, Properties, Run, transaction as texts};
@@ -290,11 +292,11 @@ impl Worker {
             locations,
             deadline: self.env.deadline(),
         };
-        let outcome =
-            match self.local().answer_in_place(connection, (command, args), &meta, reply_to, &mut out) {
-                true => Outcome::Ready,
-                false => self.submit(command, args, &meta, reply_to, &mut out),
-            };
+        let call = Invocation { command, args, meta: &meta, reply_to };
+        let outcome = match self.local().answer_in_place(&call, connection, &mut out) {
+            true => Outcome::Ready,
+            false => self.submit(&call, &mut out),
+        };
         if outcome == Outcome::Elsewhere {
             connection.note_sent(
                 self.peers.path_of(&self.env, command, args),

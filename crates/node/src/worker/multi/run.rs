@@ -8,7 +8,7 @@ use crate::partition::Refusal;
 use crate::transaction::decode_transaction;
 use crate::transaction::multi::{WireCommand, WirePlan};
 use crate::wire::Route;
-use crate::worker::{LocalRunner, Meta};
+use crate::worker::{Invocation, LocalRunner, Meta};
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Run};
 use protocol::Reply;
@@ -18,12 +18,11 @@ impl LocalRunner<'_> {
     /// At the primary: checks the watched keys and runs the commands as one.
     pub(crate) fn run_transaction(
         &mut self,
-        args: Args<'_>,
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         routes: &[Route],
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
+        let Invocation { command, args, meta, reply_to } = *call;
         let Some(plan) = decode_transaction(args) else {
             Reply::new(out, meta.version).error("ERR malformed transaction");
             return Ok(Executed::default());

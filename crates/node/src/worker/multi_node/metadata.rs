@@ -8,7 +8,7 @@
 use crate::base::ReplyTo;
 use crate::base::proposal::command_of;
 use crate::shared::{Answered, Mail};
-use crate::worker::{Env, LocalRunner, Meta, Outcome};
+use crate::worker::{Env, Invocation, LocalRunner, Meta, Outcome};
 use commands::Args;
 use commands::agree::Subject;
 use commands::table::PlanFn;
@@ -19,12 +19,11 @@ impl LocalRunner<'_> {
     /// Plans a change and proposes it.
     pub(crate) fn attempt_agreed(
         &mut self,
+        call: &Invocation<'_>,
         plan: PlanFn,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Outcome {
+        let Invocation { args, meta, reply_to, .. } = *call;
         // Read the versions before planning, so that a concurrent change makes the plan stale.
         let versions =
             [Subject::Users, Subject::Libraries].map(|subject| (subject, self.env.version_of(subject)));

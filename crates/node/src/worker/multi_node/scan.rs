@@ -7,7 +7,7 @@ use crate::base::ReplyTo;
 use crate::execute::Executed;
 use crate::partition::{CachedGuard, Refusal};
 use crate::wire::Route;
-use crate::worker::{Env, LocalRunner, Meta};
+use crate::worker::{Env, Invocation, LocalRunner, Meta};
 use commands::Args;
 use commands::generic::scan;
 use protocol::Reply;
@@ -21,12 +21,11 @@ const STEPS_ALONE_MIN: u64 = 4;
 impl LocalRunner<'_> {
     pub(crate) fn run_scan(
         &mut self,
-        args: Args<'_>,
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         routes: &[Route],
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
+        let Invocation { args, meta, reply_to, .. } = *call;
         let partitions = self.env.routing.partitions();
         let request = match scan::parse_scan(args) {
             Ok(request) => request,

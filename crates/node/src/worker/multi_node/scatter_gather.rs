@@ -13,7 +13,7 @@ use crate::worker::multi::ExecPlan;
 use crate::worker::multi_node::metadata::name_of;
 use crate::worker::notify::tracking;
 use crate::worker::transaction::Recovery;
-use crate::worker::{Clients, Env, Meta, MultiNodeOps, Outcome, Routes, Sender, Worker, refuse};
+use crate::worker::{Clients, Env, Invocation, Meta, MultiNodeOps, Outcome, Routes, Sender, Worker, refuse};
 use commands::agree::Subject;
 use commands::generic::scan;
 use commands::top_keys::count_asked;
@@ -66,12 +66,10 @@ impl Worker {
     /// Splits a command by primary, without a transaction: only while some node runs a release without them.
     pub(crate) fn scatter_keys(
         &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         (group, merge): (usize, Merge),
-        reply_to: ReplyTo,
     ) -> Option<Outcome> {
+        let Invocation { command, args, meta, reply_to } = *call;
         let count = self.env.routing.partitions();
         let mut shares: BTreeMap<NodeId, (Argv, Vec<usize>)> = BTreeMap::new();
         for (place, words) in args.tail(1).chunks(group).enumerate() {
@@ -92,34 +90,30 @@ impl Worker {
     /// Splits a command over partitions by primary, unless all of them have the same one.
     pub(crate) fn scatter_partitions(
         &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         merge: Merge,
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
+        let Invocation { command, meta, .. } = *call;
         match self.env.routing.destination(meta.partitions) {
             Destination::Split => {}
             Destination::Here | Destination::There(_) | Destination::Nowhere => {
-                return self.attempt_routed(command, args, meta, reply_to, out);
+                return self.attempt_routed(call, out);
             }
         }
         let shares = self.env.shares_of(meta.partitions)?;
         let kind = Kind::Partitions { merge, writes: command.flags.has(Flags::WRITE) };
-        Some(self.start_shares(command, args, meta, shares, kind, reply_to))
+        Some(self.start_shares(call, shares, kind))
     }
 
     /// Has each primary run a command on its share of the partitions.
     pub(crate) fn start_shares(
         &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         shares: Vec<Vec<PartitionId>>,
         kind: Kind,
-        reply_to: ReplyTo,
     ) -> Outcome {
+        let Invocation { command, args, meta, reply_to } = *call;
         let key = self.multi_node_ops.begin(reply_to, meta.version, kind, shares.len());
         let shares = shares.into_iter().map(|partitions| Request { partitions, ..meta.request(args) });
         self.start_parts(key, command, shares, meta.deadline)
@@ -128,13 +122,11 @@ impl Worker {
     /// Runs a command on every node that is alive; at once if that is only this one.
     pub(crate) fn scatter_nodes(
         &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         merge: Merge,
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Outcome {
+        let Invocation { args, meta, reply_to, .. } = *call;
         let partners = self.env.routing.map.partners_of(self.env.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let meta = Meta { scope: Scope::Node, ..*meta };
@@ -142,7 +134,7 @@ impl Worker {
             self.peers.note_missed_by_absent(&self.env, Scope::Node, args.as_slice());
         }
         if others.is_empty() {
-            return self.run_here(command, args, &meta, &[], reply_to, out).unwrap_or(Outcome::Ready);
+            return self.run_here(&Invocation { meta: &meta, ..*call }, &[], out).unwrap_or(Outcome::Ready);
         }
         let kind = Kind::Nodes {
             others: others.clone(),
@@ -153,7 +145,7 @@ impl Worker {
         };
         let key = self.multi_node_ops.begin(reply_to, meta.version, kind, others.len() + 1);
         let mut own = Vec::new();
-        if self.run_here(command, args, &meta, &[], reply_to, &mut own).is_err() {
+        if self.run_here(&Invocation { meta: &meta, ..*call }, &[], &mut own).is_err() {
             own = TRY_AGAIN.to_vec();
         }
         self.queues
@@ -195,7 +187,8 @@ impl Worker {
         let words: Vec<&[u8]> = request.words.iter().collect();
         let meta = meta_of(&request, deadline);
         let mut out = Vec::new();
-        let outcome = self.submit(command, Args::new(&words), &meta, reply_to, &mut out);
+        let outcome =
+            self.submit(&Invocation { command, args: Args::new(&words), meta: &meta, reply_to }, &mut out);
         match outcome {
             Outcome::Ready => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
             Outcome::Gated(gates) => self.multi_node_ops.gate_part(key, reply_to.slot, out, gates),
@@ -268,14 +261,8 @@ impl Worker {
         self.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
     }
 
-    pub(crate) fn attempt_scan(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
+    pub(crate) fn attempt_scan(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
+        let Invocation { args, meta, reply_to, .. } = *call;
         let request = match scan::parse_scan(args) {
             Ok(request) => request,
             Err(text) => return Some(refuse(&text, meta, out)),
@@ -290,10 +277,7 @@ impl Worker {
             let is_theirs = |id: &PartitionId| self.env.routing.primary(*id) == Some(primary);
             let partitions: Vec<_> = meta.partitions.iter().copied().take_while(is_theirs).collect();
             return self.attempt_routed(
-                command,
-                args,
-                &Meta { partitions: &partitions, ..*meta },
-                reply_to,
+                &Invocation { meta: &Meta { partitions: &partitions, ..*meta }, ..*call },
                 out,
             );
         }
@@ -305,7 +289,7 @@ impl Worker {
         }
         let meta = Meta { scope: Scope::Partitions, partitions: &next, ..*meta };
         if self.env.routing.destination(&next) != Destination::Split {
-            return self.attempt_routed(command, args, &meta, reply_to, out);
+            return self.attempt_routed(&Invocation { meta: &meta, ..*call }, out);
         }
         let shares = self.env.shares_of(&next)?;
         let end = |partitions: &Vec<PartitionId>| partitions.last().copied().unwrap_or_default();
@@ -314,7 +298,7 @@ impl Worker {
             next: scan::cursor_after(end(&next), 0, count),
             partitions: count,
         };
-        Some(self.start_shares(command, args, &meta, shares, Kind::Scan(plan), reply_to))
+        Some(self.start_shares(&Invocation { meta: &meta, ..*call }, shares, Kind::Scan(plan)))
     }
 
     /// A proposal was answered.

@@ -8,7 +8,8 @@ use crate::wire::{Frame, RESPONSE_HEADER_BYTES, RequestRef, Route, Scope, Single
 use crate::worker::fast_path::peer_batch::FRAMES_MAX;
 use crate::worker::peer::links::LinkPeer;
 use crate::worker::{
-    Deferred, DeferredCommands, Env, FrameRun, Meta, Outcome, PeerLinks, PendingReply, Queues, Routes, Worker,
+    Deferred, DeferredCommands, Env, FrameRun, Invocation, Meta, Outcome, PeerLinks, PendingReply, Queues,
+    Routes, Worker,
 };
 use commands::{Args, Command, Flags};
 use protocol::Reply;
@@ -178,7 +179,7 @@ impl Worker {
             return Ok(Outcome::Ready);
         };
         let meta = Meta { scope, db, version, touch, partitions: &[], locations: &[], deadline: started };
-        let outcome = self.run_here(command, args, &meta, routes, reply_to, out)?;
+        let outcome = self.run_here(&Invocation { command, args, meta: &meta, reply_to }, routes, out)?;
         // Running a command on partitions has read the clock at its end, for the lease.
         if self.env.now == started {
             self.env.now = self.env.shared.clock.mono();

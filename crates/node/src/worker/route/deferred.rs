@@ -6,7 +6,8 @@ use crate::wire::{Request, Scope};
 use crate::worker::client::order::Path;
 use crate::worker::peer::rows::find;
 use crate::worker::{
-    Clients, Deferred, DeferredCommands, Env, MultiNodeOps, Outcome, PeerLinks, Queues, Worker, meta_of,
+    Clients, Deferred, DeferredCommands, Env, Invocation, MultiNodeOps, Outcome, PeerLinks, Queues, Worker,
+    meta_of,
 };
 use commands::{Args, Run};
 use protocol::Reply;
@@ -88,7 +89,7 @@ impl Worker {
                     Reply::new(&mut out, request.version).error(&error);
                     Some(Outcome::Ready)
                 }
-                None => self.attempt(command, args, &meta, reply_to, &mut out),
+                None => self.attempt(&Invocation { command, args, meta: &meta, reply_to }, &mut out),
             }
         } else {
             Some(Outcome::Ready)

@@ -36,6 +36,15 @@ pub(crate) struct Meta<'a> {
     pub(crate) deadline: Mono,
 }
 
+/// A command on its way through a worker.
+#[derive(Clone, Copy)]
+pub(crate) struct Invocation<'a> {
+    pub(crate) command: &'static Command,
+    pub(crate) args: Args<'a>,
+    pub(crate) meta: &'a Meta<'a>,
+    pub(crate) reply_to: ReplyTo,
+}
+
 /// What became of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Outcome {
@@ -67,16 +76,10 @@ impl Meta<'_> {
 
 impl Worker {
     /// Runs, forwards or defers a command.
-    pub(crate) fn submit(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Outcome {
+    pub(crate) fn submit(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Outcome {
+        let Invocation { args, meta, reply_to, .. } = *call;
         let mark = out.len();
-        if let Some(outcome) = self.attempt(command, args, meta, reply_to, out) {
+        if let Some(outcome) = self.attempt(call, out) {
             return outcome;
         }
         out.truncate(mark);
@@ -94,16 +97,10 @@ impl Worker {
 
     /// One attempt; `None` if the command cannot run now and nothing has happened.
     // long function: one arm for each way that a command can go.
-    pub(crate) fn attempt(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
+    pub(crate) fn attempt(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
+        let Invocation { command, args, meta, reply_to } = *call;
         if self.env.shared.is_cut_off()
-            && let Some(outcome) = self.attempt_copies(command, args, meta, reply_to, out)
+            && let Some(outcome) = self.attempt_copies(call, out)
         {
             return Some(outcome);
         }
@@ -118,44 +115,33 @@ impl Worker {
                     }
                     if self.env.needs_transaction(&partitions, merge) {
                         return Some(self.transaction_runner().begin_transaction(
-                            (command, args),
-                            meta,
+                            call,
                             Hints::default(),
-                            reply_to,
                             out,
                         ));
                     }
                     let meta = Meta { scope: Scope::Partitions, partitions: &partitions, ..*meta };
-                    self.scatter_partitions(command, args, &meta, merge, reply_to, out)
+                    self.scatter_partitions(&Invocation { meta: &meta, ..*call }, merge, out)
                 }
                 Err(text) => Some(refuse(&text, meta, out)),
             },
             // A share that returned unexecuted: its partitions may have different primaries by now.
-            (Scope::Partitions, Run::Partitions { merge, .. }) => {
-                self.scatter_partitions(command, args, meta, merge, reply_to, out)
-            }
-            (Scope::Keys | Scope::Partitions, Run::Scan) => {
-                self.attempt_scan(command, args, meta, reply_to, out)
-            }
-            (Scope::Keys, Run::Blocking(blocking)) => {
-                self.attempt_blocking(command, blocking, args, meta, reply_to, out)
-            }
+            (Scope::Partitions, Run::Partitions { merge, .. }) => self.scatter_partitions(call, merge, out),
+            (Scope::Keys | Scope::Partitions, Run::Scan) => self.attempt_scan(call, out),
+            (Scope::Keys, Run::Blocking(blocking)) => self.attempt_blocking(call, blocking, out),
             (
                 Scope::Keys | Scope::Limited | Scope::LongRunning | Scope::LongRunningLimited,
                 Run::Script(scripted),
-            ) => self.attempt_script(command, scripted, args, meta, reply_to, out),
+            ) => self.attempt_script(call, scripted, out),
             // A cluster-aware client asks every node itself.
             (Scope::Keys, Run::Nodes { .. })
                 if self.env.limits.redirects && command.has(Properties::PUBSUB_SUBCOMMAND) =>
             {
-                self.run_here(command, args, &Meta { scope: Scope::Node, ..*meta }, &[], reply_to, out).ok()
+                self.run_here(&Invocation { meta: &Meta { scope: Scope::Node, ..*meta }, ..*call }, &[], out)
+                    .ok()
             }
-            (Scope::Keys, Run::Nodes { merge, .. }) => {
-                Some(self.scatter_nodes(command, args, meta, merge, reply_to, out))
-            }
-            (Scope::Keys, Run::Agree(plan)) => {
-                Some(self.local().attempt_agreed(plan, args, meta, reply_to, out))
-            }
+            (Scope::Keys, Run::Nodes { merge, .. }) => Some(self.scatter_nodes(call, merge, out)),
+            (Scope::Keys, Run::Agree(plan)) => Some(self.local().attempt_agreed(call, plan, out)),
             (
                 Scope::Keys
                 | Scope::Limited
@@ -169,7 +155,7 @@ impl Worker {
                 | Scope::LastAttempt
                 | Scope::Beforehand,
                 _,
-            ) => self.attempt_routed(command, args, meta, reply_to, out),
+            ) => self.attempt_routed(call, out),
             (Scope::Node, _) => {
                 match self.multi_node_ops.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home"))
                 {
@@ -178,11 +164,11 @@ impl Worker {
                         self.sender().send_to_one_node(node, args, meta, reply_to);
                         Some(Outcome::Elsewhere)
                     }
-                    None => self.run_here(command, args, meta, &[], reply_to, out).ok(),
+                    None => self.run_here(call, &[], out).ok(),
                 }
             }
             (Scope::Copy, _) => {
-                self.attempt(command, args, &Meta { scope: Scope::Keys, ..*meta }, reply_to, out)
+                self.attempt(&Invocation { meta: &Meta { scope: Scope::Keys, ..*meta }, ..*call }, out)
             }
             // These are never rerouted: see `come_back`.
             (
@@ -198,14 +184,8 @@ impl Worker {
         }
     }
 
-    pub(crate) fn attempt_routed(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
+    pub(crate) fn attempt_routed(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
+        let Invocation { command, args, meta, reply_to } = *call;
         let mut partitions = self.env.partitions_of(command, args, meta)?;
         let derives_keys = meta.scope == Scope::Keys && command.derives_keys() && sort::derives_keys(args);
         if derives_keys {
@@ -224,7 +204,7 @@ impl Worker {
         let routes =
             |worker: &Worker| partitions.iter().map(|id| worker.env.routing.route(*id)).collect::<Routes>();
         match (destination, command.run) {
-            (Destination::Here, _) => self.run_here(command, args, meta, &routes(self), reply_to, out).ok(),
+            (Destination::Here, _) => self.run_here(call, &routes(self), out).ok(),
             (Destination::There(node), _) => {
                 let hop = self.sender().next_hop(node, reply_to)?;
                 let routes = routes(self);
@@ -233,35 +213,29 @@ impl Worker {
             }
             (Destination::Nowhere, _) => None,
             (Destination::Split, Run::Fanout { group, merge, .. }) if !self.env.shared.has_transactions() => {
-                self.scatter_keys(command, args, meta, (usize::from(group), merge), reply_to)
+                self.scatter_keys(call, (usize::from(group), merge))
             }
-            (Destination::Split, _) => Some(self.transaction_runner().begin_transaction(
-                (command, args),
-                meta,
-                Hints::default(),
-                reply_to,
-                out,
-            )),
+            (Destination::Split, _) => {
+                Some(self.transaction_runner().begin_transaction(call, Hints::default(), out))
+            }
         }
     }
 
     /// Runs a request on local partitions, as one step or else as a transaction. `Err` if it did not run.
     pub(crate) fn run_here(
         &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         routes: &[Route],
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
+        let Invocation { command, args, meta, .. } = *call;
         let mark = out.len();
         self.cron.make_room_for_value(&self.env, &mut self.queues, command, args, meta.db);
         let has_several_keys = || {
             matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
                 && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
         };
-        match self.local().run_one_step(command, args, meta, routes, reply_to, out) {
+        match self.local().run_one_step(call, routes, out) {
             // One key is unlocked sooner or later; several might never be unlocked at the same time.
             Err(Refusal::Locked(blocker)) if !has_several_keys() => {
                 self.queues.blocker = Some(blocker);
@@ -270,27 +244,21 @@ impl Worker {
             Err(refusal @ (Refusal::Locked(_) | Refusal::NeedsTransaction)) => {
                 out.truncate(mark);
                 let hints = Hints { refusal: Some(refusal), ..Hints::default() };
-                Ok(self.transaction_runner().begin_transaction((command, args), meta, hints, reply_to, out))
+                Ok(self.transaction_runner().begin_transaction(call, hints, out))
             }
             ran => ran,
         }
     }
 
     /// Serves a stale read; `None` if stale reads are off or do not apply, or if no replica is reachable.
-    pub(crate) fn attempt_copies(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
+    pub(crate) fn attempt_copies(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
+        let Invocation { command, args, meta, reply_to } = *call;
         let is_wanted = self.env.limits.stale_reads && meta.scope == Scope::Keys;
         if !is_wanted || !only_reads(command) {
             return None;
         }
         let partitions = self.env.partitions_of(command, args, meta)?;
-        if self.local().read_copies(command, args, meta, &partitions, reply_to, out) {
+        if self.local().read_copies(call, &partitions, out) {
             self.env.stat(Counter::StaleReads, 1);
             return Some(Outcome::Ready);
         }
@@ -303,13 +271,11 @@ impl Worker {
     /// Runs or forwards a script. A digest is replaced by the script's body, which the primary may lack.
     fn attempt_script(
         &mut self,
-        mut command: &'static Command,
+        call: &Invocation<'_>,
         scripted: Scripted,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
+        let Invocation { mut command, args, meta, .. } = *call;
         let script = match self.env.script_of(scripted, args, meta.scope)? {
             Ok(script) => script,
             Err(text) => return Some(refuse(&text, meta, out)),
@@ -324,7 +290,7 @@ impl Worker {
             }
             None => args,
         };
-        match self.attempt_routed(command, args, meta, reply_to, out)? {
+        match self.attempt_routed(&Invocation { command, args, ..*call }, out)? {
             Outcome::Elsewhere if meta.scope.is_long_running() => Some(Outcome::Deferred),
             outcome => Some(outcome),
         }

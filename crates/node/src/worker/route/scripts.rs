@@ -9,7 +9,7 @@ use crate::wire::frame::Argv;
 use crate::wire::{Route, Scope};
 use crate::worker::client::connection::Connection;
 use crate::worker::multi::Entry;
-use crate::worker::{Env, LocalRunner, Meta, Queued, Sender};
+use crate::worker::{Env, Invocation, LocalRunner, Meta, Queued, Sender};
 use ::scripting::{Flags, Libraries, Refusal as Refused, Script};
 use commands::acl::User;
 use commands::agree::Plan;
@@ -48,13 +48,11 @@ impl LocalRunner<'_> {
     /// Runs a script on partitions of this node, beginning with those of its keys.
     pub(crate) fn run_script(
         &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         routes: &[Route],
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
+        let Invocation { command, args, meta, reply_to } = *call;
         let is_limited = meta.scope.has_caller();
         let (words, behind) = script_caller::split(args.as_slice(), is_limited);
         let caller = is_limited.then(|| self.scripts.read_caller(behind));

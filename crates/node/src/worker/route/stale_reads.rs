@@ -10,7 +10,7 @@
 use crate::base::{CLUSTER_DOWN, Counter, ReplyTo, SlabId};
 use crate::wire::{Request, Scope};
 use crate::worker::peer::rows::find;
-use crate::worker::{Env, LocalRunner, Meta, PeerLinks, Routes};
+use crate::worker::{Env, Invocation, LocalRunner, Meta, PeerLinks, Routes};
 use commands::{Args, Command, Run};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -20,13 +20,11 @@ impl LocalRunner<'_> {
     /// Reads from this node's data, as primary or replica; false if it lacks one of the partitions.
     pub(crate) fn read_copies(
         &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         partitions: &[PartitionId],
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> bool {
+        let Invocation { command, args, meta, reply_to } = *call;
         let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
         self.executor(meta, reply_to, |executor| {
             executor.copies(command, args, &routes, &mut Reply::new(out, meta.version))
@@ -34,18 +32,12 @@ impl LocalRunner<'_> {
     }
 
     /// Serves a stale read for another node that lacks the data.
-    pub(crate) fn answer_from_copies(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) {
+    pub(crate) fn answer_from_copies(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) {
+        let Invocation { command, args, meta, .. } = *call;
         let keys = Meta { scope: Scope::Keys, ..*meta };
         let partitions = self.env.partitions_of(command, args, &keys).unwrap_or_default();
         let is_read = only_reads(command) && !partitions.is_empty();
-        if is_read && self.read_copies(command, args, meta, &partitions, reply_to, out) {
+        if is_read && self.read_copies(call, &partitions, out) {
             self.env.stat(Counter::StaleReads, 1);
         } else {
             out.extend_from_slice(CLUSTER_DOWN);

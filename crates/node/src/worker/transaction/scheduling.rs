@@ -4,7 +4,9 @@ use super::member::{Progress, statements_of};
 use crate::base::{Counter, Owner, ReplyTo, SlabId};
 use crate::partition::Refusal;
 use crate::worker::client::connection::Connection;
-use crate::worker::{Env, Group, Member, Meta, Outcome, Phase, TransactionRunner, Transactions, refuse};
+use crate::worker::{
+    Env, Group, Invocation, Member, Meta, Outcome, Phase, TransactionRunner, Transactions, refuse,
+};
 use commands::{Args, Command};
 use scripting::Libraries;
 use smallvec::SmallVec;
@@ -32,12 +34,11 @@ impl TransactionRunner<'_> {
     /// Runs a request as a transaction that this worker coordinates. The reply is delivered to `reply_to`.
     pub(crate) fn begin_transaction(
         &mut self,
-        (command, args): (&'static Command, Args<'_>),
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         hints: Hints,
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Outcome {
+        let Invocation { command, args, meta, reply_to } = *call;
         let Some((watches, mut statements)) = statements_of(command, args, (meta.scope, meta.db)) else {
             return refuse("ERR malformed transaction", meta, out);
         };

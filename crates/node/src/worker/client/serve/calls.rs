@@ -3,7 +3,7 @@
 use crate::base::{Counter, Delivery, OUT_OF_MEMORY, Owner, SlabId, unconfirmed};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Request;
-use crate::worker::{Caller, Clients, Env, Outcome, Worker, only_reads};
+use crate::worker::{Caller, Clients, Env, Invocation, Outcome, Worker, only_reads};
 use commands::{Args, Command, Flags, Run};
 use protocol::Reply;
 
@@ -47,7 +47,7 @@ impl Worker {
             Reply::new(&mut out, call.version).error(crate::partition::min_replicas::NO_REPLICAS);
             Outcome::Ready
         } else {
-            self.submit(command, args, &meta, reply_to, &mut out)
+            self.submit(&Invocation { command, args, meta: &meta, reply_to }, &mut out)
         };
         self.env.stat(Counter::Commands, 1);
         self.env.now = self.env.shared.clock.mono();

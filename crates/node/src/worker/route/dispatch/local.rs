@@ -5,7 +5,7 @@ use crate::base::{Counter, Delivery, IN_DOUBT, ReplyTo, TRY_AGAIN, wakes};
 use crate::execute::{Executed, Executor};
 use crate::partition::Refusal;
 use crate::wire::{Route, Scope};
-use crate::worker::{LocalRunner, Meta, Outcome, refuse};
+use crate::worker::{Invocation, LocalRunner, Meta, Outcome, refuse};
 use commands::table::Blocking;
 use commands::{Args, Command, Gather, Merge, Run};
 use protocol::Reply;
@@ -73,13 +73,11 @@ impl LocalRunner<'_> {
     // long function: one arm for each kind of request.
     pub(crate) fn run_one_step(
         &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-        meta: &Meta<'_>,
+        call: &Invocation<'_>,
         routes: &[Route],
-        reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
+        let Invocation { command, args, meta, reply_to } = *call;
         let mark = out.len();
         let executed = match (meta.scope, command.run) {
             (Scope::Node, Run::Nodes { local, .. }) => {
@@ -88,7 +86,7 @@ impl LocalRunner<'_> {
                 return Ok(Outcome::Ready);
             }
             (Scope::Copy, _) => {
-                self.answer_from_copies(command, args, meta, reply_to, out);
+                self.answer_from_copies(call, out);
                 return Ok(Outcome::Ready);
             }
             // Each partition yields only a number or a key, so lock them once for all.
@@ -126,14 +124,14 @@ impl LocalRunner<'_> {
                 gather.finish(merge, &mut Reply::new(out, meta.version));
                 total
             }
-            (Scope::Partitions, Run::Scan) => self.run_scan(args, meta, routes, reply_to, out)?,
-            (Scope::Transaction, _) => self.run_transaction(args, meta, routes, reply_to, out)?,
+            (Scope::Partitions, Run::Scan) => self.run_scan(call, routes, out)?,
+            (Scope::Transaction, _) => self.run_transaction(call, routes, out)?,
             (Scope::Watch, _) => self.env.run_watch(args, meta, routes, out)?,
             (Scope::Await, Run::Blocking(blocking)) => {
-                return self.run_await(command, blocking, args, meta, routes, reply_to);
+                return self.run_await(call, blocking, routes);
             }
             (Scope::Cancel, Run::Blocking(_)) => {
-                return self.run_cancel(command, args, meta, routes, reply_to);
+                return self.run_cancel(call, routes);
             }
             // The request to cancel has already run.
             (Scope::Cancel, _) => return Ok(Outcome::Ready),
@@ -142,7 +140,7 @@ impl LocalRunner<'_> {
                     let mut reply = Reply::new(out, meta.version);
                     executor.keys(command, &Run::Read(beforehand.find), (args, &[]), routes, &mut reply)
                 })?,
-            (_, Run::Script(_)) => self.run_script(command, args, meta, routes, reply_to, out)?,
+            (_, Run::Script(_)) => self.run_script(call, routes, out)?,
             (_, Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_)) => {
                 let mut reply = Reply::new(out, meta.version);
                 self.executor(meta, reply_to, |executor| {
