@@ -27,20 +27,18 @@ mod route;
 mod stats;
 mod transaction;
 
-use self::blocking::{Blocked, BlockedCommands};
+use self::blocking::BlockedCommands;
 use self::client::Clients;
 use self::client::connection::{BUFFER_KEEP_BYTES, CHOKE_BYTES, PendingReply, Queued, RepliesToCome};
 use self::client::connections::TURN_TIME;
 use self::client::order::Pending;
 use self::cron::Cron;
 use self::env::Env;
-use self::fast_path::FastPath;
-use self::fast_path::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult};
 use self::fast_path::parsed_batch::ParsedBatch;
 use self::fast_path::peer_batch::FrameRun;
+use self::fast_path::{BatchBuffers, FastPath};
 use self::multi_node::MultiNodeOps;
 use self::multi_node::scatter_gather::meta_of;
-use self::notify::tracking_table::Table;
 use self::notify::{Notifications, Notifier};
 use self::peer::relay::NextHop;
 use self::peer::requests::DeferredRoutes;
@@ -51,9 +49,6 @@ use self::route::scripts::{ScriptRuns, may_write};
 use self::route::stale_reads::only_reads;
 use self::route::{DeferredCommands, LocalRunner};
 use self::stats::hot_key_sampling::Sampler;
-use self::transaction::execution::Pause;
-use self::transaction::group::{Attempt, Group, Phase};
-use self::transaction::member::Member;
 use self::transaction::{Hints, TransactionRunner, Transactions};
 use crate::base::{Counter, Owner, ReplyTo, SlabId};
 use crate::execute::NodeHost;
@@ -61,8 +56,6 @@ use crate::partition::Blocker;
 use crate::shared::memory::LONG_TRANSACTION;
 use crate::shared::{Mail, Shared};
 use crate::wire::{Request, Route};
-use crate::worker::fast_path::BatchBuffers;
-use crate::worker::transaction::scripts::{SLICE_MAX, SLICE_MIN};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -360,8 +353,7 @@ impl Worker {
         let Some(key) = self.transactions.next_yielded() else { return };
         let last_turn_began = self.env.turn_began;
         self.begin_turn();
-        let until = self.env.now + (self.env.now.since(last_turn_began) / 2).clamp(SLICE_MIN, SLICE_MAX);
-        self.transaction_runner().resume(key, until);
+        self.transaction_runner().give_time_slice(key, last_turn_began);
         self.end_turn();
     }
 
@@ -433,12 +425,16 @@ impl Worker {
 }
 
 impl Env {
+    fn worker(&self) -> u16 {
+        u16::try_from(self.index).expect("workers are few")
+    }
+
     fn stat(&self, counter: Counter, by: u64) {
         self.shared.count(self.index, counter, by);
     }
 
     fn reply_to(&self, owner: Owner, slot: u64) -> ReplyTo {
-        ReplyTo { worker: u16::try_from(self.index).expect("workers are few"), owner, slot }
+        ReplyTo { worker: self.worker(), owner, slot }
     }
 }
 
@@ -454,7 +450,7 @@ impl Queues {
         connection: Option<SlabId>,
         later: Option<(ReplyTo, protocol::Version)>,
     ) -> NodeHost<'a> {
-        let worker = u16::try_from(env.index).expect("workers are few");
+        let worker = env.worker();
         let later = later.map(|(reply_to, version)| (&env.shared, reply_to, version));
         NodeHost { connection, later, ..NodeHost::new(&env.shared, worker, &mut self.outgoing, env.now) }
     }

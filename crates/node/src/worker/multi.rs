@@ -383,14 +383,7 @@ impl Worker {
         let command = lookup(b"watch").expect("WATCH is in the table");
         let deadline = self.env.deadline();
         for (part, words) in words.into_iter().enumerate() {
-            let request = Request {
-                scope: Scope::Watch,
-                db,
-                version: Version::Resp2,
-                touch: false,
-                partitions: Vec::new(),
-                words,
-            };
+            let request = Request { db, ..Request::internal(Scope::Watch, words) };
             if self.start_part(op, part, command, request, deadline) {
                 connection.set_deferred(reply_to.slot, true);
             }

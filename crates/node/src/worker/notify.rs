@@ -4,7 +4,7 @@ mod invalidation;
 mod keyspace;
 mod monitor;
 pub(crate) mod tracking;
-pub(super) mod tracking_table;
+mod tracking_table;
 
 use self::tracking::Trackers;
 use crate::base::invalidation::Change;

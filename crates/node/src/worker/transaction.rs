@@ -1,13 +1,13 @@
 //! A worker's roles in transactions ([`crate::transaction`]): coordinator, participant and recovery.
 
 mod coordinator;
-pub(super) mod execution;
-pub(super) mod group;
-pub(super) mod member;
+mod execution;
+mod group;
+mod member;
 mod participant;
 mod recovery;
 mod scheduling;
-pub(super) mod scripts;
+mod scripts;
 
 pub(super) use self::recovery::Recovery;
 pub(super) use self::scheduling::Hints;

@@ -1,7 +1,7 @@
 //! Lookups before a blocking command's first attempt: a stream's last ID, for `XREAD` with `$`.
 
+use super::Blocked;
 use crate::wire::frame::Argv;
-use crate::worker::Blocked;
 use commands::table::Blocking;
 use commands::{Args, Command};
 

@@ -1,12 +1,10 @@
 //! How blocking ends: a reply, timeout, CLIENT UNBLOCK or disconnect. The client leaves all its wait queues.
 
-use super::{By, End, State, UNBLOCKED};
+use super::{Blocked, By, End, State, UNBLOCKED};
 use crate::base::{Delivery, Owner, ReplyTo, SlabId, wakes};
 use crate::partition::Refusal;
 use crate::wire::{Request, Scope};
-use crate::worker::{
-    Blocked, BlockedCommands, Clients, Env, Forward, Meta, Queues, Routes, Sender, Worker, meta_of,
-};
+use crate::worker::{BlockedCommands, Clients, Env, Forward, Meta, Queues, Routes, Sender, Worker, meta_of};
 use commands::Args;
 use commands::host::Unblock;
 use protocol::Reply;

@@ -45,7 +45,7 @@ impl Worker {
         session.fd = fd;
         let (info, is_authenticated) = (session.describe(self.env.now), session.authenticated);
         let connection = self.clients.connections.insert(Some(Box::new(Connection::new(session))));
-        let worker = u16::try_from(self.env.index).expect("workers are few");
+        let worker = self.env.worker();
         clients
             .insert(id, ClientRecord { worker, connection, is_authenticated, info, described: self.env.now });
         drop(clients);
@@ -144,10 +144,7 @@ impl Worker {
     fn forget_connection(&mut self, conn_id: SlabId) {
         let Some(Some(connection)) = self.clients.connections.remove(conn_id) else { return };
         self.env.shared.clients.records.lock().remove(&connection.session.id);
-        let who = Subscriber {
-            worker: u16::try_from(self.env.index).expect("workers are few"),
-            connection: conn_id,
-        };
+        let who = Subscriber { worker: self.env.worker(), connection: conn_id };
         for kind in [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard] {
             for name in connection.session.subscriptions.names(kind) {
                 self.env.shared.registry.unsubscribe(kind, name, who);

@@ -8,15 +8,13 @@
 //! The fast path itself refuses and defers nothing. The general path handles a request that is deferred,
 //! stale or would overtake another (see `peer::requests`), and all other replication messages.
 
-use super::batch::Tally;
+use super::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult, Tally};
 use crate::base::{Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, Stats, TRY_AGAIN, wakes};
 use crate::partition::{CachedGuard, HeldAnswer};
 use crate::wire::{SingleKeyRequest, Status, frame};
 use crate::worker::peer::links::LinkPeer;
 use crate::worker::peer::requests::SCRATCH_KEEP_BYTES;
-use crate::worker::{
-    BATCHED_BYTES_MAX, BatchRunner, CommandResult, Env, FastPath, PendingReply, RepliesToCome,
-};
+use crate::worker::{Env, FastPath, PendingReply, RepliesToCome};
 use cluster::Role;
 use commands::{Args, Command, FastOp};
 use replication::Message;

@@ -42,7 +42,7 @@ impl Env {
         let mut state = cell.state.lock();
         state.check_primary(route.primary_epoch)?;
         check_available(state.is_handing_over, self.shared.may_serve(self.now))?;
-        let (hash, worker) = (state.store.hash(key), self.discarded_reply().worker);
+        let (hash, worker) = (state.store.hash(key), self.worker());
         state.branches.locks.check(hash, Mode::Shared, worker, self.now).map_err(Refusal::Locked)?;
         Ok(state.watch(db, key, self.wall))
     }

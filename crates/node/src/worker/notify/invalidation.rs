@@ -1,12 +1,13 @@
 //! Which invalidations tracking clients get, and when; see [`crate::worker::notify::tracking`].
 
 use super::tracking::{Part, Tracker};
+use super::tracking_table::Table;
 use crate::base::invalidation::Change;
 use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
 use crate::partition::{CachedGuard, PartitionLocks};
 use crate::shared::{Mail, Routing};
 use crate::wire::changes;
-use crate::worker::{Clients, Env, Notifications, Notifier, Queues, Table};
+use crate::worker::{Clients, Env, Notifications, Notifier, Queues};
 use commands::client::tracking::{self as messages, Mode};
 use protocol::{Reply, Version};
 use std::collections::{BTreeMap, HashMap};
@@ -198,7 +199,7 @@ impl Notifier<'_> {
     /// Handles changes on this node, for the clients of this worker or of the node at `link`.
     pub(crate) fn take_changes(&mut self, link: Option<SlabId>, changes: &[Change]) {
         if let Some(key) = link {
-            let place = (u16::try_from(self.env.index).expect("workers are few"), key);
+            let place = (self.env.worker(), key);
             if let Some(link) = self.peers.link_mut(key) {
                 changes::encode(&mut link.output, place, changes);
                 self.peers.queue_link_flush(self.queues, key);

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 
 impl Env {
     fn subscriber(&self, connection: SlabId) -> Subscriber {
-        Subscriber { worker: u16::try_from(self.index).expect("workers are few"), connection }
+        Subscriber { worker: self.worker(), connection }
     }
 
     /// Puts the connection in MONITOR mode.

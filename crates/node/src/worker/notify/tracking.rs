@@ -8,13 +8,12 @@
 //! A key is tracked before its read runs or is forwarded, and an invalidation is sent only after the replies
 //! that were in flight when it arrived. So, whichever arrives first, the client drops a stale value.
 
+use super::tracking_table::Table;
 use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
 use crate::shared::listeners::Listener;
 use crate::wire::changes;
 use crate::worker::client::connection::Connection;
-use crate::worker::{
-    BlockedCommands, Env, MultiNodeOps, Notifications, Notifier, PeerLinks, Queued, Queues, Table,
-};
+use crate::worker::{BlockedCommands, Env, MultiNodeOps, Notifications, Notifier, PeerLinks, Queued, Queues};
 use commands::client::tracking::Mode;
 use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use std::collections::{BTreeMap, HashMap};
@@ -182,7 +181,7 @@ pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
 impl Env {
     /// This worker, or the peer of one of its links, as a listener for changes.
     pub(crate) fn listener(&self, link: Option<SlabId>) -> Listener {
-        Listener { worker: u16::try_from(self.index).expect("workers are few"), link }
+        Listener { worker: self.worker(), link }
     }
 }
 

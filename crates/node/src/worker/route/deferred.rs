@@ -140,7 +140,7 @@ impl Worker {
         if self.queues.unlocked.is_empty() && !std::mem::take(&mut self.queues.should_retry) {
             return false;
         }
-        let (me, mut followers) = (self.env.discarded_reply().worker, Vec::new());
+        let (me, mut followers) = (self.env.worker(), Vec::new());
         for partition in std::mem::take(&mut self.queues.unlocked) {
             if let Some(cell) = self.env.cells.get(partition) {
                 cell.state.lock().branches.locks.unmark(me, |worker| followers.push((worker, partition)));

@@ -95,8 +95,6 @@ impl Worker {
         Outcome::Deferred
     }
 
-    /// One attempt; `None` if the command cannot run now and nothing has happened.
-    // long function: one arm for each way that a command can go.
     pub(crate) fn attempt(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
         let Invocation { command, args, meta, reply_to } = *call;
         if self.env.shared.is_cut_off()
@@ -114,11 +112,8 @@ impl Worker {
                         return Some(Outcome::Ready);
                     }
                     if self.env.needs_transaction(&partitions, merge) {
-                        return Some(self.transaction_runner().begin_transaction(
-                            call,
-                            Hints::default(),
-                            out,
-                        ));
+                        let mut runner = self.transaction_runner();
+                        return Some(runner.begin_transaction(call, Hints::default(), out));
                     }
                     let meta = Meta { scope: Scope::Partitions, partitions: &partitions, ..*meta };
                     self.scatter_partitions(&Invocation { meta: &meta, ..*call }, merge, out)
@@ -142,20 +137,6 @@ impl Worker {
             }
             (Scope::Keys, Run::Nodes { merge, .. }) => Some(self.scatter_nodes(call, merge, out)),
             (Scope::Keys, Run::Agree(plan)) => Some(self.local().attempt_agreed(call, plan, out)),
-            (
-                Scope::Keys
-                | Scope::Limited
-                | Scope::LongRunning
-                | Scope::LongRunningLimited
-                | Scope::Transaction
-                | Scope::Watch
-                | Scope::Partitions
-                | Scope::Attempt
-                | Scope::Reattempt
-                | Scope::LastAttempt
-                | Scope::Beforehand,
-                _,
-            ) => self.attempt_routed(call, out),
             (Scope::Node, _) => {
                 match self.multi_node_ops.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home"))
                 {
@@ -181,6 +162,7 @@ impl Worker {
                 | Scope::Retired,
                 _,
             ) => Some(Outcome::Ready),
+            _ => self.attempt_routed(call, out),
         }
     }
 
@@ -201,13 +183,12 @@ impl Worker {
             (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
             (_, destination) => destination,
         };
-        let routes =
-            |worker: &Worker| partitions.iter().map(|id| worker.env.routing.route(*id)).collect::<Routes>();
+        let routes = |env: &Env| partitions.iter().map(|id| env.routing.route(*id)).collect::<Routes>();
         match (destination, command.run) {
-            (Destination::Here, _) => self.run_here(call, &routes(self), out).ok(),
+            (Destination::Here, _) => self.run_here(call, &routes(&self.env), out).ok(),
             (Destination::There(node), _) => {
                 let hop = self.sender().next_hop(node, reply_to)?;
-                let routes = routes(self);
+                let routes = routes(&self.env);
                 self.sender().forward(hop, routes, meta.request(args), reply_to, meta.deadline);
                 Some(Outcome::Elsewhere)
             }

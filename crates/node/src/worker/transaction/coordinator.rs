@@ -1,5 +1,8 @@
 //! The coordinator sends a transaction's rounds and acts on the results: continue, commit, retry or fail.
 
+use super::execution::Pause;
+use super::group::{Attempt, Group, Phase};
+use super::member::Member;
 use crate::base::errors::UPGRADING;
 use crate::base::{
     CLUSTER_DOWN, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
@@ -12,7 +15,7 @@ use crate::wire::frame::Argv;
 use crate::wire::{Request, Route, Scope};
 use crate::worker::multi_node::scatter_gather;
 use crate::worker::notify::tracking::Part;
-use crate::worker::{Attempt, Env, Group, Member, Pause, Phase, TransactionRunner, Transactions};
+use crate::worker::{Env, TransactionRunner, Transactions};
 use commands::error::TOO_MUCH;
 use protocol::Version;
 use smallvec::SmallVec;

@@ -1,12 +1,14 @@
 //! A coordinator turns the requests of a transaction into operations, as far as it can without results.
 
+use super::group::{Attempt, Group};
+use super::member::Member;
 use crate::base::transaction_id::Mode;
 use crate::base::{OUT_OF_MEMORY, ReplyTo};
 use crate::transaction::message::Action;
 use crate::transaction::plan::Next;
 use crate::transaction::{Operation, Planner, Rounds, encode_token};
 use crate::wire::Scope;
-use crate::worker::{Attempt, Env, Group, Member, TransactionRunner};
+use crate::worker::{Env, TransactionRunner};
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command};
 use protocol::Reply;

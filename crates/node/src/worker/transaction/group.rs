@@ -4,10 +4,10 @@
 //! worker is writing collect in a successor, and run there one after the other. Any failure of such a group,
 //! except a conflict, splits it by client, so that no request fails because of another.
 
+use super::member::Member;
 use crate::base::{Outgoing, Published, ReplyTo, SlabId, TransactionId};
 use crate::transaction::message::End;
 use crate::transaction::{Conflict, Rounds};
-use crate::worker::Member;
 use smallvec::SmallVec;
 use std::time::Duration;
 use stdx::Mono;

@@ -179,7 +179,7 @@ impl Transactions {
 
     /// Handles a closed link: the coordinators at its other end consider their transactions failed.
     pub(crate) fn lose_coordinators(&mut self, env: &Env, queues: &mut Queues, link: SlabId) {
-        let place = Some((env.discarded_reply().worker, link));
+        let place = Some((env.worker(), link));
         self.refuse_steps(queues, |waiting| waiting.step.link == place);
         for cell in env.shared.partitions_with_transactions().filter_map(|id| env.cells.get(id)) {
             let mut state = cell.state.lock();

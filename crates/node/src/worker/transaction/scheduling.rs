@@ -1,12 +1,11 @@
 //! Which transaction a request joins, and when that starts: see [`crate::worker::transaction::group`].
 
-use super::member::{Progress, statements_of};
+use super::group::{Group, Phase};
+use super::member::{Member, Progress, statements_of};
 use crate::base::{Counter, Owner, ReplyTo, SlabId};
 use crate::partition::Refusal;
 use crate::worker::client::connection::Connection;
-use crate::worker::{
-    Env, Group, Invocation, Member, Meta, Outcome, Phase, TransactionRunner, Transactions, refuse,
-};
+use crate::worker::{Env, Invocation, Meta, Outcome, TransactionRunner, Transactions, refuse};
 use commands::{Args, Command};
 use scripting::Libraries;
 use smallvec::SmallVec;

@@ -1,15 +1,16 @@
 //! Scripts in transactions. A worker cannot wait for another node inside Lua, so such a script has its own
 //! stack and is suspended, for a call's results and between time slices, while other clients are served.
 
-use super::execution::Context;
-use super::member::Statement;
+use super::execution::{Context, Pause};
+use super::group::Attempt;
+use super::member::{Member, Statement};
 use crate::base::{Owner, ReplyTo, SlabId, script_caller};
 use crate::execute::script::{Called, Question, Step, Verdict, prepare};
 use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
 use crate::transaction::Operation;
 use crate::transaction::plan::{Answer, Next};
 use crate::wire::Scope;
-use crate::worker::{Attempt, Env, Member, Pause, TransactionRunner, Transactions};
+use crate::worker::{Env, TransactionRunner, Transactions};
 use commands::server::monitor;
 use commands::{Args, Command, FastOp, Flags, Run};
 use protocol::Reply;
@@ -20,8 +21,8 @@ use std::time::Duration;
 const RUN_MAX: Duration = Duration::from_secs(60);
 /// A time slice is half as long as the last turn, within these bounds: a script delays other clients in
 /// proportion to their usual wait, and makes progress however busy the worker is.
-pub(crate) const SLICE_MIN: Duration = Duration::from_micros(8);
-pub(crate) const SLICE_MAX: Duration = Duration::from_millis(1);
+const SLICE_MIN: Duration = Duration::from_micros(8);
+const SLICE_MAX: Duration = Duration::from_millis(1);
 /// Operations whose results a script does not need are sent once they exceed this many bytes.
 const BLIND_BYTES_MAX: usize = 64 * 1024;
 /// Redis's error for a script that is killed while it calls a command.
@@ -191,6 +192,12 @@ impl TransactionRunner<'_> {
             }
             _ => false,
         }
+    }
+
+    /// Lets a script that has yielded run on.
+    pub(crate) fn give_time_slice(&mut self, key: SlabId, last_turn_began: Mono) {
+        let slice = (self.env.now.since(last_turn_began) / 2).clamp(SLICE_MIN, SLICE_MAX);
+        self.resume(key, self.env.now + slice);
     }
 }
 

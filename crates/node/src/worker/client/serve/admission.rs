@@ -73,7 +73,7 @@ impl Env {
         let Some(paused) = paused.as_mut().filter(|paused| paused.until > self.now) else { return false };
         let holds = (paused.what == Pause::All || writes) && !command.has(Properties::ENDS_PAUSE);
         if holds && let Some((key, _)) = connection {
-            paused.clients.insert((u16::try_from(self.index).expect("workers are few"), key));
+            paused.clients.insert((self.worker(), key));
         }
         holds
     }
