@@ -165,9 +165,7 @@ impl Gossip {
 
     /// Takes in a datagram. A refused one changes nothing but the counters. After [`Gossip::leave`],
     /// datagrams are ignored.
-    ///
-    /// # Errors
-    /// Why the datagram was refused; worth a log line at a low level, never a reason to stop.
+    /// The error is why the datagram was refused; worth a log line at a low level, never a reason to stop.
     pub fn receive(
         &mut self,
         from: SocketAddr,
@@ -275,9 +273,7 @@ impl Gossip {
     }
 
     /// Spreads an event to all other members; each gets it once, usually within a few gossip periods.
-    ///
-    /// # Errors
-    /// If it is too large, or too many wait already.
+    /// Fails if it is too large, or too many wait already.
     pub fn user_event(&mut self, name: &str, payload: &[u8]) -> Result<EventId, UserEventError> {
         if name.len() > EVENT_NAME_BYTES_MAX || name.len() + payload.len() > EVENT_BYTES_MAX {
             return Err(UserEventError::TooLarge);
@@ -300,9 +296,7 @@ impl Gossip {
     }
 
     /// Reads what [`Gossip::snapshot`] wrote: addresses to [`Gossip::join`].
-    ///
-    /// # Errors
-    /// If the bytes are damaged or of an unknown version.
+    /// Fails if the bytes are damaged or of an unknown version.
     pub fn parse_snapshot(bytes: &[u8]) -> Result<Vec<SocketAddr>, SnapshotError> {
         snapshot::parse(bytes)
     }

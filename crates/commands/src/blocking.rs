@@ -10,9 +10,7 @@ use std::time::Duration;
 const MILLISECONDS_MAX: i64 = i64::MAX - (1 << 42);
 
 /// A timeout in milliseconds, as Redis's `getTimeoutFromObjectOrReply` reads it; 0 is forever.
-///
-/// # Errors
-/// If it is not an integer, negative or too large.
+/// Fails if it is not an integer, negative or too large.
 pub fn milliseconds(arg: &[u8]) -> Outcome<u64> {
     match protocol::parse_i64(arg) {
         None => Err(CommandError::Other("timeout is not an integer or out of range")),

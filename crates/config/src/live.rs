@@ -266,9 +266,7 @@ impl Directives {
     }
 
     /// CONFIG REWRITE: writes what CONFIG SET has changed to the file that the node was started with.
-    ///
-    /// # Errors
-    /// When there is none, or it cannot be written; the text follows `ERR `.
+    /// Fails when there is none, or it cannot be written; the text follows `ERR `.
     pub fn rewrite_file(&self) -> Result<(), String> {
         let settings = self.read().clone();
         let path = settings.config_file().ok_or("The server is running without a config file")?;

@@ -21,9 +21,7 @@ pub(super) enum RewriteError {
 }
 
 /// Writes the values of `settings` that came by CONFIG SET to the file at `path`.
-///
-/// # Errors
-/// Those of the file, and when it cannot be changed without harm.
+/// Fails with the errors of the file, and when it cannot be changed without harm.
 pub(super) fn rewrite(path: &Path, settings: &Settings) -> Result<(), RewriteError> {
     let text = std::fs::read_to_string(path)?;
     let changed: Vec<usize> =

@@ -15,9 +15,7 @@ use super::hex;
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Checks that this node does not still run at its previous address, if that differs from `http`.
-///
-/// # Errors
-/// If it does; the message names the address.
+/// Fails if it does; the message names the address.
 pub fn refuse_copy(map: &ClusterMap, me: NodeId, http: SocketAddr) -> Result<(), String> {
     let Some(member) = map.member(me).filter(|member| member.http != http) else { return Ok(()) };
     let answer = AdminClient::new(&member.http.to_string(), PATIENCE).get("/livez");

@@ -64,9 +64,7 @@ impl DataLinks for NoLinks {
 
 impl Control {
     /// Starts a control plane on the current runtime, which should have one thread and a paused clock.
-    ///
-    /// # Errors
-    /// When the Raft group cannot start on what its log holds.
+    /// Fails when the Raft group cannot start on what its log holds.
     pub async fn start_simulated(
         surroundings: Surroundings<'_>,
         shared: Arc<Shared>,
@@ -75,9 +73,7 @@ impl Control {
     }
 
     /// Like [`Control::start_simulated`], with Raft settings that no directive can give.
-    ///
-    /// # Errors
-    /// When the Raft group cannot start on what its log holds.
+    /// Fails when the Raft group cannot start on what its log holds.
     pub async fn start_simulated_with(
         surroundings: Surroundings<'_>,
         shared: Arc<Shared>,

@@ -108,10 +108,8 @@ impl LogJournal {
     }
 
     /// Writes and syncs what comes, until [`LogJournal::stop`]; on a thread of its own.
-    ///
-    /// # Errors
-    /// When the log has failed: nothing that was not durable by then ever will be. Or when it has refused a
-    /// frame: what it holds is not what was acknowledged.
+    /// Fails when the log has failed: nothing that was not durable by then ever will be. Or when it has
+    /// refused a frame: what it holds is not what was acknowledged.
     pub(crate) fn write(&self, flusher: &Mutex<Flusher>, shared: &Shared) -> Result<(), WriterError> {
         self.writer.get_or_init(std::thread::current);
         std::thread::scope(|scope| {

@@ -103,9 +103,7 @@ pub struct MissingLog {
 }
 
 /// Refuses to start empty if the log is missing: once the node has served without it, the log is useless.
-///
-/// # Errors
-/// If no other node has the data of some partition, and there is no log although one was kept.
+/// Fails if no other node has the data of some partition, and there is no log although one was kept.
 pub fn miss_no_log(
     config: &Config,
     node: NodeId,
@@ -147,10 +145,8 @@ struct Running {
 
 impl Persistence {
     /// The persistence that `config` asks for; `None` if it asks for none.
-    ///
-    /// # Errors
-    /// If it asks for none although there is a log: once this node has served without it, what it holds is
-    /// out of date, and the cluster would never take it back.
+    /// Fails if it asks for none although there is a log: once this node has served without it, what it holds
+    /// is out of date, and the cluster would never take it back.
     pub fn new(config: &Config, shared: &Arc<Shared>) -> Result<Option<Arc<Persistence>>, AnyError> {
         let dir = config.dir.join(&config.appenddirname);
         if !config.appendonly {
@@ -186,10 +182,9 @@ impl Persistence {
     /// Loads the directory into the partitions, then logs every change. Call it before the node joins its
     /// cluster; clients get LOADING meanwhile. Returns the complete partitions, each with the epoch in which
     /// it last began empty.
-    ///
-    /// # Errors
-    /// If the directory is unusable; if a damaged partition `is_only_here`, so that no replica can help; or
-    /// if there are keys although this node has `no_cluster` yet, whose partitions would replace them.
+    /// Fails if the directory is unusable; if a damaged partition `is_only_here`, so that no replica can
+    /// help; or if there are keys although this node has `no_cluster` yet, whose partitions would replace
+    /// them.
     pub fn start(
         self: &Arc<Self>,
         is_only_here: OnlyHere<'_>,

@@ -93,9 +93,7 @@ impl RecoverySink for Loader<'_> {
 /// Loads every loadable partition in the plan of `dir`.
 ///
 /// Any other partition is dropped, to be restored from its replicas.
-///
-/// # Errors
-/// If the disk cannot be read, or if a partition cannot be loaded that `is_only_here`.
+/// Fails if the disk cannot be read, or if a partition cannot be loaded that `is_only_here`.
 pub(super) fn load(
     plan: &Plan,
     shared: &Shared,

@@ -21,9 +21,7 @@ pub struct SimulatedLog {
 impl SimulatedLog {
     /// Loads `disk` into the partitions, then logs every change. Call it before the node joins its cluster.
     /// Returns the complete partitions, each with the epoch in which it last began empty.
-    ///
-    /// # Errors
-    /// If the disk is unusable. Corruption is not an error: the partition is restored from a replica.
+    /// Fails if the disk is unusable. Corruption is not an error: the partition is restored from a replica.
     pub fn start(
         disk: Arc<dyn Disk>,
         shared: &Arc<Shared>,

@@ -41,9 +41,8 @@ impl<'a> TransactionRecord<'a> {
     }
 
     /// Reads a record. The prepared effects are not decoded.
-    ///
-    /// # Errors
-    /// If the state is unknown, the participants are cut short, or bytes follow those of a committed record.
+    /// Fails if the state is unknown, the participants are cut short, or bytes follow those of a committed
+    /// record.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Corrupt> {
         let mut reader = Reader::new(bytes);
         let state = reader.byte()?;

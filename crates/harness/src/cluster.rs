@@ -153,9 +153,7 @@ impl Cluster {
     }
 
     /// Starts all nodes and waits until they have formed.
-    ///
-    /// # Errors
-    /// As for [`Cluster::start`], and when they do not form in time.
+    /// Fails like [`Cluster::start`], and when they do not form in time.
     pub fn formed(binary: &Path, options: &Options) -> Result<Cluster> {
         let cluster = Cluster::start(binary, options)?;
         cluster.wait_settled(options.nodes, FORM_TIMEOUT)?;
@@ -203,9 +201,7 @@ impl Cluster {
     }
 
     /// Waits until every running node answers ready and counts `size` members.
-    ///
-    /// # Errors
-    /// When that takes longer than `timeout`: gives each node's last response and log tail.
+    /// Fails when that takes longer than `timeout`: gives each node's last response and log tail.
     pub fn wait_ready(&self, size: usize, timeout: Duration) -> Result<Duration> {
         self.wait_for("ready", timeout, |node| node.ready(size))
     }
@@ -362,9 +358,7 @@ impl Node {
     }
 
     /// Waits for the process to end by itself.
-    ///
-    /// # Errors
-    /// When it still runs after `timeout`.
+    /// Fails when it still runs after `timeout`.
     pub fn wait_exit(&mut self, timeout: Duration) -> Result<ExitStatus> {
         let not_running = self.not_running();
         let child = self.child.as_mut().ok_or(not_running)?;

@@ -77,9 +77,7 @@ impl<'a> Generator<'a> {
     }
 
     /// Runs it once.
-    ///
-    /// # Errors
-    /// When the server misbehaves; a run with error replies is no measurement.
+    /// Fails when the server misbehaves; a run with error replies is no measurement.
     pub fn run(&self, arguments: &[String]) -> Result<Found> {
         let output = Command::new("taskset")
             .args(["-c", self.processors])

@@ -47,9 +47,7 @@ impl HttpClient {
     }
 
     /// Sends one request and reads the whole response. Never retried here.
-    ///
-    /// # Errors
-    /// Those of the socket and of the protocol. The next request connects anew.
+    /// Fails with the errors of the socket and of the protocol. The next request connects anew.
     pub fn request(&mut self, method: &str, path: &str, body: &[u8]) -> io::Result<HttpReply> {
         let request = Request::builder().method(method).uri(format!("http://{}{path}", self.address));
         let response = match body {

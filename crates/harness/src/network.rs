@@ -80,9 +80,7 @@ impl Network {
     }
 
     /// Runs `play`, and all that it spawns, on the clients' host. The calling thread keeps its namespace.
-    ///
-    /// # Errors
-    /// Those of the operating system and of `play`.
+    /// Fails with the errors of the operating system and of `play`.
     pub fn at_clients<R: Send>(&self, play: impl FnOnce() -> Result<R> + Send) -> Result<R> {
         let moved = || {
             let namespace = File::open(format!("/run/netns/{}", self.host(self.clients()).namespace))?;
@@ -93,9 +91,7 @@ impl Network {
     }
 
     /// Drops exactly these packets from now on.
-    ///
-    /// # Errors
-    /// Those of `nft`.
+    /// Fails with the errors of `nft`.
     pub fn lose(&self, losses: &[Loss]) -> Result<()> {
         for to in 0..self.hosts {
             let mut rules = String::from(
@@ -119,9 +115,7 @@ impl Network {
     }
 
     /// Limits a host's outgoing bandwidth, in megabits a second; `None` removes the limit.
-    ///
-    /// # Errors
-    /// Those of `tc`.
+    /// Fails with the errors of `tc`.
     pub fn narrow(&self, host: usize, megabits: Option<u32>) -> Result<()> {
         let name = self.host(host).namespace;
         let Some(megabits) = megabits else {

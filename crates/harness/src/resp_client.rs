@@ -56,9 +56,8 @@ impl RespClient {
     }
 
     /// Sends one command and waits for its reply.
-    ///
-    /// # Errors
-    /// Those of the socket, and `InvalidData` for malformed RESP; the connection is unusable afterwards.
+    /// Fails with the errors of the socket, and `InvalidData` for malformed RESP; the connection is unusable
+    /// afterwards.
     pub fn command<A: AsRef<[u8]>>(&mut self, arguments: &[A]) -> io::Result<Reply> {
         let mut request = Vec::with_capacity(64);
         encode(arguments, &mut request);
@@ -123,9 +122,7 @@ pub fn encode<A: AsRef<[u8]>>(arguments: &[A], out: &mut Vec<u8>) {
 }
 
 /// Takes one reply from the front of `bytes`: `None` when it is not whole yet.
-///
-/// # Errors
-/// `InvalidData` for bytes that no reply can begin with.
+/// Fails with `InvalidData` for bytes that no reply can begin with.
 pub fn decode(bytes: &[u8]) -> io::Result<Option<(Reply, usize)>> {
     decode_at(bytes, 0, 0)
 }

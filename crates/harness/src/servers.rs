@@ -198,9 +198,7 @@ pub struct Running {
 
 impl Running {
     /// Starts a server on some processors and waits until it takes writes.
-    ///
-    /// # Errors
-    /// When it does not come up; with the end of what it printed.
+    /// Fails when it does not come up; with the end of what it printed.
     pub fn start(target: &Target, processors: &str, threads: usize) -> Result<Running> {
         Running::start_with(target, processors, threads, &[])
     }
@@ -223,9 +221,7 @@ impl Running {
 
     /// Stops the server as a service manager would and restarts it on the same data. Returns the time from
     /// its start until it accepts writes.
-    ///
-    /// # Errors
-    /// When it does not end, or is not up again within `patience`.
+    /// Fails when it does not end, or is not up again within `patience`.
     pub fn restart(&mut self, name: &str, patience: Duration) -> Result<Duration> {
         self.signal(Signal::TERM)?;
         let asked = Instant::now();

@@ -148,9 +148,7 @@ pub type Secured = TlsStream<TcpStream>;
 /// Serves connections from `listener` and `secured` until `stop` is true or dropped, then drains briefly.
 ///
 /// Needs a tokio runtime with time and I/O; one with a single thread is enough.
-///
-/// # Errors
-/// When the listener cannot be used at all. A failure of one connection ends that connection only.
+/// Fails when the listener cannot be used at all. A failure of one connection ends that connection only.
 pub async fn serve(
     listener: std::net::TcpListener,
     mut secured: UnboundedReceiver<Secured>,

@@ -49,9 +49,7 @@ fn present<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<&'de Raw
 }
 
 /// Reads the body of a request to store something.
-///
-/// # Errors
-/// 400 with what is wrong and, for syntax, where.
+/// The error is a 400 that says what is wrong and, for syntax, where.
 pub(crate) fn parse(body: &[u8]) -> Result<Store, Failure> {
     // serde takes an array for a struct, field by field; users do not.
     if body.trim_ascii_start().first().is_some_and(|&byte| byte != b'{') {

@@ -3,9 +3,7 @@
 use std::borrow::Cow;
 
 /// Decodes a key as RFC 3986, section 2.1 writes bytes.
-///
-/// # Errors
-/// The offset of a percent sign that is not followed by two hex digits.
+/// The error is the offset of a percent sign that is not followed by two hex digits.
 pub fn decode(text: &str) -> Result<Cow<'_, [u8]>, usize> {
     let bytes = text.as_bytes();
     if !bytes.contains(&b'%') {

@@ -73,9 +73,7 @@ pub struct Entry<'a> {
 }
 
 /// Inspects the directory. Changes nothing.
-///
-/// # Errors
-/// If the disk cannot be read. Damage is in the report.
+/// Fails if the disk cannot be read. Damage is in the report.
 pub fn check(disk: &Arc<dyn Disk>) -> Result<Report, IoError> {
     let mut report = Report { files: walk(&**disk, &mut |_| {})?, ..Report::default() };
     match Plan::read(Arc::clone(disk), Arc::new(Progress::default())) {

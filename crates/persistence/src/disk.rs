@@ -17,15 +17,11 @@ use std::io;
 /// A directory of files. Methods may be called from several threads.
 pub trait Disk: Send + Sync {
     /// Creates `name`, which must not exist, and opens it for appending.
-    ///
-    /// # Errors
-    /// Any I/O error; `AlreadyExists` if it is there.
+    /// Fails with any I/O error; `AlreadyExists` if it is there.
     fn create(&self, name: &str) -> io::Result<Box<dyn AppendFile>>;
 
     /// Opens `name` for reading.
-    ///
-    /// # Errors
-    /// Any I/O error; `NotFound` if it is not there.
+    /// Fails with any I/O error; `NotFound` if it is not there.
     fn open(&self, name: &str) -> io::Result<Box<dyn ReadFile>>;
 
     /// Makes all that was ever written to `name` durable, by whichever process.
@@ -38,9 +34,7 @@ pub trait Disk: Send + Sync {
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes `name`.
-    ///
-    /// # Errors
-    /// Any I/O error; `NotFound` if it is not there.
+    /// Fails with any I/O error; `NotFound` if it is not there.
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// The names of all files, sorted.
@@ -53,25 +47,19 @@ pub trait Disk: Send + Sync {
 /// A file that grows at its end.
 pub trait AppendFile: Send {
     /// Appends all of `bytes`, overwriting any zeros from [`AppendFile::make_room`].
-    ///
-    /// # Errors
-    /// Any I/O error; any part of `bytes` may have been appended then.
+    /// Fails with any I/O error; any part of `bytes` may have been appended then.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
 
     /// Preallocates by writing `bytes` zeros after the end. Syncing appends that overwrite them writes no
     /// metadata: the file's length and blocks are unchanged.
-    ///
-    /// # Errors
-    /// Any I/O error; any part of them may be there then.
+    /// Fails with any I/O error; any part of them may be there then.
     fn make_room(&mut self, bytes: usize) -> io::Result<()>;
 
     /// Cuts off what is left of the zeros; durable after the next sync.
     fn cut_room(&mut self) -> io::Result<()>;
 
     /// Makes all that was appended durable.
-    ///
-    /// # Errors
-    /// Any I/O error; nothing is known about what was appended since the last sync then.
+    /// Fails with any I/O error; nothing is known about what was appended since the last sync then.
     fn sync(&mut self) -> io::Result<()>;
 
     /// The same file, to be synced while another thread appends.
@@ -81,9 +69,7 @@ pub trait AppendFile: Send {
 /// A file that another thread appends to.
 pub trait SyncFile: Send + Sync {
     /// Makes all durable that was appended before this call.
-    ///
-    /// # Errors
-    /// Any I/O error; nothing is known about what was appended since the last sync then.
+    /// Fails with any I/O error; nothing is known about what was appended since the last sync then.
     fn sync(&self) -> io::Result<()>;
 }
 
@@ -93,16 +79,12 @@ pub trait ReadFile: Send {
     fn length(&self) -> io::Result<u64>;
 
     /// Fills `out` from `offset` on.
-    ///
-    /// # Errors
-    /// Any I/O error; `UnexpectedEof` if the file ends before `out` is full.
+    /// Fails with any I/O error; `UnexpectedEof` if the file ends before `out` is full.
     fn read_exact_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
 }
 
 /// Reads the whole of a small file; `None` if it is not there.
-///
-/// # Errors
-/// Any I/O error; `InvalidData` if it has more than `bytes_max` bytes.
+/// Fails with any I/O error; `InvalidData` if it has more than `bytes_max` bytes.
 pub(crate) fn read_small(disk: &dyn Disk, name: &str, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(name) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

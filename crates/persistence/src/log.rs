@@ -202,27 +202,21 @@ pub struct Appender {
 
 impl Appender {
     /// Appends a held partition's write: its sequence and encoded effects. Copies them and returns at once.
-    ///
-    /// # Errors
-    /// [`AppendError`]; nothing was appended then.
+    /// Fails with [`AppendError`]; nothing was appended then.
     pub fn append(&self, partition: PartitionId, seq: Seq, effects: &[u8]) -> Result<Position, AppendError> {
         self.push(Kind::Effects, partition, seq, effects)
     }
 
     /// From here on the partition is held, complete, and empty as of `seq`; its earlier frames are void.
     /// `state` is opaque here, and recovery returns it to the caller.
-    ///
-    /// # Errors
-    /// [`AppendError`]; nothing was appended then.
+    /// Fails with [`AppendError`]; nothing was appended then.
     pub fn emptied(&self, partition: PartitionId, seq: Seq, state: &[u8]) -> Result<Position, AppendError> {
         self.push(Kind::Emptied, partition, seq, state)
     }
 
     /// A full resync of the partition as of `seq` begins; its earlier frames are void. Until
     /// [`Appender::copy_ended`], recovery reports it as incomplete. Records after `seq` may come in between.
-    ///
-    /// # Errors
-    /// [`AppendError`]; nothing was appended then.
+    /// Fails with [`AppendError`]; nothing was appended then.
     pub fn copy_begun(
         &self,
         partition: PartitionId,
@@ -233,33 +227,25 @@ impl Appender {
     }
 
     /// Appends a piece of the full resync.
-    ///
-    /// # Errors
-    /// [`AppendError`]; nothing was appended then.
+    /// Fails with [`AppendError`]; nothing was appended then.
     pub fn copy_chunk(&self, partition: PartitionId, effects: &[u8]) -> Result<Position, AppendError> {
         self.push_at_last(Kind::CopyChunk, partition, effects)
     }
 
     /// The full resync is complete.
-    ///
-    /// # Errors
-    /// [`AppendError`]; nothing was appended then.
+    /// Fails with [`AppendError`]; nothing was appended then.
     pub fn copy_ended(&self, partition: PartitionId) -> Result<Position, AppendError> {
         self.push_at_last(Kind::CopyEnded, partition, &[])
     }
 
     /// The partition is no longer held; whatever the log has of it is void.
-    ///
-    /// # Errors
-    /// [`AppendError`]; nothing was appended then.
+    /// Fails with [`AppendError`]; nothing was appended then.
     pub fn dropped(&self, partition: PartitionId) -> Result<Position, AppendError> {
         self.push_at_last(Kind::Dropped, partition, &[])
     }
 
     /// Replaces the state that recovery returns for the partition, for instance after a new primary epoch.
-    ///
-    /// # Errors
-    /// [`AppendError`]; nothing was appended then.
+    /// Fails with [`AppendError`]; nothing was appended then.
     pub fn state(&self, partition: PartitionId, state: &[u8]) -> Result<Position, AppendError> {
         self.push_at_last(Kind::State, partition, state)
     }

@@ -92,9 +92,7 @@ impl Manifest {
     }
 
     /// Replaces the manifest durably: temporary file, sync, rename, sync of the directory.
-    ///
-    /// # Errors
-    /// The disk's error, and whether the old manifest is certainly still in effect.
+    /// The error is the disk's error, and whether the old manifest is certainly still in effect.
     pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), WriteError> {
         let refused = |action| move |error| WriteError::Refused(IoError::of(action, MANIFEST_NEW)(error));
         match disk.remove(MANIFEST_NEW) {

@@ -99,10 +99,8 @@ pub struct Plan {
 
 impl Plan {
     /// Reads the directory. Changes nothing.
-    ///
-    /// # Errors
-    /// If the disk cannot be read, or the manifest is damaged or missing while other files are there. Damage
-    /// to anything else is no error: see [`Plan::damage`] and [`Plan::refused`].
+    /// Fails if the disk cannot be read, or the manifest is damaged or missing while other files are there.
+    /// Damage to anything else is no error: see [`Plan::damage`] and [`Plan::refused`].
     pub fn read(disk: Arc<dyn Disk>, progress: Arc<Progress>) -> Result<Plan, RecoveryError> {
         let names = disk.list().map_err(IoError::of("reading", ""))?;
         let manifest = Manifest::read(&*disk)?;

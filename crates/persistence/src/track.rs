@@ -33,9 +33,7 @@ impl Track {
     pub(crate) const UNKNOWN: Track = Track { hold: Hold::Unknown, last: None };
 
     /// Takes the next frame of the partition.
-    ///
-    /// # Errors
-    /// Which rule it breaks; the track is as before then.
+    /// The error is which rule it breaks; the track is as before then.
     pub(crate) fn admit(&mut self, kind: Kind, seq: Seq) -> Result<(), &'static str> {
         let hold = match (kind, self.hold) {
             (Kind::Emptied, _) => Hold::Whole,

@@ -61,9 +61,7 @@ impl HugePages {
     }
 
     /// Does what is due while the allocator has handed out `held` bytes; to be called ten times a second.
-    ///
-    /// # Errors
-    /// When it is of no use to try again.
+    /// Fails when it is of no use to try again.
     pub(crate) fn look(&mut self, held: u64) -> io::Result<()> {
         let grows = held > std::mem::replace(&mut self.last_bytes, held) + QUIET_BYTES_MAX;
         self.quiet = if grows { 0 } else { self.quiet.saturating_add(1) };
@@ -83,9 +81,7 @@ struct Blocks(HashSet<usize>);
 
 impl Blocks {
     /// Collapses resident blocks for a bounded time; true if none are left.
-    ///
-    /// # Errors
-    /// When it is of no use to try again.
+    /// Fails when it is of no use to try again.
     fn step(&mut self) -> io::Result<bool> {
         let maps = std::fs::read_to_string("/proc/self/maps")?;
         let blocks = maps.lines().filter_map(region).flat_map(|(start, len)| {
@@ -176,9 +172,7 @@ impl Drop for Spare {
 }
 
 /// Makes a block one huge page, if it can be done now.
-///
-/// # Errors
-/// When the kernel does not support `MADV_COLLAPSE`.
+/// Fails when the kernel does not support `MADV_COLLAPSE`.
 fn collapse(block: usize) -> io::Result<()> {
     // SAFETY: MADV_COLLAPSE changes neither the content nor the extent of any mapping (madvise(2)); if the
     // region is gone by now the call fails, or collapses whatever has taken its place, which is as harmless.

@@ -17,9 +17,7 @@ use memchr::memchr;
 const REPLY_BULK_BYTES_MAX: usize = stdx::limits::BULK_BYTES_MAX + 4;
 
 /// Decodes the first reply of `buf`: the reply, and the bytes it took. `None` while it is incomplete.
-///
-/// # Errors
-/// When the bytes can never become a reply, or are nested deeper than [`NESTING_DEPTH_MAX`].
+/// Fails when the bytes can never become a reply, or are nested deeper than [`NESTING_DEPTH_MAX`].
 pub fn decode(buf: &[u8]) -> Result<Option<(Value, usize)>, DecodeError> {
     let Some(len) = frame_len(buf)? else { return Ok(None) };
     let mut rest = buf.get(..len).unwrap_or_default();

@@ -112,9 +112,7 @@ pub fn format_long_double_human(value: f64, out: &mut Vec<u8>) {
 }
 
 /// Appends the sum of two numbers, given and written as texts, the way INCRBYFLOAT and HINCRBYFLOAT do.
-///
-/// # Errors
-/// If one text is not a number, or the sum is not finite; nothing is appended then.
+/// Fails if one text is not a number, or the sum is not finite; nothing is appended then.
 pub fn add_floats(current: &[u8], increment: &[u8], out: &mut Vec<u8>) -> Result<(), FloatError> {
     let left = parse_f64(current).ok_or(FloatError::NotFloat)?;
     let right = parse_f64(increment).ok_or(FloatError::NotFloat)?;

@@ -15,9 +15,7 @@ pub(crate) fn split(line: &[u8], args: &mut Args) -> Result<(), ProtocolError> {
 }
 
 /// Splits a line into owned arguments: for a script's first line, which Redis reads by the same rules.
-///
-/// # Errors
-/// When a quote is not closed, or closed in the middle of a word.
+/// Fails when a quote is not closed, or closed in the middle of a word.
 pub fn split_words(line: &[u8]) -> Result<Vec<Vec<u8>>, ProtocolError> {
     let mut args = Args::new();
     split(line, &mut args)?;

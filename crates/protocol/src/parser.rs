@@ -75,10 +75,8 @@ impl Parser {
     }
 
     /// Parses the command at the start of `buf`, or goes on with it after [`Parsed::Incomplete`].
-    ///
-    /// # Errors
-    /// [`ProtocolError`] when the bytes can never become a command. Nothing says where the next one starts,
-    /// so the connection has to end; the parser is of no use until it is [reset](Parser::reset).
+    /// Fails with [`ProtocolError`] when the bytes can never become a command. Nothing says where the next
+    /// one starts, so the connection has to end; the parser is of no use until it is [reset](Parser::reset).
     #[inline]
     pub fn parse(&mut self, buf: &[u8], args: &mut Args, limits: &Limits) -> Result<Parsed, ProtocolError> {
         if self.remaining == 0 {

@@ -50,9 +50,7 @@ impl Engine {
     }
 
     /// Compiles a script without running it, for SCRIPT LOAD.
-    ///
-    /// # Errors
-    /// The compile error, as EVAL and SCRIPT LOAD report it.
+    /// The error is the compile error, as EVAL and SCRIPT LOAD report it.
     pub fn check(&mut self, script: &Script) -> Result<(), ScriptError> {
         self.scripts()?.compile(script).map(|_| ())
     }
@@ -61,9 +59,8 @@ impl Engine {
     ///
     /// The caller first decides whether it may run at all ([`Script::flags`], the number of keys), with the
     /// error texts of [`crate::Refusal`].
-    ///
-    /// # Errors
-    /// The client's error reply: a compile error, or an uncaught one, with the script's digest and the line.
+    /// The error is the client's reply: a compile error, or an uncaught one, with the script's digest
+    /// and the line.
     pub fn eval(
         &mut self,
         script: &Script,
@@ -85,9 +82,7 @@ impl Engine {
     }
 
     /// Runs a function for FCALL. First loads its library, unless this version is already loaded.
-    ///
-    /// # Errors
-    /// The client's error reply: an uncaught error, with the function's name and the line.
+    /// The error is the client's reply: an uncaught error, with the function's name and the line.
     pub fn call(
         &mut self,
         library: &Library,

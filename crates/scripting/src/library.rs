@@ -174,9 +174,7 @@ impl Libraries {
 
     /// FUNCTION LOAD: runs the code of a library in `engine` and adds it. With `replaces` it may take the
     /// place of one of the same name. The answer is the library, whose name is the reply.
-    ///
-    /// # Errors
-    /// What FUNCTION LOAD answers; nothing has changed then.
+    /// The error is what FUNCTION LOAD answers; nothing has changed then.
     pub fn load(
         &mut self,
         engine: &mut Engine,
@@ -203,9 +201,7 @@ impl Libraries {
     }
 
     /// Whether `others` can be added; with `replaces`, over those of the same name (Redis's `libraryJoin`).
-    ///
-    /// # Errors
-    /// What FUNCTION RESTORE answers.
+    /// The error is what FUNCTION RESTORE answers.
     pub fn check_joined(&self, others: &Libraries, replaces: bool) -> Result<(), ScriptError> {
         let exists = |what: &str, name: &[u8]| {
             Err(ScriptError::new([b"ERR ", what.as_bytes(), b" ", name, b" already exists"].concat()))

@@ -33,9 +33,7 @@ pub struct Script {
 
 impl Script {
     /// Reads the first line and computes the digest.
-    ///
-    /// # Errors
-    /// What SCRIPT LOAD and EVAL answer to a `#!` line they do not understand.
+    /// The error is what SCRIPT LOAD and EVAL answer to a `#!` line they do not understand.
     pub fn new(body: impl Into<Arc<[u8]>>) -> Result<Script, ScriptError> {
         let body = body.into();
         let (flags, code_at) = read_first_line(&body)?;

@@ -105,9 +105,7 @@ impl BloomFilter {
     }
 
     /// Adds `item` unless the filter says that it is there; true if it was added.
-    ///
-    /// # Errors
-    /// When the filter is full and must not grow any more; it is unchanged then.
+    /// Fails when the filter is full and must not grow any more; it is unchanged then.
     pub fn insert(&mut self, item: &[u8]) -> Result<bool, BloomFull> {
         self.insert_hash(Self::hash(item))
     }

@@ -137,9 +137,7 @@ impl CuckooFilter {
     }
 
     /// Adds one copy of `item`, also if there are copies already.
-    ///
-    /// # Errors
-    /// When there is no room and the filter must not grow any more; it is unchanged then.
+    /// Fails when there is no room and the filter must not grow any more; it is unchanged then.
     pub fn insert(&mut self, item: &[u8]) -> Result<(), CuckooFull> {
         self.insert_hash(Self::hash(item))
     }

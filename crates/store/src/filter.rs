@@ -234,10 +234,8 @@ impl FilterMut<'_> {
     }
 
     /// Appends a piece to a filter that is being loaded; the last one makes it whole.
-    ///
-    /// # Errors
-    /// When the filter is not loading, `offset` is not where the last piece ended, the piece is too long, or
-    /// the completed bytes are not a valid filter.
+    /// Fails when the filter is not loading, `offset` is not where the last piece ended, the piece is too
+    /// long, or the completed bytes are not a valid filter.
     pub fn load(&mut self, offset: u64, piece: &[u8]) -> Result<(), NoFilter> {
         let Filter::Loading(loading) = self.filter else { return Err(NoFilter) };
         let former_len = loading.bytes.len();

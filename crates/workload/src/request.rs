@@ -90,9 +90,7 @@ pub(crate) fn cluster_error(reply: &Value) -> Option<Outcome> {
 }
 
 /// The outcome of an operation and the replies to its commands, from the replies to its last pipeline.
-///
-/// # Errors
-/// The replies as text, if such a request must never get them.
+/// The error is the replies as text, if such a request must never get them.
 pub(crate) fn interpret(form: Form, replies: &[Value]) -> Result<(Outcome, Vec<Value>), String> {
     let unexpected = || replies.iter().map(show).collect::<Vec<_>>().join(", ");
     let (last, before) = replies.split_last().ok_or("no reply")?;

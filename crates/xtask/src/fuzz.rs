@@ -21,9 +21,7 @@ const INSTRUMENTATION: &[&str] = &[
 ];
 
 /// Runs the named targets, or all, for `--runs N` inputs each. The corpus is kept in `target/fuzz/corpus`.
-///
-/// # Errors
-/// When the build fails, or an input does; that input is saved in `target/fuzz`.
+/// Fails when the build fails, or an input does; that input is saved in `target/fuzz`.
 pub(crate) fn campaign(root: &Path, arguments: &[String]) -> Result<()> {
     let (mut runs, mut chosen) = (RUNS, Vec::new());
     let mut rest = arguments.iter().map(String::as_str);

@@ -16,9 +16,7 @@ use std::path::{Path, PathBuf};
 const SKIPPED_DIRS: &[&str] = &["target", ".git", ".tools", "node_modules"];
 
 /// Runs every rule over the checkout.
-///
-/// # Errors
-/// When there is any finding; they are printed first.
+/// Fails when there is any finding; they are printed first.
 pub(crate) fn tidy(root: &Path) -> Result<()> {
     let mut files = Vec::new();
     collect(root, &mut files)?;

@@ -53,9 +53,7 @@ pub(crate) fn tools_dir(root: &Path) -> PathBuf {
 }
 
 /// Installs the system programs and client libraries that scenarios need. Missing system programs take root.
-///
-/// # Errors
-/// When a package cannot be installed; says which.
+/// Fails when a package cannot be installed; says which.
 pub(crate) fn install_clients(root: &Path) -> Result<()> {
     let installed =
         [install_system_programs(root), install_python_packages(root), install_node_packages(root)];
@@ -98,9 +96,7 @@ pub(crate) fn has_openssl(root: &Path) -> bool {
 }
 
 /// Our `PATH`, followed by the programs that are installed in the checkout.
-///
-/// # Errors
-/// When the path of the checkout cannot be part of a `PATH`.
+/// Fails when the path of the checkout cannot be part of a `PATH`.
 pub(crate) fn path_for_tests(root: &Path) -> Result<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::join_paths(std::env::split_paths(&path).chain([redis_programs(root)]))

@@ -43,9 +43,7 @@ impl Link {
     }
 
     /// Waits for the next reply.
-    ///
-    /// # Errors
-    /// Those of the socket, and for a malformed reply; the connection is unusable afterwards.
+    /// Fails with the errors of the socket, and for a malformed reply; the connection is unusable afterwards.
     pub(crate) fn receive(&mut self) -> Result<Value> {
         Ok(Value::read(&mut self.reader)?)
     }

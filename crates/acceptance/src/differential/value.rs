@@ -48,9 +48,7 @@ pub(crate) enum Value {
 
 impl Value {
     /// Reads one whole reply.
-    ///
-    /// # Errors
-    /// Those of the socket, and `InvalidData` for malformed RESP.
+    /// Fails with the errors of the socket, and `InvalidData` for malformed RESP.
     pub(crate) fn read(from: &mut impl BufRead) -> io::Result<Value> {
         read_at(from, 0)
     }

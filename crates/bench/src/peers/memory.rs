@@ -109,9 +109,7 @@ fn shown(targets: &[&Target], row: &[f64]) -> String {
 }
 
 /// Resident memory per connection that has been used once and does nothing.
-///
-/// # Errors
-/// As for [`per_key`], and when there are not enough file descriptors.
+/// Fails like [`per_key`], and when there are not enough file descriptors.
 pub(super) fn idle_connections(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     if !settings.wants(IDLE) {
         return Ok(());

@@ -15,9 +15,7 @@ use stdx::NodeId;
 
 impl RaftHandle {
     /// Records on this node's disk that only a release that supports `level` may open its log from now on.
-    ///
-    /// # Errors
-    /// If this build does not support `level`, or the disk fails.
+    /// Fails if this build does not support `level`, or the disk fails.
     pub async fn require_feature_level(&self, level: FeatureLevel) -> io::Result<()> {
         if level > FeatureLevel::LATEST {
             let reason = format!("feature level {level} is not supported by this release");

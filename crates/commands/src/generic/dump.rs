@@ -99,9 +99,7 @@ fn dump_value(ctx: &mut ReadCtx<'_>, key: &[u8], reply: &mut Reply<'_>) -> Outco
 }
 
 /// The payload of a value.
-///
-/// # Errors
-/// If the value is a partly loaded filter.
+/// Fails if the value is a partly loaded filter.
 pub(crate) fn dumped(value: ValueRef<'_>) -> Outcome<Vec<u8>> {
     Ok(match value {
         ValueRef::Filter(Filter::Loading(_)) => return Err(filter::LOADING),

@@ -112,9 +112,7 @@ impl Scripted {
 type Words<'a> = &'a [&'a [u8]];
 
 /// The keys and the other arguments (`evalGenericCommand` and `fcallCommandGeneric` of Redis).
-///
-/// # Errors
-/// If the number of keys is invalid, or exceeds the arguments.
+/// Fails if the number of keys is invalid, or exceeds the arguments.
 pub fn keys_and_arguments<'a>(scripted: Scripted, args: Args<'a>) -> Outcome<(Words<'a>, Words<'a>)> {
     let count = match protocol::parse_i64(args.at(2)) {
         None if scripted.is_function() => return Err(CommandError::Other("Bad number of keys provided")),

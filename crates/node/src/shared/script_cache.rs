@@ -30,9 +30,7 @@ const TEXT_SEED: u64 = 0x7363_7269_7074_7321;
 
 impl Scripts {
     /// Caches a script.
-    ///
-    /// # Errors
-    /// When its shebang line is invalid.
+    /// Fails when its shebang line is invalid.
     pub(crate) fn add(&mut self, body: &[u8]) -> Result<Script, ScriptError> {
         let script = Script::new(body)?;
         if self.by_digest.len() >= SCRIPTS_MAX {

@@ -32,9 +32,7 @@ pub struct LiveCopy {
 
 impl Shared {
     /// Begins a snapshot of a partition.
-    ///
-    /// # Errors
-    /// When this node does not have the partition's complete data.
+    /// Fails when this node does not have the partition's complete data.
     pub fn begin_copy(&self, partition: PartitionId) -> Result<LiveCopy, NoCopy> {
         let cells = self.cells();
         let mut state = cells.get(partition).ok_or(NoCopy::NotHeld)?.state.lock();
@@ -48,9 +46,7 @@ impl Shared {
     }
 
     /// All chunks of a partition's snapshot at once.
-    ///
-    /// # Errors
-    /// When this node does not have the partition's complete data, or loses it meanwhile.
+    /// Fails when this node does not have the partition's complete data, or loses it meanwhile.
     pub fn copy_partition(&self, partition: PartitionId) -> Result<Vec<Vec<u8>>, NoCopy> {
         let (mut copy, mut pieces) = (self.begin_copy(partition)?, Vec::new());
         while !copy.is_complete() {
@@ -79,9 +75,7 @@ impl LiveCopy {
     /// The next chunks, as encoded effects: the writes since the last call, and 1.5 times as much of the
     /// remaining data, so the snapshot advances however seldom this is called. Locks the partition for one
     /// chunk at a time. With the last, `at_end` runs under the lock, at the snapshot's point in time.
-    ///
-    /// # Errors
-    /// When the partition has changed roles or restarted empty meanwhile: all chunks so far are void.
+    /// Fails when the partition has changed roles or restarted empty meanwhile: all chunks so far are void.
     pub fn take(&mut self, at_end: impl FnOnce()) -> Result<Vec<Vec<u8>>, NoCopy> {
         let cell = self.cells.get(self.partition).ok_or(NoCopy::NotHeld)?;
         let (mut pieces, mut taken_bytes, mut owed_bytes) = (Vec::new(), 0, None);

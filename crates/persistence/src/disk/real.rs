@@ -22,9 +22,7 @@ pub struct RealDisk {
 
 impl RealDisk {
     /// Opens `dir`, making it if need be, and locks it for this process until the disk is dropped.
-    ///
-    /// # Errors
-    /// `WouldBlock` if another process (or another disk of this one) holds it; else any I/O error.
+    /// Fails with `WouldBlock` if another process (or another disk of this one) holds it; else any I/O error.
     pub fn open(dir: &Path) -> io::Result<RealDisk> {
         make_directory(dir)?;
         let lock =

@@ -46,9 +46,7 @@ pub struct Log {
 impl Plan {
     /// Opens the log after what was recovered. `lost` are recoverable partitions that the caller gives up;
     /// they and the refused ones are logged as dropped, so the next recovery does not find them again.
-    ///
-    /// # Errors
-    /// If a disk operation fails. The directory is as recoverable as before then, by a new plan.
+    /// Fails if a disk operation fails. The directory is as recoverable as before then, by a new plan.
     pub fn begin(&self, lost: &[PartitionId], options: Options) -> Result<Log, RecoveryError> {
         let disk = &self.disk;
         let manifest = match &self.manifest {

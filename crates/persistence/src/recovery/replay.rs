@@ -119,9 +119,7 @@ impl Plan {
     ///
     /// A partition is built from its newest snapshot. If that is damaged and an older one is kept, the sink
     /// is reset and the older one is taken.
-    ///
-    /// # Errors
-    /// If the disk cannot be read. Damage is reported per partition.
+    /// Fails if the disk cannot be read. Damage is reported per partition.
     pub fn replay(&self, share: Share, sink: &mut dyn RecoverySink) -> Result<Vec<Recovered>, RecoveryError> {
         let mut active = ByPartition::default();
         for (partition, sources) in self.sources.iter().filter(|(partition, _)| share.has(**partition)) {

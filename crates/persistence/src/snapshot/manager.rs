@@ -45,9 +45,7 @@ impl Snapshots {
     }
 
     /// Begins a snapshot. It frees only segments before the current one, so rotate the log first.
-    ///
-    /// # Errors
-    /// The log has failed, or a disk operation fails; another one may be begun then.
+    /// The error is the log has failed, or a disk operation fails; another one may be begun then.
     pub fn begin(&mut self) -> Result<SnapshotWriter, SnapshotError> {
         self.appender.shared.check()?;
         // Abandoned snapshots may take a lot of disk space.
@@ -64,11 +62,9 @@ impl Snapshots {
 
     /// Commits a snapshot: makes the file durable, then the manifest that names it, then removes snapshots
     /// and segments that nothing needs any more. Blocks for the disk.
-    ///
-    /// # Errors
-    /// `NotDurable`: retry once the log is durable up to that position. `Uncovered`: a held partition is
-    /// neither in the snapshot nor begun since. After other errors drop the snapshot; a failed sync fails the
-    /// log.
+    /// Fails with `NotDurable`: retry once the log is durable up to that position. `Uncovered`: a held
+    /// partition is neither in the snapshot nor begun since. After other errors drop the snapshot; a failed
+    /// sync fails the log.
     pub fn commit(&mut self, writer: &mut SnapshotWriter) -> Result<SnapshotSummary, SnapshotError> {
         let shared = Arc::clone(&self.appender.shared);
         if writer.number + 1 != self.next {

@@ -84,9 +84,7 @@ impl SnapshotWriter {
     }
 
     /// Begins a partition. Recovery returns `state`, which must hold until the [mark](Self::mark).
-    ///
-    /// # Errors
-    /// [`SnapshotError`]; the snapshot is to be dropped then.
+    /// Fails with [`SnapshotError`]; the snapshot is to be dropped then.
     pub fn begin_partition(&mut self, partition: PartitionId, state: &[u8]) -> Result<(), SnapshotError> {
         if self.open.is_some() {
             return Err(SnapshotError::Misuse("a partition of the snapshot has not been ended"));
@@ -103,9 +101,7 @@ impl SnapshotWriter {
 
     /// Marks this moment in the log: the partition's chunks, before and after this call, together give its
     /// current state. Returns its sequence. Call once, under the partition's lock; never waits for disk.
-    ///
-    /// # Errors
-    /// [`SnapshotError`], as when the partition is not held; the snapshot is to be dropped then.
+    /// Fails with [`SnapshotError`], as when the partition is not held; the snapshot is to be dropped then.
     pub fn mark(&mut self) -> Result<Seq, SnapshotError> {
         let Some(open) = self.open.as_mut().filter(|open| open.as_of.is_none()) else {
             return Err(NONE_UNMARKED);
@@ -116,17 +112,13 @@ impl SnapshotWriter {
     }
 
     /// Abandons the partition before its mark. What was written of it is ignored, and it may be begun again.
-    ///
-    /// # Errors
-    /// [`SnapshotError::Misuse`] after the mark.
+    /// Fails with [`SnapshotError::Misuse`] after the mark.
     pub fn abandon_partition(&mut self) -> Result<(), SnapshotError> {
         self.open.take_if(|open| open.as_of.is_none()).map(drop).ok_or(NONE_UNMARKED)
     }
 
     /// Adds effects of the partition. Hands them to the disk now and then, and syncs them every 8 MiB.
-    ///
-    /// # Errors
-    /// [`SnapshotError`]; the snapshot is to be dropped then.
+    /// Fails with [`SnapshotError`]; the snapshot is to be dropped then.
     pub fn chunk(&mut self, effects: &[u8]) -> Result<(), SnapshotError> {
         let Some(open) = &mut self.open else { return Err(NOT_BEGUN) };
         open.chunks += 1;
@@ -139,9 +131,7 @@ impl SnapshotWriter {
     }
 
     /// Ends the partition.
-    ///
-    /// # Errors
-    /// [`SnapshotError`]; the snapshot is to be dropped then.
+    /// Fails with [`SnapshotError`]; the snapshot is to be dropped then.
     pub fn end_partition(&mut self) -> Result<(), SnapshotError> {
         let Some(open) = self.open.take() else { return Err(NOT_BEGUN) };
         let seq = open.as_of.ok_or(SnapshotError::Misuse("the partition has not been marked"))?;

@@ -49,9 +49,7 @@ impl BloomFilter {
     }
 
     /// Reads a filter from exactly these bytes.
-    ///
-    /// # Errors
-    /// When the bytes are invalid. Corruption that leaves a valid filter is not detected here.
+    /// Fails when the bytes are invalid. Corruption that leaves a valid filter is not detected here.
     pub fn decode(bytes: &[u8]) -> Result<BloomFilter, FilterDecodeError> {
         let (header, mut rest) = Header::read(bytes)?;
         let needed = header.data_len();

@@ -73,9 +73,7 @@ impl BloomConfig {
     /// A filter that takes `capacity` items before it grows to `expansion` times that, and answers at most
     /// `false_positive_rate` (0.0 to 1.0) of look-ups of absent items wrongly, however often it grows. With
     /// an expansion of 0 a full filter refuses items.
-    ///
-    /// # Errors
-    /// When an argument is out of range, or the filter would be too large.
+    /// Fails when an argument is out of range, or the filter would be too large.
     pub fn new(
         capacity: u64,
         false_positive_rate: f64,

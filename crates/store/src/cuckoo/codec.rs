@@ -46,9 +46,7 @@ impl CuckooFilter {
     }
 
     /// Reads a filter from exactly these bytes.
-    ///
-    /// # Errors
-    /// When the bytes are invalid. Corruption that leaves a valid filter is not detected here.
+    /// Fails when the bytes are invalid. Corruption that leaves a valid filter is not detected here.
     pub fn decode(bytes: &[u8]) -> Result<CuckooFilter, FilterDecodeError> {
         let (header, mut rest) = Header::read(bytes)?;
         let base_bits = header.config.fingerprint_bits;

@@ -97,9 +97,7 @@ impl Link {
     }
 
     /// Sends a command and waits for its reply.
-    ///
-    /// # Errors
-    /// Also when the reply is an error.
+    /// Fails also when the reply is an error.
     pub(super) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Value, LinkError> {
         let mut command = Vec::new();
         protocol::encode_command(&mut command, words);

@@ -63,9 +63,7 @@ impl Primary {
     }
 
     /// Reads the trailer of a snapshot, of which `read` bytes have been consumed.
-    ///
-    /// # Errors
-    /// When the snapshot does not end there.
+    /// Fails when the snapshot does not end there.
     pub(super) fn end_snapshot(&mut self, read: u64) -> Result<()> {
         let ends = match &self.frame {
             Frame::Length(length) => *length == read,

@@ -78,9 +78,7 @@ impl Failed {
     }
 
     /// Records the command as rejected.
-    ///
-    /// # Errors
-    /// When every further command would fail as well.
+    /// Fails when every further command would fail as well.
     pub(super) fn note(&self, server: &str, refusals: &mut Refusals) -> Result<()> {
         if let Some((_, advice)) = FATAL_ERRORS.iter().find(|(word, _)| self.error.starts_with(word)) {
             bail!("{server} answers {}: {advice}", self.error);
@@ -217,9 +215,7 @@ impl Target {
     }
 
     /// Checks that `source` is not the target: its data would be flushed, or replicated in a loop.
-    ///
-    /// # Errors
-    /// If it is, or if the check fails.
+    /// Fails if it is, or if the check fails.
     pub(super) fn must_differ_from(&mut self, source: &mut Link) -> Result<()> {
         let mark = format!("hypercache:import:{:016x}", Random::system().next_u64());
         self.ask(&[b"SET", mark.as_bytes(), b"is the source the target?", b"EX", b"60"])?;

@@ -241,9 +241,7 @@ fn connect_all(options: &Options) -> Result<Vec<TcpStream>> {
 }
 
 /// Connects to the first of a host's addresses that accepts.
-///
-/// # Errors
-/// The error of the last address.
+/// The error is the error of the last address.
 pub(crate) fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for address in addresses {

@@ -48,9 +48,7 @@ pub(super) enum Kind {
 
 impl Templates {
     /// Encodes the templates.
-    ///
-    /// # Errors
-    /// When the protocol has no such command or keys are too short to be unique.
+    /// Fails when the protocol has no such command or keys are too short to be unique.
     pub(super) fn new(options: &Options) -> Result<Templates> {
         let digits = options.key_size.min(DIGITS);
         let distinct =

@@ -50,9 +50,7 @@ impl Scanner {
     }
 
     /// Takes the next bytes of the stream.
-    ///
-    /// # Errors
-    /// When they are not valid replies; the stream is unusable afterwards.
+    /// Fails when they are not valid replies; the stream is unusable afterwards.
     pub(super) fn feed(&mut self, bytes: &[u8]) -> Result<Counts, &'static str> {
         match &mut self.grammar {
             Grammar::Resp(resp) => resp.feed(bytes, &mut self.skip, &mut self.error),

@@ -49,9 +49,7 @@ pub(super) struct Aio(libc::c_ulong);
 
 impl Aio {
     /// A context that was seen to work.
-    ///
-    /// # Errors
-    /// If the kernel lacks or forbids AIO, has no context left (`fs.aio-max-nr`), or rejects sockets.
+    /// Fails if the kernel lacks or forbids AIO, has no context left (`fs.aio-max-nr`), or rejects sockets.
     pub(super) fn new() -> io::Result<Aio> {
         let mut context: libc::c_ulong = 0;
         // SAFETY: only `context` is written (io_setup(2)).

@@ -37,9 +37,7 @@ pub(in crate::load) struct RingWire {
 
 impl RingWire {
     /// A ring for the calling thread.
-    ///
-    /// # Errors
-    /// When the kernel, as this process may use it, lacks something.
+    /// Fails when the kernel, as this process may use it, lacks something.
     pub(in crate::load) fn ring() -> io::Result<Ring> {
         probe_ring()?;
         let mut ring = Ring::new()?;
