@@ -188,7 +188,7 @@ pub struct Blocking {
     /// must be at one primary.
     pub on_some: Option<OnSomeFn>,
     /// A check of single keys that runs before the first attempt.
-    pub beforehand: Option<Beforehand>,
+    pub key_lookup: Option<KeyLookup>,
     /// Whether an attempt takes what it finds, so that one element serves one client only.
     pub takes: bool,
     /// The name of the consumer group that it reads for: an entry serves one client of each group.
@@ -202,7 +202,7 @@ pub const BY_NOW: &[u8] = b"$";
 
 /// A look-up that a blocking command does once for a key, before its first attempt.
 #[derive(Clone, Copy)]
-pub struct Beforehand {
+pub struct KeyLookup {
     /// Whether it is needed, given the key's id argument and whether the keys have several primaries.
     pub is_needed: fn(&[u8], bool) -> bool,
     /// Runs on a one-key form of the command and returns the id to use instead; an error ends the command.

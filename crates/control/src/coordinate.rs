@@ -18,7 +18,7 @@ const ALONE_PERIOD: Duration = Duration::from_millis(250);
 /// Timeout for one batch. After it, the map shows the outcome.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Longest wait for the map in which the changes are.
-const MAP_PATIENCE: Duration = Duration::from_millis(200);
+const MAP_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Runs for as long as the node does.
 pub(super) async fn run(core: Arc<Core>) {
@@ -46,7 +46,7 @@ pub(super) async fn run(core: Arc<Core>) {
                 // The answer may overtake the map; judged by the old one, everything would look undecided.
                 let mut versions = core.in_force.subscribe();
                 let arrived = versions.wait_for(|version| *version >= applied.version);
-                if timeout(MAP_PATIENCE, arrived).await.is_err() {
+                if timeout(MAP_TIMEOUT, arrived).await.is_err() {
                     tracing::debug!("the map lags behind its changes");
                 }
                 Ok(applied)

@@ -14,9 +14,9 @@ use super::hex;
 use super::rpc::{Answer, Request};
 
 /// Longest one attempt to register may take.
-const REGISTER_PATIENCE: Duration = Duration::from_secs(3);
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest wait for the own map to show a registration that was answered.
-const MAP_PATIENCE: Duration = Duration::from_secs(1);
+const MAP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Failed attempts before the first warning; the count doubles for each further one.
@@ -56,7 +56,7 @@ impl Core {
                 return;
             }
             let request = Request::Register(Box::new(self.me.clone()));
-            let obstacle = match self.ask_leader(request, REGISTER_PATIENCE).await {
+            let obstacle = match self.ask_leader(request, REGISTER_TIMEOUT).await {
                 Ok(Answer::Applied(applied)) => match applied.refused {
                     None if self.sees_itself().await => return self.compare_settings(),
                     None => "the map has not arrived".to_owned(),
@@ -101,6 +101,6 @@ impl Core {
     async fn sees_itself(&self) -> bool {
         let mut versions = self.in_force.subscribe();
         let seen = versions.wait_for(|_| self.is_registered(&self.raft.map()));
-        matches!(timeout(MAP_PATIENCE, seen).await, Ok(Ok(_)))
+        matches!(timeout(MAP_TIMEOUT, seen).await, Ok(Ok(_)))
     }
 }

@@ -26,9 +26,9 @@ const STEP_PERIOD: Duration = Duration::from_millis(25);
 const ALONE_PERIOD: Duration = Duration::from_millis(250);
 /// A leader without a quorum acknowledgement for this long decides nothing: it may be the one that is cut
 /// off, and its proposals would take effect once the network heals.
-const QUORUM_PATIENCE: Duration = Duration::from_millis(400);
+const QUORUM_TIMEOUT: Duration = Duration::from_millis(400);
 /// Longest wait for the answer to a probe.
-const PROBE_PATIENCE: Duration = Duration::from_millis(150);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 /// Pause before a proposal whose outcome is not known is repeated.
 const REPEAT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -51,7 +51,7 @@ fn step(core: &Arc<Core>) {
         return;
     };
     let map = core.raft.map();
-    let is_cut_off = leadership.quorum_acked_ago(core.clock.mono()) > QUORUM_PATIENCE;
+    let is_cut_off = leadership.quorum_acked_ago(core.clock.mono()) > QUORUM_TIMEOUT;
     if !map.is_bootstrapped() || (is_cut_off && !planted("decide-without-quorum")) {
         return;
     }
@@ -107,7 +107,7 @@ async fn perform(core: &Arc<Core>, term: u64, action: Action) {
         Action::Condemned(_) | Action::GivenUp(_) => {}
         Action::Probe { node, http, asked } => {
             let target = core.target_of(node, http);
-            let answer = core.peers.ask(target, &Request::Probe, PROBE_PATIENCE).await;
+            let answer = core.peers.ask(target, &Request::Probe, PROBE_TIMEOUT).await;
             let answered = matches!(answer, Ok(Answer::Here));
             report(core, term, |leader_term| leader_term.probed(node, asked, answered));
         }

@@ -19,7 +19,7 @@ use super::rpc::{Answer, Request};
 /// Pause after a renewal that failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// How long a lease may be missing before the quorum counts as lost: another leader takes half a second.
-const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The lease as it is held.
 #[derive(Default)]
@@ -169,7 +169,7 @@ async fn watch(core: &Arc<Core>) {
                 core.events
                     .warn("this node's lease has expired: it serves nothing until a leader grants a new one");
             }
-            (Some(false), false) if !is_cut_off && now.since(lost_at) >= QUORUM_PATIENCE => {
+            (Some(false), false) if !is_cut_off && now.since(lost_at) >= QUORUM_TIMEOUT => {
                 is_cut_off = true;
                 core.plane.set_cut_off(true);
                 core.events.error(

@@ -24,7 +24,7 @@ const FAREWELL_MAX: Duration = Duration::from_secs(2);
 /// Longest wait of a stopping node for the others to take over.
 const GOODBYE_MAX: Duration = Duration::from_millis(700);
 /// Longest wait for the leader's permission to stop: another may have to be elected first.
-const LET_GO_PATIENCE: Duration = Duration::from_secs(1);
+const LET_GO_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a stopping leader waits for its last commit to propagate: two heartbeats at the default rate.
 const LAST_NEWS_TIME: Duration = Duration::from_millis(100);
 
@@ -86,7 +86,7 @@ impl Core {
     /// Whether this process may exit without losing data that others count on. True if no leader answers.
     pub(super) async fn may_stop(self: &Arc<Self>) -> bool {
         self.last_copies() == 0
-            && !matches!(self.ask_leader(Request::Stop, LET_GO_PATIENCE).await, Ok(Answer::Refused(_)))
+            && !matches!(self.ask_leader(Request::Stop, LET_GO_TIMEOUT).await, Ok(Answer::Refused(_)))
     }
 
     /// Removes a member for good, by name or id.

@@ -85,9 +85,9 @@ pub use stats::{NodeStats, Percentiles};
 pub use status::{MemberStatus, RingEntry, Status};
 
 /// How long an exiting process waits for its last copies to be replicated.
-const LAST_COPIES_PATIENCE: Duration = Duration::from_secs(5);
+const LAST_COPIES_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a stopping node's hand-over of its primaries, and the polling interval.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 const HAND_OVER_PERIOD: Duration = Duration::from_millis(2);
 const LAST_COPIES_PERIOD: Duration = Duration::from_millis(20);
 /// Commands waiting for the gossip task.
@@ -363,8 +363,8 @@ impl Control {
     /// Before exit: waits, with a timeout, until other nodes have the data that only this process holds.
     pub async fn hand_on_last_copies(&self) {
         let (core, mut is_told, mut is_alone) = (&self.core, false, false);
-        let mut deadline = core.clock.mono() + LAST_COPIES_PATIENCE;
-        if tokio::time::timeout(LAST_COPIES_PATIENCE, core.recall_drained()).await.is_err() {
+        let mut deadline = core.clock.mono() + LAST_COPIES_TIMEOUT;
+        if tokio::time::timeout(LAST_COPIES_TIMEOUT, core.recall_drained()).await.is_err() {
             tracing::warn!("timed out asking drained nodes to take over partitions");
         }
         loop {
@@ -373,7 +373,7 @@ impl Control {
             }
             if !is_alone && core.last_copies() > 0 {
                 // If another is stopping too, copies are made once it is gone.
-                (is_alone, deadline) = (true, core.clock.mono() + LAST_COPIES_PATIENCE);
+                (is_alone, deadline) = (true, core.clock.mono() + LAST_COPIES_TIMEOUT);
             }
             if core.clock.mono() >= deadline {
                 let what = match core.settings.keeps_log {
@@ -406,7 +406,7 @@ impl Control {
             *core.in_force.borrow() >= map.version
                 && planner::hand_overs_at_stop(&map, core.me.node).is_empty()
         };
-        let deadline = core.clock.mono() + HAND_OVER_PATIENCE;
+        let deadline = core.clock.mono() + HAND_OVER_TIMEOUT;
         while !is_done() {
             if core.clock.mono() >= deadline {
                 return tracing::warn!("stopping before the handover has completed");

@@ -18,7 +18,7 @@ use config::Directives;
 /// How often to check whether a save is due.
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
 /// How long a save waits for a partition that is being synced from its primary.
-const PARTITION_PATIENCE: Duration = Duration::from_secs(30);
+const PARTITION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause between tries on such a partition, and after a save that failed.
 const PARTITION_PAUSE: Duration = Duration::from_millis(50);
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
@@ -51,14 +51,14 @@ pub(crate) struct Saver {
     journal: Arc<LogJournal>,
     flusher: Arc<Mutex<Flusher>>,
     directives: Arc<Directives>,
-    desk: Mutex<Desk>,
+    desk: Mutex<SaverState>,
     changed: Condvar,
     partitions_done: AtomicU64,
 }
 
 /// Save requests and their outcomes.
 #[derive(Default)]
-struct Desk {
+struct SaverState {
     requested: bool,
     stopping: bool,
     /// When the save in progress began.
@@ -94,10 +94,10 @@ impl Saver {
             journal,
             flusher,
             directives,
-            desk: Mutex::new(Desk {
+            desk: Mutex::new(SaverState {
                 base_bytes: read.from_snapshot,
                 found_bytes: read.from_log,
-                ..Desk::default()
+                ..SaverState::default()
             }),
             changed: Condvar::new(),
             partitions_done: AtomicU64::new(0),
@@ -183,11 +183,11 @@ impl Saver {
     }
 
     /// Bytes of log that a snapshot would replace.
-    fn grown(&self, desk: &Desk) -> u64 {
+    fn grown(&self, desk: &SaverState) -> u64 {
         self.journal.position_bytes().saturating_sub(desk.log_bytes) + desk.found_bytes
     }
 
-    fn is_due(&self, desk: &Desk, started: Mono) -> bool {
+    fn is_due(&self, desk: &SaverState, started: Mono) -> bool {
         let now = self.now();
         let since = now.since(desk.saved_at.map_or(started, |(at, _)| at));
         if desk.failure.is_some() && desk.begun_at.is_some_and(|at| now.since(at) < FAILURE_PAUSE) {
@@ -308,7 +308,7 @@ impl Saver {
                 Err(NoCopy::NotHeld) => return Ok(()),
                 Err(NoCopy::NotNow) => {}
             }
-            if self.now().since(began) >= PARTITION_PATIENCE {
+            if self.now().since(began) >= PARTITION_TIMEOUT {
                 return Err(SaveFailure::Syncing(partition));
             }
             std::thread::sleep(PARTITION_PAUSE);

@@ -11,7 +11,7 @@ pub(crate) mod script;
 
 pub(crate) use self::host::NodeHost;
 pub(crate) use self::participant::Stop;
-pub(crate) use self::script::{INLINE_MAX, Prepared, Reached, Rules, Runner, ScriptCall, Suspended};
+pub(crate) use self::script::{INLINE_MAX, LockSet, Prepared, Rules, Runner, ScriptCall, Suspended};
 
 use crate::base::transaction_id::Mode;
 use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats};
@@ -94,7 +94,7 @@ pub(crate) struct Executor<'a> {
 /// Runs the commands of a MULTI. Returns the database and name of every key they use (no name: the whole
 /// database), or `None` if they have to run as a distributed transaction.
 type TogetherFn<'f, 'a> =
-    dyn FnMut(&mut Executor<'a>, &mut Reached<'a>) -> Option<Vec<(u8, Option<Vec<u8>>)>> + 'f;
+    dyn FnMut(&mut Executor<'a>, &mut LockSet<'a>) -> Option<Vec<(u8, Option<Vec<u8>>)>> + 'f;
 
 impl<'a> Executor<'a> {
     /// Runs a `Read` or `Write` on the partitions of its keys. `routes` are sorted by partition, without
@@ -114,17 +114,17 @@ impl<'a> Executor<'a> {
             return Err(Refusal::NeedsTransaction);
         }
         self.check_locks(&mut states, (command, args), Mode::of(command))?;
-        let mut is_in_vain = false;
+        let mut finds_nothing = false;
         if let Run::Blocking(blocking) = run {
             self.note_consumer((command, blocking), args, &mut states);
-            is_in_vain = self.is_in_vain((command, blocking), args, &mut states);
-            if is_in_vain && self.scope != Scope::LastAttempt {
+            finds_nothing = self.finds_nothing((command, blocking), args, &mut states);
+            if finds_nothing && self.scope != Scope::LastAttempt {
                 drop(states);
                 return Ok(self.finish(locked, Executed::default()));
             }
         }
         let keys = command.key_positions(args).filter_map(|index| args.get(index));
-        if !is_in_vain {
+        if !finds_nothing {
             let placed = place(routes, locations, keys.clone());
             self.run_on((command, run), &mut states, &placed, args, reply);
         }
@@ -371,7 +371,7 @@ impl<'a> Executor<'a> {
     pub(crate) fn run_on_held(
         &mut self,
         command: &Command,
-        reached: &mut Reached<'a>,
+        reached: &mut LockSet<'a>,
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {

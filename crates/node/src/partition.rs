@@ -130,7 +130,7 @@ struct Waiter {
 
 /// What a change of role leaves behind, to be dealt with outside the lock.
 #[derive(Default)]
-pub(crate) struct Aftermath {
+pub(crate) struct RoleChange {
     /// Replies that will never be confirmed, and whether their commands wrote.
     pub(crate) unconfirmed: Vec<(ReplyTo, bool)>,
     /// Replies whose writes are committed after all.

@@ -266,7 +266,7 @@ impl Worker {
                 // Transactions wait for the first map, but not for ever.
                 self.clients.resume_stalled(&mut self.queues);
             }
-            self.notifier().distrust_without_lease();
+            self.notifier().invalidate_without_lease();
             self.notifier().limit_tracked_keys();
             self.transaction_runner().maintain_transactions();
             self.peers.tell_working(&self.env, &mut self.queues, &mut self.deferred);
@@ -321,7 +321,7 @@ impl Worker {
                 Mail::Unblock(key, how) => self.unblock(key, how),
                 Mail::WantEvents => self.sender().tell_wanted_events(),
                 Mail::AskForCopies => self.peers.ask_for_copies(&self.env, &mut self.queues),
-                Mail::TakeCopies => self.cron.forget_fallen(),
+                Mail::TakeCopies => self.cron.forget_down(),
                 Mail::Call(call) => self.run_call(call),
                 Mail::Agreed(answered) => self.answered(*answered),
                 Mail::Forget(node) => self.peers.drop_links_to(&mut self.queues, node),
@@ -337,8 +337,8 @@ impl Worker {
         if self.env.shared.routing_version() != self.env.routing.version().0 {
             let before = std::mem::replace(&mut self.env.routing, self.env.shared.routing());
             self.env.cells = self.env.shared.cells();
-            self.notifier().distrust_moved(&before);
-            self.cron.note_fallen(&self.env, &before.map);
+            self.notifier().invalidate_moved(&before);
+            self.cron.note_down(&self.env, &before.map);
             self.env.note_missing_replicas();
         }
     }

@@ -88,7 +88,7 @@ const BLPOP: Blocking = Blocking {
     ready: any_key_ready,
     nothing: null_array,
     on_some: Some(on_some_keys),
-    beforehand: None,
+    key_lookup: None,
     takes: true,
     group: None,
     kind: Some(Kind::List),

@@ -56,7 +56,7 @@ const BZPOPMIN: Blocking = Blocking {
     ready: |ctx, args| any_ready(ctx, &args.tail(1)[..args.len() - 2]),
     nothing: null_array,
     on_some: Some(on_some_keys),
-    beforehand: None,
+    key_lookup: None,
     takes: true,
     group: None,
     kind: Some(Kind::SortedSet),

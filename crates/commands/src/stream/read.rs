@@ -3,7 +3,7 @@
 use super::{ROW, change, group_of, ids, lag, reply_entries, reply_entry, reply_id, stream_of};
 use crate::blocking::{milliseconds, null_array, wait};
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::table::{BY_NOW, Beforehand, Blocking, EventRule, KeyFlags, KeySpec, Keys, Wait};
+use crate::table::{BY_NOW, Blocking, EventRule, KeyFlags, KeyLookup, KeySpec, Keys, Wait};
 use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::{Delivery, Items, Kind, StreamChange, StreamId};
 use protocol::{Reply, Version};
@@ -52,7 +52,7 @@ const XREAD: Blocking = Blocking {
     ready: xread_ready,
     nothing: null_array,
     on_some: Some(on_some_streams),
-    beforehand: Some(Beforehand { is_needed: |id, _| id == BY_NOW, find: newest }),
+    key_lookup: Some(KeyLookup { is_needed: |id, _| id == BY_NOW, find: newest }),
     takes: false,
     group: None,
     kind: Some(Kind::Stream),
@@ -64,7 +64,7 @@ const XREADGROUP: Blocking = Blocking {
     wait: |args| wait_of(args, true),
     ready: xreadgroup_ready,
     // One primary looks at all groups before it gives anything to the consumer.
-    beforehand: Some(Beforehand { is_needed: |_, is_split| is_split, find: checked }),
+    key_lookup: Some(KeyLookup { is_needed: |_, is_split| is_split, find: checked }),
     group: Some(|args| Request::parse(args, true).map(|request| request.group).unwrap_or_default()),
     kind: None,
     ..XREAD

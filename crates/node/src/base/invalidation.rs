@@ -28,14 +28,14 @@ pub(crate) type Invalidation = Option<Arc<[Vec<u8>]>>;
 
 /// INFO statistics of a worker's tracking clients.
 #[derive(Debug, Default)]
-pub(crate) struct Figures {
+pub(crate) struct TrackingStats {
     pub(crate) clients: AtomicU64,
     pub(crate) keys: AtomicU64,
     pub(crate) items: AtomicU64,
     pub(crate) prefixes: AtomicU64,
 }
 
-impl Figures {
+impl TrackingStats {
     /// Overwrites all values.
     pub(crate) fn set(&self, clients: usize, (keys, items): (u64, u64), prefixes: usize) {
         self.clients.store(clients as u64, Ordering::Relaxed);

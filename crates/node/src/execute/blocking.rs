@@ -37,7 +37,7 @@ impl Executor<'_> {
 
     /// Whether this attempt can be skipped: other clients come first, or its client is already blocked and
     /// there is no value of the type that it waits for.
-    pub(crate) fn is_in_vain(
+    pub(crate) fn finds_nothing(
         &self,
         (command, blocking): (&Command, &Blocking),
         args: Args<'_>,

@@ -4,7 +4,7 @@ use crate::base::platform::Ended;
 use crate::base::{Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
 use crate::partition::locks::LockedStates;
 use crate::partition::{Role, State};
-use crate::shared::totals::Figures;
+use crate::shared::totals::Totals;
 use crate::shared::{ClientRecord, Mail, Shared, libraries};
 use cluster::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
@@ -83,8 +83,8 @@ impl NodeHost<'_> {
         }
     }
 
-    pub(crate) fn figures(&self) -> Figures {
-        let mut figures = Figures::default();
+    pub(crate) fn figures(&self) -> Totals {
+        let mut figures = Totals::default();
         for id in 0..self.shared.cells().len() {
             self.with_state(PartitionId(id), |state| figures.add(state));
         }

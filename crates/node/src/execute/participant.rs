@@ -163,7 +163,7 @@ impl Executor<'_> {
             }
             if let Run::Blocking(blocking) = run {
                 executor.note_consumer((command, blocking), args, states);
-                if executor.is_in_vain((command, blocking), args, states) {
+                if executor.finds_nothing((command, blocking), args, states) {
                     return;
                 }
             }
@@ -358,8 +358,8 @@ fn run_of(action: Action, command: &Command) -> Option<Run> {
         (Action::Fetch, _) => Some(Run::Read(cross_shard::fetch)),
         (Action::Apply, _) => Some(Run::Write(cross_shard::apply)),
         (Action::Try, Run::Blocking(blocking)) => Some(blocking.attempt),
-        (Action::Beforehand, Run::Blocking(Blocking { beforehand, .. })) => {
-            Some(Run::Read((*beforehand)?.find))
+        (Action::KeyLookup, Run::Blocking(Blocking { key_lookup, .. })) => {
+            Some(Run::Read((*key_lookup)?.find))
         }
         (_, run @ (Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_))) => Some(run),
         _ => None,

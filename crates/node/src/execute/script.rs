@@ -13,7 +13,7 @@ mod rules;
 mod suspended;
 
 pub(crate) use self::fiber::Step;
-pub(crate) use self::reached::Reached;
+pub(crate) use self::reached::LockSet;
 pub(crate) use self::rules::Rules;
 pub(crate) use self::suspended::{Called, Interpreters, Question, Suspended, Verdict};
 
@@ -190,7 +190,7 @@ impl<'a> Executor<'a> {
     pub(crate) fn run_script(
         &mut self,
         call: &ScriptCall<'_>,
-        reached: &mut Reached<'a>,
+        reached: &mut LockSet<'a>,
         reply: &mut Reply<'_>,
     ) -> Ran {
         let Run::Script(scripted) = call.command.run else { return Ran::default() };

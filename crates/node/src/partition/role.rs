@@ -1,7 +1,7 @@
 //! Role changes: what a new assignment does to a partition's data, log and waiting replies.
 
 use super::watched_keys::Watches;
-use crate::partition::{Aftermath, Kept, Role, State, note_uncommitted};
+use crate::partition::{Kept, Role, RoleChange, State, note_uncommitted};
 use cluster::{Assignment, Role as MapRole};
 use replication::{Follower, FollowerStage, Log, Primary};
 use stdx::{Epoch, Mono, NodeId, Wall, planted};
@@ -16,8 +16,8 @@ impl State {
         assignment: &Assignment,
         (keep, is_alone): (bool, bool),
         (now, wall): (Mono, Wall),
-    ) -> Aftermath {
-        let mut aftermath = Aftermath::default();
+    ) -> RoleChange {
+        let mut change = RoleChange::default();
         let role = assignment.role_of(me);
         let new_primary_epoch = assignment.reign != self.primary_epoch;
         let had_data = self.is_whole().is_some();
@@ -27,20 +27,20 @@ impl State {
         self.primary_epoch = assignment.reign;
         self.born = assignment.born;
         if new_primary_epoch || role != self.map_role() {
-            self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut aftermath);
+            self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut change);
             if role == MapRole::Primary {
                 self.change_times.note(commands::context::TOUCHED_ALL);
                 self.recover_branches(now, wall);
             }
         } else if role == MapRole::None && !keep {
-            aftermath.garbage = self.drop_unowned();
-            return aftermath;
+            change.garbage = self.drop_unowned();
+            return change;
         }
         if let Some(Kept { journal, partition, .. }) = &self.kept {
             match self.role {
                 Role::None if had_data && self.unowned.is_none() => journal.dropped(*partition),
                 Role::None => {}
-                _ if begins || !had_data || aftermath.garbage.is_some() => {
+                _ if begins || !had_data || change.garbage.is_some() => {
                     journal.emptied(*partition, self.born, self.last());
                 }
                 _ => {}
@@ -51,11 +51,11 @@ impl State {
             let backlog_bytes = self.kept.as_ref().map_or(0, |kept| kept.backlog_bytes);
             primary.keep_backlog(if is_alone { 0 } else { backlog_bytes });
             primary.set_peers(assignment.epoch, &others, &assignment.learners, now);
-            aftermath.to_replicate = primary.has_peers();
-            self.settle(&mut aftermath.released);
+            change.to_replicate = primary.has_peers();
+            self.settle(&mut change.released);
         }
         self.set_handing_over(false);
-        aftermath
+        change
     }
 
     /// What the map calls the role held; an in-sync replica and a learner are both followers here.
@@ -67,7 +67,7 @@ impl State {
         }
     }
 
-    fn leave_role(&mut self, next: MapRole, void: bool, to: &Assignment, aftermath: &mut Aftermath) {
+    fn leave_role(&mut self, next: MapRole, void: bool, to: &Assignment, change: &mut RoleChange) {
         if let (Role::Follower { follower, primary }, MapRole::InSync | MapRole::Learner) = (&self.role, next)
             && follower.primary_epoch() == to.reign
             && Some(*primary) == to.primary
@@ -84,8 +84,8 @@ impl State {
             Role::Primary(primary) => (primary.into_log(), FollowerStage::Usable),
             Role::Follower { follower, .. } => follower.into_parts(),
         };
-        aftermath.unconfirmed.extend(self.waiters.drain(..).map(|waiter| (waiter.reply_to, waiter.wrote)));
-        self.blocked.wake_all(&mut aftermath.woken);
+        change.unconfirmed.extend(self.waiters.drain(..).map(|waiter| (waiter.reply_to, waiter.wrote)));
+        self.blocked.wake_all(&mut change.woken);
         self.uncommitted.clear();
         self.awaited.clear();
         self.copying = None;
@@ -97,7 +97,7 @@ impl State {
         }
         if void || partial || (next == MapRole::None && stage == FollowerStage::Syncing) {
             self.store.clear();
-            aftermath.garbage = Some(self.store.take_garbage());
+            change.garbage = Some(self.store.take_garbage());
             (log, stage) = (Log::default(), FollowerStage::Usable);
         } else if next == MapRole::None && had_data {
             self.unowned = Some(log.last());

@@ -1,6 +1,6 @@
 //! A node's statistics and its view of the cluster, as INFO and CLUSTER show them.
 
-use super::totals::Figures;
+use super::totals::Totals;
 use crate::base::Counter;
 use crate::shared::{Routing, Shared};
 use cluster::MemberState;
@@ -13,12 +13,12 @@ use stdx::{Mono, NodeId};
 impl Shared {
     /// The facts of INFO that the node knows, completed by the platform.
     pub fn info(&self) -> InfoData {
-        let mut figures = Figures::default();
+        let mut figures = Totals::default();
         self.cells().iter().for_each(|cell| figures.add(&mut cell.state.lock()));
         self.info_with(figures)
     }
 
-    pub(crate) fn info_with(&self, figures: Figures) -> InfoData {
+    pub(crate) fn info_with(&self, figures: Totals) -> InfoData {
         let mut info = InfoData::default();
         let routing = self.routing();
         let now = self.clock.mono();

@@ -1,7 +1,7 @@
 //! The workers and links that get every key change, for `CLIENT TRACKING` (docs/design/0013-tracking.md).
 
 use crate::base::SlabId;
-use crate::base::invalidation::Figures;
+use crate::base::invalidation::TrackingStats;
 use crate::partition::locks::Cell;
 use crate::partition::pending_invalidations::PendingInvalidations;
 use crate::shared::Shared;
@@ -23,13 +23,13 @@ pub(crate) struct Listeners {
     /// Whether partitions that are made from now on note changes.
     has_any: AtomicBool,
     /// INFO statistics of tracking clients, by worker.
-    pub(crate) figures: Vec<Figures>,
+    pub(crate) figures: Vec<TrackingStats>,
 }
 
 impl Listeners {
     /// No listeners, on a node with `workers` workers.
     pub(crate) fn new(workers: usize) -> Listeners {
-        let figures = (0..workers).map(|_| Figures::default()).collect();
+        let figures = (0..workers).map(|_| TrackingStats::default()).collect();
         Listeners { all: RwLock::default(), has_any: AtomicBool::new(false), figures }
     }
 

@@ -18,7 +18,7 @@ const RESERVE_PERCENT: u64 = 75;
 /// A replica that is down to its reserve wants this share of its limit free for its own keys to grow.
 const HEADROOM_SHARE: u64 = 64;
 /// Longest wait for a partition: a script may hold it, and the primary will ask again.
-const LOCK_PATIENCE: Duration = Duration::from_millis(1);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
 
 impl Shared {
     /// As a replica: the budget for a primary that now `uses` this much. `None` if unknown at present.
@@ -31,8 +31,8 @@ impl Shared {
         // Data kept from before a restart does not shrink, whatever a primary evicts.
         let cells = self.cells();
         for id in &self.routing().awaited {
-            needed = needed
-                .saturating_sub(cells.get(*id)?.state.try_lock_for(LOCK_PATIENCE)?.store.memory_bytes());
+            needed =
+                needed.saturating_sub(cells.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?.store.memory_bytes());
         }
         Some(uses.saturating_add(limit - limit / HEADROOM_SHARE).saturating_sub(needed))
     }
@@ -42,7 +42,7 @@ impl Shared {
         let (routing, cells) = (self.routing(), self.cells());
         let (mut all_bytes, mut own_bytes, mut own) = (0, 0, 0);
         for id in &routing.held {
-            let state = cells.get(*id)?.state.try_lock_for(LOCK_PATIENCE)?;
+            let state = cells.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?;
             let bytes = evictable_bytes(&state.store, limits.eviction);
             all_bytes += bytes;
             if matches!(state.role, Role::Primary(_)) {

@@ -1,7 +1,7 @@
 //! What a new version of the map means for the partitions of a node.
 
 use crate::base::{Counter, Delivery, ReplyTo};
-use crate::partition::{Aftermath, Kept, PartitionLocks};
+use crate::partition::{Kept, PartitionLocks, RoleChange};
 use crate::shared::{Mail, NodeConfig, Routing, Shared};
 use cluster::{Assignment, ClusterMap, FeatureLevel, MemberState};
 use parking_lot::RwLock;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use stdx::{Epoch, NodeId, PartitionId, Seq};
 
 /// Deliveries for the clients of each worker.
-type Letters = [Vec<(ReplyTo, Delivery)>];
+type Deliveries = [Vec<(ReplyTo, Delivery)>];
 
 /// The partitions, and what the map applied last says of them.
 pub(crate) struct Topology {
@@ -94,7 +94,7 @@ impl Shared {
     }
 
     /// Gives every partition its role by `map`, which follows on `before`.
-    fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Letters) {
+    fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Deliveries) {
         let (cells, now, replicas_min) =
             (self.cells(), self.clock.mono(), self.platform.limits().replicas_min);
         for (cell, assignment) in cells.iter().zip(&map.assignments) {
@@ -119,9 +119,8 @@ impl Shared {
             let given_up: Vec<_> = if is_short { state.give_up_replies().collect() } else { Vec::new() };
             let is_discarded =
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
-            let mut aftermath =
-                state.assign(self.me(), assignment, (keep, is_alone), (now, self.clock.wall()));
-            aftermath.unconfirmed.extend(given_up);
+            let mut change = state.assign(self.me(), assignment, (keep, is_alone), (now, self.clock.wall()));
+            change.unconfirmed.extend(given_up);
             self.count(self.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));
             if let Some(primary) = state.primary().filter(|_| self.config.wait_for_in_sync) {
                 primary.keep_unconfirmed();
@@ -131,10 +130,10 @@ impl Shared {
                 self.note_transactions(cell.id);
             }
             let to_replicate =
-                aftermath.to_replicate && !std::mem::replace(&mut state.is_replication_queued, true);
+                change.to_replicate && !std::mem::replace(&mut state.is_replication_queued, true);
             drop(state);
             self.watch_by_role(cell.id);
-            self.settle(aftermath, mail);
+            self.settle(change, mail);
             if to_replicate {
                 self.post(self.owner_of(cell.id), Mail::Replicate(cell.id));
             }
@@ -153,17 +152,17 @@ impl Shared {
         cells.iter().filter_map(copy).collect()
     }
 
-    fn settle(&self, aftermath: Aftermath, mail: &mut Letters) {
-        for (reply_to, wrote) in aftermath.unconfirmed {
+    fn settle(&self, change: RoleChange, mail: &mut Deliveries) {
+        for (reply_to, wrote) in change.unconfirmed {
             mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Unconfirmed { wrote }));
         }
-        for reply_to in aftermath.released {
+        for reply_to in change.released {
             mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released));
         }
-        for reply_to in aftermath.woken {
+        for reply_to in change.woken {
             mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Bytes(Vec::new())));
         }
-        aftermath.garbage.into_iter().for_each(|garbage| self.free(garbage));
+        change.garbage.into_iter().for_each(|garbage| self.free(garbage));
     }
 
     /// The map applied last.

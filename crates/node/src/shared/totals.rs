@@ -42,7 +42,7 @@ impl Shared {
     }
 
     /// The replicas of this node's partitions, for INFO.
-    pub(crate) fn replication(&self, figures: &Figures) -> ReplicationInfo {
+    pub(crate) fn replication(&self, figures: &Totals) -> ReplicationInfo {
         let (routing, offset) = (self.routing(), figures.offset);
         let replica = |(node, (lag, detached)): (&NodeId, &(u64, usize))| {
             let member = routing.map.member(*node)?;
@@ -78,7 +78,7 @@ fn add_lag(lags: &mut Lags, state: &mut State) {
 
 /// What INFO says of the partitions, added up.
 #[derive(Debug, Default)]
-pub(crate) struct Figures {
+pub(crate) struct Totals {
     /// Per database: the keys that this node is primary of, and those of them with a TTL.
     pub(crate) keys: [(u64, u64); stdx::limits::DATABASES as usize],
     /// Bytes of keys, values and tables, whatever the role.
@@ -92,7 +92,7 @@ pub(crate) struct Figures {
     pub(crate) transactions: commands::info::TransactionsInfo,
 }
 
-impl Figures {
+impl Totals {
     pub(crate) fn add(&mut self, state: &mut State) {
         self.data_bytes += state.store.memory_bytes();
         add_lag(&mut self.lags, state);

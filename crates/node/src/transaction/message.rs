@@ -158,7 +158,7 @@ pub(crate) enum Action {
     /// Runs a read for a client that would block. The result is empty if others were woken for the key.
     Peek,
     /// What a blocking command finds out about one key before it runs.
-    Beforehand,
+    KeyLookup,
     /// [`commands::cross_shard::fetch`].
     Fetch,
     /// [`commands::cross_shard::apply`].
@@ -175,7 +175,7 @@ const ACTIONS: [Action; 12] = [
     Action::Reattempt,
     Action::LastAttempt,
     Action::Peek,
-    Action::Beforehand,
+    Action::KeyLookup,
     Action::Fetch,
     Action::Apply,
 ];

@@ -298,7 +298,7 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         Scope::Cancel => 7,
         Scope::Notice(Notice::Event) => 10,
         Scope::Notice(Notice::Wanted) => 11,
-        Scope::Beforehand => 12,
+        Scope::KeyLookup => 12,
         Scope::Follow => 13,
         Scope::Limited => 14,
         Scope::Notice(Notice::ShardMessage) => 15,

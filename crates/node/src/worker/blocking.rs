@@ -16,7 +16,7 @@ mod prepare;
 pub(crate) mod primary;
 mod unblock;
 
-use self::prepare::{must_find_out, questions_of};
+use self::prepare::{keys_to_look_up, lookups_of};
 use crate::base::{Delivery, Owner, ReplyTo, Slab, SlabId, unconfirmed};
 use crate::partition::Refusal;
 use crate::partition::blocked_clients::Client;
@@ -58,7 +58,7 @@ pub(super) struct Blocked {
     /// The command split by primary, in key order: these parts are awaited.
     parts: Vec<Argv>,
     /// Lookups needed before the first attempt, last key first: a key's position and its lookup command.
-    questions: Vec<(usize, Argv)>,
+    lookups: Vec<(usize, Argv)>,
     /// Results of those lookups, by key position.
     answers: Vec<(usize, Vec<u8>)>,
     state: State,
@@ -68,7 +68,7 @@ pub(super) struct Blocked {
 
 enum State {
     /// The lookups before the first attempt are running, one at a time.
-    FindingOut,
+    LookingUp,
     Attempting,
     /// The result waits for `gates` commits.
     Gated {
@@ -83,10 +83,10 @@ enum State {
     },
 }
 
-/// What produced a result: an attempt, or a lookup of [`State::FindingOut`].
+/// What produced a result: an attempt, or a lookup of [`State::LookingUp`].
 enum By {
     Attempt,
-    Question,
+    Lookup,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -128,7 +128,7 @@ impl Worker {
         let partitions = self.env.partitions_of(command, args, meta)?;
         match self.env.routing.destination(&partitions) {
             Destination::Nowhere => return None,
-            Destination::Here if must_find_out(command, blocking, args).is_empty() => {
+            Destination::Here if keys_to_look_up(command, blocking, args).is_empty() => {
                 let mark = out.len();
                 let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
                 let meta = Meta { scope: Scope::Attempt, ..*meta };
@@ -156,9 +156,9 @@ impl Worker {
             began: self.env.now,
             round: 0,
             parts: Vec::new(),
-            questions: questions_of(command, blocking, args),
+            lookups: lookups_of(command, blocking, args),
             answers: Vec::new(),
-            state: State::FindingOut,
+            state: State::LookingUp,
             end: None,
         };
         let key = self.blocking.blocked.insert(blocked);
@@ -170,7 +170,7 @@ impl Worker {
             self.blocking.by_connection.insert(connection, key);
         }
         self.clients.note_blocked(&self.env, reply_to, true);
-        self.find_out(key);
+        self.look_up(key);
         Outcome::Deferred
     }
 
@@ -288,7 +288,7 @@ impl Worker {
         match (&mut blocked.state, delivery) {
             (State::Attempting, Delivery::Bytes(reply)) if reply.is_empty() => self.await_data(key),
             (State::Attempting, Delivery::Bytes(reply)) => self.answer_blocked(key, reply),
-            (State::FindingOut, Delivery::Bytes(reply)) => self.found_out(key, reply),
+            (State::LookingUp, Delivery::Bytes(reply)) => self.looked_up(key, reply),
             (State::Awaiting { .. }, Delivery::Bytes(_)) => {
                 self.cancel_awaits(key);
                 self.begin_round(key);
@@ -300,9 +300,9 @@ impl Worker {
                 }
                 let reply = std::mem::take(reply);
                 match by {
-                    By::Question => {
-                        blocked.state = State::FindingOut;
-                        self.found_out(key, reply);
+                    By::Lookup => {
+                        blocked.state = State::LookingUp;
+                        self.looked_up(key, reply);
                     }
                     By::Attempt if reply.is_empty() => self.await_data(key),
                     By::Attempt => self.answer_blocked(key, reply),
@@ -317,31 +317,31 @@ impl Worker {
     }
 
     /// Runs the next lookup, last key first; makes the first attempt when none is left.
-    pub(super) fn find_out(&mut self, key: SlabId) {
+    pub(super) fn look_up(&mut self, key: SlabId) {
         let deadline = self.env.deadline();
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        let Some((_, words)) = blocked.questions.last() else {
+        let Some((_, words)) = blocked.lookups.last() else {
             blocked.take_answers();
             return self.begin_round(key);
         };
-        blocked.state = State::FindingOut;
+        blocked.state = State::LookingUp;
         let Request { db, version, touch, .. } = blocked.request;
-        let (scope, words) = (Scope::Beforehand, words.clone());
+        let (scope, words) = (Scope::KeyLookup, words.clone());
         let partitions = blocked.request.partitions.clone();
         let request = Request { scope, db, version, touch, partitions, words };
         let round = blocked.round;
         self.send_part(key, round, &request, deadline);
     }
 
-    /// Handles the result of the latest lookup of [`Worker::find_out`].
-    pub(super) fn found_out(&mut self, key: SlabId, reply: Vec<u8>) {
+    /// Handles the result of the latest lookup of [`Worker::look_up`].
+    pub(super) fn looked_up(&mut self, key: SlabId, reply: Vec<u8>) {
         let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&reply) else {
             return self.answer_blocked(key, reply);
         };
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        let Some((position, _)) = blocked.questions.pop() else { return };
+        let Some((position, _)) = blocked.lookups.pop() else { return };
         blocked.answers.push((position, id));
-        self.find_out(key);
+        self.look_up(key);
     }
 }
 

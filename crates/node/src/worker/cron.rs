@@ -17,7 +17,7 @@ pub(crate) struct Cron {
     /// Data exceeds the memory limit, and some of it can be evicted.
     is_evicting: bool,
     /// Members that went down and are still down, with the time this was noticed.
-    fallen: Vec<(NodeId, Mono)>,
+    down_members: Vec<(NodeId, Mono)>,
     warn_at: Mono,
     defrag_at: Mono,
 }
@@ -45,7 +45,7 @@ impl Cron {
     }
 
     /// Takes new replicas from now on without waiting for the members that are down.
-    pub(super) fn forget_fallen(&mut self) {
-        self.fallen.clear();
+    pub(super) fn forget_down(&mut self) {
+        self.down_members.clear();
     }
 }

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 pub(crate) struct DeferredCommands {
     commands: VecDeque<Deferred>,
     /// Whether other nodes have returned commands unexecuted since `deferred` was last retried.
-    has_come_back: bool,
+    is_unsorted: bool,
 }
 
 impl DeferredCommands {
@@ -24,7 +24,7 @@ impl DeferredCommands {
 
     /// Adds a command that another node has returned. `is_reordered`: its connection may have later ones here.
     pub(super) fn take_back(&mut self, deferred: Deferred, is_reordered: bool) {
-        self.has_come_back |= is_reordered;
+        self.is_unsorted |= is_reordered;
         self.commands.push_back(deferred);
     }
 

@@ -1,6 +1,5 @@
 //! What a cluster promises, one file per promise. Names say which of the design's cluster rules they cover.
 
-mod across;
 mod any_node;
 mod atomic;
 mod blocking;
@@ -9,7 +8,7 @@ mod clients;
 mod commit;
 mod contention;
 mod coordinator;
-mod detours;
+mod cross_shard;
 mod events;
 mod filters;
 mod flow;
@@ -25,6 +24,7 @@ mod order;
 mod outside;
 mod quorum;
 mod redirect;
+mod relays;
 mod resync;
 mod script_users;
 mod scripts;

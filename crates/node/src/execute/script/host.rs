@@ -5,7 +5,7 @@
 
 use super::Ran;
 use crate::base::transaction_id::Mode;
-use crate::execute::{Executor, INLINE_MAX, NodeHost, Reached, Rules};
+use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
 use crate::shared::Routing;
 use commands::acl::check_command;
 use commands::generic::sort;
@@ -27,7 +27,7 @@ const GIVEN_UP: &str = "ERR the script starts again as a transaction";
 /// One run.
 pub(super) struct ScriptHost<'h, 'a> {
     executor: &'h mut Executor<'a>,
-    reached: &'h mut Reached<'a>,
+    reached: &'h mut LockSet<'a>,
     rules: Rules,
     started: Mono,
     ticked_at: Mono,
@@ -76,7 +76,7 @@ impl Host for ScriptHost<'_, '_> {
 impl<'h, 'a> ScriptHost<'h, 'a> {
     pub(super) fn new(
         executor: &'h mut Executor<'a>,
-        reached: &'h mut Reached<'a>,
+        reached: &'h mut LockSet<'a>,
         rules: Rules,
     ) -> ScriptHost<'h, 'a> {
         let (ran, now) = (Ran { is_given_up: false, databases: 1 << executor.db }, executor.now);

@@ -9,7 +9,7 @@ use stdx::PartitionId;
 use store::Undo;
 
 /// Locked partitions on which commands may run.
-pub(crate) struct Reached<'a> {
+pub(crate) struct LockSet<'a> {
     pub(crate) locked: Locked<'a>,
     /// Ascending.
     routes: SmallVec<[Route; 2]>,
@@ -25,7 +25,7 @@ struct Untold {
     published: Published,
 }
 
-impl Reached<'_> {
+impl LockSet<'_> {
     /// All of them.
     pub(crate) fn all(&mut self) -> SmallVec<[LockedState<'_>; 1]> {
         self.locked.states(&self.routes)
@@ -58,9 +58,9 @@ impl Reached<'_> {
 
 impl<'a> Executor<'a> {
     /// Locks partitions for a group of commands. If `is_undoable`, end with [`Executor::keep_or_undo`].
-    pub(crate) fn hold(&mut self, routes: &[Route], is_undoable: bool) -> Result<Reached<'a>, Refusal> {
+    pub(crate) fn hold(&mut self, routes: &[Route], is_undoable: bool) -> Result<LockSet<'a>, Refusal> {
         let mut reached =
-            Reached { locked: self.lock(routes)?, routes: SmallVec::from_slice(routes), before: None };
+            LockSet { locked: self.lock(routes)?, routes: SmallVec::from_slice(routes), before: None };
         self.admit(routes, &reached.all())?;
         if is_undoable {
             reached.all().into_iter().for_each(|(_, state)| state.store.begin_undo(Undo::default()));
@@ -74,7 +74,7 @@ impl<'a> Executor<'a> {
     /// Keeps the commands' changes if they `have_ended` and fit in one step; otherwise undoes them.
     pub(crate) fn keep_or_undo(
         &mut self,
-        reached: &mut Reached<'a>,
+        reached: &mut LockSet<'a>,
         have_ended: bool,
     ) -> Result<(), Refusal> {
         let Some(before) = reached.before.take() else {
@@ -105,7 +105,7 @@ impl<'a> Executor<'a> {
     }
 
     /// Locks one more partition; only for the script that holds the node's script turn.
-    pub(crate) fn reach(&self, reached: &mut Reached<'a>, route: Route) -> Result<(), Refusal> {
+    pub(crate) fn reach(&self, reached: &mut LockSet<'a>, route: Route) -> Result<(), Refusal> {
         self.cells.lock_more(&mut reached.locked, route);
         self.admit(&[route], &reached.locked.states(&[route]))?;
         if let Err(at) = reached.routes.binary_search_by_key(&route.partition, |held| held.partition) {

@@ -49,27 +49,27 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     if positions.is_empty() {
         return None;
     }
-    let mut questions = Vec::new();
+    let mut lookups = Vec::new();
     for at in positions.iter().copied() {
         let id = at + positions.len();
-        if blocking.beforehand.zip(args.get(id)).is_some_and(|(it, id)| (it.is_needed)(id, true)) {
+        if blocking.key_lookup.zip(args.get(id)).is_some_and(|(it, id)| (it.is_needed)(id, true)) {
             let (participant, one) = (planner.participant_of(args.at(at)), on_some(args, &[at]));
             let one: Vec<&[u8]> = one.iter().map(Vec::as_slice).collect();
-            questions.push((id, planner.read(participant, Action::Beforehand, &one)));
+            lookups.push((id, planner.read(participant, Action::KeyLookup, &one)));
         }
     }
-    let is_ready = questions.is_empty();
+    let is_ready = lookups.is_empty();
     let each =
-        Each { command, blocking, on_some: *on_some, stage: Stage::Asking(Argv::copy_of(&words), questions) };
+        Each { command, blocking, on_some: *on_some, stage: Stage::Asking(Argv::copy_of(&words), lookups) };
     Some(if is_ready { each.resume(planner) } else { Next::Wait(Plan::Each(each)) })
 }
 
 impl Each {
     pub(super) fn resume(mut self, planner: &mut Planner<'_>) -> Next {
         let mut parts = match &mut self.stage {
-            Stage::Asking(words, questions) => {
+            Stage::Asking(words, lookups) => {
                 let mut words: Vec<Vec<u8>> = words.iter().map(<[u8]>::to_vec).collect();
-                for (at, slot) in questions {
+                for (at, slot) in lookups {
                     let answer = planner.rounds.take(*slot);
                     let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&answer) else {
                         return Next::Done(Answer::Known(answer));

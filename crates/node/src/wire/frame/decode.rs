@@ -104,7 +104,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         7 => Scope::Cancel,
         10 => Scope::Notice(Notice::Event),
         11 => Scope::Notice(Notice::Wanted),
-        12 => Scope::Beforehand,
+        12 => Scope::KeyLookup,
         13 => Scope::Follow,
         14 => Scope::Limited,
         15 => Scope::Notice(Notice::ShardMessage),

@@ -26,8 +26,8 @@ pub(crate) enum Scope {
     Reattempt,
     /// The attempt at the timeout. It also takes data that others were woken for: they may never retry.
     LastAttempt,
-    /// A blocking command's query of one key before its first attempt: [`commands::table::Beforehand`].
-    Beforehand,
+    /// A blocking command's query of one key before its first attempt: [`commands::table::KeyLookup`].
+    KeyLookup,
     /// Gets an empty reply as soon as an attempt of this command may find data. Its last argument is not the
     /// command's, but the time at which the client blocked.
     Await,
@@ -64,7 +64,7 @@ pub(crate) enum Notice {
 
 impl Scope {
     /// Whether such a request is not resent when its link breaks: its sender notices, or does not wait.
-    pub(crate) fn is_fleeting(self) -> bool {
+    pub(crate) fn is_never_resent(self) -> bool {
         matches!(self, Scope::Await | Scope::Cancel | Scope::Follow | Scope::Notice(_))
     }
 

@@ -21,25 +21,25 @@ impl Blocked {
 }
 
 /// The lookups: each key's position and its lookup command. Linear in the number of arguments.
-pub(super) fn questions_of(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<(usize, Argv)> {
-    let positions = must_find_out(command, blocking, args);
+pub(super) fn lookups_of(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<(usize, Argv)> {
+    let positions = keys_to_look_up(command, blocking, args);
     let (Some(on_some), Some(first)) = (blocking.on_some, positions.first()) else { return Vec::new() };
     let keys = command.key_positions(args).count();
     // Every lookup ends with its key and its placeholder, so all share the first one's prefix.
     let one = on_some(args, &[*first]);
     let common = one.iter().take(one.len().saturating_sub(2)).map(Vec::as_slice);
-    let question = |position: usize| {
+    let lookup = |position: usize| {
         let words = common.clone().chain([args.at(position), args.at(position + keys)]);
         (position, Argv::copy_of(&words.collect::<Vec<_>>()))
     };
-    positions.into_iter().map(question).collect()
+    positions.into_iter().map(lookup).collect()
 }
 
 /// Positions of the keys that need a lookup before the first attempt, last key first.
-pub(super) fn must_find_out(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<usize> {
-    let Some(beforehand) = blocking.beforehand else { return Vec::new() };
+pub(super) fn keys_to_look_up(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<usize> {
+    let Some(key_lookup) = blocking.key_lookup else { return Vec::new() };
     let positions: Vec<usize> = command.key_positions(args).collect();
     let is_needed =
-        |at: &usize| args.get(at + positions.len()).is_some_and(|id| (beforehand.is_needed)(id, false));
+        |at: &usize| args.get(at + positions.len()).is_some_and(|id| (key_lookup.is_needed)(id, false));
     positions.iter().copied().rev().filter(is_needed).collect()
 }

@@ -17,7 +17,7 @@ impl Worker {
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
         match blocked.state {
             State::Awaiting { .. } => self.stop_waiting(key, end),
-            State::Attempting | State::FindingOut | State::Gated { by: By::Question, .. } => {
+            State::Attempting | State::LookingUp | State::Gated { by: By::Lookup, .. } => {
                 blocked.end = blocked.end.filter(|_| end == End::TimedOut).or(Some(end));
             }
             State::Gated { by: By::Attempt, .. } => {}
@@ -169,7 +169,7 @@ impl BlockedCommands {
         }
         if let Some(blocked) = self.blocked.get_mut(key) {
             let by = match &mut blocked.state {
-                State::FindingOut => By::Question,
+                State::LookingUp => By::Lookup,
                 State::Attempting => By::Attempt,
                 _ => return,
             };

@@ -459,7 +459,7 @@ impl Clients {
 /// After this long in one turn, a pipeline's remaining commands move to later turns, one each if need be.
 pub(crate) const TURN_TIME: Duration = Duration::from_millis(10);
 /// Output limit of an unauthenticated client: it gets only errors, and may never read them.
-const STRANGER_OUTPUT_BYTES_MAX: usize = 64 * 1024;
+const NO_AUTH_OUTPUT_BYTES_MAX: usize = 64 * 1024;
 /// How long output waits for the next replies of its pipeline: for a client that sent it all at once (and
 /// would get one write from Redis too), and for one that keeps sending.
 const CORK_MAX: [Duration; 2] = [Duration::from_millis(15), Duration::from_millis(1)];

@@ -187,7 +187,7 @@ impl Worker {
             }
         };
         if self.env.paused(command, args, Some((conn_id, connection)))
-            || is_hasty(command, connection)
+            || follows_replies(command, connection)
             || self.peers.would_overtake(&self.env, &self.transactions, conn_id, connection, command, args)
             || self.queues.awaits_own_messages(conn_id, connection, command)
         {
@@ -447,7 +447,7 @@ impl PeerLinks {
 }
 
 /// Whether a command has to wait for what its client sent before it.
-fn is_hasty(command: &Command, connection: &Connection) -> bool {
+fn follows_replies(command: &Command, connection: &Connection) -> bool {
     match command.run {
         // Users and functions change on all nodes at once: requests in flight must still see the old ones.
         Run::Agree(_) => connection.in_flight > 0 && connection.transaction.is_none(),

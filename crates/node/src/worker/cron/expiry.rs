@@ -32,7 +32,7 @@ const KEYS_PER_US: u64 = 1;
 const KEYS_PER_US_LATE: u64 = 4;
 const LONG_ROUND: Duration = Duration::from_secs(1);
 /// Longest wait for a lock: a busy partition is seldom free but has most to expire; a script's is skipped.
-const LOCK_PATIENCE: Duration = Duration::from_millis(1);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
 
 /// A worker's progress in expiry.
 #[derive(Default)]
@@ -117,7 +117,7 @@ impl Cron {
         cell: Cell<'_>,
         keys_max: usize,
     ) -> usize {
-        let patience = if self.expiry.is_impatient { Duration::ZERO } else { LOCK_PATIENCE };
+        let patience = if self.expiry.is_impatient { Duration::ZERO } else { LOCK_TIMEOUT };
         let Some(mut state) = cell.state.try_lock_for(patience) else {
             self.expiry.is_impatient = true;
             return 0;

@@ -87,14 +87,14 @@ impl Cron {
 
     /// Whether a member has gone down within `maxmemory-copy-delay`, and is not back.
     fn awaits_member(&self, env: &Env) -> bool {
-        self.fallen.iter().any(|(_, at)| env.now.since(*at) < env.limits.copy_delay)
+        self.down_members.iter().any(|(_, at)| env.now.since(*at) < env.limits.copy_delay)
     }
 
     /// Records which members have gone down since the map `before`, and which are back.
-    pub(crate) fn note_fallen(&mut self, env: &Env, before: &ClusterMap) {
+    pub(crate) fn note_down(&mut self, env: &Env, before: &ClusterMap) {
         let is_down = |node| env.routing.map.member(node).is_some_and(|member| !member.is_alive());
-        self.fallen.extend(before.partners_of(env.routing.me).map(|member| (member.node, env.now)));
-        self.fallen.retain(|(node, _)| is_down(*node));
+        self.down_members.extend(before.partners_of(env.routing.me).map(|member| (member.node, env.now)));
+        self.down_members.retain(|(node, _)| is_down(*node));
     }
 
     /// Warns that a replica was declined for lack of memory, unless eviction is about to free some.

@@ -379,7 +379,7 @@ impl<'w> BatchRunner<'w> {
                 context.place(&placed);
                 write(&mut context, args, &mut reply);
             }
-            _ => unreachable!("brief commands read or write"),
+            _ => unreachable!("single-key commands read or write"),
         }
         Some(self.commit.conclude(state, db, location))
     }

@@ -3,7 +3,7 @@
 use crate::base::script_caller::{self, Caller};
 use crate::base::transaction_id::Mode;
 use crate::base::{OUT_OF_MEMORY, Owner, ReplyTo};
-use crate::execute::{Executed, Executor, Reached, ScriptCall};
+use crate::execute::{Executed, Executor, LockSet, ScriptCall};
 use crate::partition::Refusal;
 use crate::transaction::decode_transaction;
 use crate::transaction::multi::{WireCommand, WirePlan};
@@ -80,7 +80,7 @@ impl LocalRunner<'_> {
 }
 
 /// Whether no transaction has locked a watched or named key. Scripts check locks as they run.
-fn is_unlocked(executor: &Executor<'_>, reached: &mut Reached<'_>, plan: &WirePlan<'_>) -> bool {
+fn is_unlocked(executor: &Executor<'_>, reached: &mut LockSet<'_>, plan: &WirePlan<'_>) -> bool {
     let are_watched_free = plan.watches.iter().all(|(_, key, _)| {
         let state = reached.one(PartitionId::of_key(key, executor.cells.len()));
         state.is_none_or(|state| executor.check_lock(state, state.store.hash(key), Mode::Shared).is_ok())
@@ -101,7 +101,7 @@ fn is_unlocked(executor: &Executor<'_>, reached: &mut Reached<'_>, plan: &WirePl
 /// [`Executor::together`] needs, if any, or `None` if it needs a distributed transaction.
 fn run_queued<'a>(
     executor: &mut Executor<'a>,
-    reached: &mut Reached<'a>,
+    reached: &mut LockSet<'a>,
     queued: &WireCommand<'_>,
     (caller, is_full): (Option<&Caller>, bool),
     names_keys: bool,

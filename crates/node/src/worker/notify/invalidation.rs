@@ -104,7 +104,7 @@ impl Notifier<'_> {
     }
 
     /// Invalidates these partitions, because changes in them may have been missed.
-    fn distrust(&mut self, partitions: &[PartitionId]) {
+    fn invalidate_partitions(&mut self, partitions: &[PartitionId]) {
         let mut by_reader: HashMap<SlabId, Vec<Vec<u8>>> = HashMap::new();
         for partition in partitions {
             for (key, readers) in self.notify.trackers.table.forget_all(*partition) {
@@ -126,7 +126,7 @@ impl Notifier<'_> {
     }
 
     /// Invalidates a node's partitions: its link is gone, and with it any changes in flight.
-    pub(crate) fn distrust_node(&mut self, node: NodeId) {
+    pub(crate) fn invalidate_node(&mut self, node: NodeId) {
         if self.notify.trackers.clients.is_empty() {
             return;
         }
@@ -136,11 +136,11 @@ impl Notifier<'_> {
             .filter(|(_, assignment)| assignment.primary == Some(node))
             .map(|(id, _)| id)
             .collect();
-        self.distrust(&partitions);
+        self.invalidate_partitions(&partitions);
     }
 
     /// Invalidates the partitions that moved since `before`: the old primary's last changes may be lost.
-    pub(crate) fn distrust_moved(&mut self, before: &Routing) {
+    pub(crate) fn invalidate_moved(&mut self, before: &Routing) {
         if self.notify.trackers.clients.is_empty() {
             return;
         }
@@ -149,12 +149,12 @@ impl Notifier<'_> {
         }
         let is_moved = |id: &PartitionId| before.route(*id) != self.env.routing.route(*id);
         let partitions: Vec<_> = (0..before.partitions()).map(PartitionId).filter(is_moved).collect();
-        self.distrust(&partitions);
+        self.invalidate_partitions(&partitions);
     }
 
     /// Flushes client caches when the lease is lost: the node may be isolated while its links still seem up.
     /// Flushes again on regaining it, since no primary will invalidate stale reads served meanwhile.
-    pub(crate) fn distrust_without_lease(&mut self) {
+    pub(crate) fn invalidate_without_lease(&mut self) {
         if self.notify.trackers.clients.is_empty() {
             return;
         }

@@ -11,7 +11,8 @@ impl Sender<'_> {
     /// Cancels a killed client's in-flight requests if they may include a script.
     pub(crate) fn cancel_scripts_of(&mut self, connection: SlabId) {
         let is_theirs = |forward: &&Forward| {
-            let is_request = !forward.request.scope.is_fleeting() && forward.request.scope != Scope::Transact;
+            let is_request =
+                !forward.request.scope.is_never_resent() && forward.request.scope != Scope::Transact;
             is_request && self.multi_node_ops.root(forward.reply_to).owner == Owner::Connection(connection)
         };
         let mut theirs: Vec<(u64, SlabId, bool)> = Vec::new();

@@ -54,7 +54,7 @@ impl Worker {
                         &forward.request,
                     );
                 }
-                self.come_back(forward);
+                self.reroute(forward);
             }
             Status::Throttled => {
                 self.clients.note_throttled(
@@ -64,7 +64,7 @@ impl Worker {
                     reply.try_into().ok().map(u64::from_le_bytes),
                 );
                 let deadline = self.env.deadline();
-                self.come_back(Forward { deadline, ..forward });
+                self.reroute(Forward { deadline, ..forward });
             }
             Status::Elsewhere => match forward.reply_to {
                 ReplyTo { owner: Owner::Link(link), slot, .. } => {
@@ -86,13 +86,13 @@ impl Worker {
             return self.peers.refuse_long_script(&self.env, &mut self.queues, link, forward.reply_to.slot);
         }
         forward.request.scope = forward.request.scope.long_running();
-        self.come_back(forward);
+        self.reroute(forward);
     }
 
     /// Defers a forwarded command that was not executed, to route it again.
-    pub(crate) fn come_back(&mut self, forward: Forward) {
+    pub(crate) fn reroute(&mut self, forward: Forward) {
         let Forward { request, routes, reply_to, mut deadline, .. } = forward;
-        if request.scope.is_fleeting() {
+        if request.scope.is_never_resent() {
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
         }
         if let Owner::Link(link) = reply_to.owner {
@@ -113,7 +113,7 @@ impl Worker {
             // How long it has run does not count.
             deadline = self.env.deadline();
         }
-        if self.env.is_hopeless(&request) {
+        if self.env.needs_quorum(&request) {
             self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &request);
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
         }
@@ -159,8 +159,8 @@ impl Worker {
     /// a later write of its client may have been executed.
     fn lost(&mut self, forward: Forward, is_overtaken: bool) {
         let Forward { request, reply_to, deadline, .. } = &forward;
-        if request.scope.is_fleeting() {
-            return self.come_back(forward);
+        if request.scope.is_never_resent() {
+            return self.reroute(forward);
         }
         let reply = if request.scope == Scope::Transact {
             IN_DOUBT
@@ -172,7 +172,7 @@ impl Worker {
         } else if is_overtaken || self.env.now >= *deadline || matches!(reply_to.owner, Owner::Link(_)) {
             TRY_AGAIN
         } else {
-            return self.come_back(forward);
+            return self.reroute(forward);
         };
         self.queues.deliveries.push_back((*reply_to, Delivery::Bytes(reply.to_vec())));
     }

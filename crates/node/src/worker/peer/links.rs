@@ -24,7 +24,7 @@ use std::sync::atomic::Ordering;
 use stdx::{NodeId, PartitionId};
 
 /// A batch of deliveries for another worker.
-type Letter = Vec<(ReplyTo, Delivery)>;
+type Deliveries = Vec<(ReplyTo, Delivery)>;
 
 /// The node at the other end of a link, as authenticated in the handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -232,7 +232,7 @@ impl Worker {
 
     /// Releases the replies whose commits are done, with one message for each other worker.
     fn release_all(&mut self, released: &mut Vec<ReplyTo>) {
-        let mut elsewhere: SmallVec<[(u16, Letter); 4]> = SmallVec::new();
+        let mut elsewhere: SmallVec<[(u16, Deliveries); 4]> = SmallVec::new();
         for reply_to in released.drain(..) {
             if usize::from(reply_to.worker) == self.env.index {
                 self.deliver(reply_to, Delivery::Released);
@@ -258,7 +258,7 @@ impl Worker {
         if link.peer.outbound && self.peers.outbound.get(&link.peer.node) == Some(&link_id) {
             self.peers.outbound.remove(&link.peer.node);
             self.peers.miss_link(&self.env, link.peer.node);
-            self.notifier().distrust_node(link.peer.node);
+            self.notifier().invalidate_node(link.peer.node);
             let (me, workers) = (self.env.index, self.env.shared.config.workers);
             for cell in self.env.cells.iter().skip(me).step_by(workers) {
                 if let Some(primary) = cell.state.lock().primary() {

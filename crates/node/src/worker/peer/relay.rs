@@ -20,7 +20,7 @@ use std::time::Duration;
 use stdx::{Mono, NodeId};
 
 /// How long to wait for a link before relaying: a failed node is failed over by then, or soon after.
-const PATIENCE: Duration = Duration::from_secs(1);
+const RELAY_DELAY: Duration = Duration::from_secs(1);
 
 /// How a request goes to its node.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ impl Sender<'_> {
         }
         let Relay { missed, over } =
             *self.peers.relays.entry(node).or_insert(Relay { missed: self.env.now, over: None });
-        if self.env.now.since(missed) < PATIENCE {
+        if self.env.now.since(missed) < RELAY_DELAY {
             return None;
         }
         if let Owner::Connection(client) = self.multi_node_ops.root(reply_to).owner

@@ -17,7 +17,7 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         | Scope::Attempt
         | Scope::Reattempt
         | Scope::LastAttempt
-        | Scope::Beforehand
+        | Scope::KeyLookup
         | Scope::Copy => commands::find(args).ok(),
         // These are not commands, or are for another node to run.
         Scope::Notice(_) | Scope::Follow | Scope::Relay | Scope::Transact | Scope::Retired => None,

@@ -17,7 +17,7 @@ use std::collections::{HashMap, HashSet};
 impl Worker {
     /// Retries deferred commands in order. A client's later commands wait behind one that stays deferred.
     pub(crate) fn retry_deferred(&mut self) {
-        if std::mem::take(&mut self.deferred.has_come_back) {
+        if std::mem::take(&mut self.deferred.is_unsorted) {
             self.deferred.sort_deferred(&self.multi_node_ops);
         }
         // Per client: whether its commands may proceed in this pass.
@@ -78,7 +78,7 @@ impl Worker {
             let error = blocker.map_or(CLUSTER_DOWN, locked_out);
             out.extend_from_slice(if self.env.shared.is_fenced() { FENCED } else { error });
             Some(Outcome::Ready)
-        } else if let Some(error) = self.refusal_of_stranger(reply_to) {
+        } else if let Some(error) = self.refusal_without_auth(reply_to) {
             Reply::new(&mut out, request.version).error(error);
             Some(Outcome::Ready)
         } else if request.scope == Scope::Follow {
@@ -153,7 +153,7 @@ impl Worker {
     }
 
     /// NOAUTH for a command deferred before the cluster's users were known, if its client must authenticate.
-    pub(crate) fn refusal_of_stranger(&mut self, reply_to: ReplyTo) -> Option<&'static str> {
+    pub(crate) fn refusal_without_auth(&mut self, reply_to: ReplyTo) -> Option<&'static str> {
         self.clients.refresh_users(&self.env, &mut self.queues, &self.blocking);
         let Owner::Connection(key) = self.multi_node_ops.root(reply_to).owner else { return None };
         let connection = self.clients.get(key)?;

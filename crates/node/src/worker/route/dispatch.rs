@@ -151,7 +151,7 @@ impl Worker {
             (Scope::Copy, _) => {
                 self.attempt(&Invocation { meta: &Meta { scope: Scope::Keys, ..*meta }, ..*call }, out)
             }
-            // These are never rerouted: see `come_back`.
+            // These are never rerouted: see `reroute`.
             (
                 Scope::Await
                 | Scope::Cancel

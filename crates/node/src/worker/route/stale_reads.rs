@@ -52,7 +52,7 @@ pub(crate) fn only_reads(command: &Command) -> bool {
 
 impl Env {
     /// Whether to fail a returned request at once: without a quorum only stale reads can succeed.
-    pub(crate) fn is_hopeless(&self, request: &Request) -> bool {
+    pub(crate) fn needs_quorum(&self, request: &Request) -> bool {
         if !self.shared.is_cut_off() {
             return false;
         }

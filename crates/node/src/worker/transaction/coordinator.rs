@@ -25,7 +25,7 @@ use stdx::{Mono, NodeId, PartitionId, planted};
 /// How long scripts run at a time when their transaction starts, or a round has ended.
 const SLICE: Duration = Duration::from_millis(1);
 /// Longest that the requests of several clients wait for a lock together, or for the scripts among them.
-const SHARED_PATIENCE: Duration = Duration::from_millis(100);
+const SHARED_TIMEOUT: Duration = Duration::from_millis(100);
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
 /// How often a request's deadline may be extended because an attempt failed after a long run.
 const EXTENSIONS_MAX: u8 = 3;
@@ -110,7 +110,7 @@ impl TransactionRunner<'_> {
     fn plan(&mut self, key: SlabId, group: &mut Group, until: Mono) -> Turn {
         let planned = self.plan_group(group, until);
         let Attempt { rounds, is_unlocked, script_time, began_at, .. } = &group.attempt;
-        let is_slow = !script_time.is_zero() && self.env.now.since(*began_at) > SHARED_PATIENCE;
+        let is_slow = !script_time.is_zero() && self.env.now.since(*began_at) > SHARED_TIMEOUT;
         let end = match planned {
             Err(_) if is_slow && group.client().is_none() => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Failed(_)) if group.client().is_none() => return Turn::Retry(Refused::Unavailable),
@@ -162,7 +162,7 @@ impl TransactionRunner<'_> {
             patience: if client.is_some() {
                 self.env.shared.config.forward_timeout * 3 / 4
             } else {
-                SHARED_PATIENCE
+                SHARED_TIMEOUT
             },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };

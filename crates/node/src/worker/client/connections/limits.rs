@@ -1,6 +1,6 @@
 //! Limits on one connection: its share of a turn, unread output, and idle time.
 
-use super::STRANGER_OUTPUT_BYTES_MAX;
+use super::NO_AUTH_OUTPUT_BYTES_MAX;
 use crate::base::{Counter, Limits, SlabId, Stats};
 use crate::worker::client::connection::Connection;
 use crate::worker::{Clients, Env, Flush, Queues, TURN_TIME};
@@ -80,7 +80,7 @@ impl Queues {
 #[inline]
 pub(crate) fn limit_output(connection: &mut Connection, limits: &Limits, stats: &Stats) {
     let limit = match limits.output_bytes_max_normal {
-        _ if !connection.session.authenticated => STRANGER_OUTPUT_BYTES_MAX,
+        _ if !connection.session.authenticated => NO_AUTH_OUTPUT_BYTES_MAX,
         0 => usize::MAX,
         limit => limit,
     };

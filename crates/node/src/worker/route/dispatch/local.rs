@@ -135,10 +135,10 @@ impl LocalRunner<'_> {
             }
             // The request to cancel has already run.
             (Scope::Cancel, _) => return Ok(Outcome::Ready),
-            (Scope::Beforehand, Run::Blocking(Blocking { beforehand: Some(beforehand), .. })) => self
+            (Scope::KeyLookup, Run::Blocking(Blocking { key_lookup: Some(key_lookup), .. })) => self
                 .executor(meta, reply_to, |executor| {
                     let mut reply = Reply::new(out, meta.version);
-                    executor.keys(command, &Run::Read(beforehand.find), (args, &[]), routes, &mut reply)
+                    executor.keys(command, &Run::Read(key_lookup.find), (args, &[]), routes, &mut reply)
                 })?,
             (_, Run::Script(_)) => self.run_script(call, routes, out)?,
             (_, Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_)) => {
