@@ -145,7 +145,7 @@ impl Worker {
 
     /// Blocks the client and starts the first round; `until` is its timeout.
     fn block(&mut self, call: &Invocation<'_>, blocking: &'static Blocking, until: Option<Mono>) -> Outcome {
-        let Invocation { command, args, reply_to, .. } = *call;
+        let Invocation { command, args, meta, reply_to } = *call;
         let blocked = Blocked {
             command,
             blocking,

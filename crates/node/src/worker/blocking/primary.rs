@@ -4,9 +4,9 @@ use crate::base::{ReplyTo, wakes};
 use crate::partition::Refusal;
 use crate::partition::blocked_clients::Client;
 use crate::wire::Route;
-use crate::worker::{Invocation, LocalRunner, Meta, Outcome};
+use crate::worker::{Invocation, LocalRunner, Outcome};
+use commands::Args;
 use commands::table::Blocking;
-use commands::{Args, Command};
 use std::sync::atomic::Ordering;
 
 impl LocalRunner<'_> {

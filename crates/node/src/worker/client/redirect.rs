@@ -2,11 +2,10 @@
 //! replicas. All other clients get the primary's answer through any node.
 
 use super::connection::Connection;
-use crate::base::ReplyTo;
 use crate::shared::Destination;
 use crate::wire::Scope;
-use crate::worker::{Env, Invocation, LocalRunner, Meta, only_reads};
-use commands::{Args, Command, Flags};
+use crate::worker::{Env, Invocation, LocalRunner, only_reads};
+use commands::{Command, Flags};
 use protocol::Reply;
 use stdx::PartitionId;
 use stdx::crc16::slot_of;

@@ -2,13 +2,13 @@
 
 use crate::base::script_caller::{self, Caller};
 use crate::base::transaction_id::Mode;
-use crate::base::{OUT_OF_MEMORY, Owner, ReplyTo};
+use crate::base::{OUT_OF_MEMORY, Owner};
 use crate::execute::{Executed, Executor, LockSet, ScriptCall};
 use crate::partition::Refusal;
 use crate::transaction::decode_transaction;
 use crate::transaction::multi::{WireCommand, WirePlan};
 use crate::wire::Route;
-use crate::worker::{Invocation, LocalRunner, Meta};
+use crate::worker::{Invocation, LocalRunner};
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Run};
 use protocol::Reply;
@@ -22,7 +22,7 @@ impl LocalRunner<'_> {
         routes: &[Route],
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
-        let Invocation { command, args, meta, reply_to } = *call;
+        let Invocation { args, meta, reply_to, .. } = *call;
         let Some(plan) = decode_transaction(args) else {
             Reply::new(out, meta.version).error("ERR malformed transaction");
             return Ok(Executed::default());

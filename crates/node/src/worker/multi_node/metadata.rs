@@ -5,10 +5,9 @@
 //! reachable node has applied it. So a revoked permission is revoked everywhere, and `AUTH` as a new user, or
 //! FCALL of a new function, works on every node.
 
-use crate::base::ReplyTo;
 use crate::base::proposal::command_of;
 use crate::shared::{Answered, Mail};
-use crate::worker::{Env, Invocation, LocalRunner, Meta, Outcome};
+use crate::worker::{Env, Invocation, LocalRunner, Outcome};
 use commands::Args;
 use commands::agree::Subject;
 use commands::table::PlanFn;

@@ -3,12 +3,10 @@
 //! One call examines about `COUNT` keys. If that takes several primaries, all are asked at once, each for its
 //! share of the next partitions; results are used up to the first unfinished partition.
 
-use crate::base::ReplyTo;
 use crate::execute::Executed;
 use crate::partition::{CachedGuard, Refusal};
 use crate::wire::Route;
-use crate::worker::{Env, Invocation, LocalRunner, Meta};
-use commands::Args;
+use crate::worker::{Env, Invocation, LocalRunner};
 use commands::generic::scan;
 use protocol::Reply;
 use stdx::PartitionId;

@@ -1,7 +1,7 @@
 //! Routing of scripts and functions, from the client's node to the primary of their keys.
 
+use crate::base::SlabId;
 use crate::base::script_caller::{self, Callers};
-use crate::base::{ReplyTo, SlabId};
 use crate::execute::{Executed, NodeHost, Runner, ScriptCall};
 use crate::partition::Refusal;
 use crate::shared::{DIGEST_CHARS, libraries};
@@ -9,7 +9,7 @@ use crate::wire::frame::Argv;
 use crate::wire::{Route, Scope};
 use crate::worker::client::connection::Connection;
 use crate::worker::multi::Entry;
-use crate::worker::{Env, Invocation, LocalRunner, Meta, Queued, Sender};
+use crate::worker::{Env, Invocation, LocalRunner, Queued, Sender};
 use ::scripting::{Flags, Libraries, Refusal as Refused, Script};
 use commands::acl::User;
 use commands::agree::Plan;

@@ -7,7 +7,7 @@
 //! Scripts, transactions, blocking and whole-keyspace commands are excluded: a partial result would look
 //! complete.
 
-use crate::base::{CLUSTER_DOWN, Counter, ReplyTo, SlabId};
+use crate::base::{CLUSTER_DOWN, Counter, SlabId};
 use crate::wire::{Request, Scope};
 use crate::worker::peer::rows::find;
 use crate::worker::{Env, Invocation, LocalRunner, Meta, PeerLinks, Routes};

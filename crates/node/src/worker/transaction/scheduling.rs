@@ -2,11 +2,11 @@
 
 use super::group::{Group, Phase};
 use super::member::{Member, Progress, statements_of};
-use crate::base::{Counter, Owner, ReplyTo, SlabId};
+use crate::base::{Counter, Owner, SlabId};
 use crate::partition::Refusal;
 use crate::worker::client::connection::Connection;
-use crate::worker::{Env, Invocation, Meta, Outcome, TransactionRunner, Transactions, refuse};
-use commands::{Args, Command};
+use crate::worker::{Env, Invocation, Outcome, TransactionRunner, Transactions, refuse};
+use commands::Args;
 use scripting::Libraries;
 use smallvec::SmallVec;
 use std::sync::Arc;

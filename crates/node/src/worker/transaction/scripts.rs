@@ -16,6 +16,7 @@ use commands::{Args, Command, FastOp, Flags, Run};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::time::Duration;
+use stdx::Mono;
 
 /// Longest run time of a transaction's scripts, excluding waits for other nodes; then they are rolled back.
 const RUN_MAX: Duration = Duration::from_secs(60);

@@ -7,7 +7,7 @@ use crate::partition::Refusal;
 use crate::wire::{Route, Scope};
 use crate::worker::{Invocation, LocalRunner, Meta, Outcome, refuse};
 use commands::table::Blocking;
-use commands::{Args, Command, Gather, Merge, Run};
+use commands::{Gather, Merge, Run};
 use protocol::Reply;
 use stdx::Random;
 
