@@ -36,7 +36,7 @@ enum SaveFailure {
     Log(#[from] Failure),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    #[error("partition {0} has been syncing for {PARTITION_PATIENCE:?}")]
+    #[error("partition {0} has been syncing for {PARTITION_TIMEOUT:?}")]
     Syncing(PartitionId),
     #[error("given up, because the server stops")]
     Stopping,

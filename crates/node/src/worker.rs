@@ -312,7 +312,7 @@ impl Worker {
                     .for_each(|message| self.clients.show(&self.env, &mut self.queues, message)),
                 Mail::Changes(link, changes) => self.notifier().take_changes(link, &changes),
                 Mail::Invalidation(key, invalidated) => {
-                    self.clients.send_invalidation(&self.env, &mut self.queues, key, &invalidated, true)
+                    self.clients.send_invalidation(&self.env, &mut self.queues, key, &invalidated, true);
                 }
                 Mail::Resume(key) => self.queues.ready.push(key),
                 Mail::Admit(key) => self.peers.admit_request(&self.env, &mut self.queues, key),
@@ -326,7 +326,7 @@ impl Worker {
                 Mail::Agreed(answered) => self.answered(*answered),
                 Mail::Forget(node) => self.peers.drop_links_to(&mut self.queues, node),
                 Mail::Answer { link, partition, answer } => {
-                    self.peers.answer_primary(&mut self.queues, link, partition, &answer)
+                    self.peers.answer_primary(&mut self.queues, link, partition, &answer);
                 }
             }
         }

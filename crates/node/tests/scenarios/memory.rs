@@ -54,7 +54,7 @@ fn a_transaction_that_overwrites_keys_evicts_none() {
     cluster.send(client, &format!("MSET{pairs}"));
     cluster.run(Duration::from_millis(200));
     cluster.net.stall(2, 0, false);
-    assert_eq!(crate::harness::text(&cluster.wait(client)), "OK");
+    assert_eq!(crate::harness::client::text(&cluster.wait(client)), "OK");
     cluster.check(client, "DBSIZE", "(700)");
 }
 

@@ -248,7 +248,7 @@ impl Worker {
             Kind::Scan(plan) => plan.merge(&parts, &mut reply),
             Kind::Followers { reply: prepared } => reply.raw(&prepared),
             Kind::Watch { connection, keys } => {
-                self.clients.finish_watch(connection, keys, &parts, &mut reply)
+                self.clients.finish_watch(connection, keys, &parts, &mut reply);
             }
             Kind::Round(transaction) => return self.transaction_runner().round_ended(transaction, parts),
             Kind::Commit(id, partitions) => return self.transactions.commit_ended(id, &partitions, &parts),
@@ -307,7 +307,7 @@ impl Worker {
         match outcome {
             ProposalOutcome::Agreed => self.await_followers(agreed, reply_to, reply),
             ProposalOutcome::Stale => {
-                self.deferred.defer(&self.env, &mut self.queues, request, reply_to, deadline)
+                self.deferred.defer(&self.env, &mut self.queues, request, reply_to, deadline);
             }
             ProposalOutcome::Failed(reason) => {
                 let mut bytes = Vec::new();

@@ -241,7 +241,7 @@ impl Clients {
                 self.send_invalidation(env, queues, other, &invalidated, true);
             }
             Some((worker, other)) => {
-                env.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated))
+                env.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated));
             }
             None => {
                 tracking.is_redirect_broken = true;

@@ -38,7 +38,7 @@ impl Sender<'_> {
             match self.peers.link_to(node) {
                 Some(link) => self.tell(link, scope, words.clone()),
                 None => {
-                    self.peers.note_missed_words(self.env, node, scope, &words.iter().collect::<Vec<_>>())
+                    self.peers.note_missed_words(self.env, node, scope, &words.iter().collect::<Vec<_>>());
                 }
             }
         }

@@ -68,7 +68,7 @@ impl Worker {
             }
             Status::Elsewhere => match forward.reply_to {
                 ReplyTo { owner: Owner::Link(link), slot, .. } => {
-                    self.peers.respond(&self.env, &mut self.queues, link, slot, status, &[])
+                    self.peers.respond(&self.env, &mut self.queues, link, slot, status, &[]);
                 }
                 reply_to => self
                     .queues

@@ -319,7 +319,7 @@ impl Worker {
                 self.peers.take_memory_budget(&self.env, link_id, message);
             }
             Frame::Changes(changes::Message::Listen(on)) => {
-                self.env.shared.listen(self.env.listener(Some(link_id)), on)
+                self.env.shared.listen(self.env.listener(Some(link_id)), on);
             }
             Frame::Changes(changes::Message::Happened(body)) => {
                 if !self.notifier().hear_frame(body) {

@@ -41,10 +41,10 @@ impl Worker {
         }
         match reply_to.owner {
             Owner::Connection(key) => {
-                self.clients.deliver_to_connection(&self.env, &mut self.queues, key, reply_to.slot, delivery)
+                self.clients.deliver_to_connection(&self.env, &mut self.queues, key, reply_to.slot, delivery);
             }
             Owner::Link(key) => {
-                self.peers.deliver_to_link(&self.env, &mut self.queues, key, reply_to.slot, delivery)
+                self.peers.deliver_to_link(&self.env, &mut self.queues, key, reply_to.slot, delivery);
             }
             Owner::MultiNodeOp(key) => self.deliver_to_multi_node_op(key, reply_to.slot, delivery),
             Owner::Call(key) => self.clients.deliver_to_caller(key, delivery),
@@ -61,7 +61,7 @@ impl Worker {
                 }
             }
             Owner::Link(key) => {
-                self.peers.gate_reply(key, reply_to.slot, PendingReply::from_vec(reply), gates)
+                self.peers.gate_reply(key, reply_to.slot, PendingReply::from_vec(reply), gates);
             }
             Owner::MultiNodeOp(key) => self.multi_node_ops.gate_part(key, reply_to.slot, reply, gates),
             Owner::Blocked(key) => self.blocking.gate_blocked(&self.env, &mut self.queues, key, reply, gates),

@@ -56,7 +56,7 @@ impl Worker {
         self.env.shared.stats.of(self.env.index).ran(command.index(), 1, nanos, u64::from(failed));
         match outcome {
             Outcome::Ready => {
-                self.clients.deliver_to_caller(key, crate::base::reply_to::Delivery::Bytes(out))
+                self.clients.deliver_to_caller(key, crate::base::reply_to::Delivery::Bytes(out));
             }
             Outcome::Gated(_)
                 if out.len() > LARGE_BYTES
