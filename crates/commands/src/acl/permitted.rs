@@ -114,16 +114,16 @@ impl Permitted {
         self.first_arguments.retain(|(of, _)| *of != index);
         // A container's subcommands follow it in the table.
         for index in index..=index + command.subcommands.len() {
-            if let Some(arg) = self.bits.get_mut(index / 64) {
+            if let Some(word) = self.bits.get_mut(index / 64) {
                 let bit = 1 << (index % 64);
-                *arg = if allow { *arg | bit } else { *arg & !bit };
+                *word = if allow { *word | bit } else { *word & !bit };
             }
         }
         self.all &= allow;
     }
 
     fn has(&self, index: usize) -> bool {
-        self.bits.get(index / 64).is_some_and(|arg| arg >> (index % 64) & 1 == 1)
+        self.bits.get(index / 64).is_some_and(|word| word >> (index % 64) & 1 == 1)
     }
 
     /// Puts a rule at the end, and takes out those that it replaces.

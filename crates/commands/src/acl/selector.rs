@@ -197,7 +197,7 @@ impl Selector {
     /// `keys` of `ACL GETUSER`.
     pub(super) fn describe_keys(&self, form: Form) -> Vec<u8> {
         let Some(patterns) = &self.keys else { return b"~*".to_vec() };
-        let argv = patterns.iter().map(|(access, pattern)| {
+        let rules = patterns.iter().map(|(access, pattern)| {
             let prefix: &[u8] = match (access.read, access.write) {
                 (true, false) => b"%R~",
                 (false, true) => b"%W~",
@@ -206,7 +206,7 @@ impl Selector {
             };
             [prefix, pattern].concat()
         });
-        argv.collect::<Vec<_>>().join(&b' ')
+        rules.collect::<Vec<_>>().join(&b' ')
     }
 
     /// `channels` of `ACL GETUSER`.
