@@ -362,7 +362,7 @@ impl Worker {
         self.env.refresh_pressure();
         let mut bytes = self.clients.survey(&self.env, &mut self.queues);
         bytes += self.peers.survey(&self.env, &mut self.queues);
-        bytes += self.deferred.iter().map(|deferred| deferred.request.words.len_bytes()).sum::<usize>();
+        bytes += self.deferred.iter().map(|deferred| deferred.request.argv.len_bytes()).sum::<usize>();
         let is_unknown = self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
         self.env
             .shared

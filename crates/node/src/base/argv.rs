@@ -13,21 +13,21 @@ pub struct Argv {
 }
 
 impl Argv {
-    /// Copies `words`.
-    pub fn copy_of(words: &[&[u8]]) -> Argv {
-        let bytes = SmallVec::with_capacity(words.iter().map(|word| word.len() + 4).sum());
+    /// Copies `argv`.
+    pub fn copy_of(argv: &[&[u8]]) -> Argv {
+        let bytes = SmallVec::with_capacity(argv.iter().map(|arg| arg.len() + 4).sum());
         let mut copy = Argv { count: 0, bytes };
-        for word in words {
-            copy.push(word);
+        for arg in argv {
+            copy.push(arg);
         }
         copy
     }
 
     /// Appends one argument.
-    pub fn push(&mut self, word: &[u8]) {
-        let len = u32::try_from(word.len()).expect("a word is shorter than 4 GiB");
+    pub fn push(&mut self, arg: &[u8]) {
+        let len = u32::try_from(arg.len()).expect("a word is shorter than 4 GiB");
         self.bytes.extend_from_slice(&len.to_le_bytes());
-        self.bytes.extend_from_slice(word);
+        self.bytes.extend_from_slice(arg);
         self.count += 1;
     }
 
@@ -57,8 +57,8 @@ impl<'a> Iterator for ArgvIter<'a> {
 
     fn next(&mut self) -> Option<&'a [u8]> {
         let (len, rest) = self.bytes.split_first_chunk::<4>()?;
-        let (word, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+        let (arg, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
         self.bytes = rest;
-        Some(word)
+        Some(arg)
     }
 }

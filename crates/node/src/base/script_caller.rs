@@ -7,7 +7,7 @@ use commands::acl::{User, described};
 use std::sync::Arc;
 
 /// Number of extra arguments appended to a script that runs as a restricted user.
-pub(crate) const CALLER_WORDS: usize = 3;
+pub(crate) const CALLER_ARGS: usize = 3;
 
 /// A user with limited permissions, and its connection.
 #[derive(Clone, Debug)]
@@ -34,8 +34,8 @@ impl Callers {
     }
 
     /// Decodes the caller from a script's extra arguments.
-    pub(crate) fn read(&mut self, words: &[&[u8]]) -> Caller {
-        let [name, permissions, client] = words else {
+    pub(crate) fn read(&mut self, argv: &[&[u8]]) -> Caller {
+        let [name, permissions, client] = argv else {
             return Caller { user: Arc::new(User::new(b"", false)), client: String::new() };
         };
         let is_known = |(text, user): &(Vec<u8>, Arc<User>)| text == permissions && user.name() == *name;
@@ -54,9 +54,9 @@ impl Callers {
 }
 
 /// Splits a script's own arguments from the appended ones.
-pub(crate) fn split<'w, 'a>(words: &'w [&'a [u8]], has_caller: bool) -> (&'w [&'a [u8]], &'w [&'a [u8]]) {
-    let behind = if has_caller { CALLER_WORDS.min(words.len()) } else { 0 };
-    words.split_at(words.len() - behind)
+pub(crate) fn split<'w, 'a>(argv: &'w [&'a [u8]], has_caller: bool) -> (&'w [&'a [u8]], &'w [&'a [u8]]) {
+    let behind = if has_caller { CALLER_ARGS.min(argv.len()) } else { 0 };
+    argv.split_at(argv.len() - behind)
 }
 
 #[cfg(test)]

@@ -42,9 +42,9 @@ impl Published {
     }
 
     pub(crate) fn add(&mut self, is_shard: bool, channel: &[u8], message: &[u8]) {
-        let words = if is_shard { &mut self.shards } else { &mut self.channels };
-        words.push(channel);
-        words.push(message);
+        let argv = if is_shard { &mut self.shards } else { &mut self.channels };
+        argv.push(channel);
+        argv.push(message);
     }
 }
 

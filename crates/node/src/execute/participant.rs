@@ -88,12 +88,12 @@ impl Executor<'_> {
             // This node has no map yet.
             return Err(Stop::Wait(None));
         }
-        let mut words = ArgvIter { bytes: body };
-        let participants = words.next().ok_or(UNAVAILABLE)?;
-        let (operations, reply_to) = (words.bytes, self.reply_to);
+        let mut argv = ArgvIter { bytes: body };
+        let participants = argv.next().ok_or(UNAVAILABLE)?;
+        let (operations, reply_to) = (argv.bytes, self.reply_to);
         while let Some(rest) = operations.get(step.done_bytes..).filter(|rest| !rest.is_empty()) {
-            let mut words = ArgvIter { bytes: rest };
-            let (operation, arguments) = Operation::decode(&mut words).ok_or(UNAVAILABLE)?;
+            let mut argv = ArgvIter { bytes: rest };
+            let (operation, arguments) = Operation::decode(&mut argv).ok_or(UNAVAILABLE)?;
             let start = step.out.len();
             step.out.extend_from_slice(&[0; 4]);
             let client = step.clients.get(usize::from(operation.member)).or(step.clients.last());
@@ -108,7 +108,7 @@ impl Executor<'_> {
             let len =
                 u32::try_from(step.out.len() - start - 4).map_err(|_| Stop::Refused(Refused::TooLarge))?;
             step.out[start..start + 4].copy_from_slice(&len.to_le_bytes());
-            step.done_bytes = operations.len() - words.bytes.len();
+            step.done_bytes = operations.len() - argv.bytes.len();
         }
         self.end_step(step, participants)
     }
@@ -124,7 +124,7 @@ impl Executor<'_> {
         };
         let (first, rest) = arguments.split_first().ok_or(UNAVAILABLE)?;
         let row = |name: &[u8]| lookup(name).expect("it is in the table");
-        let (command, words, copies) = match operation.action {
+        let (command, argv, copies) = match operation.action {
             Action::Lock => {
                 let Conflict { partition, key } = Conflict::decode(first).ok_or(UNAVAILABLE)?;
                 return self.with_locks(step, &[(partition, key)], operation.mode, |_, _, _| {});
@@ -136,7 +136,7 @@ impl Executor<'_> {
             Action::RunWithCopies if !rest.is_empty() => (find(rest)?, rest, Some(*first)),
             _ => (find(arguments)?, arguments, None),
         };
-        let args = Args::new(words);
+        let args = Args::new(argv);
         step.is_write = command.flags.has(commands::Flags::WRITE);
         if command.run.is_everywhere() {
             return self.run_everywhere(step, operation, command, args);
@@ -348,8 +348,8 @@ impl Executor<'_> {
     }
 }
 
-fn find(words: &[&[u8]]) -> Result<&'static Command, Stop> {
-    commands::find(Args::new(words)).map_err(|_| UNAVAILABLE)
+fn find(argv: &[&[u8]]) -> Result<&'static Command, Stop> {
+    commands::find(Args::new(argv)).map_err(|_| UNAVAILABLE)
 }
 
 /// What runs for an action; `None` if the command is not one for it.

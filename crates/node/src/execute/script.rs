@@ -83,7 +83,7 @@ pub(crate) fn time_us(began_us: u64, clock: &stdx::Clock) -> u64 {
 pub(crate) struct ScriptCall<'w> {
     pub(crate) command: &'static Command,
     /// Its own arguments, without the appended caller.
-    pub(crate) words: &'w [&'w [u8]],
+    pub(crate) argv: &'w [&'w [u8]],
     /// The user that it runs as; `None` if unrestricted.
     pub(crate) caller: Option<&'w Caller>,
     /// The node is at `maxmemory`.
@@ -196,7 +196,7 @@ impl<'a> Executor<'a> {
         let Run::Script(scripted) = call.command.run else { return Ran::default() };
         let (db, shared) = (self.db, self.shared);
         let libraries = shared.libraries.current();
-        let prepared = match prepare(shared, &libraries, scripted, Args::new(call.words), call.is_full) {
+        let prepared = match prepare(shared, &libraries, scripted, Args::new(call.argv), call.is_full) {
             Ok(prepared) => prepared,
             Err(text) => {
                 reply.error(&text);
@@ -249,15 +249,15 @@ fn function_of(libraries: &Libraries, name: &[u8]) -> Result<Code, String> {
     found.ok_or_else(|| Refused::NoFunction.text().to_owned())
 }
 
-fn script_of(shared: &Shared, scripted: Scripted, word: &[u8]) -> Result<Script, String> {
+fn script_of(shared: &Shared, scripted: Scripted, arg: &[u8]) -> Result<Script, String> {
     if scripted.is_by_digest() {
-        let found = shared.scripts.lock().get(word).cloned();
+        let found = shared.scripts.lock().get(arg).cloned();
         return found.ok_or_else(|| Refused::NoScript.text().to_owned());
     }
-    if let Some(script) = shared.scripts.lock().find(word) {
+    if let Some(script) = shared.scripts.lock().find(arg) {
         return Ok(script.clone());
     }
-    Script::new(word).map_err(|error| String::from_utf8_lossy(error.text()).into_owned())
+    Script::new(arg).map_err(|error| String::from_utf8_lossy(error.text()).into_owned())
 }
 
 /// Why code with these flags may not run now (Redis's `scriptPrepareForRun`). A node that runs commands is

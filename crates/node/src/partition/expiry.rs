@@ -50,12 +50,12 @@ impl State {
         }
         let log = self.is_logged();
         for DueFields { db, key, hash, fields, is_all } in &due {
-            let words: Vec<&[u8]> = fields.iter().map(Vec::as_slice).collect();
+            let argv: Vec<&[u8]> = fields.iter().map(Vec::as_slice).collect();
             let (db, kind) = (*db, Kind::Hash);
             let effect = if *is_all {
                 Effect::Remove { db, key, cause: Cause::Expired }
             } else {
-                Effect::DropElements { db, key, kind, elements: Elements::words(&words) }
+                Effect::DropElements { db, key, kind, elements: Elements::words(&argv) }
             };
             self.store.apply(&effect, *hash, wall);
             if log {

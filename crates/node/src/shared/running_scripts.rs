@@ -13,7 +13,7 @@ use stdx::Mono;
 struct Running {
     id: u64,
     name: Vec<u8>,
-    words: Vec<Vec<u8>>,
+    argv: Vec<Vec<u8>>,
     since: Mono,
     is_function: bool,
     is_killed: bool,
@@ -44,7 +44,7 @@ impl ScriptTurn {
         &self,
         shown: &mut Option<u64>,
         (name, is_function): (&[u8], bool),
-        words: &[&[u8]],
+        argv: &[&[u8]],
         since: Mono,
     ) -> bool {
         let mut running = self.running.lock();
@@ -53,8 +53,8 @@ impl ScriptTurn {
         }
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         *shown = Some(id);
-        let words = words.iter().map(|word| word.to_vec()).collect();
-        running.push(Running { id, name: name.to_vec(), words, since, is_function, is_killed: false });
+        let argv = argv.iter().map(|arg| arg.to_vec()).collect();
+        running.push(Running { id, name: name.to_vec(), argv, since, is_function, is_killed: false });
         false
     }
 
@@ -69,7 +69,7 @@ impl ScriptTurn {
     pub(crate) fn running(&self, now: Mono) -> Option<RunningScript> {
         self.running.lock().iter().min_by_key(|running| running.since).map(|running| RunningScript {
             name: running.name.clone(),
-            words: running.words.clone(),
+            words: running.argv.clone(),
             duration: now.since(running.since),
         })
     }

@@ -74,19 +74,19 @@ impl Scripts {
     }
 
     /// Notes whether a script, or a function of this name, has needed a transaction.
-    pub(crate) fn note_transactional(&mut self, word: &[u8], was_needed: bool) {
+    pub(crate) fn note_transactional(&mut self, arg: &[u8], was_needed: bool) {
         if self.transactional.len() >= SCRIPTS_MAX {
             self.transactional.clear();
         }
         match was_needed {
-            true => self.transactional.insert(hash64(TEXT_SEED, word)),
-            false => self.transactional.remove(&hash64(TEXT_SEED, word)),
+            true => self.transactional.insert(hash64(TEXT_SEED, arg)),
+            false => self.transactional.remove(&hash64(TEXT_SEED, arg)),
         };
     }
 
     /// Whether its last run needed a transaction: then it is not tried as one step.
-    pub(crate) fn is_transactional(&self, word: &[u8]) -> bool {
-        !self.transactional.is_empty() && self.transactional.contains(&hash64(TEXT_SEED, word))
+    pub(crate) fn is_transactional(&self, arg: &[u8]) -> bool {
+        !self.transactional.is_empty() && self.transactional.contains(&hash64(TEXT_SEED, arg))
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -50,7 +50,7 @@ impl Shared {
         len_max: usize,
     ) {
         let mut arguments: Vec<Vec<u8>> = Vec::new();
-        for (index, word) in args.iter().enumerate() {
+        for (index, arg) in args.iter().enumerate() {
             if index + 1 == SLOWLOG_ARGUMENTS_MAX && args.len() > SLOWLOG_ARGUMENTS_MAX {
                 let more = args.len() - SLOWLOG_ARGUMENTS_MAX + 1;
                 arguments.push(format!("... ({more} more arguments)").into_bytes());
@@ -60,10 +60,10 @@ impl Shared {
                 arguments.push(b"(redacted)".to_vec());
                 continue;
             }
-            let cut = word.get(..SLOWLOG_ARGUMENT_BYTES_MAX).unwrap_or(word);
+            let cut = arg.get(..SLOWLOG_ARGUMENT_BYTES_MAX).unwrap_or(arg);
             let mut argument = cut.to_vec();
-            if word.len() > cut.len() {
-                argument.extend_from_slice(format!("... ({} more bytes)", word.len() - cut.len()).as_bytes());
+            if arg.len() > cut.len() {
+                argument.extend_from_slice(format!("... ({} more bytes)", arg.len() - cut.len()).as_bytes());
             }
             arguments.push(argument);
         }

@@ -213,8 +213,8 @@ impl Operation {
     }
 
     /// Decodes the next operation and its arguments, of which there is at least one.
-    pub(crate) fn decode<'a>(words: &mut ArgvIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
-        let ([action, db, flags, low, high], count) = words.next()?.split_first_chunk()?;
+    pub(crate) fn decode<'a>(argv: &mut ArgvIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
+        let ([action, db, flags, low, high], count) = argv.next()?.split_first_chunk()?;
         let [is_exclusive, is_resp3, touch, is_uncounted] = flags_of(*flags);
         let operation = Operation {
             action: *ACTIONS.get(usize::from(*action))?,
@@ -226,7 +226,7 @@ impl Operation {
             member: u16::from_le_bytes([*low, *high]),
         };
         let count = u32::from_le_bytes(count.try_into().ok()?) as usize;
-        let arguments: SmallVec<[&[u8]; 8]> = words.take(count).collect();
+        let arguments: SmallVec<[&[u8]; 8]> = argv.take(count).collect();
         (count > 0 && arguments.len() == count).then_some((operation, arguments))
     }
 }
@@ -388,9 +388,9 @@ mod tests {
             let (mode, version) = (Mode::Exclusive, Version::Resp3);
             let operation =
                 Operation { action, db: 15, mode, version, touch: false, is_uncounted: true, member: 300 };
-            let mut words = header.message();
-            operation.encode(&[b"GET", b""], &mut words);
-            let mut read = ArgvIter { bytes: &words.bytes };
+            let mut argv = header.message();
+            operation.encode(&[b"GET", b""], &mut argv);
+            let mut read = ArgvIter { bytes: &argv.bytes };
             assert_eq!(read.next().and_then(Header::decode), Some(header));
             assert_eq!(Operation::decode(&mut read), Some((operation, [&b"GET"[..], b""][..].into())));
             assert_eq!(Operation::decode(&mut read), None);

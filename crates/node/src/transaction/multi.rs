@@ -28,33 +28,33 @@ pub(crate) struct WirePlan<'a> {
 pub(crate) struct WireCommand<'a> {
     pub(crate) db: u8,
     pub(crate) has_caller: bool,
-    pub(crate) words: &'a [&'a [u8]],
+    pub(crate) argv: &'a [&'a [u8]],
     /// The command that its own arguments name.
     pub(crate) command: Result<&'static Command, FindError>,
 }
 
 impl<'a> WireCommand<'a> {
     /// Looks up the command of these arguments, of which there is at least one.
-    pub(crate) fn new(db: u8, has_caller: bool, words: &'a [&'a [u8]]) -> WireCommand<'a> {
-        let command = commands::find(Args::new(script_caller::split(words, has_caller).0));
-        WireCommand { db, has_caller, words, command }
+    pub(crate) fn new(db: u8, has_caller: bool, argv: &'a [&'a [u8]]) -> WireCommand<'a> {
+        let command = commands::find(Args::new(script_caller::split(argv, has_caller).0));
+        WireCommand { db, has_caller, argv, command }
     }
 }
 
 pub(crate) fn encode_watches(watches: &[Watched]) -> Argv {
-    let mut words = Argv::copy_of(&[&(watches.len() as u64).to_le_bytes()]);
+    let mut argv = Argv::copy_of(&[&(watches.len() as u64).to_le_bytes()]);
     for watched in watches {
         let mut token = vec![watched.db];
         token.extend_from_slice(&encode_token(&watched.token));
-        words.push(&token);
-        words.push(&watched.key);
+        argv.push(&token);
+        argv.push(&watched.key);
     }
-    words
+    argv
 }
 
-pub(crate) fn command_header(db: u8, has_caller: bool, words: usize) -> [u8; 10] {
+pub(crate) fn command_header(db: u8, has_caller: bool, argv: usize) -> [u8; 10] {
     let mut header = [db, u8::from(has_caller), 0, 0, 0, 0, 0, 0, 0, 0];
-    header[2..].copy_from_slice(&(words as u64).to_le_bytes());
+    header[2..].copy_from_slice(&(argv as u64).to_le_bytes());
     header
 }
 
@@ -92,14 +92,14 @@ pub(crate) fn decode_transaction(args: Args<'_>) -> Option<WirePlan<'_>> {
     }
     let mut commands = Vec::new();
     while let Some((header, tail)) = rest.split_first() {
-        let ([db, has_caller], words) = header.split_first_chunk()?;
+        let ([db, has_caller], argv) = header.split_first_chunk()?;
         let has_caller = *has_caller != 0;
-        let words = usize::try_from(u64::from_le_bytes(words.try_into().ok()?)).ok()?;
-        let (words, tail) = tail.split_at_checked(words)?;
-        if script_caller::split(words, has_caller).0.is_empty() || *db >= stdx::limits::DATABASES {
+        let argv = usize::try_from(u64::from_le_bytes(argv.try_into().ok()?)).ok()?;
+        let (argv, tail) = tail.split_at_checked(argv)?;
+        if script_caller::split(argv, has_caller).0.is_empty() || *db >= stdx::limits::DATABASES {
             return None;
         }
-        commands.push(WireCommand::new(*db, has_caller, words));
+        commands.push(WireCommand::new(*db, has_caller, argv));
         rest = tail;
     }
     Some(WirePlan { watches, commands })

@@ -188,10 +188,10 @@ impl Planner<'_> {
         let (args, mut slots, mut places) = (self.args, SmallVec::new(), Vec::new());
         for participant in 0..self.rounds.participants.len() {
             let own = || (0..participants.len()).filter(|place| participants[*place] == participant);
-            let mut words: SmallVec<[&[u8]; 16]> = SmallVec::from_elem(args.name(), 1);
-            own().for_each(|place| words.extend(args.tail(1 + place * group).iter().take(group).copied()));
-            if words.len() > 1 {
-                slots.push(self.run(participant, Action::Run, &words));
+            let mut argv: SmallVec<[&[u8]; 16]> = SmallVec::from_elem(args.name(), 1);
+            own().for_each(|place| argv.extend(args.tail(1 + place * group).iter().take(group).copied()));
+            if argv.len() > 1 {
+                slots.push(self.run(participant, Action::Run, &argv));
                 places.extend((merge == Merge::PerKey).then(|| own().collect()));
             }
         }

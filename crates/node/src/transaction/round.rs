@@ -123,10 +123,10 @@ impl Rounds {
         let partitions = if is_last { encode_partitions(self.partitions()) } else { SmallVec::new() };
         let participant = &mut self.participants[participant];
         let needs_room = self.needs_room && !std::mem::replace(&mut participant.has_room, true);
-        let mut words = Header { needs_room, ..header }.message();
-        words.push(&partitions);
-        words.append(&std::mem::take(&mut participant.operations));
-        words
+        let mut argv = Header { needs_room, ..header }.message();
+        argv.push(&partitions);
+        argv.append(&std::mem::take(&mut participant.operations));
+        argv
     }
 
     /// All steps of a round have been made.

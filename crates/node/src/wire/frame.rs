@@ -118,7 +118,7 @@ pub(crate) struct Request {
     /// Partitions, when scope is `Partitions` (keys are routed from the arguments).
     pub partitions: Vec<PartitionId>,
     /// The arguments.
-    pub words: Argv,
+    pub argv: Argv,
 }
 
 /// A request borrowed from its frame.
@@ -133,18 +133,18 @@ pub(crate) struct RequestRef<'a> {
     /// As in [`Request`].
     pub touch: bool,
     count: u32,
-    words: &'a [u8],
+    argv: &'a [u8],
 }
 
 impl<'a> RequestRef<'a> {
     /// The arguments.
-    pub(crate) fn words(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        ArgvIter { bytes: self.words }
+    pub(crate) fn argv(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        ArgvIter { bytes: self.argv }
     }
 
     /// The encoded arguments.
-    pub(crate) fn encoded_words(&self) -> &'a [u8] {
-        self.words
+    pub(crate) fn encoded_args(&self) -> &'a [u8] {
+        self.argv
     }
 
     /// A copy that outlives the frame, which named these routes.
@@ -159,15 +159,15 @@ impl<'a> RequestRef<'a> {
             version: self.version,
             touch: self.touch,
             partitions,
-            words: Argv { count: self.count, bytes: SmallVec::from_slice(self.words) },
+            argv: Argv { count: self.count, bytes: SmallVec::from_slice(self.argv) },
         }
     }
 }
 
 impl Request {
     /// A request of this node itself, to which no client's settings apply.
-    pub(crate) fn internal(scope: Scope, words: Argv) -> Request {
-        Request { scope, db: 0, version: Version::Resp2, touch: false, partitions: Vec::new(), words }
+    pub(crate) fn internal(scope: Scope, argv: Argv) -> Request {
+        Request { scope, db: 0, version: Version::Resp2, touch: false, partitions: Vec::new(), argv }
     }
 
     /// Borrows it as a [`RequestRef`].
@@ -177,8 +177,8 @@ impl Request {
             db: self.db,
             version: self.version,
             touch: self.touch,
-            count: self.words.count,
-            words: &self.words.bytes,
+            count: self.argv.count,
+            argv: &self.argv.bytes,
         }
     }
 }
@@ -207,7 +207,7 @@ pub(crate) struct SingleKeyRequest<'a> {
     /// The arguments from the third on, encoded.
     rest: &'a [u8],
     /// All arguments, encoded.
-    words: &'a [u8],
+    argv: &'a [u8],
 }
 
 impl<'a> SingleKeyRequest<'a> {
@@ -219,13 +219,13 @@ impl<'a> SingleKeyRequest<'a> {
 
     /// Bytes of its encoded arguments.
     pub(crate) fn len_bytes(&self) -> usize {
-        self.words.len()
+        self.argv.len()
     }
 
     /// Converts to a general request.
     pub(crate) fn request(&self) -> RequestRef<'a> {
-        let SingleKeyRequest { db, version, touch, count, words, .. } = *self;
-        RequestRef { scope: Scope::Keys, db, version, touch, count, words }
+        let SingleKeyRequest { db, version, touch, count, argv, .. } = *self;
+        RequestRef { scope: Scope::Keys, db, version, touch, count, argv }
     }
 }
 
@@ -279,7 +279,7 @@ pub(crate) struct Malformed;
 /// Appends a request frame.
 pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Route], request: &Request) {
     encode_request_head(out, id, era, routes, request);
-    out.extend_from_slice(&request.words.bytes);
+    out.extend_from_slice(&request.argv.bytes);
 }
 
 /// Appends a request frame up to, but excluding, its arguments.
@@ -322,8 +322,8 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         out.extend_from_slice(&route.primary_epoch.0.to_le_bytes());
     }
 
-    out.extend_from_slice(&request.words.count.to_le_bytes());
-    end_before(out, start, request.words.len_bytes());
+    out.extend_from_slice(&request.argv.count.to_le_bytes());
+    end_before(out, start, request.argv.len_bytes());
 }
 
 /// The id in the start of a frame, if that is a request.
@@ -347,10 +347,10 @@ pub(crate) fn encode_single_key(
     (id, era): (u64, u64),
     route: Route,
     (db, version, touch): (u8, Version, bool),
-    words: &[&[u8]],
+    argv: &[&[u8]],
 ) -> Request {
-    let words_len: usize = words.iter().map(|word| word.len() + 4).sum();
-    let count = u32::try_from(words.len()).expect("words are few");
+    let words_len: usize = argv.iter().map(|arg| arg.len() + 4).sum();
+    let count = u32::try_from(argv.len()).expect("words are few");
     let len = u32::try_from(SINGLE_KEY_HEADER_BYTES - 4 + words_len).expect("a frame is shorter than 4 GiB");
     let mut header = [0; SINGLE_KEY_HEADER_BYTES];
     header[0..4].copy_from_slice(&len.to_le_bytes());
@@ -365,13 +365,13 @@ pub(crate) fn encode_single_key(
     out.reserve(header.len() + words_len);
     out.extend_from_slice(&header);
     let start = out.len();
-    for word in words {
-        let len = u32::try_from(word.len()).expect("a word is shorter than 4 GiB");
+    for arg in argv {
+        let len = u32::try_from(arg.len()).expect("a word is shorter than 4 GiB");
         out.extend_from_slice(&len.to_le_bytes());
-        out.extend_from_slice(word);
+        out.extend_from_slice(arg);
     }
-    let words = Argv { count, bytes: SmallVec::from_slice(&out[start..]) };
-    Request { scope: Scope::Keys, db, version, touch, partitions: Vec::new(), words }
+    let argv = Argv { count, bytes: SmallVec::from_slice(&out[start..]) };
+    Request { scope: Scope::Keys, db, version, touch, partitions: Vec::new(), argv }
 }
 
 fn bits_of(version: Version, touch: bool) -> u8 {

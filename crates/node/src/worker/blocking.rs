@@ -181,8 +181,8 @@ impl Worker {
         blocked.parts.clear();
         let (command, blocking, blocked_for) = (blocked.command, blocked.blocking, blocked.reply_to);
         let request = blocked.request.clone();
-        let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
-        let args = Args::new(&words);
+        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let args = Args::new(&argv);
         if let Some(error) = self.clients.refusal_of_waiting(&self.env, blocked_for, command, args) {
             let mut out = Vec::new();
             Reply::new(&mut out, request.version).error(&error);
@@ -190,7 +190,7 @@ impl Worker {
         }
         let parts = match blocking.on_some {
             Some(on_some) => parts_by_primary(&self.env.routing, command, args, on_some),
-            None => vec![request.words.clone()],
+            None => vec![request.argv.clone()],
         };
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
         (blocked.parts, blocked.state) = (parts, State::Attempting);
@@ -201,7 +201,7 @@ impl Worker {
     /// Runs a request of a blocked client here or elsewhere; the answer is delivered to it.
     fn send_part(&mut self, key: SlabId, round: u64, request: &Request, deadline: Mono) {
         let reply_to = self.env.reply_to(Owner::Blocked(key), round);
-        let list: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
+        let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
         let meta = meta_of(request, deadline);
         let mut out = Vec::new();
         let Some(command) = super::peer::rows::find(request.scope, Args::new(&list)) else {
@@ -234,9 +234,9 @@ impl Worker {
         let (parts, request, since) = (blocked.parts.clone(), blocked.request.clone(), blocked.since);
         blocked.state = State::Awaiting { forwards: Vec::new(), here: Vec::new() };
         let reply_to = self.env.reply_to(Owner::Blocked(key), round);
-        for (part, words) in parts.into_iter().enumerate() {
-            let mut request = Request { scope: Scope::Await, words, ..request.clone() };
-            let list: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
+        for (part, argv) in parts.into_iter().enumerate() {
+            let mut request = Request { scope: Scope::Await, argv, ..request.clone() };
+            let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
             let meta = meta_of(&request, self.env.now);
             let partitions = self.env.partitions_of(
                 &command.awaited(),
@@ -266,7 +266,7 @@ impl Worker {
                         return self.blocking.wake_later(reply_to);
                     };
                     drop(list);
-                    request.words.push(&since.to_le_bytes());
+                    request.argv.push(&since.to_le_bytes());
                     let deadline = self.env.now + AWAIT_MAX;
                     let forward = self.sender().forward(link, routes, request, reply_to, deadline);
                     if let Some(State::Awaiting { forwards, .. }) =
@@ -320,15 +320,15 @@ impl Worker {
     pub(super) fn look_up(&mut self, key: SlabId) {
         let deadline = self.env.deadline();
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        let Some((_, words)) = blocked.lookups.last() else {
+        let Some((_, argv)) = blocked.lookups.last() else {
             blocked.take_answers();
             return self.begin_round(key);
         };
         blocked.state = State::LookingUp;
         let Request { db, version, touch, .. } = blocked.request;
-        let (scope, words) = (Scope::KeyLookup, words.clone());
+        let (scope, argv) = (Scope::KeyLookup, argv.clone());
         let partitions = blocked.request.partitions.clone();
-        let request = Request { scope, db, version, touch, partitions, words };
+        let request = Request { scope, db, version, touch, partitions, argv };
         let round = blocked.round;
         self.send_part(key, round, &request, deadline);
     }

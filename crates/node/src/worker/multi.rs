@@ -50,7 +50,7 @@ pub(crate) enum Entry {
     Here {
         command: &'static Command,
         db: u8,
-        words: Argv,
+        argv: Argv,
     },
 }
 
@@ -61,7 +61,7 @@ impl ExecPlan {
         batch.iter_mut().find_map(|entry| {
             self.looked_at += 1;
             match entry {
-                Entry::Here { command, db, words } => Some((*command, *db, std::mem::take(words))),
+                Entry::Here { command, db, argv } => Some((*command, *db, std::mem::take(argv))),
                 _ => None,
             }
         })
@@ -170,8 +170,8 @@ impl Worker {
             partitions.extend((0..count).map(PartitionId));
         }
         let has_scripts = transaction.queue.iter().any(|queued| matches!(queued.command.run, Run::Script(_)));
-        let mut words = encode_watches(&watches);
-        let keyed = (&mut partitions, &mut words);
+        let mut argv = encode_watches(&watches);
+        let keyed = (&mut partitions, &mut argv);
         let refusal = |command: &Command, args: Args<'_>| {
             let denial = check_command(&connection.session.user, command, args).err()?;
             self.env.note_denial(connection, &denial, LogContext::Multi);
@@ -185,9 +185,9 @@ impl Worker {
         partitions.sort_unstable();
         partitions.dedup();
         if !partitions.is_empty() && entries.iter().all(|entry| matches!(entry, Entry::Keyed { .. })) {
-            return Some(self.exec_keyed(conn_id, connection, (&words, has_scripts), &partitions, mode));
+            return Some(self.exec_keyed(conn_id, connection, (&argv, has_scripts), &partitions, mode));
         }
-        self.exec_in_parts(conn_id, connection, entries, (words, partitions), mode);
+        self.exec_in_parts(conn_id, connection, entries, (argv, partitions), mode);
         if !unremembered.is_empty() {
             connection.invalidated.push((connection.next_slot(), Some(unremembered.into())));
         }
@@ -199,11 +199,11 @@ impl Worker {
         &mut self,
         conn_id: SlabId,
         connection: &mut Connection,
-        (words, has_scripts): (&Argv, bool),
+        (argv, has_scripts): (&Argv, bool),
         partitions: &[PartitionId],
         mode: ReplyMode,
     ) -> bool {
-        let words: Vec<&[u8]> = words.iter().collect();
+        let argv: Vec<&[u8]> = argv.iter().collect();
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
         let meta = Meta {
             scope: Scope::Transaction,
@@ -217,7 +217,7 @@ impl Worker {
         let (mut out, mark, direct) = Self::room_for_reply(connection);
         let command = lookup(b"exec").expect("EXEC is in the table");
         let outcome =
-            self.submit(&Invocation { command, args: Args::new(&words), meta: &meta, reply_to }, &mut out);
+            self.submit(&Invocation { command, args: Args::new(&argv), meta: &meta, reply_to }, &mut out);
         if outcome == Outcome::Elsewhere {
             connection.note_sent(self.peers.path_to(&self.env, partitions), has_scripts);
         }
@@ -230,7 +230,7 @@ impl Worker {
         key: SlabId,
         connection: &mut Connection,
         entries: Vec<Entry>,
-        (words, partitions): (Argv, Vec<PartitionId>),
+        (argv, partitions): (Argv, Vec<PartitionId>),
         mode: ReplyMode,
     ) {
         let reply_to = self.env.reply_to(Owner::Connection(key), connection.next_slot());
@@ -257,16 +257,16 @@ impl Worker {
             version,
             touch: !connection.session.no_touch,
             partitions,
-            words,
+            argv,
         };
         if !libraries.is_empty() {
             // Only this node has these libraries yet.
-            let (part, words) =
-                (self.env.reply_to(Owner::MultiNodeOp(op), 0), request.words.iter().collect::<Vec<_>>());
+            let (part, argv) =
+                (self.env.reply_to(Owner::MultiNodeOp(op), 0), request.argv.iter().collect::<Vec<_>>());
             let (meta, hints, mut out) =
                 (meta_of(&request, self.env.deadline()), Hints { libraries, refusal: None }, Vec::new());
             if self.transaction_runner().begin_transaction(
-                &Invocation { command, args: Args::new(&words), meta: &meta, reply_to: part },
+                &Invocation { command, args: Args::new(&argv), meta: &meta, reply_to: part },
                 hints,
                 &mut out,
             ) == Outcome::Ready
@@ -301,12 +301,12 @@ impl Worker {
 
     /// Runs the keyless commands until one has to wait; assembles the reply when all are done.
     fn run_rest(&mut self, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
-        while let Some((command, db, words)) = plan.next() {
+        while let Some((command, db, argv)) = plan.next() {
             let (connection, started) = (plan.connection, self.env.shared.clock.mono());
             if matches!(command.run, Run::Session(_) | Run::Connection(_) | Run::Container) {
-                let reply = self.run_late(connection, command, &words);
+                let reply = self.run_late(connection, command, &argv);
                 let nanos = self.env.shared.clock.mono().0 - started.0;
-                self.clients.account_late(&self.env, connection, (command, &words), nanos, &reply);
+                self.clients.account_late(&self.env, connection, (command, &argv), nanos, &reply);
                 // An error nested in the EXEC reply would not be counted otherwise.
                 self.env.note_late_error(&reply);
                 plan.rest.push(reply);
@@ -314,7 +314,7 @@ impl Worker {
             }
             let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
             let request =
-                Request { scope: Scope::Keys, db, version, touch: true, partitions: Vec::new(), words };
+                Request { scope: Scope::Keys, db, version, touch: true, partitions: Vec::new(), argv };
             let deferred = self.start_part(op, 0, command, request, self.env.deadline());
             if deferred && let Some(connection) = self.clients.get_mut(connection) {
                 connection.set_deferred(reply_to.slot, true);
@@ -327,11 +327,11 @@ impl Worker {
     }
 
     /// Runs a session command of a transaction when its turn has come.
-    fn run_late(&mut self, conn_id: SlabId, command: &'static Command, words: &Argv) -> Vec<u8> {
+    fn run_late(&mut self, conn_id: SlabId, command: &'static Command, argv: &Argv) -> Vec<u8> {
         let Some(mut connection) = self.clients.take(conn_id) else {
             return Vec::new();
         };
-        let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
+        let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, connection.session.version);
         match command.run {
@@ -363,7 +363,7 @@ impl Worker {
         mode: ReplyMode,
     ) -> Option<bool> {
         let db = connection.session.db;
-        let keys: Vec<(u8, Vec<u8>)> = args.tail(1).iter().map(|word| (db, word.to_vec())).collect();
+        let keys: Vec<(u8, Vec<u8>)> = args.tail(1).iter().map(|arg| (db, arg.to_vec())).collect();
         if let Some(tokens) = self.env.tokens_here(&keys) {
             let watched = keys.into_iter().zip(tokens).map(|((db, key), token)| Watched { db, key, token });
             connection.watches.extend(watched);
@@ -377,13 +377,13 @@ impl Worker {
         connection.note_sent(Path::Other, false);
         connection.await_reply(false, discard);
         let parts = keys.len();
-        let words: Vec<Argv> = keys.iter().map(|(_, name)| Argv::copy_of(&[b"watch", name])).collect();
+        let argv: Vec<Argv> = keys.iter().map(|(_, name)| Argv::copy_of(&[b"watch", name])).collect();
         let kind = Kind::Watch { connection: key, keys };
         let op = self.multi_node_ops.begin(reply_to, connection.session.version, kind, parts);
         let command = lookup(b"watch").expect("WATCH is in the table");
         let deadline = self.env.deadline();
-        for (part, words) in words.into_iter().enumerate() {
-            let request = Request { db, ..Request::internal(Scope::Watch, words) };
+        for (part, argv) in argv.into_iter().enumerate() {
+            let request = Request { db, ..Request::internal(Scope::Watch, argv) };
             if self.start_part(op, part, command, request, deadline) {
                 connection.set_deferred(reply_to.slot, true);
             }
@@ -419,8 +419,8 @@ impl Env {
         if !self.shared.is_monitored() {
             return;
         }
-        for Queued { command, db, words } in queue {
-            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
+        for Queued { command, db, argv } in queue {
+            let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
             self.show_script(&connection.session, *db, command, Args::new(&list));
             self.show_command(&connection.session, *db, command, Args::new(&list));
         }
@@ -440,17 +440,17 @@ pub(super) fn end_transaction(connection: &mut Connection) {
     connection.session.watching = 0;
 }
 
-/// Plans each queued command: keyed ones are encoded into `words`, and their `partitions` collected.
+/// Plans each queued command: keyed ones are encoded into `argv`, and their `partitions` collected.
 /// `refusal` gives the error of one that is no longer allowed. With `has_callers`, scripts carry a caller.
 fn entries_of(
     queue: Vec<Queued>,
     count: u16,
-    (partitions, words): (&mut Vec<PartitionId>, &mut Argv),
+    (partitions, argv): (&mut Vec<PartitionId>, &mut Argv),
     has_callers: bool,
     refusal: impl Fn(&Command, Args<'_>) -> Option<String>,
 ) -> Vec<Entry> {
     let mut entries = Vec::with_capacity(queue.len());
-    for Queued { command, db, words: queued } in queue {
+    for Queued { command, db, argv: queued } in queue {
         let list: SmallVec<[&[u8]; 16]> = queued.iter().collect();
         let args = Args::new(&list);
         let incomplete = || command.check_words(args.len()).err().map(|error| error.to_string());
@@ -460,14 +460,14 @@ fn entries_of(
         }
         if !is_keyed(command) {
             drop(list);
-            entries.push(Entry::Here { command, db, words: queued });
+            entries.push(Entry::Here { command, db, argv: queued });
             continue;
         }
         let keys = command.key_positions(args).filter_map(|index| args.get(index));
         partitions.extend(keys.map(|key| PartitionId::of_key(key, count)));
         let has_caller = has_callers && matches!(command.run, Run::Script(_));
-        words.push(&command_header(db, has_caller, list.len()));
-        list.iter().for_each(|word| words.push(word));
+        argv.push(&command_header(db, has_caller, list.len()));
+        list.iter().for_each(|arg| argv.push(arg));
         entries
             .push(Entry::Keyed { is_function: matches!(command.run, Run::Script(it) if it.is_function()) });
     }
@@ -479,7 +479,7 @@ fn is_keyed(command: &Command) -> bool {
 }
 
 /// Whether a queued command needs every partition.
-fn needs_all(Queued { command, words, .. }: &Queued) -> bool {
-    let derives_keys = || commands::generic::sort::derives_keys(Args::new(&words.iter().collect::<Vec<_>>()));
+fn needs_all(Queued { command, argv, .. }: &Queued) -> bool {
+    let derives_keys = || commands::generic::sort::derives_keys(Args::new(&argv.iter().collect::<Vec<_>>()));
     command.run.is_everywhere() || (command.derives_keys() && derives_keys())
 }

@@ -61,7 +61,7 @@ impl PeerLinks {
     /// Handles stalled links; returns the transit memory of all links and forwarded requests.
     pub(super) fn survey(&mut self, env: &Env, queues: &mut Queues) -> usize {
         let forwards = self.forwards.keys().into_iter().filter_map(|key| self.forwards.get(key));
-        let mut bytes = forwards.map(|forward| forward.request.words.len_bytes()).sum();
+        let mut bytes = forwards.map(|forward| forward.request.argv.len_bytes()).sum();
         for key in self.links.keys() {
             bytes += self.links.get(key).map_or(0, Link::buffered_bytes);
             self.link_has_sent(env, queues, key);

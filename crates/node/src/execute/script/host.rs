@@ -39,16 +39,16 @@ pub(super) struct ScriptHost<'h, 'a> {
 }
 
 impl Host for ScriptHost<'_, '_> {
-    fn call(&mut self, words: &[&[u8]], reply: &mut Reply<'_>) {
+    fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
         let before = reply.len();
-        if let Err(refused) = self.run(Args::new(words), reply) {
+        if let Err(refused) = self.run(Args::new(argv), reply) {
             reply.truncate(before);
             reply.error(&refused);
         }
     }
 
-    fn acl_check(&mut self, words: &[&[u8]]) -> Option<bool> {
-        let args = Args::new(words);
+    fn acl_check(&mut self, argv: &[&[u8]]) -> Option<bool> {
+        let args = Args::new(argv);
         let command = commands::find(args).ok()?;
         Some(
             self.rules

@@ -88,7 +88,7 @@ impl Rules {
             }
             // WAIT does not block in a script.
             Run::Connection(ConnectionOp::Wait) => {
-                match args.tail(1).iter().all(|word| protocol::parse_i64(word).is_some()) {
+                match args.tail(1).iter().all(|arg| protocol::parse_i64(arg).is_some()) {
                     true => reply.integer(host.shared.replicas_in_sync(|| host.figures().lags)),
                     false => reply.error(commands::transaction::NOT_AN_INTEGER),
                 }

@@ -23,7 +23,7 @@ const IDLE_CALLS: u32 = 100;
 
 /// A command that a script has called.
 pub(crate) struct Called {
-    pub(crate) words: Argv,
+    pub(crate) argv: Argv,
     pub(crate) version: Version,
 }
 
@@ -108,13 +108,13 @@ impl Suspended {
     ) -> io::Result<Suspended> {
         let Prepared { code, keys, arguments, is_read_only } = prepared;
         let name = (code.name().into(), code.is_function());
-        let (mut words, keys) = (Argv::copy_of(keys), keys.len());
-        arguments.iter().for_each(|argument| words.push(argument));
+        let (mut argv, keys) = (Argv::copy_of(keys), keys.len());
+        arguments.iter().for_each(|argument| argv.push(argument));
         let user = rules.caller.as_ref().map(|caller| Arc::clone(&caller.user));
         let (stack, mut runner) = interpreters.take()?;
         let fiber = Fiber::new(stack, move |ask| {
-            let words: SmallVec<[&[u8]; 16]> = words.iter().collect();
-            let (keys, arguments) = words.split_at(keys);
+            let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+            let (keys, arguments) = argv.split_at(keys);
             let (prepared, mut reply) = (Prepared { code, keys, arguments, is_read_only }, Vec::new());
             let mut host = Asking { ask, user, is_given_up: false };
             runner.run(&prepared, libraries, &mut host, &mut Reply::new(&mut reply, version));
@@ -156,8 +156,8 @@ impl Suspended {
     }
 
     /// Exposes it to SCRIPT KILL, which works even after writes (they are undone). True if killed.
-    pub(crate) fn show(&mut self, turn: &ScriptTurn, words: &[&[u8]]) -> bool {
-        turn.show(&mut self.shown, (&self.name.0, self.name.1), words, self.began_at)
+    pub(crate) fn show(&mut self, turn: &ScriptTurn, argv: &[&[u8]]) -> bool {
+        turn.show(&mut self.shown, (&self.name.0, self.name.1), argv, self.began_at)
     }
 
     /// Makes it return, and releases its stack and interpreter.
@@ -185,15 +185,15 @@ impl Asking<'_> {
 }
 
 impl Host for Asking<'_> {
-    fn call(&mut self, words: &[&[u8]], reply: &mut Reply<'_>) {
-        match self.ask(Question::Call(Called { words: Argv::copy_of(words), version: reply.version() })) {
+    fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
+        match self.ask(Question::Call(Called { argv: Argv::copy_of(argv), version: reply.version() })) {
             Some(Answer::Reply(answer)) => reply.raw(&answer),
             _ => reply.error(GIVEN_UP),
         }
     }
 
-    fn acl_check(&mut self, words: &[&[u8]]) -> Option<bool> {
-        let args = Args::new(words);
+    fn acl_check(&mut self, argv: &[&[u8]]) -> Option<bool> {
+        let args = Args::new(argv);
         let command = commands::find(args).ok()?;
         Some(self.user.as_ref().is_none_or(|user| check_command(user, command, args).is_ok()))
     }

@@ -94,8 +94,8 @@ impl Copies {
             }
         } else {
             let copies = self.copies();
-            let words = [&[&copies[..]], planner.args.as_slice()].concat();
-            self.ran = Some(planner.run(host, Action::RunWithCopies, &words));
+            let argv = [&[&copies[..]], planner.args.as_slice()].concat();
+            self.ran = Some(planner.run(host, Action::RunWithCopies, &argv));
         }
         Next::Wait(Plan::Copies(self))
     }
@@ -201,8 +201,8 @@ fn finish(planner: &mut Planner<'_>, reply: Vec<u8>, effects: &[u8]) -> Next {
     for ((db, key), record) in changes {
         let participant = planner.participant_of(key);
         let operation = Operation { action: Action::Apply, db, ..planner.operation };
-        let words = [b"APPLY", key, record.bytes(), planner.command.name.as_bytes()];
-        planner.rounds.push_blind(participant, operation, &words);
+        let argv = [b"APPLY", key, record.bytes(), planner.command.name.as_bytes()];
+        planner.rounds.push_blind(participant, operation, &argv);
         planner.rounds.has_writes = true;
     }
     Next::Done(Answer::Known(reply))

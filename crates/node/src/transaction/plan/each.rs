@@ -37,11 +37,11 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     let waiting = waiting_form(planner.command);
     let command = waiting.unwrap_or(planner.command);
     let Run::Blocking(blocking @ Blocking { on_some: Some(on_some), .. }) = command.run else { return None };
-    let words = match waiting {
+    let argv = match waiting {
         Some(waiting) => [&[waiting.name.as_bytes(), b"0"], planner.args.tail(1)].concat(),
         None => planner.args.as_slice().to_vec(),
     };
-    let args = Args::new(&words);
+    let args = Args::new(&argv);
     if let Err(text) = (blocking.wait)(args) {
         return Some(planner.error(&text));
     }
@@ -60,24 +60,24 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     }
     let is_ready = lookups.is_empty();
     let each =
-        Each { command, blocking, on_some: *on_some, stage: Stage::Asking(Argv::copy_of(&words), lookups) };
+        Each { command, blocking, on_some: *on_some, stage: Stage::Asking(Argv::copy_of(&argv), lookups) };
     Some(if is_ready { each.resume(planner) } else { Next::Wait(Plan::Each(each)) })
 }
 
 impl Each {
     pub(super) fn resume(mut self, planner: &mut Planner<'_>) -> Next {
         let mut parts = match &mut self.stage {
-            Stage::Asking(words, lookups) => {
-                let mut words: Vec<Vec<u8>> = words.iter().map(<[u8]>::to_vec).collect();
+            Stage::Asking(argv, lookups) => {
+                let mut argv: Vec<Vec<u8>> = argv.iter().map(<[u8]>::to_vec).collect();
                 for (at, slot) in lookups {
                     let answer = planner.rounds.take(*slot);
                     let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&answer) else {
                         return Next::Done(Answer::Known(answer));
                     };
-                    words[*at] = id;
+                    argv[*at] = id;
                 }
-                let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-                parts_by_primary(planner.routing, self.command, Args::new(&words), self.on_some).into()
+                let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
+                parts_by_primary(planner.routing, self.command, Args::new(&argv), self.on_some).into()
             }
             Stage::Taking(slot, parts) => match planner.rounds.take(*slot) {
                 nothing if nothing.is_empty() => std::mem::take(parts),
@@ -100,11 +100,11 @@ impl Each {
     }
 
     fn run(&self, planner: &mut Planner<'_>, part: &Argv, action: Action) -> Slot {
-        let words: SmallVec<[&[u8]; 16]> = part.iter().collect();
-        let args = Args::new(&words);
+        let argv: SmallVec<[&[u8]; 16]> = part.iter().collect();
+        let args = Args::new(&argv);
         let partitions = partitions_of(planner.routing, self.command, args);
         let participant = *planner.include(&partitions).first().expect("a part has keys");
-        planner.run(participant, action, &words)
+        planner.run(participant, action, &argv)
     }
 }
 

@@ -25,26 +25,26 @@ pub(crate) fn decode_single_key(bytes: &[u8]) -> Option<(SingleKeyRequest<'_>, u
     if header[4] != REQUEST || header[21] != KEYS || header[24..28] != [1, 0, 0, 0] || len > FRAME_BYTES_MAX {
         return None;
     }
-    let words = bytes.get(SINGLE_KEY_HEADER_BYTES..len + 4)?;
+    let argv = bytes.get(SINGLE_KEY_HEADER_BYTES..len + 4)?;
     let mut reader = Reader { bytes: header.get(5..)? };
     let (id, era, _scope) = (reader.u64().ok()?, reader.u64().ok()?, reader.u8().ok()?);
     let (db, bits, _routes) = (reader.u8().ok()?, reader.u8().ok()?, reader.u32().ok()?);
     let route =
         Route { partition: PartitionId(reader.u16().ok()?), primary_epoch: Epoch(reader.u64().ok()?) };
     let count = reader.u32().ok()?;
-    let mut iter = ArgvIter { bytes: words };
+    let mut iter = ArgvIter { bytes: argv };
     let (name, key) = (iter.next()?, iter.next()?);
     let rest = iter.bytes;
     let (mut left, mut seen) = (2u32, 0usize);
-    for word in iter {
+    for arg in iter {
         left += 1;
-        seen += word.len() + 4;
+        seen += arg.len() + 4;
     }
     if left != count || seen != rest.len() || db >= stdx::limits::DATABASES {
         return None;
     }
     let (version, touch) = versions_of(bits);
-    Some((SingleKeyRequest { id, era, route, db, version, touch, count, name, key, rest, words }, len + 4))
+    Some((SingleKeyRequest { id, era, route, db, version, touch, count, name, key, rest, argv }, len + 4))
 }
 
 /// Decodes the first frame of `bytes`; `None` while it is incomplete. Also returns its length.
@@ -140,16 +140,16 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         reader.u64()?;
     }
     let count = reader.u32()?;
-    let words = reader.bytes;
+    let argv = reader.bytes;
     let (mut left, mut seen) = (0u32, 0usize);
-    for word in (ArgvIter { bytes: words }) {
+    for arg in (ArgvIter { bytes: argv }) {
         left += 1;
-        seen += word.len() + 4;
+        seen += arg.len() + 4;
     }
-    if left != count || seen != words.len() || count == 0 {
+    if left != count || seen != argv.len() || count == 0 {
         return Err(Malformed);
     }
-    let request = RequestRef { scope, db, version, touch, count, words };
+    let request = RequestRef { scope, db, version, touch, count, argv };
     Ok(Frame::Request { id, era, routes, request })
 }
 

@@ -10,7 +10,7 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
         version: Version::Resp3,
         touch: true,
         partitions: Vec::new(),
-        words: Argv::copy_of(&[b"SET", b"", b"\0\r\n"]),
+        argv: Argv::copy_of(&[b"SET", b"", b"\0\r\n"]),
     };
     let routes = [Route { partition: PartitionId(7), primary_epoch: Epoch(9) }];
     let mut bytes = Vec::new();
@@ -19,7 +19,7 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
         panic!("a whole frame decodes")
     };
     assert_eq!((id, len, &decoded[..]), (42, bytes.len(), &routes[..]));
-    assert_eq!(got.words().collect::<Vec<_>>(), [&b"SET"[..], b"", b"\0\r\n"]);
+    assert_eq!(got.argv().collect::<Vec<_>>(), [&b"SET"[..], b"", b"\0\r\n"]);
     assert_eq!((got.db, got.version, got.touch), (3, Version::Resp3, true));
     for cut in 0..bytes.len() {
         assert!(matches!(decode(&bytes[..cut]), Ok(None)), "cut at {cut}");
@@ -36,10 +36,10 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
 
 #[test]
 fn a_brief_request_is_what_decode_says_it_is() {
-    let words: [&[u8]; 3] = [b"SET", b"key", b"\0\r\n"];
+    let argv: [&[u8]; 3] = [b"SET", b"key", b"\0\r\n"];
     let route = Route { partition: PartitionId(7), primary_epoch: Epoch(9) };
     let mut bytes = Vec::new();
-    let request = encode_single_key(&mut bytes, (42, 5), route, (3, Version::Resp3, true), &words);
+    let request = encode_single_key(&mut bytes, (42, 5), route, (3, Version::Resp3, true), &argv);
     let mut same = Vec::new();
     encode_request(&mut same, 42, 5, &[route], &request);
     assert_eq!(bytes, same, "one format");
@@ -57,10 +57,10 @@ fn a_brief_request_is_what_decode_says_it_is() {
             (request.db, request.version, request.touch)
         );
         assert_eq!((request.scope, is_single_key_fast.count), (Scope::Keys, request.count));
-        let words: Vec<&[u8]> = request.words().collect();
+        let argv: Vec<&[u8]> = request.argv().collect();
         assert_eq!(
             (is_single_key_fast.name, is_single_key_fast.key, is_single_key_fast.third()),
-            (words[0], words[1], words.get(2).copied())
+            (argv[0], argv[1], argv.get(2).copied())
         );
         true
     };
@@ -76,6 +76,6 @@ fn a_brief_request_is_what_decode_says_it_is() {
         }
     }
     let mut one_word = Vec::new();
-    encode_single_key(&mut one_word, (42, 5), route, (3, Version::Resp3, true), &words[..1]);
+    encode_single_key(&mut one_word, (42, 5), route, (3, Version::Resp3, true), &argv[..1]);
     assert!(!check(&one_word) && matches!(decode(&one_word), Ok(Some(_))));
 }

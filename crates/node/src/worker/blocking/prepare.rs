@@ -11,11 +11,11 @@ impl Blocked {
         if self.answers.is_empty() {
             return;
         }
-        let mut words: Vec<&[u8]> = self.request.words.iter().collect();
-        let keys = self.command.key_positions(Args::new(&words)).count();
-        self.answers.iter().for_each(|(position, id)| words[position + keys] = id);
-        let words = Argv::copy_of(&words);
-        self.request.words = words;
+        let mut argv: Vec<&[u8]> = self.request.argv.iter().collect();
+        let keys = self.command.key_positions(Args::new(&argv)).count();
+        self.answers.iter().for_each(|(position, id)| argv[position + keys] = id);
+        let argv = Argv::copy_of(&argv);
+        self.request.argv = argv;
         self.answers.clear();
     }
 }
@@ -29,8 +29,8 @@ pub(super) fn lookups_of(command: &Command, blocking: &Blocking, args: Args<'_>)
     let one = on_some(args, &[*first]);
     let common = one.iter().take(one.len().saturating_sub(2)).map(Vec::as_slice);
     let lookup = |position: usize| {
-        let words = common.clone().chain([args.at(position), args.at(position + keys)]);
-        (position, Argv::copy_of(&words.collect::<Vec<_>>()))
+        let argv = common.clone().chain([args.at(position), args.at(position + keys)]);
+        (position, Argv::copy_of(&argv.collect::<Vec<_>>()))
     };
     positions.into_iter().map(lookup).collect()
 }

@@ -29,9 +29,9 @@ impl LocalRunner<'_> {
     /// Cancels an await, given its request id.
     pub(crate) fn run_cancel(&mut self, call: &Invocation<'_>, routes: &[Route]) -> Result<Outcome, Refusal> {
         let Invocation { command, args, meta, reply_to } = *call;
-        let Some((id, words)) = split_last(args) else { return Ok(Outcome::Ready) };
+        let Some((id, argv)) = split_last(args) else { return Ok(Outcome::Ready) };
         // The command's own arguments are followed by the time the client blocked.
-        let own = &words[..words.len().saturating_sub(1).max(1)];
+        let own = &argv[..argv.len().saturating_sub(1).max(1)];
         let awaits = ReplyTo { slot: id, ..reply_to };
         self.executor(meta, reply_to, |executor| {
             executor.cancel_await(command, Args::new(own), routes, awaits)

@@ -50,8 +50,8 @@ impl Worker {
         let (command, round, parts) = (blocked.command, blocked.round, blocked.parts.clone());
         let request = blocked.request.clone();
         let reply_to = self.env.reply_to(Owner::Blocked(key), round);
-        for words in here.into_iter().filter_map(|part| parts.get(part)) {
-            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
+        for argv in here.into_iter().filter_map(|part| parts.get(part)) {
+            let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
             let args = Args::new(&list);
             let meta = meta_of(&request, self.env.now);
             let Some(partitions) =
@@ -128,7 +128,7 @@ impl Sender<'_> {
     /// Cancels a forwarded request at the node that holds it.
     pub(crate) fn cancel_forward(&mut self, id: SlabId, forward: &Forward) {
         let mut request = Request { scope: Scope::Cancel, ..forward.request.clone() };
-        request.words.push(&id.to_bits().to_le_bytes());
+        request.argv.push(&id.to_bits().to_le_bytes());
         // The cancel is ordered with the client's other requests; its reply is discarded.
         let discarded_reply = match forward.reply_to.owner {
             Owner::Blocked(_) => ReplyTo { slot: 0, ..forward.reply_to },
@@ -145,7 +145,7 @@ impl Clients {
             State::Awaiting { .. } => 0,
             _ => env.shared.clock.mono().0 - blocked.began.0,
         };
-        self.account_late(env, connection, (blocked.command, &blocked.request.words), nanos, reply);
+        self.account_late(env, connection, (blocked.command, &blocked.request.argv), nanos, reply);
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) enum Slot {
 pub(crate) struct Queued {
     pub(crate) command: &'static Command,
     pub(crate) db: u8,
-    pub(crate) words: Argv,
+    pub(crate) argv: Argv,
 }
 
 /// MULTI's queue.

@@ -475,6 +475,6 @@ fn buffers_of(connection: &Connection) -> Buffers {
         multi: connection
             .transaction
             .as_ref()
-            .map_or(0, |transaction| transaction.queue.iter().map(|queued| queued.words.len_bytes()).sum()),
+            .map_or(0, |transaction| transaction.queue.iter().map(|queued| queued.argv.len_bytes()).sum()),
     }
 }

@@ -162,8 +162,8 @@ impl PeerLinks {
         let mut partitions: Vec<_> =
             connection.watches.iter().map(|it| PartitionId::of_key(&it.key, count)).collect();
         for queued in connection.transaction.iter().flat_map(|transaction| &transaction.queue) {
-            let words: SmallVec<[&[u8]; 16]> = queued.words.iter().collect();
-            let named = env.partitions_named(queued.command, Args::new(&words));
+            let argv: SmallVec<[&[u8]; 16]> = queued.argv.iter().collect();
+            let named = env.partitions_named(queued.command, Args::new(&argv));
             if named.is_empty() {
                 return Path::Other;
             }
@@ -182,7 +182,7 @@ fn may_join(connection: &Connection, command: &Command, args: Args<'_>) -> bool 
         (Some(multi), Run::Connection(ConnectionOp::Exec)) => {
             // None of them is refused, so all run together.
             let is_sound =
-                |it: &Queued| is_plain(it.command) && it.command.check_words(it.words.count as usize).is_ok();
+                |it: &Queued| is_plain(it.command) && it.command.check_words(it.argv.count as usize).is_ok();
             connection.watches.is_empty()
                 && connection.session.user.is_unrestricted()
                 && multi.queue.iter().all(is_sound)

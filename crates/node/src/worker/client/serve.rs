@@ -122,10 +122,10 @@ impl Worker {
                 }
                 continue;
             }
-            let mut words = parsed_batch::Argv::new();
-            batch.words(next, input, &mut words);
+            let mut argv = parsed_batch::Argv::new();
+            batch.argv(next, input, &mut argv);
             let locations = self.env.prefetched_locations(batch, step);
-            match self.handle(conn_id, connection, Args::new(&words), step.command, &locations) {
+            match self.handle(conn_id, connection, Args::new(&argv), step.command, &locations) {
                 Next::Continue => {
                     (*at, next) = (step.span.end, next + 1);
                     let is_over = || self.queues.is_woken_before(batch, next) || self.env.is_turn_over();
@@ -274,12 +274,12 @@ impl Worker {
         } else {
             None
         };
-        let words: Vec<&[u8]>;
+        let argv: Vec<&[u8]>;
         let (scope, args) = match &caller {
             None => (Scope::Keys, args),
             Some(caller) => {
-                words = args.as_slice().iter().copied().chain(caller.iter()).collect();
-                (Scope::Limited, Args::new(&words))
+                argv = args.as_slice().iter().copied().chain(caller.iter()).collect();
+                (Scope::Limited, Args::new(&argv))
             }
         };
         let session = &connection.session;

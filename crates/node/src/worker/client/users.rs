@@ -99,8 +99,8 @@ impl Clients {
         }
         let queued = decode_transaction(args)?.commands;
         queued.iter().find_map(|queued| {
-            let (words, _) = script_caller::split(queued.words, queued.has_caller);
-            self.refusal_of_waiting(env, reply_to, queued.command.as_ref().ok()?, Args::new(words))
+            let (argv, _) = script_caller::split(queued.argv, queued.has_caller);
+            self.refusal_of_waiting(env, reply_to, queued.command.as_ref().ok()?, Args::new(argv))
         })
     }
 }

@@ -146,7 +146,7 @@ impl Cron {
         if env.limits.memory_bytes_max == 0 || !command.flags.has(Flags::DENYOOM) {
             return;
         }
-        let longest = args.as_slice().iter().map(|word| word.len()).max().unwrap_or(0);
+        let longest = args.as_slice().iter().map(|arg| arg.len()).max().unwrap_or(0);
         if longest > LARGE_BYTES {
             // The value may replace what its keys hold.
             let keys = command.key_positions(args).filter_map(|index| args.get(index));

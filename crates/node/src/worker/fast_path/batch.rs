@@ -17,7 +17,7 @@ mod tally;
 pub(crate) use self::replies::Replies;
 use self::replies::publish;
 pub(crate) use self::tally::Tally;
-use super::parsed_batch::{Argv, FEW_WORDS, Step};
+use super::parsed_batch::{Argv, FEW_ARGS, Step};
 use crate::base::{Counter, KeyLocation, Owner, ReplyTo, SlabId, Stats, wakes};
 use crate::execute::access;
 use crate::partition::{CachedGuard, PartitionLocks, State};
@@ -235,9 +235,9 @@ impl Env {
         connection.session.last_interaction = self.now;
         connection.session.asking = false;
         if self.is_slow(self.now.0 - started.0) {
-            let mut words = Argv::new();
-            batch.words(last, input, &mut words);
-            self.log_if_slow(connection, command, Args::new(&words), self.now.0 - started.0);
+            let mut argv = Argv::new();
+            batch.argv(last, input, &mut argv);
+            self.log_if_slow(connection, command, Args::new(&argv), self.now.0 - started.0);
         }
     }
 }
@@ -301,8 +301,8 @@ impl<'w> BatchRunner<'w> {
         match step.fast_op {
             FastOp::No => {
                 let (Some(command), [location]) = (step.command, batch.locations(step)) else { return None };
-                let mut room = [&[][..]; FEW_WORDS];
-                let args = Args::new(batch.few_words(step, input, &mut room)?);
+                let mut room = [&[][..]; FEW_ARGS];
+                let args = Args::new(batch.few_args(step, input, &mut room)?);
                 let primary_epoch = routing.own_primary_epoch(location.partition)?;
                 return self.by_context(command, args, (location, primary_epoch), out);
             }
@@ -394,13 +394,13 @@ impl<'w> BatchRunner<'w> {
         location: &KeyLocation,
         input: &[u8],
     ) -> Option<CommandResult> {
-        let mut room = [&[][..]; FEW_WORDS];
-        let words = batch.few_words(step, input, &mut room)?;
+        let mut room = [&[][..]; FEW_ARGS];
+        let argv = batch.few_args(step, input, &mut room)?;
         let reply_to = ReplyTo { slot: self.commit.to_come.gated(), ..self.commit.reply_to };
         forwarder.send(
             (self.client.db, self.version, self.client.touch),
             location.partition,
-            words,
+            argv,
             reply_to,
         )?;
         self.commit.to_come.answered(true);

@@ -32,7 +32,7 @@ const BATCH_KEYS_MIN: usize = 8;
 const SHAPES_MAX: usize = 4;
 
 /// Most commands have no more arguments than this.
-pub(crate) const FEW_WORDS: usize = 6;
+pub(crate) const FEW_ARGS: usize = 6;
 
 /// Buffer for the arguments of one command.
 pub(crate) type Argv<'a> = SmallVec<[&'a [u8]; 16]>;
@@ -62,14 +62,14 @@ pub(crate) struct Step {
     pub(crate) fast_op: FastOp,
     /// Its byte range in the input.
     pub(crate) span: Range<usize>,
-    words: StepWords,
+    argv: StepArgs,
     /// Its keys in `ParsedBatch::locations`; not all of them if they did not fit.
     locations: Range<u32>,
 }
 
 /// Where the arguments of a command are stored.
 #[derive(Clone, Copy)]
-enum StepWords {
+enum StepArgs {
     Shaped(ShapedArgs),
     /// A vector of `ParsedBatch::parsed`.
     Parsed(usize),
@@ -125,8 +125,8 @@ impl Shapes {
     #[inline(always)]
     fn find(&self, input: &[u8], limits: &ParseLimits) -> Option<(&Known, ShapedArgs, usize)> {
         for known in &self.known {
-            if let Some((words, consumed)) = known.shape.find(input, limits) {
-                return Some((known, words, consumed));
+            if let Some((argv, consumed)) = known.shape.find(input, limits) {
+                return Some((known, argv, consumed));
             }
         }
         None
@@ -195,9 +195,9 @@ impl ParsedBatch {
     /// Key and location of a step that runs by [`FastOp::Get`] or [`FastOp::Set`].
     #[inline(always)]
     pub(crate) fn key<'a>(&'a self, step: &Step, input: &'a [u8]) -> Option<(&'a [u8], &'a KeyLocation)> {
-        let StepWords::Shaped(words) = &step.words else { return None };
+        let StepArgs::Shaped(argv) = &step.argv else { return None };
         Some((
-            words.second(input.get(step.span.start..)?)?,
+            argv.second(input.get(step.span.start..)?)?,
             self.locations.get(step.locations.start as usize)?,
         ))
     }
@@ -205,8 +205,8 @@ impl ParsedBatch {
     /// Value of a step that runs by [`FastOp::Set`].
     #[inline(always)]
     pub(crate) fn value<'a>(&self, step: &Step, input: &'a [u8]) -> Option<&'a [u8]> {
-        let StepWords::Shaped(words) = &step.words else { return None };
-        words.third(input.get(step.span.start..)?)
+        let StepArgs::Shaped(argv) = &step.argv else { return None };
+        argv.third(input.get(step.span.start..)?)
     }
 
     /// What was parsed for this connection.
@@ -228,26 +228,26 @@ impl ParsedBatch {
 
     /// The arguments of a step, if they fit in `room`.
     #[inline]
-    pub(crate) fn few_words<'w, 'a>(
+    pub(crate) fn few_args<'w, 'a>(
         &'a self,
         step: &Step,
         input: &'a [u8],
-        room: &'w mut [&'a [u8]; FEW_WORDS],
+        room: &'w mut [&'a [u8]; FEW_ARGS],
     ) -> Option<&'w [&'a [u8]]> {
         let source = input.get(step.span.start..)?;
-        match &step.words {
-            StepWords::Shaped(shaped) => {
-                let (words, len) = shaped.fill(source)?;
-                *room.first_chunk_mut()? = words;
+        match &step.argv {
+            StepArgs::Shaped(shaped) => {
+                let (argv, len) = shaped.fill(source)?;
+                *room.first_chunk_mut()? = argv;
                 room.get(..len)
             }
-            StepWords::Parsed(index) => {
+            StepArgs::Parsed(index) => {
                 let parsed = self.parsed.get(*index)?;
-                let words = room.get_mut(..parsed.len())?;
-                for (place, word) in words.iter_mut().enumerate() {
-                    *word = parsed.get(source, place)?;
+                let argv = room.get_mut(..parsed.len())?;
+                for (place, arg) in argv.iter_mut().enumerate() {
+                    *arg = parsed.get(source, place)?;
                 }
-                Some(words)
+                Some(argv)
             }
         }
     }
@@ -255,24 +255,22 @@ impl ParsedBatch {
     /// The arguments of a step that runs by [`FastOp::GetMany`], and the input that they point into.
     #[inline]
     pub(crate) fn parsed<'a>(&'a self, step: &Step, input: &'a [u8]) -> Option<(&'a ParsedArgs, &'a [u8])> {
-        let StepWords::Parsed(parsed) = step.words else { return None };
+        let StepArgs::Parsed(parsed) = step.argv else { return None };
         Some((self.parsed.get(parsed)?, input.get(step.span.start..)?))
     }
 
-    /// Replaces the contents of `words` with the arguments of a step.
-    pub(crate) fn words<'a>(&'a self, index: usize, input: &'a [u8], words: &mut Argv<'a>) {
-        words.clear();
+    /// Replaces the contents of `argv` with the arguments of a step.
+    pub(crate) fn argv<'a>(&'a self, index: usize, input: &'a [u8], argv: &mut Argv<'a>) {
+        argv.clear();
         let Some(step) = self.steps.get(index) else { return };
         let source = input.get(step.span.start..).unwrap_or_default();
-        match step.words {
-            StepWords::Shaped(shaped) => {
-                words.extend(
-                    shaped.fill(source).iter().flat_map(|(words, len)| words[..*len].iter().copied()),
-                );
+        match step.argv {
+            StepArgs::Shaped(shaped) => {
+                argv.extend(shaped.fill(source).iter().flat_map(|(argv, len)| argv[..*len].iter().copied()));
             }
-            StepWords::Parsed(index) => {
+            StepArgs::Parsed(index) => {
                 if let Some(parsed) = self.parsed.get(index) {
-                    parsed.fill(source, words);
+                    parsed.fill(source, argv);
                 }
             }
         }
@@ -294,9 +292,9 @@ impl ParsedBatch {
         let mut tail = Tail::Open;
         while self.steps.len() < end_max && self.locations.len() < KEYS_MAX {
             let rest = input.get(end..).unwrap_or_default();
-            if !resumes && let Some((known, words, consumed)) = self.shapes.find(rest, limits) {
+            if !resumes && let Some((known, argv, consumed)) = self.shapes.find(rest, limits) {
                 let start = count(&self.locations);
-                if let Some(location) = words.second(rest).and_then(|key| placing.place(key)) {
+                if let Some(location) = argv.second(rest).and_then(|key| placing.place(key)) {
                     self.locations.push(location);
                 }
                 self.steps.push(Step {
@@ -304,7 +302,7 @@ impl ParsedBatch {
                     is_single_key_fast: true,
                     fast_op: known.fast_op,
                     span: end..end + consumed,
-                    words: StepWords::Shaped(words),
+                    argv: StepArgs::Shaped(argv),
                     locations: start..count(&self.locations),
                 });
                 end += consumed;
@@ -357,8 +355,8 @@ impl ParsedBatch {
         let ParsedBatch { parsed, steps, locations, shapes, .. } = self;
         let source = input.get(span.start..).unwrap_or_default();
         let (parsed, start, from) = (&parsed[index], locations.len(), count(locations));
-        let (word, words) = (|index| parsed.get(source, index), parsed.len());
-        let command = word(0).and_then(|name| commands::find_row(name, word(1), words));
+        let (arg, argc) = (|index| parsed.get(source, index), parsed.len());
+        let command = arg(0).and_then(|name| commands::find_row(name, arg(1), argc));
         let mut is_single_key_fast = command.is_some_and(Command::is_single_key_fast);
         let mut fast_op = FastOp::No;
         if let Some(command) = command {
@@ -366,11 +364,11 @@ impl ParsedBatch {
                 shapes.learn(shape, command);
             }
             let room = if steps.is_empty() { KEYS_OF_ONE_MAX } else { KEYS_MAX.saturating_sub(start) };
-            let found = command.fast_op(words);
+            let found = command.fast_op(argc);
             if found == FastOp::GetMany {
                 locations.extend(parsed.from(source, 1).take(room + 1).map_while(|key| placing.place(key)));
             } else if matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. }) {
-                let keys = command.key_positions_among(words, word).filter_map(word);
+                let keys = command.key_positions_among(argc, arg).filter_map(arg);
                 locations.extend(keys.take(room + 1).map_while(|key| placing.place(key)));
             }
             let placed = locations.len() - start;
@@ -380,20 +378,20 @@ impl ParsedBatch {
             }
             match found {
                 // The fast path takes an MGET only if all its keys were located.
-                FastOp::GetMany if placed == words - 1 => (is_single_key_fast, fast_op) = (true, found),
+                FastOp::GetMany if placed == argc - 1 => (is_single_key_fast, fast_op) = (true, found),
                 FastOp::Ping => fast_op = found,
                 _ => {}
             }
             // DEL, EXISTS and similar, with one key.
-            is_single_key_fast |= words == 2 && matches!(command.run, Run::Fanout { .. }) && placed == 1;
+            is_single_key_fast |= argc == 2 && matches!(command.run, Run::Fanout { .. }) && placed == 1;
         }
-        let words = StepWords::Parsed(index);
+        let argv = StepArgs::Parsed(index);
         steps.push(Step {
             command,
             is_single_key_fast,
             fast_op,
             span,
-            words,
+            argv,
             locations: from..count(locations),
         });
         true

@@ -38,7 +38,7 @@ pub(crate) struct FrameRun<'a> {
 /// Cached command lookup of the last request; the next often has the same name.
 struct Known<'a> {
     name: &'a [u8],
-    words: u32,
+    argc: u32,
     command: &'static Command,
     fast_op: FastOp,
 }
@@ -303,15 +303,15 @@ fn run_peer_request<'a>(
         return None;
     }
     let place = (location, request.route.primary_epoch);
-    let same = |known: &&Known<'_>| known.name == request.name && known.words == request.count;
+    let same = |known: &&Known<'_>| known.name == request.name && known.argc == request.count;
     let (command, fast_op) = match known.as_ref().filter(same) {
         Some(known) => (known.command, known.fast_op),
         None => {
-            let words = request.count as usize;
-            let command = commands::find_row(request.name, Some(request.key), words);
+            let argc = request.count as usize;
+            let command = commands::find_row(request.name, Some(request.key), argc);
             let command = command.filter(|command| command.is_single_key_fast())?;
-            let fast_op = command.fast_op(words);
-            *known = Some(Known { name: request.name, words: request.count, command, fast_op });
+            let fast_op = command.fast_op(argc);
+            *known = Some(Known { name: request.name, argc: request.count, command, fast_op });
             (command, fast_op)
         }
     };
@@ -320,8 +320,8 @@ fn run_peer_request<'a>(
             runner.fast_op(fast_op, (request.key, || request.third()), place, out)?
         }
         FastOp::No | FastOp::GetMany | FastOp::Ping => {
-            let words: SmallVec<[&[u8]; 16]> = request.request().words().collect();
-            runner.by_context(command, Args::new(&words), place, out)?
+            let argv: SmallVec<[&[u8]; 16]> = request.request().argv().collect();
+            runner.by_context(command, Args::new(&argv), place, out)?
         }
     };
     Some((command, result))

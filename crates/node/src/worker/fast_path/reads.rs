@@ -67,12 +67,12 @@ impl BatchRunner<'_> {
         if !locations.iter().all(|location| location.here) {
             return None;
         }
-        let (words, source) = batch.parsed(step, input)?;
+        let (argv, source) = batch.parsed(step, input)?;
         let start = out.len();
         let mut reply = Reply::new(out, self.version);
         let hits = if let Some(states) = self.lock.all(self.cells) {
             let states = locations.iter().map_while(|location| states.get(usize::from(location.partition.0)));
-            reply_values(routing, self.client, locations, states.zip(words.from(source, 1)), &mut reply)
+            reply_values(routing, self.client, locations, states.zip(argv.from(source, 1)), &mut reply)
         } else {
             self.lock = CachedGuard::default();
             let locked = self.cells.try_lock_each(locations.iter().map(|location| location.partition))?;
@@ -80,7 +80,7 @@ impl BatchRunner<'_> {
                 routing,
                 self.client,
                 locations,
-                locked.states().zip(words.from(source, 1)),
+                locked.states().zip(argv.from(source, 1)),
                 &mut reply,
             )
         };

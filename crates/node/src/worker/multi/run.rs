@@ -38,7 +38,7 @@ impl LocalRunner<'_> {
         // All scripts of a transaction run for the same user.
         let behind = plan.commands.iter().find(|command| command.has_caller);
         let caller =
-            behind.map(|command| self.scripts.read_caller(script_caller::split(command.words, true).1));
+            behind.map(|command| self.scripts.read_caller(script_caller::split(command.argv, true).1));
         let count = self.env.cells.len();
         let has_scripts = plan.has_scripts();
         let is_full = has_scripts && self.cron.is_out_of_memory(self.env, self.queues);
@@ -89,7 +89,7 @@ fn is_unlocked(executor: &Executor<'_>, reached: &mut LockSet<'_>, plan: &WirePl
     let mut keyed = plan
         .commands
         .iter()
-        .filter_map(|queued| Some((*queued.command.as_ref().ok()?, Args::new(queued.words))));
+        .filter_map(|queued| Some((*queued.command.as_ref().ok()?, Args::new(queued.argv))));
     are_watched_free
         && keyed.all(|(command, args)| {
             !command.run.is_keyed()
@@ -110,8 +110,8 @@ fn run_queued<'a>(
 ) -> Option<Vec<(u8, Option<Vec<u8>>)>> {
     let db = queued.db;
     executor.db = db;
-    let (words, _) = script_caller::split(queued.words, queued.has_caller);
-    let args = Args::new(words);
+    let (argv, _) = script_caller::split(queued.argv, queued.has_caller);
+    let args = Args::new(argv);
     let command = match &queued.command {
         Ok(command) => *command,
         Err(error) => {
@@ -122,7 +122,7 @@ fn run_queued<'a>(
     let before = reply.len();
     if matches!(command.run, Run::Script(_)) {
         let caller = caller.filter(|_| queued.has_caller);
-        let call = ScriptCall { command, words, caller, is_full };
+        let call = ScriptCall { command, argv, caller, is_full };
         let ran = executor.run_script(&call, reached, reply);
         if ran.is_given_up {
             return None;

@@ -72,18 +72,18 @@ impl Worker {
         let Invocation { command, args, meta, reply_to } = *call;
         let count = self.env.routing.partitions();
         let mut shares: BTreeMap<NodeId, (Argv, Vec<usize>)> = BTreeMap::new();
-        for (place, words) in args.tail(1).chunks(group).enumerate() {
-            let key = words.first().copied().unwrap_or_default();
+        for (place, argv) in args.tail(1).chunks(group).enumerate() {
+            let key = argv.first().copied().unwrap_or_default();
             let primary = self.env.routing.primary(PartitionId::of_key(key, count))?;
             let (share, places) =
                 shares.entry(primary).or_insert_with(|| (Argv::copy_of(&[args.name()]), Vec::new()));
-            words.iter().for_each(|word| share.push(word));
+            argv.iter().for_each(|arg| share.push(arg));
             places.push(place);
         }
         let (shares, places): (Vec<Argv>, Vec<Vec<usize>>) = shares.into_values().unzip();
         let kind = Kind::Keys { merge, places, writes: command.flags.has(Flags::WRITE) };
         let key = self.multi_node_ops.begin(reply_to, meta.version, kind, shares.len());
-        let shares = shares.into_iter().map(|words| Request { words, ..meta.request(args) });
+        let shares = shares.into_iter().map(|argv| Request { argv, ..meta.request(args) });
         Some(self.start_parts(key, command, shares, meta.deadline))
     }
 
@@ -184,11 +184,11 @@ impl Worker {
     ) -> bool {
         let reply_to = self.env.reply_to(Owner::MultiNodeOp(key), part as u64);
         self.notify.note_part(&self.multi_node_ops, tracking::Part::MultiNodeOp(key), reply_to);
-        let words: Vec<&[u8]> = request.words.iter().collect();
+        let argv: Vec<&[u8]> = request.argv.iter().collect();
         let meta = meta_of(&request, deadline);
         let mut out = Vec::new();
         let outcome =
-            self.submit(&Invocation { command, args: Args::new(&words), meta: &meta, reply_to }, &mut out);
+            self.submit(&Invocation { command, args: Args::new(&argv), meta: &meta, reply_to }, &mut out);
         match outcome {
             Outcome::Ready => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
             Outcome::Gated(gates) => self.multi_node_ops.gate_part(key, reply_to.slot, out, gates),
@@ -324,12 +324,12 @@ impl Worker {
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let kind = Kind::Followers { reply };
         let op = self.multi_node_ops.begin(reply_to, Version::Resp2, kind, others.len() + 1);
-        let words = [version.to_string().into_bytes(), name_of(subject).into()];
-        let words = words.each_ref().map(Vec::as_slice);
+        let argv = [version.to_string().into_bytes(), name_of(subject).into()];
+        let argv = argv.each_ref().map(Vec::as_slice);
         let (request, deadline) =
-            (Request::internal(Scope::Follow, Argv::copy_of(&words)), self.env.deadline());
+            (Request::internal(Scope::Follow, Argv::copy_of(&argv)), self.env.deadline());
         let (own, mut out) = (self.env.reply_to(Owner::MultiNodeOp(op), 0), Vec::new());
-        match self.env.answer_follow(Args::new(&words), &mut out) {
+        match self.env.answer_follow(Args::new(&argv), &mut out) {
             Some(_) => self.queues.deliveries.push_back((own, Delivery::Bytes(out))),
             None => self.deferred.defer(&self.env, &mut self.queues, request.clone(), own, deadline),
         }
@@ -359,7 +359,7 @@ impl Sender<'_> {
                 self.forward(hop, Routes::new(), meta.request(args), reply_to, meta.deadline);
             }
             None => {
-                self.peers.note_missed_words(self.env, node, Scope::Node, args.as_slice());
+                self.peers.note_missed_args(self.env, node, Scope::Node, args.as_slice());
                 self.queues.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
             }
         }

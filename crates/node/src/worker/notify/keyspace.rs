@@ -25,25 +25,25 @@ const PUBLISHER: usize = 0;
 
 impl Sender<'_> {
     /// Sends a request and discards the reply.
-    pub(crate) fn tell(&mut self, hop: impl Into<NextHop>, scope: Scope, words: Argv) {
-        let request = Request::internal(scope, words);
+    pub(crate) fn tell(&mut self, hop: impl Into<NextHop>, scope: Scope, argv: Argv) {
+        let request = Request::internal(scope, argv);
         self.forward(hop, Routes::new(), request, self.env.discarded_reply(), self.env.deadline());
     }
 
     /// Sends a request to every other node that is alive and linked, and discards the replies.
-    fn tell_nodes(&mut self, scope: Scope, words: &Argv) {
+    fn tell_nodes(&mut self, scope: Scope, argv: &Argv) {
         let partners = self.env.routing.map.partners_of(self.env.routing.me);
         let nodes: Vec<NodeId> = partners.map(|member| member.node).collect();
         for node in nodes {
             match self.peers.link_to(node) {
-                Some(link) => self.tell(link, scope, words.clone()),
+                Some(link) => self.tell(link, scope, argv.clone()),
                 None => {
-                    self.peers.note_missed_words(self.env, node, scope, &words.iter().collect::<Vec<_>>());
+                    self.peers.note_missed_args(self.env, node, scope, &argv.iter().collect::<Vec<_>>());
                 }
             }
         }
         if self.env.routing.has_absent {
-            self.peers.note_missed_by_absent(self.env, scope, &words.iter().collect::<Vec<_>>());
+            self.peers.note_missed_by_absent(self.env, scope, &argv.iter().collect::<Vec<_>>());
         }
     }
 
@@ -52,9 +52,9 @@ impl Sender<'_> {
         let asked_at = self.env.shared.events.configured_at.lock();
         // Read the configuration itself: another worker may just have cached the previous value.
         let letters = self.env.shared.platform.limits().events.letters();
-        let words = Argv::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
+        let argv = Argv::copy_of(&[letters.as_bytes(), &asked_at.to_le_bytes()]);
         drop(asked_at);
-        self.tell_nodes(Scope::Notice(Notice::Wanted), &words);
+        self.tell_nodes(Scope::Notice(Notice::Wanted), &argv);
     }
 
     /// Sends the event setting to a node that may have just started and missed it.
@@ -92,13 +92,13 @@ impl Sender<'_> {
             }
         }
         for scope in [Scope::Notice(Notice::Event), Scope::Notice(Notice::ShardMessage)] {
-            let words = match scope {
+            let argv = match scope {
                 Scope::Notice(Notice::Event) => &mut self.notify.published.channels,
                 _ => &mut self.notify.published.shards,
             };
-            if words.len_bytes() > 0 {
-                let words = std::mem::take(words);
-                self.tell_nodes(scope, &words);
+            if argv.len_bytes() > 0 {
+                let argv = std::mem::take(argv);
+                self.tell_nodes(scope, &argv);
             }
         }
     }
@@ -108,8 +108,8 @@ impl Sender<'_> {
         match self.peers.link(link).and_then(|link| self.peers.link_to(link.peer.node)) {
             Some(link) => {
                 let Refused { reason, object, user, client, .. } = &refused;
-                let words = [reason.name().as_bytes(), object, user, client.as_bytes()];
-                self.tell(link, Scope::Notice(Notice::Refused), Argv::copy_of(&words));
+                let argv = [reason.name().as_bytes(), object, user, client.as_bytes()];
+                self.tell(link, Scope::Notice(Notice::Refused), Argv::copy_of(&argv));
             }
             None => self.env.refused(refused),
         }

@@ -108,18 +108,18 @@ impl Notifier<'_> {
             if !command.flags.has(Flags::READONLY) && !is_script {
                 return;
             }
-            for word in command.key_positions(args).filter_map(|at| args.get(at)) {
+            for arg in command.key_positions(args).filter_map(|at| args.get(at)) {
                 reads = true;
                 if !is_broadcast {
-                    table.remember(PartitionId::of_key(word, count), word, conn_id);
+                    table.remember(PartitionId::of_key(arg, count), arg, conn_id);
                 }
             }
         };
         match &connection.transaction {
             Some(transaction) if command.is(ConnectionOp::Exec) => {
                 for queued in &transaction.queue {
-                    let words: Vec<&[u8]> = queued.words.iter().collect();
-                    note(queued.command, Args::new(&words));
+                    let argv: Vec<&[u8]> = queued.argv.iter().collect();
+                    note(queued.command, Args::new(&argv));
                 }
             }
             _ => note(command, args),
@@ -142,8 +142,8 @@ impl Notifier<'_> {
             return;
         };
         let count = self.env.routing.partitions().max(1);
-        for word in command.key_positions(args).filter_map(|at| args.get(at)) {
-            self.notify.trackers.table.remember(PartitionId::of_key(word, count), word, key);
+        for arg in command.key_positions(args).filter_map(|at| args.get(at)) {
+            self.notify.trackers.table.remember(PartitionId::of_key(arg, count), arg, key);
         }
         self.notify.note_trackers(self.env);
         self.limit_tracked_keys();
@@ -168,10 +168,10 @@ impl Notifier<'_> {
 pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
     let is_before = |queued: &&Queued| !queued.command.has(Properties::CHANGES_TRACKING);
     let mut keys = Vec::new();
-    for Queued { command, words, .. } in queue.iter().skip_while(is_before) {
+    for Queued { command, argv, .. } in queue.iter().skip_while(is_before) {
         if command.flags.has(Flags::READONLY) || matches!(command.run, Run::Script(_)) {
-            let words: Vec<&[u8]> = words.iter().collect();
-            let named = command.key_positions(Args::new(&words)).filter_map(|at| words.get(at));
+            let argv: Vec<&[u8]> = argv.iter().collect();
+            let named = command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at));
             keys.extend(named.map(|key| key.to_vec()));
         }
     }
@@ -216,8 +216,8 @@ impl BlockedCommands {
         }
         if reads && self.has(conn_id) {
             // It may block for long, and other invalidations cannot wait: invalidate its keys afterwards.
-            let words = command.key_positions(args).filter_map(|at| args.get(at));
-            connection.invalidated.push((connection.next_slot(), Some(words.map(<[u8]>::to_vec).collect())));
+            let argv = command.key_positions(args).filter_map(|at| args.get(at));
+            connection.invalidated.push((connection.next_slot(), Some(argv.map(<[u8]>::to_vec).collect())));
         } else if reads {
             connection.reads_until = connection.next_slot();
         }

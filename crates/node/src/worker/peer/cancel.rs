@@ -44,7 +44,7 @@ impl PeerLinks {
         link_id: SlabId,
         request: RequestRef<'_>,
     ) -> bool {
-        let Some(id) = request.words().last().and_then(|word| word.try_into().ok()).map(u64::from_le_bytes)
+        let Some(id) = request.argv().last().and_then(|arg| arg.try_into().ok()).map(u64::from_le_bytes)
         else {
             return false;
         };
@@ -74,7 +74,7 @@ impl PeerLinks {
 }
 
 fn may_run_script(forward: &Forward) -> bool {
-    let words: SmallVec<[&[u8]; 16]> = forward.request.words.iter().collect();
-    let command = find(forward.request.scope, Args::new(&words));
+    let argv: SmallVec<[&[u8]; 16]> = forward.request.argv.iter().collect();
+    let command = find(forward.request.scope, Args::new(&argv));
     forward.request.scope == Scope::Transaction || command.is_some_and(|it| matches!(it.run, Run::Script(_)))
 }

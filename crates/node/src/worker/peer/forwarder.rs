@@ -63,7 +63,7 @@ impl Forwarder<'_> {
         &mut self,
         (db, version, touch): (u8, Version, bool),
         partition: PartitionId,
-        words: &[&[u8]],
+        argv: &[&[u8]],
         reply_to: ReplyTo,
     ) -> Option<()> {
         let node = self.routing.primary(partition).filter(|node| *node != self.routing.me)?;
@@ -74,7 +74,7 @@ impl Forwarder<'_> {
         let id = key.to_bits();
         let (era, deadline) = (link.era | self.tag, self.deadline);
         let request =
-            frame::encode_single_key(&mut link.output, (id, era), route, (db, version, touch), words);
+            frame::encode_single_key(&mut link.output, (id, era), route, (db, version, touch), argv);
         if !std::mem::replace(&mut link.flush_queued, true) {
             self.flush.push(Flush::Link(link_key));
         }

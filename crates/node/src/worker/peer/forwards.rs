@@ -23,7 +23,7 @@ impl Forward {
     /// Whether it has timed out. It may be queued behind a long frame, which last moved at `progress_at`.
     fn is_over(&self, now: Mono, progress_at: Mono, timeout: Duration) -> bool {
         let more = if self.request.scope.is_long_running() { LONG_RUNNING_MAX } else { Duration::ZERO };
-        let copying = Duration::from_secs(self.request.words.len_bytes() as u64 / COPIED_BYTES_PER_SECOND);
+        let copying = Duration::from_secs(self.request.argv.len_bytes() as u64 / COPIED_BYTES_PER_SECOND);
         self.deadline + more + copying <= now
             && (progress_at.0 == 0 || progress_at + timeout + copying <= now)
     }
@@ -293,8 +293,8 @@ impl Env {
 
 /// Whether a request may write; an unknown command counts as a write.
 fn writes(request: &Request) -> bool {
-    let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
-    let command = find(request.scope, Args::new(&words));
+    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let command = find(request.scope, Args::new(&argv));
     let is_command = !matches!(request.scope, Scope::Notice(_) | Scope::Follow);
     command.map_or(is_command, |command| command.flags.has(Flags::WRITE) || may_write(command))
         || request.scope == Scope::Transaction

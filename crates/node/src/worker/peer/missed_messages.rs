@@ -49,9 +49,9 @@ impl Sender<'_> {
                 self.peers.missed.insert(node, missed);
                 continue;
             };
-            let mut words = Argv::copy_of(&[&missed.incarnation.to_le_bytes()]);
-            missed.channels.iter().filter(|_| !missed.is_all()).for_each(|channel| words.push(channel));
-            self.tell(hop, Scope::Notice(Notice::Missed), words);
+            let mut argv = Argv::copy_of(&[&missed.incarnation.to_le_bytes()]);
+            missed.channels.iter().filter(|_| !missed.is_all()).for_each(|channel| argv.push(channel));
+            self.tell(hop, Scope::Notice(Notice::Missed), argv);
         }
     }
 }
@@ -90,16 +90,16 @@ impl Env {
 impl PeerLinks {
     /// Records the channels of a request that may not reach `node`, if it carries messages.
     pub(crate) fn note_missed(&mut self, env: &Env, node: NodeId, request: &Request) {
-        self.note_missed_words(env, node, request.scope, &request.words.iter().collect::<Vec<_>>());
+        self.note_missed_args(env, node, request.scope, &request.argv.iter().collect::<Vec<_>>());
     }
 
     /// Like `note_missed`, given the request's scope and arguments.
-    pub(crate) fn note_missed_words(&mut self, env: &Env, node: NodeId, scope: Scope, words: &[&[u8]]) {
+    pub(crate) fn note_missed_args(&mut self, env: &Env, node: NodeId, scope: Scope, argv: &[&[u8]]) {
         let is_publish =
             |name: &[u8]| name.eq_ignore_ascii_case(b"publish") || name.eq_ignore_ascii_case(b"spublish");
-        let (channels, step) = match (scope, words) {
+        let (channels, step) = match (scope, argv) {
             (Scope::Node, [name, rest @ ..]) if is_publish(name) => (rest, 2),
-            (Scope::Notice(Notice::Event | Notice::ShardMessage), _) => (words, 2),
+            (Scope::Notice(Notice::Event | Notice::ShardMessage), _) => (argv, 2),
             (Scope::Notice(Notice::Missed), [_, rest @ ..]) => (rest, 1),
             _ => return,
         };
@@ -117,13 +117,13 @@ impl PeerLinks {
     }
 
     /// Records missed messages for all members that are down.
-    pub(crate) fn note_missed_by_absent(&mut self, env: &Env, scope: Scope, words: &[&[u8]]) {
+    pub(crate) fn note_missed_by_absent(&mut self, env: &Env, scope: Scope, argv: &[&[u8]]) {
         let members = env.routing.map.members.values();
         let absent: Vec<NodeId> = members
             .filter(|it| !it.is_alive() && !it.is_witness() && it.node != env.routing.me)
             .map(|it| it.node)
             .collect();
-        absent.into_iter().for_each(|node| self.note_missed_words(env, node, scope, words));
+        absent.into_iter().for_each(|node| self.note_missed_args(env, node, scope, argv));
     }
 
     /// Records missed messages for an abandoned part of a command over all nodes.

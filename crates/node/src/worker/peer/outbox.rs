@@ -132,7 +132,7 @@ impl Link {
         while let Some(Queued { head, body, sent, awaits_room }) = outbox.frames.front_mut() {
             let body = match body {
                 Body::Reply(reply) => Some(&reply[..]),
-                Body::Request(key, _) => forwards.get(*key).map(|forward| &forward.request.words.bytes[..]),
+                Body::Request(key, _) => forwards.get(*key).map(|forward| &forward.request.argv.bytes[..]),
             };
             let Some(body) = body else {
                 frame::encode_piece(output, WITHDRAWN, &[]);
@@ -179,7 +179,7 @@ impl PeerLinks {
         let Some(link) = self.links.get_mut(*link) else { return };
         let (id, era) = (key.to_bits(), link.era | tag);
         // Messages for subscribers keep their order with everything else.
-        let is_long = request.words.len_bytes() > whole_bytes_max && !request.scope.is_notice();
+        let is_long = request.argv.len_bytes() > whole_bytes_max && !request.scope.is_notice();
         let wrapped = relay.map(|node| super::relay::wrapped(node, routes, request));
         if !is_long && !link.outbox.has_request_of(tag) {
             return frame::encode_request(
@@ -195,7 +195,7 @@ impl PeerLinks {
             // The wrapper ends with the inner request's arguments, which are sent as the body.
             Some(wrapped) => {
                 frame::encode_request(&mut head, id, era, routes, wrapped);
-                head.truncate(head.len() - request.words.len_bytes());
+                head.truncate(head.len() - request.argv.len_bytes());
                 head.shrink_to_fit();
             }
             None => frame::encode_request_head(&mut head, id, era, routes, request),

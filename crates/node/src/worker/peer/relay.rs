@@ -74,10 +74,10 @@ impl Sender<'_> {
         routes: DeferredRoutes,
         request: RequestRef<'_>,
     ) {
-        let mut words = request.words();
+        let mut argv = request.argv();
         let node =
-            words.next().and_then(|node| node.try_into().ok()).map(|node| NodeId(u64::from_le_bytes(node)));
-        let inner = words.next().and_then(|frame| frame::decode(frame).ok().flatten());
+            argv.next().and_then(|node| node.try_into().ok()).map(|node| NodeId(u64::from_le_bytes(node)));
+        let inner = argv.next().and_then(|frame| frame::decode(frame).ok().flatten());
         let link =
             node.filter(|_| !self.peers.overtakes(from, &routes)).and_then(|node| self.peers.link_to(node));
         match (link, inner) {

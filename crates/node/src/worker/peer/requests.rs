@@ -59,7 +59,7 @@ impl Worker {
             Scope::Relay => return self.sender().relay_request(link_id, id, routes, request),
             Scope::Transact => {
                 return self.transaction_runner().take_remote_message(
-                    request.encoded_words(),
+                    request.encoded_args(),
                     routes.routes,
                     reply_to,
                 );
@@ -113,8 +113,8 @@ impl Worker {
         request: RequestRef<'_>,
         reply_to: ReplyTo,
     ) -> bool {
-        let words: SmallVec<[&[u8]; 16]> = request.words().collect();
-        let (args, place) = (Args::new(&words), (link_id, reply_to.slot));
+        let argv: SmallVec<[&[u8]; 16]> = request.argv().collect();
+        let (args, place) = (Args::new(&argv), (link_id, reply_to.slot));
         let link = self.peers.links.get_mut(link_id);
         let mut out = link.map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
         let command = find(request.scope, args);

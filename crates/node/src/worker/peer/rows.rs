@@ -1,6 +1,6 @@
 //! Maps a request of each scope to its command table row, for execution and statistics.
 
-use crate::base::script_caller::CALLER_WORDS;
+use crate::base::script_caller::CALLER_ARGS;
 use crate::wire::Scope;
 use commands::table::lookup;
 use commands::{Args, Command};
@@ -26,10 +26,10 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
             let more = match scope {
                 Scope::Await => 1,
                 Scope::Cancel => 2,
-                _ => CALLER_WORDS,
+                _ => CALLER_ARGS,
             };
-            let words = args.as_slice();
-            let own = words.get(..words.len().checked_sub(more)?).filter(|own| !own.is_empty())?;
+            let argv = args.as_slice();
+            let own = argv.get(..argv.len().checked_sub(more)?).filter(|own| !own.is_empty())?;
             commands::find(Args::new(own)).ok()
         }
     }

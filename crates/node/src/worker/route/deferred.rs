@@ -69,8 +69,8 @@ impl Worker {
             return self.retry_for_link(link, deferred);
         }
         let Deferred { request, reply_to, deadline, blocker } = deferred;
-        let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
-        let args = Args::new(&words);
+        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let args = Args::new(&argv);
         let meta = meta_of(&request, deadline);
         let mut out = Vec::new();
         let outcome = if self.env.now >= deadline {
@@ -99,7 +99,7 @@ impl Worker {
                 self.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
             }
             None => {
-                drop(words);
+                drop(argv);
                 let blocker = self.queues.blocker.take();
                 return Some(Deferred { request, reply_to, deadline, blocker });
             }
@@ -197,10 +197,10 @@ impl Clients {
 impl PeerLinks {
     /// Whether a request must not overtake others, and where it goes.
     fn order_of(&self, env: &Env, request: &Request) -> (bool, Path) {
-        let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
-        match find(request.scope, Args::new(&words)).filter(|_| request.scope != Scope::Transaction) {
+        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        match find(request.scope, Args::new(&argv)).filter(|_| request.scope != Scope::Transaction) {
             Some(command) => {
-                (env.is_ordered(command, Args::new(&words)), self.path_of(env, command, Args::new(&words)))
+                (env.is_ordered(command, Args::new(&argv)), self.path_of(env, command, Args::new(&argv)))
             }
             None => (true, self.path_to(env, &request.partitions)),
         }

@@ -69,7 +69,7 @@ impl Meta<'_> {
             version: self.version,
             touch: self.touch,
             partitions: self.partitions.to_vec(),
-            words: Argv::copy_of(args.as_slice()),
+            argv: Argv::copy_of(args.as_slice()),
         }
     }
 }
@@ -261,13 +261,13 @@ impl Worker {
             Ok(script) => script,
             Err(text) => return Some(refuse(&text, meta, out)),
         };
-        let mut words;
+        let mut argv;
         let args = match &script {
             Some(script) => {
-                words = args.as_slice().to_vec();
-                (words[0], words[1]) = (super::scripts::whole(scripted), script.body());
-                command = lookup(words[0]).expect("EVAL is in the table");
-                Args::new(&words)
+                argv = args.as_slice().to_vec();
+                (argv[0], argv[1]) = (super::scripts::whole(scripted), script.body());
+                command = lookup(argv[0]).expect("EVAL is in the table");
+                Args::new(&argv)
             }
             None => args,
         };

@@ -54,7 +54,7 @@ impl LocalRunner<'_> {
     ) -> Result<Executed, Refusal> {
         let Invocation { command, args, meta, reply_to } = *call;
         let is_limited = meta.scope.has_caller();
-        let (words, behind) = script_caller::split(args.as_slice(), is_limited);
+        let (argv, behind) = script_caller::split(args.as_slice(), is_limited);
         let caller = is_limited.then(|| self.scripts.read_caller(behind));
         let writes_several = routes.len() > 1 && may_write(command) && self.env.shared.needs_prepare();
         if writes_several || self.env.shared.scripts.lock().is_transactional(args.at(1)) {
@@ -63,12 +63,12 @@ impl LocalRunner<'_> {
         }
         let call = ScriptCall {
             command,
-            words,
+            argv,
             caller: caller.as_ref(),
             is_full: self.cron.is_out_of_memory(self.env, self.queues),
         };
         // Without keys it was sent to any partition, which it may not need.
-        let has_keys = command.key_positions(Args::new(words)).next().is_some();
+        let has_keys = command.key_positions(Args::new(argv)).next().is_some();
         let routes = if has_keys { routes } else { &[] };
         let mut reply = Reply::new(out, meta.version);
         self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))
@@ -82,15 +82,15 @@ impl LocalRunner<'_> {
                 Entry::Keyed { is_function } => all.push(changed.clone().filter(|_| *is_function)),
                 Entry::Here {
                     command: Command { run: Run::Agree(plan), group: Group::Scripting, .. },
-                    words,
+                    argv,
                     ..
                 } => {
-                    let words: Vec<&[u8]> = words.iter().collect();
+                    let argv: Vec<&[u8]> = argv.iter().collect();
                     let before = changed.clone().unwrap_or_else(|| self.env.shared.libraries.current());
                     let host =
                         NodeHost { libraries: Some(Arc::clone(&before)), ..self.queues.host(self.env, None) };
                     // Any error is reported when the command runs.
-                    if let Ok(Plan { change, .. }) = plan(&host, Args::new(&words)) {
+                    if let Ok(Plan { change, .. }) = plan(&host, Args::new(&argv)) {
                         changed =
                             Some(Arc::new(libraries::changed(&before, change.replaces, change.entries)));
                     }
@@ -122,13 +122,13 @@ impl Env {
     }
 
     fn declared_flags(&self, command: &Command, args: Args<'_>) -> Option<Flags> {
-        let (Run::Script(scripted), Some(word)) = (command.run, args.get(1)) else { return None };
+        let (Run::Script(scripted), Some(arg)) = (command.run, args.get(1)) else { return None };
         if scripted.is_function() {
-            self.shared.libraries.current().function(word).map(|(_, function)| function.flags)
+            self.shared.libraries.current().function(arg).map(|(_, function)| function.flags)
         } else if scripted.is_by_digest() {
-            self.shared.scripts.lock().get(word).and_then(Script::flags)
+            self.shared.scripts.lock().get(arg).and_then(Script::flags)
         } else {
-            Script::new(word).ok().and_then(|script| script.flags())
+            Script::new(arg).ok().and_then(|script| script.flags())
         }
     }
 
@@ -176,18 +176,18 @@ impl Env {
 
 impl ScriptRuns {
     /// The arguments appended to a script that runs for a user with limited permissions.
-    pub(crate) fn caller_words(&mut self, user: &Arc<User>, client: &str) -> Argv {
+    pub(crate) fn caller_args(&mut self, user: &Arc<User>, client: &str) -> Argv {
         Argv::copy_of(&[user.name(), self.callers.describe(user), client.as_bytes()])
     }
 
-    /// `caller_words` for a connection's user; `None` if that user is unrestricted.
+    /// `caller_args` for a connection's user; `None` if that user is unrestricted.
     pub(crate) fn caller_of(&mut self, env: &Env, connection: &Connection) -> Option<Argv> {
         let user = &connection.session.user;
         if user.is_unrestricted() {
             return None;
         }
         let client = commands::client::list::line(&connection.session.describe(env.now));
-        Some(self.caller_words(user, client.trim_end()))
+        Some(self.caller_args(user, client.trim_end()))
     }
 
     /// Gives the scripts of a transaction what their primary needs: the body instead of the digest, and the
@@ -205,28 +205,28 @@ impl ScriptRuns {
                 Run::Script(it) if is_flushed && !it.is_function() && !it.is_by_digest() => Some(1),
                 _ => queued.command.has(Properties::LOADS_SCRIPT).then_some(2),
             };
-            loaded.extend(body_at.and_then(|at| Script::new(queued.words.iter().nth(at)?).ok()));
+            loaded.extend(body_at.and_then(|at| Script::new(queued.argv.iter().nth(at)?).ok()));
             if queued.command.has(Properties::FLUSHES_SCRIPTS) {
                 (loaded, is_flushed) = (Vec::new(), true);
             }
             let Run::Script(scripted) = queued.command.run else { continue };
             let caller = caller.get_or_insert_with(|| self.caller_of(env, connection));
-            let mut words: Vec<&[u8]> = queued.words.iter().collect();
+            let mut argv: Vec<&[u8]> = queued.argv.iter().collect();
             // Any error is reported by the node that runs the script.
-            let is_sound = env.check_script(scripted, Args::new(&words)).is_ok();
-            let known = || env.shared.scripts.lock().get(words[1]).cloned().filter(|_| !is_flushed);
+            let is_sound = env.check_script(scripted, Args::new(&argv)).is_ok();
+            let known = || env.shared.scripts.lock().get(argv[1]).cloned().filter(|_| !is_flushed);
             let queued_before =
-                || loaded.iter().find(|script| script.sha().eq_ignore_ascii_case(words[1])).cloned();
+                || loaded.iter().find(|script| script.sha().eq_ignore_ascii_case(argv[1])).cloned();
             let script =
                 if is_sound && scripted.is_by_digest() { queued_before().or_else(known) } else { None };
             match &script {
-                Some(script) => (words[0], words[1]) = (whole(scripted), script.body()),
-                None if is_sound && scripted.is_by_digest() => words[1] = NO_DIGEST,
+                Some(script) => (argv[0], argv[1]) = (whole(scripted), script.body()),
+                None if is_sound && scripted.is_by_digest() => argv[1] = NO_DIGEST,
                 None => {}
             }
-            words.extend(caller.iter().flat_map(Argv::iter));
-            let words = Argv::copy_of(&words);
-            queued.words = words;
+            argv.extend(caller.iter().flat_map(Argv::iter));
+            let argv = Argv::copy_of(&argv);
+            queued.argv = argv;
         }
         caller.flatten().is_some()
     }
@@ -235,9 +235,9 @@ impl ScriptRuns {
         &mut self.engine
     }
 
-    /// The caller that the arguments of `caller_words` describe.
-    pub(crate) fn read_caller(&mut self, words: &[&[u8]]) -> script_caller::Caller {
-        self.callers.read(words)
+    /// The caller that the arguments of `caller_args` describe.
+    pub(crate) fn read_caller(&mut self, argv: &[&[u8]]) -> script_caller::Caller {
+        self.callers.read(argv)
     }
 }
 

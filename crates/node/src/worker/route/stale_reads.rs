@@ -56,8 +56,8 @@ impl Env {
         if !self.shared.is_cut_off() {
             return false;
         }
-        let words: SmallVec<[&[u8]; 16]> = request.words.iter().collect();
-        let is_read = find(request.scope, Args::new(&words)).is_some_and(only_reads);
+        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let is_read = find(request.scope, Args::new(&argv)).is_some_and(only_reads);
         !(is_read && self.limits.stale_reads)
     }
 }

@@ -66,9 +66,9 @@ impl Sampler {
     ) {
         if let Some(at) = self.pass(ran) {
             let Some(command) = batch.step(start + at).and_then(|step| step.command) else { return };
-            let mut words = Argv::new();
-            batch.words(start + at, input, &mut words);
-            self.take_sample(env, command, Args::new(&words));
+            let mut argv = Argv::new();
+            batch.argv(start + at, input, &mut argv);
+            self.take_sample(env, command, Args::new(&argv));
         }
     }
 

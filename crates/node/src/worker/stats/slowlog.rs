@@ -57,7 +57,7 @@ impl Clients {
         &self,
         env: &Env,
         connection: SlabId,
-        (command, words): (&Command, &Argv),
+        (command, argv): (&Command, &Argv),
         nanos: u64,
         reply: &[u8],
     ) {
@@ -66,7 +66,7 @@ impl Clients {
         if env.is_slow(nanos)
             && let Some(connection) = self.get(connection)
         {
-            let list: SmallVec<[&[u8]; 16]> = words.iter().collect();
+            let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
             env.log_if_slow(connection, command, Args::new(&list), nanos);
         }
     }

@@ -56,8 +56,8 @@ impl TransactionRunner<'_> {
             && script.is_script()
             && member.scope != Scope::Transaction
         {
-            let (words, nanos) = (Argv::copy_of(&script.arguments()), self.env.now.0 - member.arrived_at.0);
-            self.clients.account_late(self.env, connection, (script.command, &words), nanos, &reply);
+            let (argv, nanos) = (Argv::copy_of(&script.arguments()), self.env.now.0 - member.arrived_at.0);
+            self.clients.account_late(self.env, connection, (script.command, &argv), nanos, &reply);
         }
         self.queues.deliveries.push_back((member.reply_to, Delivery::Bytes(reply)));
     }
@@ -175,17 +175,17 @@ impl TransactionRunner<'_> {
         let is_alone = addressed.len() == 1;
         group.attempt.addressed.clone_from(&addressed);
         for (part, at) in addressed.into_iter().enumerate() {
-            let words = group.attempt.rounds.step(at, header);
+            let argv = group.attempt.rounds.step(at, header);
             let participant = &group.attempt.rounds.participants[at];
             let (node, routes) = (participant.node, participant.routes.clone());
             let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part as u64);
             if node != me {
-                self.send_message(node, routes, words, reply_to);
+                self.send_message(node, routes, argv, reply_to);
                 continue;
             }
             self.notify.note_part(self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
             let clients = group.members.iter().map(|member| member.reply_to).collect();
-            match self.take_local_message(&words, routes, clients, reply_to) {
+            match self.take_local_message(&argv, routes, clients, reply_to) {
                 Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
                     self.multi_node_ops.cancel(op);
                     group.attempt.rounds.round_sent();
@@ -258,10 +258,10 @@ impl TransactionRunner<'_> {
         let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
         let op = self.multi_node_ops.begin(asker, Version::Resp2, kind, rounds.participants.len());
         for (part, participant) in (0..).zip(&rounds.participants) {
-            let (words, reply_to) =
+            let (argv, reply_to) =
                 (Header::of(Kind::Commit, *id).message(), self.env.reply_to(Owner::MultiNodeOp(op), part));
             self.notify.note_part(self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
-            self.send_message(participant.node, participant.routes.clone(), words, reply_to);
+            self.send_message(participant.node, participant.routes.clone(), argv, reply_to);
         }
     }
 
@@ -357,14 +357,14 @@ impl TransactionRunner<'_> {
         &mut self,
         node: NodeId,
         routes: SmallVec<[Route; 1]>,
-        words: Argv,
+        argv: Argv,
         reply_to: ReplyTo,
     ) {
         let response = if node == self.env.routing.me {
-            self.take_local_message(&words, routes, SmallVec::new(), reply_to)
+            self.take_local_message(&argv, routes, SmallVec::new(), reply_to)
         } else if let Some(hop) = self.sender().next_hop(node, reply_to) {
             let deadline = self.env.deadline();
-            self.sender().forward(hop, routes, Request::internal(Scope::Transact, words), reply_to, deadline);
+            self.sender().forward(hop, routes, Request::internal(Scope::Transact, argv), reply_to, deadline);
             None
         } else {
             Some(TRY_AGAIN.to_vec())

@@ -90,9 +90,9 @@ impl TransactionRunner<'_> {
                 progress.answers.push(answer);
                 continue;
             }
-            let words = statement.arguments();
+            let argv = statement.arguments();
             let mut planner =
-                self.env.planner(&mut attempt.rounds, statement.command, Args::new(&words), context);
+                self.env.planner(&mut attempt.rounds, statement.command, Args::new(&argv), context);
             match progress.plan.take().map(|plan| planner.resume(plan)).unwrap_or_else(|| planner.begin()) {
                 Next::Done(answer) => progress.answers.push(answer),
                 Next::Wait(plan) => {
@@ -123,8 +123,8 @@ impl Env {
             let partition = PartitionId::of_key(&watched.key, self.routing.partitions());
             let participant = rounds.include(&self.routing, partition);
             let operation = Operation { action: Action::Watch, db: watched.db, mode, ..context.operation };
-            let words = [&encode_token(&watched.token)[..], &watched.key];
-            member.progress.comparisons.push(rounds.push(participant, operation, &words));
+            let argv = [&encode_token(&watched.token)[..], &watched.key];
+            member.progress.comparisons.push(rounds.push(participant, operation, &argv));
         }
         Err(Pause::Round)
     }

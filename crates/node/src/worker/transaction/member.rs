@@ -19,7 +19,7 @@ pub(crate) struct Statement {
     pub(crate) command: &'static Command,
     pub(crate) db: u8,
     /// Its own arguments, followed by those that describe its caller, if any.
-    pub(crate) words: Argv,
+    pub(crate) argv: Argv,
     pub(crate) has_caller: bool,
     /// The functions as earlier commands of its MULTI will leave them, if they change any.
     pub(crate) libraries: Option<Arc<Libraries>>,
@@ -59,9 +59,9 @@ pub(crate) struct Progress {
 impl Statement {
     /// Its own arguments.
     pub(crate) fn arguments(&self) -> SmallVec<[&[u8]; 16]> {
-        let mut words: SmallVec<[&[u8]; 16]> = self.words.iter().collect();
-        words.truncate(script_caller::split(&words, self.has_caller).0.len());
-        words
+        let mut argv: SmallVec<[&[u8]; 16]> = self.argv.iter().collect();
+        argv.truncate(script_caller::split(&argv, self.has_caller).0.len());
+        argv
     }
 
     pub(crate) fn is_script(&self) -> bool {
@@ -75,10 +75,10 @@ pub(crate) fn statements_of(
     args: Args<'_>,
     (scope, db): (Scope, u8),
 ) -> Option<(Vec<Watched>, Vec<Statement>)> {
-    let statement = |command, db, words: &[&[u8]], has_caller| Statement {
+    let statement = |command, db, argv: &[&[u8]], has_caller| Statement {
         command,
         db,
-        words: Argv::copy_of(words),
+        argv: Argv::copy_of(argv),
         has_caller,
         libraries: None,
     };
@@ -91,7 +91,7 @@ pub(crate) fn statements_of(
     let statements = multi
         .commands
         .iter()
-        .map(|it| Some(statement(*it.command.as_ref().ok()?, it.db, it.words, it.has_caller)));
+        .map(|it| Some(statement(*it.command.as_ref().ok()?, it.db, it.argv, it.has_caller)));
     Some((watches.collect(), statements.collect::<Option<_>>()?))
 }
 
@@ -133,14 +133,14 @@ impl Member {
 
     /// Whether it is the same move as `other`, with a reply of the same form.
     pub(crate) fn repeats(&self, other: &Member) -> bool {
-        let is_same = |(a, b): (&Statement, &Statement)| a.db == b.db && a.words.bytes == b.words.bytes;
+        let is_same = |(a, b): (&Statement, &Statement)| a.db == b.db && a.argv.bytes == b.argv.bytes;
         self.is_list_move()
             && self.version == other.version
             && self.statements.iter().zip(&other.statements).all(is_same)
     }
 
     pub(crate) fn len_bytes(&self) -> usize {
-        self.statements.iter().map(|it| it.words.len_bytes()).sum()
+        self.statements.iter().map(|it| it.argv.len_bytes()).sum()
     }
 
     /// Its reply, once all operations have run. `count` is called with each MULTI command and its reply.

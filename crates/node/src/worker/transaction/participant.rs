@@ -25,8 +25,8 @@ type Taken = (Vec<u8>, u32);
 
 impl TransactionRunner<'_> {
     /// A message that has come over a link.
-    pub(crate) fn take_remote_message(&mut self, words: &[u8], routes: Routes, reply_to: ReplyTo) {
-        let taken = self.take_transaction_message(words, routes, SmallVec::new(), reply_to);
+    pub(crate) fn take_remote_message(&mut self, argv: &[u8], routes: Routes, reply_to: ReplyTo) {
+        let taken = self.take_transaction_message(argv, routes, SmallVec::new(), reply_to);
         if let (Some(response), Owner::Link(link)) = (self.gate_response(taken, reply_to), reply_to.owner) {
             self.peers.respond(
                 self.env,
@@ -42,12 +42,12 @@ impl TransactionRunner<'_> {
     /// Handles a message from this worker. Returns the response, unless it goes to `reply_to` later.
     pub(super) fn take_local_message(
         &mut self,
-        words: &Argv,
+        argv: &Argv,
         routes: Routes,
         clients: SmallVec<[ReplyTo; 1]>,
         reply_to: ReplyTo,
     ) -> Option<Vec<u8>> {
-        let taken = self.take_transaction_message(&words.bytes, routes, clients, reply_to);
+        let taken = self.take_transaction_message(&argv.bytes, routes, clients, reply_to);
         self.gate_response(taken, reply_to)
     }
 
@@ -70,12 +70,12 @@ impl TransactionRunner<'_> {
     /// `None` for a step that waits.
     fn take_transaction_message(
         &mut self,
-        words: &[u8],
+        argv: &[u8],
         routes: Routes,
         clients: SmallVec<[ReplyTo; 1]>,
         reply_to: ReplyTo,
     ) -> Option<Taken> {
-        let mut body = ArgvIter { bytes: words };
+        let mut body = ArgvIter { bytes: argv };
         let unavailable = || (Response::refusal(Refused::Unavailable), 0);
         let Some(header) = body.next().and_then(Header::decode) else { return Some(unavailable()) };
         let (id, meta) = (header.id, self.env.new_meta(0, Version::Resp2));

@@ -120,11 +120,11 @@ impl TransactionRunner<'_> {
         let partitions = outcomes.chunk_by(|a, b| a.0 == b.0).map(|of_one| of_one[0].0);
         for (node, routes) in self.env.routes_by_primary(partitions) {
             let Some(node) = node else { continue };
-            let mut words = Header::of(Kind::Forget, TransactionId::default()).message();
+            let mut argv = Header::of(Kind::Forget, TransactionId::default()).message();
             let theirs =
                 outcomes.iter().filter(|(partition, _)| self.env.routing.primary(*partition) == Some(node));
-            theirs.for_each(|(partition, id)| words.push(&encode_outcome(*partition, *id)));
-            self.send_message(node, routes, words, self.env.discarded_reply());
+            theirs.for_each(|(partition, id)| argv.push(&encode_outcome(*partition, *id)));
+            self.send_message(node, routes, argv, self.env.discarded_reply());
         }
     }
 }

@@ -88,8 +88,8 @@ impl Env {
         let mut keys: SmallVec<[u64; KEYS_MAX]> = SmallVec::new();
         keys.extend(member.watches.iter().take(KEYS_MAX).map(|watched| self.shared.hash(&watched.key)));
         for statement in member.statements.iter().take(KEYS_MAX) {
-            let words = statement.arguments();
-            let named = statement.command.key_positions(Args::new(&words)).filter_map(|at| words.get(at));
+            let argv = statement.arguments();
+            let named = statement.command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at));
             keys.extend(named.take(KEYS_MAX - keys.len()).map(|key| self.shared.hash(key)));
         }
         keys

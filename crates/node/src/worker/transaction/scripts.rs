@@ -37,8 +37,8 @@ impl TransactionRunner<'_> {
         context: Context,
     ) -> Result<Suspended, String> {
         let Run::Script(scripted) = statement.command.run else { unreachable!("it was looked at") };
-        let words: SmallVec<[&[u8]; 16]> = statement.words.iter().collect();
-        let (own, behind) = script_caller::split(&words, statement.has_caller);
+        let argv: SmallVec<[&[u8]; 16]> = statement.argv.iter().collect();
+        let (own, behind) = script_caller::split(&argv, statement.has_caller);
         let libraries = statement.libraries.clone().unwrap_or_else(|| self.env.shared.libraries.current());
         let prepared = prepare(&self.env.shared, &libraries, scripted, Args::new(own), context.is_full)?;
         attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
@@ -133,8 +133,8 @@ impl TransactionRunner<'_> {
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<(), Pause> {
-        let words: SmallVec<[&[u8]; 16]> = called.words.iter().collect();
-        let (args, mut bytes, mut refused) = (Args::new(&words), Vec::new(), Vec::new());
+        let argv: SmallVec<[&[u8]; 16]> = called.argv.iter().collect();
+        let (args, mut bytes, mut refused) = (Args::new(&argv), Vec::new(), Vec::new());
         let mut reply = Reply::new(&mut bytes, called.version);
         let found = script.rules.find(args, &mut refused);
         refused.into_iter().for_each(|refused| self.queues.note_denial(self.env, context.reply_to, refused));
@@ -180,7 +180,7 @@ impl TransactionRunner<'_> {
         } else {
             self.env.planner(&mut attempt.rounds, command, args, context).begin()
         };
-        drop(words);
+        drop(argv);
         self.env.take_next(script, attempt, (command, called, first_slot), next)
     }
 
@@ -216,9 +216,9 @@ impl Env {
                 Next::Done(Answer::Known(answer.resolve(&mut attempt.rounds, call.1.version)))
             }
             Next::Wait(plan) => {
-                let words: SmallVec<[&[u8]; 16]> = call.1.words.iter().collect();
+                let argv: SmallVec<[&[u8]; 16]> = call.1.argv.iter().collect();
                 let context = context_of_call(context, script, &call.1);
-                self.planner(&mut attempt.rounds, call.0, Args::new(&words), context).resume(plan)
+                self.planner(&mut attempt.rounds, call.0, Args::new(&argv), context).resume(plan)
             }
         };
         self.take_next(script, attempt, call, next)
@@ -245,11 +245,11 @@ impl Env {
     /// Records whether a script needed a transaction, so its next run can skip a futile one-step attempt.
     pub(super) fn note_script_outcome(&self, member: &Member, attempt: &Attempt, was_prepared: bool) {
         if let ([statement], false) = (&member.statements[..], member.scope == Scope::Transaction)
-            && let Some(word) = statement.words.iter().nth(1).filter(|_| statement.is_script())
+            && let Some(arg) = statement.argv.iter().nth(1).filter(|_| statement.is_script())
         {
             let is_remote = attempt.rounds.participants.iter().any(|it| it.node != self.routing.me);
             let was_needed = was_prepared || is_remote || attempt.script_time > INLINE_MAX;
-            self.shared.scripts.lock().note_transactional(word, was_needed);
+            self.shared.scripts.lock().note_transactional(arg, was_needed);
         }
     }
 }

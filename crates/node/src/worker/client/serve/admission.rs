@@ -64,7 +64,7 @@ impl Env {
                 || (may_write(command) && !self.declares_no_writes(command, args))
         };
         let is_queued_write =
-            |queued: &Queued| is_write(queued.command, Args::new(&queued.words.iter().collect::<Vec<_>>()));
+            |queued: &Queued| is_write(queued.command, Args::new(&queued.argv.iter().collect::<Vec<_>>()));
         let transaction = connection.and_then(|(_, connection)| connection.transaction.as_ref());
         let queue = transaction.filter(|_| command.is(ConnectionOp::Exec));
         let writes = is_write(command, args)
@@ -91,8 +91,8 @@ impl Env {
             let chosen = args.get(1).and_then(protocol::parse_i64).and_then(|db| u8::try_from(db).ok());
             transaction.db = chosen.filter(|db| *db < stdx::limits::DATABASES).unwrap_or(db);
         }
-        let words = Argv::copy_of(args.as_slice());
-        transaction.bytes += words.len_bytes();
+        let argv = Argv::copy_of(args.as_slice());
+        transaction.bytes += argv.len_bytes();
         if let Run::Script(scripted) = command.run
             && scripted.is_by_digest()
         {
@@ -102,7 +102,7 @@ impl Env {
         }
         // Like Redis, count queued commands against the query buffer limit.
         connection.closing |= transaction.bytes > self.limits.query_bytes_max;
-        transaction.queue.push(Queued { command, db, words });
+        transaction.queue.push(Queued { command, db, argv });
         connection.session.multi_len = transaction.queue.len();
         if !connection.discards(mode) {
             connection.reply(protocol::reply::QUEUED);

@@ -10,8 +10,8 @@ use protocol::Reply;
 impl Worker {
     /// Runs a call from outside the workers.
     pub(crate) fn run_call(&mut self, call: crate::base::local_call::Call) {
-        let words: Vec<&[u8]> = call.words.iter().collect();
-        let args = Args::new(&words);
+        let argv: Vec<&[u8]> = call.words.iter().collect();
+        let args = Args::new(&argv);
         let command = match self.env.admit_call(&call, args) {
             Ok(command) => command,
             Err(text) => {

@@ -71,15 +71,15 @@ fn first_left_out(
     input: &[u8],
     steps: Range<usize>,
 ) -> usize {
-    let mut words = Argv::new();
+    let mut argv = Argv::new();
     for index in steps.clone() {
         let command = batch.step(index).filter(|step| fits(batch, step)).and_then(|step| step.command);
         let Some(command) = command.filter(|command| !(has_events && command.flags.has(Flags::WRITE))) else {
             return index;
         };
         if !user.is_unrestricted() {
-            batch.words(index, input, &mut words);
-            if check_command(user, command, Args::new(&words)).is_err() {
+            batch.argv(index, input, &mut argv);
+            if check_command(user, command, Args::new(&argv)).is_err() {
                 return index;
             }
         }
