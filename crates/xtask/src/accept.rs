@@ -54,7 +54,7 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     if arguments.iter().any(|name| ["all", "upgrade"].contains(name)) {
         released::install(root)?;
     }
-    cargo(root, &["build", "--release", "--locked", "-p", "hypercache", "-p", "acceptance"])?;
+    cargo(root, &["build", "--release", "--locked", "--bin", "hypercache", "--bin", "acceptance"])?;
     let program = root.join("target/release/acceptance").display().to_string();
     run(root, &program, &arguments)
 }
@@ -93,7 +93,7 @@ pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
 
 /// Compares with other servers; see `crates/bench/src/peers`, `hitratio` and `expiry`.
 fn comparison(root: &Path, arguments: &[String]) -> Result<()> {
-    cargo(root, &["build", "--release", "--locked", "-p", "hypercache", "-p", "bench"])?;
+    cargo(root, &["build", "--release", "--locked", "--bin", "hypercache", "--bin", "compare"])?;
     let program = root.join("target/release/compare").display().to_string();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     run(root, &program, &arguments)

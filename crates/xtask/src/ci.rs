@@ -172,7 +172,7 @@ fn test_executables(root: &Path, build: &Build, summary: &mut Summary) {
 
 /// Tests the server as users build it: optimised, and without debug assertions or test features.
 fn all_scenarios(root: &Path, build: &Build, summary: &mut Summary) {
-    let optimised = || Build::run(root, &["--profile", "quick", "--package", "hypercache"]);
+    let optimised = || Build::run(root, &["--release", "--bin", "hypercache"]);
     let Some(server) = summary.step("optimised server", optimised) else { return };
     summary.step("scenarios", || {
         let help = output_of(root, build.program("acceptance")?, &["--help"]);
