@@ -2,6 +2,7 @@
 //!
 //! Left out: keep-alive, redirects, proxies, TLS.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 use ureq::http::Request;
@@ -76,7 +77,7 @@ impl AdminClient {
         AdminClient { address: address.to_owned(), ..self.clone() }
     }
 
-    /// Sends `password` as a bearer token with every request; an empty one is none.
+    /// Sends `password`, or `user:password`, with every request; an empty one is none.
     pub fn with_password(mut self, password: &str) -> AdminClient {
         self.password = Some(password.to_string()).filter(|password| !password.is_empty());
         self
@@ -98,6 +99,25 @@ impl AdminClient {
     }
 
     fn request(&self, method: &str, path: &str, body: Option<&[u8]>) -> Result<Response, ClientError> {
+        let send = |authorization| self.send(method, path, body, authorization);
+        let Some(password) = self.password.as_ref().filter(|password| !password.is_ascii()) else {
+            return send(self.password.as_ref().map(|password| format!("Bearer {password}")));
+        };
+        // A header is ASCII. Try what a token may mean: `user:password`, then the default user's password.
+        let basic = |user: &str| Some(format!("Basic {}", BASE64_STANDARD.encode([user, password].concat())));
+        match password.contains(':').then(|| send(basic(""))).transpose()? {
+            Some(response) if response.status != 401 => Ok(response),
+            _ => send(basic("default:")),
+        }
+    }
+
+    fn send(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<&[u8]>,
+        authorization: Option<String>,
+    ) -> Result<Response, ClientError> {
         let config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
@@ -112,8 +132,8 @@ impl AdminClient {
             .uri(format!("http://{}{path}", self.address))
             .header("Accept", "application/json")
             .header("Connection", "close");
-        if let Some(password) = &self.password {
-            request = request.header("Authorization", format!("Bearer {password}").into_bytes());
+        if let Some(authorization) = authorization {
+            request = request.header("Authorization", authorization);
         }
         let response = match body {
             Some(body) => {
@@ -183,7 +203,7 @@ mod tests {
             request.starts_with("POST /x HTTP/1.1\r\n") && request.ends_with("\r\n\r\n{\"a\":1}"),
             "{request}"
         );
-        assert!(request.contains("uthorization: Bearer pä ss\r\n"), "{request}");
+        assert!(request.contains("uthorization: Basic ZGVmYXVsdDpww6Qgc3M=\r\n"), "{request}");
     }
 
     #[test]
