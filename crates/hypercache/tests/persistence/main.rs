@@ -388,7 +388,7 @@ fn a_log_is_not_forgotten_by_a_start_with_another_directory() {
     node.flags = &[];
     let (log, aside) = (node.log_path(), node.path().join("aside"));
     std::fs::rename(&log, &aside).expect("its own directory");
-    assert!(node.refusal().contains("put it back"), "{}", node.log());
+    assert!(node.refusal().contains("restore it"), "{}", node.log());
     drop(std::fs::remove_dir_all(&log));
     std::fs::rename(&aside, &log).expect("its own directory");
     node.restart();

@@ -85,7 +85,10 @@ fn the_last_of_three_goes_on_from_its_disk_and_others_join_it() {
     assert!(last.client().ask(&["SET", "a", "1"]).starts_with('-'));
 
     let said = last.command(&["cluster", "recover", "--force"]);
-    assert!(said.contains("three is the only voter now") && said.contains("copies of 256 of 256"), "{said}");
+    assert!(
+        said.contains("three is the only voter now") && said.contains("replicas of 256 of 256"),
+        "{said}"
+    );
     wait_for_writes(&last);
     check(&mut last.client(), "before");
     for gone in ["one", "two"] {
