@@ -80,7 +80,6 @@ impl Network {
     }
 
     /// Runs `play`, and all that it spawns, on the clients' host. The calling thread keeps its namespace.
-    /// Fails with the errors of the operating system and of `play`.
     pub fn at_clients<R: Send>(&self, play: impl FnOnce() -> Result<R> + Send) -> Result<R> {
         let moved = || {
             let namespace = File::open(format!("/run/netns/{}", self.host(self.clients()).namespace))?;
@@ -91,7 +90,6 @@ impl Network {
     }
 
     /// Drops exactly these packets from now on.
-    /// Fails with the errors of `nft`.
     pub fn lose(&self, losses: &[Loss]) -> Result<()> {
         for to in 0..self.hosts {
             let mut rules = String::from(
@@ -115,7 +113,6 @@ impl Network {
     }
 
     /// Limits a host's outgoing bandwidth, in megabits a second; `None` removes the limit.
-    /// Fails with the errors of `tc`.
     pub fn narrow(&self, host: usize, megabits: Option<u32>) -> Result<()> {
         let name = self.host(host).namespace;
         let Some(megabits) = megabits else {

@@ -66,7 +66,6 @@ fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
 }
 
 /// Runs one of the benches.
-/// Fails like [`accept`], and for an unknown name.
 pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) = arguments.split_first().ok_or(
         "which bench: latency, http, lua, memory, peers, hitratio, durability, expiry or transactions?",
@@ -111,7 +110,6 @@ fn install_peers(root: &Path) -> Result<()> {
 }
 
 /// Runs the long form of one of the campaigns.
-/// Fails like [`accept`], and for an unknown name.
 pub(crate) fn campaign(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) =
         arguments.split_first().ok_or_else(|| format!("which campaign: {}?", CAMPAIGNS.join(", ")))?;

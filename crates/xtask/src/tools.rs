@@ -53,7 +53,6 @@ pub(crate) fn tools_dir(root: &Path) -> PathBuf {
 }
 
 /// Installs the system programs and client libraries that scenarios need. Missing system programs take root.
-/// Fails when a package cannot be installed; says which.
 pub(crate) fn install_clients(root: &Path) -> Result<()> {
     let installed =
         [install_system_programs(root), install_python_packages(root), install_node_packages(root)];

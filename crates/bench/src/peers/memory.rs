@@ -109,7 +109,6 @@ fn shown(targets: &[&Target], row: &[f64]) -> String {
 }
 
 /// Resident memory per connection that has been used once and does nothing.
-/// Fails like [`per_key`], and when there are not enough file descriptors.
 pub(super) fn idle_connections(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     if !settings.wants(IDLE) {
         return Ok(());

@@ -60,7 +60,6 @@ struct Sample {
 }
 
 /// All rounds of all tests.
-/// Fails when a server does not start or misbehaves, or when there is no `redis-benchmark`.
 pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     if !settings.wants(REDIS_BENCHMARK) {
         return Ok(());
