@@ -270,7 +270,7 @@ mod tests {
     fn put(store: &mut Partition, members: &[&[u8]]) -> Place {
         let hash = store.hash(b"key");
         let scored: Vec<&[u8]> = members.iter().flat_map(|member| [&[0; 8][..], member]).collect();
-        let elements = Elements::argv(&scored);
+        let elements = Elements::words(&scored);
         store.apply(&Effect::PutElements { db: 0, key: b"key", kind: Kind::SortedSet, elements }, hash, NOW);
         (0, hash)
     }
@@ -327,7 +327,7 @@ mod tests {
             slots(&mut woken)
         };
         let id = |ms| StreamId { ms, ..StreamId::MIN };
-        let append = |ms| StreamChange::Append { id: id(ms), fields: Elements::argv(&[b"f", b"v"]) };
+        let append = |ms| StreamChange::Append { id: id(ms), fields: Elements::words(&[b"f", b"v"]) };
         let read = |group, ms| StreamChange::PutGroup { group, last: id(ms), read: None };
         for (group, numbers) in [(b"a", 1..6), (b"b", 11..16)] {
             change(&mut store, &mut blocked, read(group, 0));
