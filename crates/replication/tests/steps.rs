@@ -470,6 +470,25 @@ fn an_answer_to_no_question_makes_the_primary_begin_anew() {
 }
 
 #[test]
+fn a_sync_for_which_there_is_no_room_begins_later_and_from_then() {
+    let mut primary = Primary::new(PRIMARY_EPOCH, Log::default());
+    primary.set_peers(PRIMARY_EPOCH, &[], &[PEER], NOW);
+    send_to_peers(&mut primary, false);
+    primary.step(PEER, position(1, Seq::default(), false), NOW);
+    primary.send_to_peers(&mut OneChunk, false, &mut |_, message| {
+        assert!(matches!(message, Message::SyncBegin { .. }), "{message:?}");
+        false
+    });
+    assert_eq!(primary.take_syncs().whole, 0);
+    append(&mut primary, 2);
+    let sent = send_to_peers(&mut primary, false);
+    let [(_, Message::SyncBegin { at, .. }), (_, Message::Chunk { .. })] = &sent[..] else {
+        panic!("{sent:?}")
+    };
+    assert_eq!((at.counter, primary.take_syncs().whole), (2, 1));
+}
+
+#[test]
 fn records_for_which_there_is_no_room_come_again() {
     let mut primary = streaming(&[NodeId(2)], &[]);
     append(&mut primary, 2);

@@ -66,6 +66,10 @@ fn not_evicting(context: &Context, report: &mut Report) -> Result<()> {
     cluster.nodes[2].start()?;
     cluster.wait_settled(NODES, FORM_TIMEOUT)?;
     report.exactly("noeviction: keys once the node is back", client.count(&["DBSIZE"])?, keys);
+    let peak =
+        client.figure("memory", "used_memory_peak")? - client.figure("memory", "used_memory_startup")?;
+    let percent = peak as f64 * 100.0 / LIMIT_BYTES as f64;
+    report.at_most("noeviction: its peak, with the syncs to that node", percent, OVERFULL_PERCENT_MAX, "%");
     Ok(())
 }
 

@@ -14,7 +14,7 @@ const OWED_BYTES_MAX: usize = PURSUIT_FACTOR * RECORDS_BYTES_MAX;
 impl Primary {
     /// Sends what can be sent. `attach` allows retrying lost or refused peers; new ones are attached at once.
     /// An Attach is sent once: either it is answered, or the link is lost and [`Primary::detach`] is called.
-    /// If `send` returns false for records, the next call offers them again, as long as they are kept.
+    /// If `send` returns false for records or a SyncBegin, the next call offers them again.
     pub fn send_to_peers(
         &mut self,
         source: &mut dyn ChunkSource,
@@ -53,21 +53,16 @@ impl Primary {
                     }
                 }
                 Stage::Syncing { begun: false, .. } => {
-                    peer.stage = Stage::Syncing {
-                        begun: true,
-                        cursor: Cursor::default(),
-                        in_flight: 0,
-                        sent_all: false,
-                    };
                     peer.sent = last.counter;
                     // Any data in the same key order can be compared: only equal spans are kept.
-                    let keep = peer.order != 0 && peer.order == source.order();
+                    let (stream, keep) = (peer.stream, peer.order != 0 && peer.order == source.order());
+                    if !send(peer.node, Message::SyncBegin { primary_epoch, stream, at: last, keep }) {
+                        continue;
+                    }
+                    let cursor = Cursor::default();
+                    peer.stage = Stage::Syncing { begun: true, cursor, in_flight: 0, sent_all: false };
                     peer.difference = keep.then(Box::default);
                     *(if keep { &mut syncs.by_difference } else { &mut syncs.whole }) += 1;
-                    send(
-                        peer.node,
-                        Message::SyncBegin { primary_epoch, stream: peer.stream, at: last, keep },
-                    );
                     send_copy(peer, primary_epoch, source, syncs, send);
                 }
             }

@@ -15,7 +15,7 @@ use crate::worker::{
     BUFFER_KEEP_BYTES, CHOKE_BYTES, DeferredRoutes, Env, Flush, FrameRun, Notifications, PeerLinks, Queues,
     TURN_TIME, Worker,
 };
-use replication::Message;
+use replication::{Message, Stage};
 use smallvec::SmallVec;
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -433,14 +433,30 @@ impl PeerLinks {
         queues.to_replicate = dirty;
     }
 
+    /// Frees the places of syncs that were abandoned before their last chunk.
+    fn forget_abandoned_syncs(&mut self, env: &Env) {
+        for (node, key) in &self.outbound {
+            let Some(link) = self.links.get_mut(*key) else { continue };
+            link.outbox.syncs.retain(|partition| {
+                env.cells.get(*partition).and_then(|cell| cell.state.try_lock()).is_none_or(|mut state| {
+                    let peers = state.primary().map_or(&[][..], |primary| primary.peers());
+                    peers.iter().any(|peer| {
+                        peer.node == *node && matches!(peer.stage, Stage::Syncing { begun: true, .. })
+                    })
+                })
+            });
+        }
+    }
+
     pub(crate) fn attach_peers(&mut self, env: &Env, queues: &mut Queues, notify: &mut Notifications) {
+        self.forget_abandoned_syncs(env);
         let (me, workers) = (env.index, env.shared.config.workers);
         let cells = Arc::clone(&env.cells);
         for cell in cells.iter().skip(me).step_by(workers) {
             let wants = |peer: &replication::Peer, last, committed| match peer.stage {
                 // Its link was full, or it keeps records until it gets a commit notice.
-                replication::Stage::Streaming => peer.sent < last || peer.awaits_commit(committed),
-                stage => stage != replication::Stage::Diverged,
+                Stage::Streaming => peer.sent < last || peer.awaits_commit(committed),
+                stage => stage != Stage::Diverged,
             };
             let is_lagging = cell.state.try_lock().is_some_and(|mut state| {
                 state.primary().is_some_and(|primary| {
@@ -488,7 +504,7 @@ impl PeerLinks {
             let link = peers.get(&node).and_then(|key| Some((*key, links.get_mut(*key)?)));
             match link {
                 Some((key, link)) => {
-                    if !link.takes(partition, &message, piece_bytes) {
+                    if !link.takes(env, partition, &message) {
                         return false;
                     }
                     has_sent_parts |= matches!(message, Message::RecordPart { .. });

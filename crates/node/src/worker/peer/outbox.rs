@@ -4,7 +4,8 @@
 //!   their pieces, except later requests of the same client. One long frame is sent at a time, and the next
 //!   begins right after it, so the receiver knows whether older requests are still to come. A long request
 //!   continues once the receiver has reserved memory for it (see `inbox`).
-//! - Records stay in the logs of their partitions.
+//! - Records stay in the logs of their partitions. Only as many partitions are synced at once as the memory
+//!   budget has room for.
 //! - A client whose replies fill the link is throttled: its further requests are refused, and its node
 //!   resends them once the client has read its replies.
 
@@ -13,6 +14,7 @@ use crate::base::{Slab, SlabId};
 use crate::shared::LARGE_BYTES;
 use crate::wire::{FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Status, WITHDRAWN, frame};
 use crate::worker::{Env, Flush, Forward, PeerLinks, Queues};
+use replication::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, Message};
 use std::collections::{HashMap, HashSet, VecDeque};
 use stdx::{Mono, PartitionId, planted};
 
@@ -25,8 +27,11 @@ const CONGESTED_BYTES: usize = 2 * 1024 * 1024;
 /// Bytes of replies that one client may add to a congested link, and to any while memory is short.
 const CLIENT_BYTES_MAX: usize = 2 * 1024 * 1024;
 const PRESSED_CLIENT_BYTES_MAX: usize = 64 * 1024;
-/// Divisor of the transit memory budget that limits a link's queued long replies; one reply may exceed it.
+/// Divisor of the transit memory budget that limits a link's queued long replies, and its sync chunks in
+/// flight. One reply may exceed it.
 const LINK_SHARE: u64 = 8;
+/// Syncs that may run at once on a link with any budget.
+const SYNCS_MIN: u64 = 2;
 
 /// What waits for space on a link.
 #[derive(Default)]
@@ -34,6 +39,8 @@ pub(crate) struct Outbox {
     frames: VecDeque<Queued>,
     /// Partitions with records to send.
     pub(crate) starved: VecDeque<PartitionId>,
+    /// Partitions whose sync has begun and has chunks left to send.
+    pub(super) syncs: Vec<PartitionId>,
     /// Bytes that the driver has taken from the output and not sent yet.
     pub(super) leaving: usize,
     /// Bytes of replies by client, since the link was last drained.
@@ -78,6 +85,15 @@ impl Outbox {
         !self.announced.is_empty() && self.announced.remove(&client)
     }
 
+    /// Counts a sync as running, unless the windows of those that run take this link's share of `budget`.
+    fn begin_sync(&mut self, budget: u64, partition: PartitionId) -> bool {
+        let window_bytes = CHUNK_BYTES as u64 * u64::from(CHUNKS_IN_FLIGHT_MAX);
+        self.syncs.retain(|other| *other != partition);
+        let has_room = (self.syncs.len() as u64) < SYNCS_MIN.max(budget / LINK_SHARE / window_bytes);
+        self.syncs.extend(has_room.then_some(partition));
+        has_room
+    }
+
     fn reply_bytes(&self) -> usize {
         let own = |queued: &Queued| if let Body::Reply(reply) = &queued.body { reply.capacity() } else { 0 };
         self.frames.iter().map(own).sum()
@@ -99,17 +115,20 @@ impl Link {
         !self.outbox.is_empty() || self.unsent_bytes() > CONGESTED_BYTES
     }
 
-    /// Whether a replication message fits; if not, its partition is requeued once there is space.
+    /// Whether a replication message fits. If not, records are requeued once there is space, and a sync is
+    /// offered again by `attach_peers`.
     #[inline]
-    pub(crate) fn takes(
-        &mut self,
-        partition: PartitionId,
-        message: &replication::Message<'_>,
-        piece_bytes: usize,
-    ) -> bool {
+    pub(crate) fn takes(&mut self, env: &Env, partition: PartitionId, message: &Message<'_>) -> bool {
         let unsent_max = match message {
-            replication::Message::Records { .. } => CONGESTED_BYTES,
-            replication::Message::RecordPart { .. } => PIECES_UNSENT_MAX * piece_bytes,
+            Message::Records { .. } => CONGESTED_BYTES,
+            Message::RecordPart { .. } => PIECES_UNSENT_MAX * env.limits.piece_bytes,
+            Message::SyncBegin { .. } => {
+                return self.outbox.begin_sync(env.shared.transit_budget(), partition);
+            }
+            Message::Chunk { done: true, .. } => {
+                self.outbox.syncs.retain(|other| *other != partition);
+                return true;
+            }
             _ => return true,
         };
         let has_room = self.unsent_bytes() < unsent_max;
