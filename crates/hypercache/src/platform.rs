@@ -401,6 +401,10 @@ impl Platform for ServerPlatform {
         (self.allocator.collect)();
     }
 
+    fn release_thread_memory(&self) {
+        process::allocator::release_thread_pages();
+    }
+
     fn memory_report(&self) -> Option<String> {
         Some((self.allocator.report)())
     }

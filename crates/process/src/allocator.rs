@@ -131,6 +131,17 @@ pub fn collect() {
     }
 }
 
+/// Releases the calling thread's free pages for the next [`collect`], which cannot reach those of other threads.
+pub fn release_thread_pages() {
+    // mimalloc keeps the last page of a size class, up to 4 MB, for this many collections. A forced one
+    // would take it at once, but would also purge all free pages of the process on this thread.
+    const RETIRE_CYCLES: usize = 4;
+    for _ in 0..RETIRE_CYCLES {
+        // SAFETY: it may be called at any time, and does nothing on a thread that has not allocated.
+        unsafe { ffi::mi_collect(false) };
+    }
+}
+
 /// Sets how long mimalloc keeps free pages before it purges them; `MIMALLOC_PURGE_DELAY` overrides this.
 pub fn delay_purges(delay: Duration) {
     let millis = c_long::try_from(delay.as_millis()).unwrap_or(c_long::MAX);

@@ -81,6 +81,8 @@ pub trait Platform: Send + Sync {
     }
     /// Gives free memory back to the system.
     fn purge_memory(&self);
+    /// Hands the calling thread's free pages to the allocator, where any thread can purge them. It is quick.
+    fn release_thread_memory(&self) {}
     /// The allocator's own statistics, if it has any.
     fn memory_report(&self) -> Option<String> {
         None

@@ -1,7 +1,7 @@
 //! The state of a pass of `activedefrag`, which all workers share.
 
 use crate::base::platform::Fragmentation;
-use stdx::{Mono, PartitionId};
+use stdx::PartitionId;
 use store::DefragCursor;
 
 /// Where a node's defragmentation is.
@@ -11,8 +11,6 @@ pub(crate) struct Defrag {
     pub(crate) next: Option<(PartitionId, DefragCursor)>,
     /// The least fragmentation since the last pass began, in bytes: what passes cannot reclaim.
     pub(crate) stubborn_bytes: u64,
-    /// When the last pass has ended.
-    pub(crate) ended: Mono,
 }
 
 impl Defrag {

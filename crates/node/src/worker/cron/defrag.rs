@@ -8,7 +8,7 @@ use std::time::Duration;
 use stdx::PartitionId;
 use store::DefragCursor;
 
-/// How often fragmentation is checked.
+/// How often fragmentation is checked, and a worker releases its free pages.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 /// Work per step, as [`store::Partition::defragment`] counts it, and the pause after it: about 0.1 ms per ms.
 const STEP_BYTES: usize = 512 * 1024;
@@ -22,19 +22,12 @@ impl Cron {
         let fragmentation = env.shared.platform.fragmentation();
         let Some((id, at)) = defrag.next.take().filter(|_| fragmentation.is_some()) else {
             self.defrag_at = env.now + LOOK_PERIOD;
-            let has_just_ended = defrag.stubborn_bytes > 0 && env.now.since(defrag.ended) <= 2 * LOOK_PERIOD;
             fragmentation.into_iter().for_each(|fragmentation| defrag.look(fragmentation));
             drop(defrag);
-            if has_just_ended {
-                // Release this thread's pages that other threads have emptied.
-                env.shared.platform.purge_memory();
-            }
+            env.shared.platform.release_thread_memory();
             return;
         };
-        let Some(cell) = env.cells.get(id) else {
-            defrag.ended = env.now;
-            return;
-        };
+        let Some(cell) = env.cells.get(id) else { return };
         let (keys, next) =
             cell.state.try_lock().map_or((0, Some(at)), |mut state| state.store.defragment(at, STEP_BYTES));
         defrag.next = Some(next.map_or((PartitionId(id.0 + 1), DefragCursor::default()), |at| (id, at)));
