@@ -43,6 +43,8 @@ pub struct Operand<'a> {
     pub key: &'a [u8],
     /// The command reads at most whether the key exists.
     pub is_overwritten: bool,
+    /// The command reads it through an argument that it does not write to: a hit or a miss.
+    pub is_source: bool,
 }
 
 /// The parsed reply of [`fetch`].
@@ -72,15 +74,17 @@ pub struct Transfer {
 /// The distinct keys that a command names.
 pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a>> {
     let other_db = if let CrossShard::CopiesToDb(db_of) = command.cross_shard { db_of(args) } else { None };
-    let mut all: BTreeMap<(u8, &[u8]), bool> = BTreeMap::new();
+    let mut all: BTreeMap<(u8, &[u8]), Operand<'a>> = BTreeMap::new();
     for (at, flags) in command.keys_with_flags(args) {
         let Some(key) = args.get(at) else { continue };
         // Redis marks the destination of SINTERSTORE in the second way.
         let is_overwritten = flags.has(KeyFlags::OW) || flags == KeyFlags::RW.with(KeyFlags::UPDATE);
-        *all.entry((other_db.filter(|_| is_overwritten).unwrap_or(db), key)).or_insert(true) &=
-            is_overwritten;
+        let db = other_db.filter(|_| is_overwritten).unwrap_or(db);
+        let operand = all.entry((db, key)).or_insert(Operand { db, key, is_overwritten, is_source: false });
+        operand.is_overwritten &= is_overwritten;
+        operand.is_source |= flags.has(KeyFlags::RO);
     }
-    all.into_iter().map(|((db, key), is_overwritten)| Operand { db, key, is_overwritten }).collect()
+    all.into_values().collect()
 }
 
 /// The blocking variant of this command, whose timeout is argument 1. Unlike this command, it can run on a

@@ -331,6 +331,9 @@ impl<'a> Executor<'a> {
                 let mut context = WriteCtx::new(self.db, self.wall, self.cells.len(), accesses);
                 context.touch = self.touch;
                 context.place(placed);
+                if self.counts_lookups {
+                    self.look_up_sources(command, &context, args);
+                }
                 if self.notes_events {
                     self.write_noting((command, *write), &mut context, args, reply);
                 } else {

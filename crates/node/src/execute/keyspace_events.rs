@@ -1,7 +1,8 @@
-//! Running commands while keyspace events are enabled (`notify-keyspace-events`).
+//! The keyspace events of commands (`notify-keyspace-events`), and the misses that they include.
 
 use crate::execute::Executor;
 use commands::events::{Before, Event, events_of};
+use commands::flags::KeyFlags;
 use commands::table::WriteFn;
 use commands::{Args, Command, ReadCtx, WriteCtx};
 use protocol::Reply;
@@ -12,6 +13,21 @@ impl Executor<'_> {
         if self.shared.events().tells_misses() {
             let missed = keys_of(command, args).filter(|key| context.peek(key).is_none());
             self.events.extend(missed.map(|key| Event::missed(self.db, key)));
+        }
+    }
+
+    /// Counts the keys that a `Write` only reads, such as the sources of SUNIONSTORE, as hits or misses.
+    pub(super) fn look_up_sources(&mut self, command: &Command, context: &WriteCtx<'_>, args: Args<'_>) {
+        if !command.keys.specs().iter().any(|spec| spec.flags.has(KeyFlags::RO)) {
+            return;
+        }
+        let sources = command.keys_with_flags(args).filter(|(_, flags)| flags.has(KeyFlags::RO));
+        for key in sources.filter_map(|(at, _)| args.get(at)) {
+            let is_missing = context.peek(key).is_none();
+            *(if is_missing { &mut self.lookups.1 } else { &mut self.lookups.0 }) += 1;
+            if is_missing && self.notes_events && self.shared.events().tells_misses() {
+                self.events.push(Event::missed(self.db, key));
+            }
         }
     }
 

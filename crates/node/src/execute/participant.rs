@@ -138,6 +138,8 @@ impl Executor<'_> {
         };
         let args = Args::new(argv);
         step.is_write = command.flags.has(commands::Flags::WRITE);
+        // A write counts only its sources. Copied keys were counted when they were fetched.
+        self.counts_lookups = (self.counts_lookups || step.is_write) && copies.is_none();
         if command.run.is_everywhere() {
             return self.run_everywhere(step, operation, command, args);
         }

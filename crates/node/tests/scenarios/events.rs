@@ -109,6 +109,30 @@ fn a_destination_on_another_node_is_no_miss() {
 }
 
 #[test]
+fn a_missing_source_of_a_write_is_one_miss() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, listener) = (cluster.connect(0), cluster.connect(1));
+    cluster.check(client, "CONFIG SET notify-keyspace-events Em", "OK");
+    cluster.call(listener, "PSUBSCRIBE *");
+    let apart = (cluster.key_on(1, "from"), cluster.key_on(2, "to"));
+    for (from, to) in [apart, ("{t}from".to_owned(), "{t}to".to_owned())] {
+        for line in [
+            "SUNIONSTORE $b $a",
+            "ZUNIONSTORE $b 1 $a",
+            "ZRANGESTORE $b $a 0 -1",
+            "COPY $a $b",
+            "BITOP NOT $b $a",
+            "SORT $a STORE $b",
+            "SORT $a",
+            "PFMERGE $b $a",
+        ] {
+            cluster.call(client, &line.replace("$a", &from).replace("$b", &to));
+            assert_eq!(heard(&mut cluster, listener), [message("keymiss", &from)], "{line} {from}");
+        }
+    }
+}
+
+#[test]
 fn two_keys_and_transactions_have_their_events() {
     let mut cluster = Cluster::settled(Setup::default());
     let (client, listener) = (cluster.connect(0), cluster.connect(1));

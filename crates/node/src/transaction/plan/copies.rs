@@ -53,11 +53,9 @@ enum Value {
 
 pub(super) fn begin(planner: &mut Planner<'_>, derives_keys: bool) -> Next {
     let mut copies = Box::new(Copies { derives_keys, ..Copies::default() });
-    for cross_shard::Operand { db, key, is_overwritten } in
-        cross_shard::operands(planner.command, planner.args, planner.operation.db)
-    {
-        let bytes_max = if derives_keys && !is_overwritten { u64::MAX } else { SMALL_BYTES_MAX };
-        copies.add(planner, (db, key.to_vec()), is_overwritten, bytes_max);
+    for operand in cross_shard::operands(planner.command, planner.args, planner.operation.db) {
+        let bytes_max = if derives_keys && !operand.is_overwritten { u64::MAX } else { SMALL_BYTES_MAX };
+        copies.add(planner, operand, bytes_max);
     }
     if copies.operands.is_empty() { copies.resume(planner) } else { Next::Wait(Plan::Copies(copies)) }
 }
@@ -90,7 +88,8 @@ impl Copies {
         let is_missing = |it: &Operand| it.participant != host && it.large_bytes().is_some();
         if self.operands.iter().any(is_missing) {
             for operand in self.operands.iter_mut().filter(|operand| is_missing(operand)) {
-                operand.value = fetch(planner, operand.participant, (operand.db, &operand.key), u64::MAX);
+                operand.value =
+                    fetch(planner, operand.participant, (operand.db, &operand.key), u64::MAX, false);
             }
         } else {
             let copies = self.copies();
@@ -100,16 +99,11 @@ impl Copies {
         Next::Wait(Plan::Copies(self))
     }
 
-    fn add(
-        &mut self,
-        planner: &mut Planner<'_>,
-        (db, key): (u8, Vec<u8>),
-        is_overwritten: bool,
-        bytes_max: u64,
-    ) {
-        let participant = planner.participant_of(&key);
-        let value = fetch(planner, participant, (db, &key), bytes_max);
-        self.operands.push(Operand { db, key, participant, is_overwritten, value });
+    fn add(&mut self, planner: &mut Planner<'_>, operand: cross_shard::Operand<'_>, bytes_max: u64) {
+        let cross_shard::Operand { db, key, is_overwritten, is_source } = operand;
+        let participant = planner.participant_of(key);
+        let value = fetch(planner, participant, (db, key), bytes_max, is_source);
+        self.operands.push(Operand { db, key: key.to_vec(), participant, is_overwritten, value });
     }
 
     fn add_derived(&mut self, planner: &mut Planner<'_>) -> Result<(), &'static str> {
@@ -126,7 +120,13 @@ impl Copies {
             derived.remove(&operand.key);
         }
         planner.rounds.takes_locks = true;
-        derived.into_iter().for_each(|key| self.add(planner, (db, key), false, u64::MAX));
+        for key in &derived {
+            self.add(
+                planner,
+                cross_shard::Operand { db, key, is_overwritten: false, is_source: true },
+                u64::MAX,
+            );
+        }
         Ok(())
     }
 
@@ -180,8 +180,14 @@ impl Operand {
     }
 }
 
-fn fetch(planner: &mut Planner<'_>, participant: usize, (db, key): (u8, &[u8]), bytes_max: u64) -> Value {
-    let operation = Operation { action: Action::Fetch, db, ..planner.operation };
+fn fetch(
+    planner: &mut Planner<'_>,
+    participant: usize,
+    (db, key): (u8, &[u8]),
+    bytes_max: u64,
+    is_counted: bool,
+) -> Value {
+    let operation = Operation { action: Action::Fetch, db, is_uncounted: !is_counted, ..planner.operation };
     Value::Asked(planner.rounds.push(participant, operation, &[b"FETCH", key, &bytes_max.to_le_bytes()]))
 }
 
