@@ -284,7 +284,7 @@ impl Config {
     pub fn into_witness(mut self) -> Result<Config, Mistake> {
         if self.join.is_empty() {
             let text = "a witness needs --join HOST:GOSSIP_PORT: it joins a cluster and never creates one";
-            return Err(Mistake { place: Place::Default, text: text.to_owned() });
+            return Err(Mistake { place: Place::Flag("join".to_owned()), text: text.to_owned() });
         }
         if self.directives.get(["node-id"]).iter().all(|(_, name)| name.is_empty()) {
             self.node_id = default_node_id(self.http_port);

@@ -37,7 +37,7 @@ pub enum ClientError {
     #[error("cannot connect to {0}: {1}")]
     Connect(String, #[source] io::Error),
     /// The connection broke or was too slow.
-    #[error("no answer: {0}")]
+    #[error("no answer over HTTP: {0}")]
     Io(#[from] io::Error),
     /// What came is not HTTP/1.1 as this client understands it.
     #[error("the answer is not HTTP/1.1: {0}")]

@@ -127,6 +127,10 @@ fn tell(answer: Result<Response, ClientError>) -> ExitCode {
 /// The answer of a node that has done what it was asked for, or the reason why there is none.
 pub(super) fn accepted(answer: Result<Response, ClientError>) -> Result<Value> {
     let response = answer?;
+    ensure!(
+        response.status != 401,
+        "HTTP 401: set the right password in --requirepass or HYPERCACHE_REQUIREPASS"
+    );
     ensure!(response.is_success(), "{}", response.complaint());
     Ok(response.json())
 }

@@ -94,7 +94,7 @@ pub(super) fn offset_of(link: &mut Link) -> Result<u64> {
 }
 
 fn suggest_scan(error: impl Into<anyhow::Error>) -> anyhow::Error {
-    anyhow!("{:#}; {NO_REPLICATION}", error.into())
+    anyhow!("{}; {NO_REPLICATION}", format!("{:#}", error.into()).trim_end_matches('.'))
 }
 
 /// The next non-empty line. Bare newlines are keep-alives while the snapshot is being generated.
