@@ -7,6 +7,7 @@
 //! Must not know sockets or the node.
 
 pub mod acl_file;
+mod advertise;
 mod document;
 mod limits;
 mod live;
@@ -17,9 +18,10 @@ mod save_points;
 mod source;
 mod table;
 mod value;
+mod warnings;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -215,16 +217,7 @@ pub fn load(
         return Err(mistakes);
     }
     let config = Config::from_settings(settings);
-    if config.is_exposed() && config.cluster_secret.is_empty() {
-        let consequence = match config.allow_insecure_bind {
-            true => format!("anyone who reaches port {} may join", config.gossip_port),
-            false => "no other node can join until it is set".to_owned(),
-        };
-        warnings.push(format!(
-            "bind {} is open to other machines and cluster-secret is empty: {consequence}",
-            config.bind
-        ));
-    }
+    warnings.extend(warnings::all(&config));
     Ok(Loaded { config, warnings })
 }
 
@@ -304,7 +297,7 @@ impl Config {
     }
 
     /// The address advertised to other nodes and clients: advertise-address, else bind, else, if bind is
-    /// unspecified, the address of the interface that leads out, else loopback.
+    /// unspecified, the address of the default route or of the first interface, else loopback.
     pub fn advertised_address(&self) -> IpAddr {
         if let Some(address) = self.advertise_address {
             return address;
@@ -312,7 +305,7 @@ impl Config {
         if !self.bind.is_unspecified() {
             return self.bind;
         }
-        outward_address().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
+        advertise::candidates(self.bind).first().copied().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
     }
 
     fn from_settings(settings: Settings) -> Config {
@@ -439,12 +432,4 @@ fn default_node_id(port: u16) -> String {
     let host = if host.is_empty() { "node".to_string() } else { host };
     let suffix = if port == 0 { std::process::id() } else { u32::from(port) };
     format!("{host}-{suffix}")
-}
-
-/// The address of the interface that the default route takes. Connecting a UDP socket sends nothing; the
-/// target is a documentation address (RFC 5737).
-fn outward_address() -> Option<IpAddr> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-    socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9)).ok()?;
-    socket.local_addr().ok().map(|address| address.ip()).filter(|address| !address.is_unspecified())
 }

@@ -113,6 +113,10 @@ impl Directives {
         maxmemory: "maxmemory",
         /// Seconds that a node near `maxmemory` waits for a member that is down.
         maxmemory_copy_delay: "maxmemory-copy-delay",
+        /// Nodes that create the cluster together; 0 if a node without seeds creates it.
+        bootstrap_expect: "bootstrap-expect",
+        /// Seconds after which a member that is down is removed; 0 is never.
+        forget_member_after: "forget-member-after",
         /// Port for clients without TLS; 0 is none.
         port: "port",
         /// Port for clients over TLS; 0 is none.

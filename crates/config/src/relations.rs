@@ -9,6 +9,8 @@ use super::table::{DIRECTIVES, index_of};
 use super::value::Value;
 
 const APPENDONLY: usize = index_of("appendonly");
+const EXPECT: usize = index_of("bootstrap-expect");
+const JOIN: usize = index_of("join");
 const SAVE: usize = index_of("save");
 const SECRET: usize = index_of("cluster-secret");
 const TLS_CLUSTER: usize = index_of("tls-cluster");
@@ -33,6 +35,12 @@ pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
     if settings.value(TLS_CLUSTER) == &Value::Bool(true) && settings.secret(SECRET).is_empty() {
         let text = "tls-cluster needs cluster-secret, by which nodes prove who they are: without it they would encrypt for anybody";
         report(&[TLS_CLUSTER, SECRET], text.to_owned());
+    }
+    if settings.number(EXPECT) > 1 && !joins(settings) {
+        report(
+            &[EXPECT, JOIN],
+            "bootstrap-expect needs join, through which the nodes find each other".to_owned(),
+        );
     }
     exposure(settings, &mut report);
     mistakes
@@ -143,6 +151,10 @@ fn tls(settings: &Settings, report: Report<'_>) {
     }
 }
 
+fn joins(settings: &Settings) -> bool {
+    matches!(settings.value(JOIN), Value::HostPorts(seeds) if !seeds.is_empty())
+}
+
 /// Whether `address` can be reached from other machines.
 pub(super) fn is_exposed(address: IpAddr) -> bool {
     !address.is_loopback()
@@ -150,7 +162,7 @@ pub(super) fn is_exposed(address: IpAddr) -> bool {
 
 fn exposure(settings: &Settings, report: Report<'_>) {
     const BIND: usize = index_of("bind");
-    const JOIN: usize = index_of("join");
+
     const PASSWORD: usize = index_of("requirepass");
     const ADVERTISE: usize = index_of("advertise-address");
     const USER: usize = index_of("user");
@@ -172,8 +184,7 @@ fn exposure(settings: &Settings, report: Report<'_>) {
     }
     let Value::Address(Some(bind)) = settings.value(BIND) else { return };
     let allowed = settings.value(const { index_of("allow-insecure-bind") }) == &Value::Bool(true);
-    let joins = matches!(settings.value(JOIN), Value::HostPorts(seeds) if !seeds.is_empty());
-    let joins_openly = joins && settings.secret(SECRET).is_empty();
+    let joins_openly = joins(settings) && settings.secret(SECRET).is_empty();
     if allowed {
         return;
     }

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use toml::Spanned;
@@ -149,7 +151,8 @@ impl Settings {
         }
     }
 
-    /// Applies `HYPERCACHE_*` variables, and returns warnings.
+    /// Applies `HYPERCACHE_*` variables, and returns warnings. A secret may come from a file, named by its
+    /// variable with the suffix `_FILE`.
     ///
     /// An unknown variable is an error if it looks like a misspelt directive, and otherwise only a warning:
     /// Kubernetes injects `HYPERCACHE_PORT=tcp://...` and the like for a service named hypercache.
@@ -166,6 +169,17 @@ impl Settings {
             if text.starts_with("tcp://") || text.starts_with("udp://") {
                 warnings
                     .push(format!("{variable}={text} looks like a Kubernetes service link and is ignored"));
+                continue;
+            }
+            let secret = name.strip_suffix("-file").and_then(table::find);
+            if let Some(index) = secret.filter(|index| matches!(DIRECTIVES[*index].kind, Kind::Secret)) {
+                let plain = DIRECTIVES[index].environment();
+                let secret = match variables.contains_key(&plain) {
+                    true => Err(format!("{plain} is set too: only one of them is possible")),
+                    false => read_secret(Path::new(text)).map_err(|error| format!("{text}: {error}")),
+                };
+                let secret = secret.map_err(|text| Mistake { place: place.clone(), text });
+                mistakes.extend(secret.and_then(|secret| self.parse(index, &secret, place)).err());
                 continue;
             }
             match table::find(&name) {
@@ -272,6 +286,18 @@ impl Settings {
             Value::Path(path) if !path.as_os_str().is_empty() => Some(path.clone()),
             _ => None,
         }
+    }
+}
+
+/// The content of a file without its final line ends. An empty one is refused: it would leave the node open.
+fn read_secret(path: &Path) -> io::Result<String> {
+    let mut text = String::new();
+    if File::open(path)?.take(FILE_LEN_MAX + 1).read_to_string(&mut text)? as u64 > FILE_LEN_MAX {
+        return Err(io::Error::other(format!("the file is larger than {FILE_LEN_MAX} bytes")));
+    }
+    match text.trim_end_matches(['\r', '\n']) {
+        "" => Err(io::Error::other("the file is empty")),
+        secret => Ok(secret.to_owned()),
     }
 }
 

@@ -236,7 +236,7 @@ pub const DIRECTIVES: &[Directive] = &[
          who show one.").redis(),
     Directive::new(Network, "advertise-address", Kind::AddressOrNone, "",
         "Address that other nodes and redirected clients are told to use. Empty means the address of bind or, when \
-         that is 0.0.0.0 or ::, the address of the interface that leads out."),
+         that is 0.0.0.0 or ::, the address of the interface with the default route, or of the only interface."),
     Directive::new(Network, "requirepass", Kind::Secret, "",
         "Password of the default user, for Redis clients (AUTH) and for HTTP (Authorization: Bearer). Empty means none.").live().redis(),
     Directive::new(Network, "user", Kind::Secret, "",
@@ -262,8 +262,13 @@ pub const DIRECTIVES: &[Directive] = &[
 
     Directive::new(Cluster, "join", Kind::HostPorts, "",
         "HOST:GOSSIP_PORT of any member of the cluster to join; repeatable, and a DNS name may have several addresses. \
-         Empty means that this node starts a cluster, or returns to the one it was in: so name others on the first node as \
-         well once there are any, or it starts a second cluster should it ever lose its disk."),
+         Empty means that this node creates a cluster, or returns to the one it was in."),
+    Directive::new(Cluster, "bootstrap-expect", Kind::Number { min: 0, max: 1_000 }, "0",
+        "How many data nodes start together. Once so many have found each other through `join` and none belongs to a cluster, they \
+         create one; otherwise they join it. So all nodes can have the same flags. 0 means that only a node without `join` creates one."),
+    Directive::new(Cluster, "forget-member-after", Kind::Number { min: 0, max: I32_MAX }, "3600",
+        "A member that has been down for so long is removed, unless it is drained, votes or has the last copy of a partition. It may \
+         join again. 0 means never.").unit("seconds"),
     Directive::new(Cluster, "cluster-secret", Kind::Secret, "",
         "Secret that nodes of one cluster share: it encrypts gossip and authenticates links. CONFIG GET never shows it."),
     Directive::new(Cluster, "tls-cluster", Kind::Bool, "no",

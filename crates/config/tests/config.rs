@@ -127,6 +127,36 @@ fn environment_is_strict_about_near_misses_only() {
 }
 
 #[test]
+fn every_secret_can_come_from_a_file() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = |name: &str, text: &str| {
+        std::fs::write(dir.path().join(name), text).expect("writable");
+        dir.path().join(name).display().to_string()
+    };
+    let (password, users, empty) =
+        (file("password", "two words\r\n"), file("users", "a on >x\nb on >y\n"), file("empty", "\n"));
+    let load = |pairs: &[(&str, &str)]| config::load(&[], &environment(pairs));
+    let files = [
+        ("HYPERCACHE_REQUIREPASS_FILE", &*password),
+        ("HYPERCACHE_CLUSTER_SECRET_FILE", &password),
+        ("HYPERCACHE_USER_FILE", &users),
+    ];
+    let loaded = load(&files).expect("valid").config;
+    assert_eq!(loaded.directives.requirepass().expose(), "two words");
+    assert_eq!(loaded.cluster_secret.expose(), "two words");
+    assert_eq!(loaded.directives.users(), ["a on >x", "b on >y"]);
+    for (pairs, cause) in [
+        (&[("HYPERCACHE_REQUIREPASS_FILE", &*empty)][..], "the file is empty"),
+        (&[("HYPERCACHE_REQUIREPASS_FILE", "/no/such/file")], "/no/such/file: No such file"),
+        (&[("HYPERCACHE_REQUIREPASS_FILE", "/dev/zero")], "is larger than"),
+        (&[files[0], ("HYPERCACHE_REQUIREPASS", "x")], "HYPERCACHE_REQUIREPASS is set too"),
+    ] {
+        let mistakes = texts(&load(pairs).expect_err("wrong"));
+        assert!(mistakes.len() == 1 && mistakes[0].contains(cause), "{mistakes:?}");
+    }
+}
+
+#[test]
 fn an_exposed_seed_without_cluster_secret_is_warned_about() {
     let loaded = config::load(&flags(&[("bind", "0.0.0.0"), ("requirepass", "pw")]), &BTreeMap::new());
     let warnings = loaded.expect("a password is enough to start alone").warnings;

@@ -100,7 +100,6 @@ pub fn command() -> Command {
         .after_help(EXAMPLES)
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .disable_help_subcommand(true)
         .subcommand(server_command())
         .subcommand(witness::command())
         .subcommand(demo_command())

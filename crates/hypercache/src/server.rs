@@ -65,6 +65,11 @@ struct Bound {
 /// Runs a node in the foreground; returns the exit code of the process.
 pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     logging::start(config.directives.loglevel());
+    if let Some(warning) =
+        process::memory_limit::of_container().and_then(|bytes| config.memory_warning(bytes))
+    {
+        tracing::warn!("{warning}");
+    }
     let clock = Clock::system();
     let mut disk =
         control::disk::open(&config.dir, &config.node_id, &clock, || durability::make_room(&config))?;

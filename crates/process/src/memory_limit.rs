@@ -4,9 +4,14 @@ use std::path::Path;
 
 /// The smaller of the cgroup limits and the machine's memory.
 pub fn bytes() -> u64 {
+    of_container().unwrap_or_else(of_machine)
+}
+
+/// The limit of this process's container or service, if that is below the machine's memory.
+pub fn of_container() -> Option<u64> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limit = |file: &Path| std::fs::read_to_string(file).ok()?.trim().parse().ok();
-    of_groups(&groups, limit).into_iter().chain([of_machine()]).min().unwrap_or(0)
+    of_groups(&groups, limit).filter(|limit| *limit < of_machine())
 }
 
 /// The lowest limit of the cgroups in `groups` (the text of `/proc/self/cgroup`) and their ancestors; `limit`

@@ -1,0 +1,73 @@
+//! Settings that are valid, but probably not what the operator wants.
+
+use crate::{Config, advertise};
+
+/// A shorter cluster secret can be guessed offline from one captured datagram.
+const SECRET_BYTES_MIN: usize = 16;
+
+/// The warnings for `config`.
+pub(super) fn all(config: &Config) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if config.is_exposed() && config.cluster_secret.is_empty() {
+        let consequence = match config.allow_insecure_bind {
+            true => format!("anyone who reaches port {} may join", config.gossip_port),
+            false => "no other node can join until it is set".to_owned(),
+        };
+        warnings.push(format!(
+            "bind {} is open to other machines and cluster-secret is empty: {consequence}",
+            config.bind
+        ));
+    }
+    if config.is_exposed() && (1..SECRET_BYTES_MIN).contains(&config.cluster_secret.expose().len()) {
+        warnings.push(format!(
+            "cluster-secret has fewer than {SECRET_BYTES_MIN} bytes and may be guessed: use one from `openssl rand -hex 32`"
+        ));
+    }
+    if config.advertise_address.is_none() && config.bind.is_unspecified() {
+        let (count, address) = (advertise::candidates(config.bind).len(), config.advertised_address());
+        if count > 1 || (count == 0 && !config.join.is_empty()) {
+            warnings.push(format!(
+                "this machine has no default route and {count} addresses beside loopback: other nodes are told {address}. \
+                 If they cannot reach that, set advertise-address"
+            ));
+        }
+    }
+    warnings
+}
+
+impl Config {
+    /// A warning if nothing keeps this node below the memory limit of its container.
+    pub fn memory_warning(&self, container_bytes: u64) -> Option<String> {
+        let is_bounded = self.is_witness() || (1..container_bytes).contains(&self.directives.maxmemory());
+        (!is_bounded).then(|| format!(
+            "this process is killed above {} MB, and maxmemory does not keep it below that: set maxmemory 75%",
+            container_bytes >> 20
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_needs_a_lower_maxmemory() {
+        let with =
+            |maxmemory| Config::with(&[("maxmemory", maxmemory)]).expect("valid").memory_warning(1 << 30);
+        for maxmemory in ["0", "2gb"] {
+            assert!(with(maxmemory).is_some_and(|warning| warning.contains("killed above 1024 MB")));
+        }
+        assert_eq!(with("700mb"), None);
+    }
+
+    #[test]
+    fn a_short_secret_matters_beyond_loopback() {
+        let with = |bind, secret| {
+            let flags = [("bind", bind), ("requirepass", "x"), ("cluster-secret", secret)];
+            all(&Config::with(&flags).expect("valid")).join("\n")
+        };
+        assert!(with("10.0.0.1", "hush").contains("may be guessed"));
+        assert_eq!(with("10.0.0.1", "0123456789abcdef"), "");
+        assert_eq!(with("127.0.0.1", "hush"), "");
+    }
+}
