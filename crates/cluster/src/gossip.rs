@@ -163,6 +163,19 @@ impl Gossip {
         own || self.seeds.add(seed)
     }
 
+    /// Stops contacting a seed, to make room for others.
+    pub fn remove_seed(&mut self, seed: SocketAddr) {
+        self.seeds.remove(seed);
+    }
+
+    /// Contacts whichever node listens at `address`, once.
+    pub fn announce(&mut self, address: SocketAddr, now: Mono, wall: Wall, out: &mut Outputs) {
+        if self.farewells.is_none() {
+            self.note_fault(|engine, effects| engine.announce(Identity::unknown(address), effects));
+            self.carry_out(now, wall, out);
+        }
+    }
+
     /// Takes in a datagram. A refused one changes nothing but the counters. After [`Gossip::leave`],
     /// datagrams are ignored.
     /// The error is why the datagram was refused; worth a log line at a low level, never a reason to stop.

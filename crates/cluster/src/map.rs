@@ -277,6 +277,11 @@ impl ClusterMap {
         self.members.len() == 1 && self.members.contains_key(&node)
     }
 
+    /// Whether `member` is down and a live one has its name: it has lost its directory and was started anew.
+    pub fn is_replaced(&self, member: &Member) -> bool {
+        !member.is_alive() && self.members.values().any(|other| other.is_alive() && other.name == member.name)
+    }
+
     /// Owners of `partition`.
     pub fn assignment(&self, partition: PartitionId) -> Option<&Assignment> {
         self.assignments.get(usize::from(partition.0))

@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::AbortHandle;
 
+use super::bootstrap::BootstrapVote;
 use super::events::EventBus;
 use super::gossip;
 use super::leader::LeaderTerm;
@@ -35,8 +36,12 @@ pub(super) struct Settings {
     pub(super) failover_margin: Duration,
     /// Whether what this node holds is kept on its disk.
     pub(super) keeps_log: bool,
-    /// Whether seeds were named: such a node never creates a cluster.
+    /// Whether seeds were named: such a node never creates a cluster on its own.
     pub(super) joins: bool,
+    /// Nodes that create a cluster together; 0 if this one only joins.
+    pub(super) bootstrap_expect: usize,
+    /// How long a member may be down before it is removed.
+    pub(super) forget_after: Duration,
     /// Id of the cluster that this node would create.
     pub(super) new_cluster_id: u64,
     /// Partitions are never locked for long, so waiting for them needs no blocking thread.
@@ -53,6 +58,11 @@ impl From<&Config> for Settings {
             failover_margin: config.failover_margin,
             keeps_log: config.appendonly,
             joins: !config.join.is_empty(),
+            bootstrap_expect: config.directives.bootstrap_expect() as usize,
+            forget_after: match config.directives.forget_member_after() {
+                0 => Duration::MAX,
+                seconds => Duration::from_secs(seconds),
+            },
             new_cluster_id: entropy_u64().max(1),
             never_waits: false,
         }
@@ -91,6 +101,9 @@ pub(super) struct Core {
     pub(super) board: Board,
     /// This process has once had its copy of every partition that it is to have.
     pub(super) was_complete: AtomicBool,
+    /// When this process first saw itself as a member.
+    pub(super) member_since: std::sync::OnceLock<Mono>,
+    pub(super) bootstrap_vote: BootstrapVote,
     /// This node's state as leader, while it leads.
     pub(super) leader_term: Mutex<Option<LeaderTerm>>,
     /// Wakes the lease task: a map change requires a new registration, or a leader was found.
@@ -101,7 +114,7 @@ pub(super) struct Core {
     pub(super) leaving: AtomicBool,
     /// The lease is given up and never extended again. A lock, so that no grant in flight can revive it.
     pub(super) retired: Mutex<bool>,
-    /// Why this node is fenced, if its own disk is the cause.
+    /// Why this node is fenced, until it is restarted.
     pub(super) failure: std::sync::OnceLock<String>,
     /// Notified once a graceful leave is done.
     pub(super) exit: Arc<Notify>,
@@ -127,6 +140,8 @@ impl Core {
             events,
             board: Board::default(),
             was_complete: false.into(),
+            member_since: std::sync::OnceLock::new(),
+            bootstrap_vote: BootstrapVote::default(),
             leader_term: Mutex::new(None),
             renew_now: Notify::new(),
             in_force: watch::Sender::default(),
@@ -176,6 +191,14 @@ impl Core {
         let mut retired = self.retired.lock();
         *retired = true;
         self.plane.revoke_lease();
+    }
+
+    /// Stops serving until the process is restarted, for a `reason` that is shown to users.
+    pub(super) fn fence(&self, reason: &str) {
+        self.retire();
+        if self.failure.set(reason.to_owned()).is_ok() {
+            self.events.error(format!("this node stopped serving: {reason}"));
+        }
     }
 
     pub(super) fn is_retired(&self) -> bool {

@@ -6,7 +6,7 @@
 mod seeds;
 
 use cluster::gossip::{
-    Config, DATAGRAM_BYTES_MAX, Gossip, Identity, MemberState, Outputs, ReceiveError, Stats,
+    Config, DATAGRAM_BYTES_MAX, Event, Gossip, Identity, MemberState, Outputs, ReceiveError, Stats,
 };
 use parking_lot::RwLock;
 use process::logging::RateLimit;
@@ -23,6 +23,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::disk::Disk;
 use super::events::EventBus;
+use super::split_brain::Claim;
 use config::HostPort;
 use seeds::SeedResolver;
 
@@ -45,6 +46,10 @@ pub(super) struct View(Arc<RwLock<Seen>>);
 struct Seen {
     members: BTreeMap<NodeId, (Identity, MemberState)>,
     stats: Stats,
+    /// The last cluster that has claimed this node.
+    claimed_by: Option<u64>,
+    /// Whether this node holds a lease, as the control plane has reported.
+    has_lease: bool,
 }
 
 impl View {
@@ -52,7 +57,7 @@ impl View {
     #[cfg(feature = "test-support")]
     pub(super) fn fixed(members: Vec<Identity>) -> View {
         let members = members.into_iter().map(|member| (member.node, (member, MemberState::Alive)));
-        View(Arc::new(RwLock::new(Seen { members: members.collect(), stats: Stats::default() })))
+        View(Arc::new(RwLock::new(Seen { members: members.collect(), ..Seen::default() })))
     }
 
     /// Gossip's state of `node`, if it is known.
@@ -81,6 +86,16 @@ impl View {
         there.map(|(identity, _)| identity.clone()).collect()
     }
 
+    /// The cluster that takes this node for one of its members, if one has said so.
+    pub(super) fn claimed_by(&self) -> Option<u64> {
+        self.0.read().claimed_by
+    }
+
+    /// Without a lease the seeds are resolved again: the nodes that answer may not be those of the cluster.
+    pub(super) fn set_has_lease(&self, has_lease: bool) {
+        self.0.write().has_lease = has_lease;
+    }
+
     pub(super) fn stats(&self) -> Stats {
         self.0.read().stats
     }
@@ -94,6 +109,8 @@ fn is_there(state: MemberState) -> bool {
 pub(super) enum Command {
     /// Announce a graceful leave; answered once it has spread.
     Leave(oneshot::Sender<()>),
+    /// Contact these addresses, and spread these claims.
+    Search { addresses: Vec<SocketAddr>, claims: Vec<Claim> },
 }
 
 /// What the task is made from.
@@ -243,9 +260,23 @@ impl Runner {
     }
 
     fn obey(&mut self, command: Command) {
-        let Command::Leave(done) = command;
-        self.gossip.leave(self.clock.mono(), self.clock.wall(), &mut self.out);
-        self.leaving = Some(done);
+        let (now, wall) = (self.clock.mono(), self.clock.wall());
+        match command {
+            Command::Leave(done) => {
+                self.gossip.leave(now, wall, &mut self.out);
+                self.leaving = Some(done);
+            }
+            Command::Search { addresses, claims } => {
+                addresses
+                    .into_iter()
+                    .for_each(|address| self.gossip.announce(address, now, wall, &mut self.out));
+                for claim in claims {
+                    if let Err(error) = self.gossip.user_event(Claim::EVENT, &claim.encode()) {
+                        tracing::debug!(%error, "a claim is sent in the next round");
+                    }
+                }
+            }
+        }
     }
 
     /// Sends the pending datagrams and reports the pending events.
@@ -260,22 +291,32 @@ impl Runner {
         }
         let events = std::mem::take(&mut self.out.events);
         self.publish();
-        events.iter().for_each(|event| self.events.gossip(event));
+        for event in &events {
+            match event {
+                Event::User { name, payload, .. } if name == Claim::EVENT => {
+                    if let Some(cluster) = Claim::cluster_for(self.gossip.identity().node, payload) {
+                        self.view.0.write().claimed_by = Some(cluster);
+                    }
+                }
+                _ => self.events.gossip(event),
+            }
+        }
     }
 
     fn keep_house(&mut self) {
         self.publish();
         if self.leaving.is_none() {
             let now = self.clock.mono();
-            self.seeds.look(&self.gossip, now, &self.events);
+            let has_lease = self.view.0.read().has_lease;
+            self.seeds.look(&self.gossip, has_lease, now).into_iter().for_each(|text| self.events.warn(text));
         }
     }
 
     fn publish(&self) {
         let members =
             self.gossip.members().map(|(identity, state)| (identity.node, (identity.clone(), state)));
-        let seen = Seen { members: members.collect(), stats: self.gossip.stats() };
-        *self.view.0.write() = seen;
+        let (members, mut seen) = (members.collect(), self.view.0.write());
+        (seen.members, seen.stats) = (members, self.gossip.stats());
     }
 
     /// Writes the addresses of live members. A node that has lost sight of all keeps those it knew.

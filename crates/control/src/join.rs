@@ -1,7 +1,8 @@
 //! Becoming a member: creating a cluster, joining one, or coming back.
 //!
-//! Only a node with no seeds and no earlier state creates a cluster. Any other asks the leader to register
-//! it, retrying as needed; it finds the leader through gossip, or through its earlier Raft group.
+//! A node with no seeds and no earlier state creates a cluster, and so does one that others have voted for
+//! (`bootstrap`). Any other asks the leader to register it, retrying as needed; it finds the leader through
+//! gossip, or through its earlier Raft group.
 
 use cluster::Refusal;
 use cluster::raft::StartError;
@@ -29,9 +30,23 @@ impl Core {
         // A log with this node as the only voter: either its own cluster, or one it had begun to create.
         let is_alone = self.raft.status().voters == [self.me.node];
         let is_due = !self.settings.joins && !knows_others && !is_initialized;
-        if !is_due && !is_alone {
-            return Ok(());
+        if is_due || is_alone {
+            return self.create_cluster().await;
         }
+        if self.settings.bootstrap_expect > 0 && !self.me.is_witness() {
+            let core = Arc::clone(self);
+            self.tasks.spawn(async move {
+                if core.await_bootstrap().await
+                    && let Err(error) = core.create_cluster().await
+                {
+                    core.events.error(format!("the cluster could not be created: {error}"));
+                }
+            });
+        }
+        Ok(())
+    }
+
+    async fn create_cluster(&self) -> Result<(), StartError> {
         let Settings { new_cluster_id: cluster_id, partitions, replication_factor: copies, .. } =
             self.settings;
         match self.raft.bootstrap(cluster_id, partitions, copies, self.me.clone()).await {
@@ -75,9 +90,9 @@ impl Core {
             };
             if attempt >= warn_at {
                 warn_at = attempt.saturating_mul(2);
-                let hint = match self.raft.map().is_bootstrapped() {
+                let hint = match self.raft.map().is_bootstrapped() || self.settings.bootstrap_expect > 0 {
                     true => "",
-                    false => " (if the cluster is new: one of its nodes has to be started without join)",
+                    false => " (if the cluster is new: set bootstrap-expect, or start one node without join)",
                 };
                 self.events.warn(format!("this node is not registered in a cluster yet: {obstacle}{hint}"));
             }

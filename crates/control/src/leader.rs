@@ -55,11 +55,13 @@ fn step(core: &Arc<Core>) {
     if !map.is_bootstrapped() || (is_cut_off && !planted("decide-without-quorum")) {
         return;
     }
-    let somebody_leaves = map.members.values().any(|member| member.state == MemberState::Leaving);
-    let voters = if somebody_leaves { core.raft.status().voters } else { Vec::new() };
+    let are_all_up = map.members.values().all(|member| member.state == MemberState::Up);
+    let voters = if are_all_up { Vec::new() } else { core.raft.status().voters };
     let is_serving = !core.is_retired() && !core.is_stuck();
     let actions = with_leader_term(core, leadership, |leader_term| {
         (leader_term.is_serving, leader_term.voters) = (is_serving, voters);
+        (leader_term.forget_after, leader_term.keeps_log) =
+            (core.settings.forget_after, core.settings.keeps_log);
         leader_term.step(&map, core.me.node, core.clock.mono())
     });
     for action in actions {
@@ -121,7 +123,7 @@ async fn perform(core: &Arc<Core>, term: u64, action: Action) {
         Action::Forget(node) => {
             match core.raft.propose(MapCommand::Forget { node }).await {
                 Ok(applied) if applied.refused.is_none() => {}
-                outcome => tracing::debug!(?outcome, "a drained member could not be forgotten"),
+                outcome => tracing::debug!(?outcome, "a member could not be forgotten"),
             }
             report(core, term, LeaderTerm::forget_resolved);
         }

@@ -48,6 +48,7 @@ async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
         let own = map.member(core.me.node);
         is_admitted = is_admitted || own.is_some_and(|own| own.incarnation == core.me.incarnation);
         if is_admitted {
+            core.member_since.get_or_init(|| core.clock.mono());
             let own_copy = Arc::clone(&map);
             core.off_thread(move |plane| plane.apply_map(own_copy)).await;
             {
@@ -163,6 +164,7 @@ async fn watch(core: &Arc<Core>) {
             core.events.info(format!("{} leads the cluster (term {})", at.name, core.raft.term()));
         }
         let is_held = core.plane.may_serve(now);
+        core.gossip.set_has_lease(is_held);
         match (was_held, is_held) {
             (Some(true), false) => {
                 lost_at = now;

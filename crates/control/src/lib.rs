@@ -17,6 +17,7 @@
 //!
 //! Must not know values or HTTP routes.
 
+mod bootstrap;
 mod cloned_dir;
 mod coordinate;
 mod core;
@@ -39,6 +40,7 @@ mod relay;
 mod rpc;
 #[cfg(feature = "test-support")]
 pub mod simulated;
+mod split_brain;
 mod stats;
 mod status;
 #[cfg(test)]
@@ -349,10 +351,7 @@ impl Control {
     /// Stops this node from serving until it is restarted, for a `reason` that is shown to users. The others
     /// take over when its lease has expired.
     pub fn fence(&self, reason: &str) {
-        self.core.retire();
-        if self.core.failure.set(reason.to_owned()).is_ok() {
-            self.core.events.error(format!("this node stopped serving: {reason}"));
-        }
+        self.core.fence(reason);
     }
 
     /// The reason given to [`Control::fence`], once it was called.
@@ -436,6 +435,7 @@ fn spawn_tasks(core: &Arc<Core>, knows_others: bool, link_requests: UnboundedRec
     core.tasks.spawn(last_copy::run(Arc::clone(core)));
     core.tasks.spawn(stats::run(Arc::clone(core)));
     core.tasks.spawn(unknown_nodes::watch(Arc::clone(core)));
+    core.tasks.spawn(split_brain::watch(Arc::clone(core)));
     core.tasks.spawn(dial_data_links(Arc::clone(core), link_requests));
     let guarded = Arc::clone(core);
     core.tasks.spawn(async move {

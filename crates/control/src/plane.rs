@@ -24,6 +24,10 @@ pub trait Plane: Send + Sync + 'static {
     fn extend_lease(&self, until: Mono);
     /// There is no lease any more.
     fn revoke_lease(&self);
+    /// Serves nothing from now on, even as the only member, which needs no lease.
+    fn fence(&self) {
+        self.revoke_lease();
+    }
     /// Whether the lease is given up for lost.
     fn set_cut_off(&self, is_cut_off: bool);
     /// Whether what this node owns may be served at `now`.
@@ -133,6 +137,11 @@ impl Plane for NodePlane {
     fn revoke_lease(&self) {
         self.shared.lease().revoke();
         self.shared.changed();
+    }
+
+    fn fence(&self) {
+        self.shared.fence();
+        self.shared.set_cut_off(true);
     }
 
     fn set_cut_off(&self, is_cut_off: bool) {

@@ -20,6 +20,8 @@ use super::rpc::{Answer, Asker, Request, Whereabouts};
 
 /// Pause between attempts, and between checks for a new leader.
 const PAUSE: Duration = Duration::from_millis(20);
+/// Redirects that are followed without a pause: during an election, nodes may name each other.
+const REDIRECTS_MAX: u32 = 3;
 /// Longest wait for one node's answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -40,6 +42,7 @@ impl Core {
             Request::Register(member) => self.admit(asker, *member).await,
             Request::Propose(command) => self.propose(command).await,
             Request::Stop => self.let_stop(asker),
+            Request::Bootstrap => self.vote_on_bootstrap(asker.node).await,
             Request::OlderCopies(version) => self.older_copies(version).await,
             Request::FeatureLevel => Answer::FeatureLevel(FeatureLevel::LATEST),
             Request::RequireFeatureLevel(level) => self.require_feature_level(level).await,
@@ -117,13 +120,14 @@ impl Core {
     ) -> Result<Answer, LeaderError> {
         let deadline = self.clock.mono() + patience;
         let mut named: Option<Whereabouts> = None;
-        let mut obstacle = LeaderError::Unknown;
-        for attempt in 0.. {
+        let (mut obstacle, mut redirects) = (LeaderError::Unknown, 0);
+        let mut round = 0;
+        loop {
             let left = deadline.since(self.clock.mono());
             if left.is_zero() {
                 break;
             }
-            let answer = match self.next_to_ask(named.take(), attempt) {
+            let answer = match self.next_to_ask(named.take(), round) {
                 None => None,
                 Some(who) if who.node == self.me.node => {
                     Some(self.serve(self.myself(), request.clone()).await)
@@ -140,8 +144,8 @@ impl Core {
                 }
             };
             match answer {
-                Some(Answer::NotLeader { leader: Some(leader) }) if attempt % 4 != 3 => {
-                    named = Some(leader);
+                Some(Answer::NotLeader { leader: Some(leader) }) if redirects < REDIRECTS_MAX => {
+                    (named, redirects) = (Some(leader), redirects + 1);
                     continue;
                 }
                 Some(Answer::NotLeader { .. }) => obstacle = LeaderError::Unknown,
@@ -150,6 +154,7 @@ impl Core {
                 Some(answer) => return Ok(answer),
                 None => {}
             }
+            (redirects, round) = (0, round + 1);
             sleep(PAUSE).await;
         }
         Err(obstacle)

@@ -64,6 +64,8 @@ pub(super) enum Request {
     RequireFeatureLevel(FeatureLevel),
     /// From the leader: the copies that the node keeps without a role, once it has this map version.
     OlderCopies(MapVersion),
+    /// The asking node wants to create a cluster, and needs the vote of every node that it knows.
+    Bootstrap,
 }
 
 /// The reply to a [`Request`].
@@ -196,6 +198,7 @@ impl Request {
         match self {
             Request::FeatureLevel | Request::RequireFeatureLevel(_) => Version::FEATURE_LEVELS,
             Request::OlderCopies(_) => Version::FLOW_CONTROL,
+            Request::Bootstrap => Version::BOOTSTRAP,
             Request::Raft(_)
             | Request::PassOn { .. }
             | Request::Register(_)

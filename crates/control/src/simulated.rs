@@ -115,7 +115,8 @@ impl Control {
         });
         transport.follow(&core.raft);
         core.tasks.spawn(async move {
-            while let Some(gossip::Command::Leave(spread)) = commands.recv().await {
+            while let Some(command) = commands.recv().await {
+                let gossip::Command::Leave(spread) = command else { continue };
                 // There is no gossip to announce the leave to; the caller may have stopped waiting.
                 let _ = spread.send(());
             }

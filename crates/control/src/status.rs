@@ -2,7 +2,7 @@
 
 use cluster::gossip::MemberState as Seen;
 use cluster::planner::misplaced;
-use cluster::{Assignment, ClusterMap, MemberState};
+use cluster::{Assignment, ClusterMap, Member, MemberState};
 use commands::host::NodeHealth;
 use serde::Serialize;
 use std::net::SocketAddr;
@@ -11,6 +11,9 @@ use stdx::NodeId;
 
 use super::core::Core;
 use super::hex;
+
+/// A dead member is failed over within this many leases.
+const FAILOVER_LEASES: u32 = 3;
 
 /// The answer of `/api/cluster/status`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -37,7 +40,7 @@ pub struct Status {
     pub id: String,
     /// Whether this node holds its lease, and so has a quorum. If not, all of this may be out of date.
     pub quorum: bool,
-    /// Why this node serves no more until it is started again: its disk has failed.
+    /// Why this node serves no more until it is started again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// All members.
@@ -157,17 +160,27 @@ impl Core {
             && (self.was_complete.load(Ordering::Relaxed) || self.is_complete(&map))
     }
 
-    /// Whether this process has all the partitions that it should have. Until then the next node must not be
-    /// stopped: copies that this one had before its restart may be missing. Required only once, so that a
-    /// later failover makes no node unready.
+    /// Whether the cluster has recovered from this node's start, so that the next node may be stopped: this
+    /// one has its partitions, its predecessor's vote has moved, and no replica is missing for any other reason
+    /// than a member that is down. Required only once, so that a later failover makes no node unready.
     fn is_complete(&self, map: &ClusterMap) -> bool {
         let me = self.me.node;
         let desired = map.desired();
         let wanted = map.iter().zip(desired.iter()).filter(|(_, owners)| owners.contains(&me));
-        let is_complete =
-            map.is_sole_member(me) || wanted.into_iter().all(|((_, held), _)| held.in_sync.contains(&me));
+        let is_complete = map.is_sole_member(me)
+            || (wanted.into_iter().all(|((_, held), _)| held.in_sync.contains(&me))
+                && !self.has_predecessor(map)
+                && (under_replicated(map) == 0 || !map.members.values().all(Member::is_alive)));
         self.was_complete.fetch_or(is_complete, Ordering::Relaxed);
         is_complete
+    }
+
+    /// Whether an earlier node of this name is still a member. One that outlives a failover is a duplicate.
+    fn has_predecessor(&self, map: &ClusterMap) -> bool {
+        let failover = self.settings.lease * FAILOVER_LEASES;
+        let is_new = self.member_since.get().is_none_or(|since| self.clock.mono().since(*since) < failover);
+        let is_namesake = |other: &&Member| other.node != self.me.node && other.name == self.me.name;
+        map.members.values().filter(is_namesake).any(|other| is_new || !other.is_alive())
     }
 
     /// Partitions that only this node has, although another could take them.

@@ -21,7 +21,7 @@ pub(super) async fn watch(core: Arc<Core>) {
         let (map, now) = (core.raft.map(), core.clock.mono());
         let mut there = core.gossip.there();
         there.retain(|identity| identity.node != core.me.node && map.member(identity.node).is_none());
-        if !core.is_registered(&map) {
+        if !core.is_registered(&map) || core.is_retired() {
             there.clear();
         }
         since.retain(|node, _| there.iter().any(|identity| identity.node == *node));

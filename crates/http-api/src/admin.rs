@@ -106,7 +106,7 @@ pub(crate) fn ready(server: &Server) -> Response<Body> {
     let reason = if server.admin.is_ready() {
         None
     } else if !server.admin.is_healthy() {
-        Some(NO_LEASE)
+        server.admin.failure().or(Some(NO_LEASE))
     } else {
         Some("this node is not yet a full member, or a partition has no live primary")
     };

@@ -36,6 +36,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(78) },
     Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(4) },
+    Bug { name: "vote-for-two-founders", what: "two nodes each create a cluster", seed: Some(77) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
     Bug { name: "grant-without-quorum", what: "a leader without a quorum grants leases", seed: None },
     Bug {

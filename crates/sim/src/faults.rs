@@ -247,7 +247,7 @@ impl World {
         };
         let map = &self.witness.newest;
         let Some(member) = map.member(id).filter(|member| !member.is_alive()) else { return };
-        if self.now.since(self.forgotten_at) < FORGETS_AGAIN {
+        if self.setup.is_unattended || self.now.since(self.forgotten_at) < FORGETS_AGAIN {
             return;
         }
         self.forgotten_at = self.now;

@@ -248,8 +248,8 @@ impl Machine {
             recovered,
             raft_log: Arc::clone(&self.raft_log) as _,
             wire: Arc::new(QueueWire::new(self.index, incarnation, Arc::clone(outbox))),
-            acquaintances: (0..setup.nodes).map(|index| (id(index, 0), addresses(index).http)).collect(),
-            new_cluster_id: setup.seed | 1,
+            acquaintances: acquaintances(setup, self.index),
+            new_cluster_id: setup.seed | 1 | (self.index as u64) << 56,
             exit: Arc::clone(&exit),
         };
         let starting =
@@ -284,8 +284,11 @@ impl Machine {
             stdx::hash::mix64(setup.seed ^ stdx::hash::mix64(self.starts << 8 | self.index as u64)) % 150;
         let (patience, limit) = ((150 + drawn).to_string(), (151 + drawn).to_string());
         let (partitions, copies) = (setup.partitions.to_string(), setup.copies.to_string());
-        let (name, seed) =
-            (format!("node-{}", self.id), addresses(usize::from(self.index == 0)).gossip.to_string());
+        let name = format!("node-{}", if setup.is_unattended { id(self.index, 0) } else { self.id });
+        let (expected, seed) = (
+            (setup.nodes / 2 + 1).max(3).to_string(),
+            addresses(usize::from(self.index == 0)).gossip.to_string(),
+        );
         let mut flags = vec![
             ("node-id", name.as_str()),
             ("partitions", &partitions),
@@ -295,7 +298,10 @@ impl Machine {
             ("raft-election-min-ms", &patience),
             ("raft-election-max-ms", &limit),
         ];
-        if self.index > 0 || self.disks_lost > 0 {
+        if setup.is_unattended {
+            flags.push(("bootstrap-expect", &expected));
+        }
+        if self.index > 0 || self.disks_lost > 0 || setup.is_unattended {
             flags.push(("join", &seed));
         }
         Config::with(&flags).expect("a good configuration")
@@ -305,6 +311,22 @@ impl Machine {
     pub(crate) fn awake(&mut self) -> Option<&mut Process> {
         self.process.as_mut().filter(|_| self.standstill.is_none())
     }
+}
+
+/// The nodes that gossip shows to machine `index`. In unattended runs those are its nearest neighbours in a
+/// shuffled circle, just enough for a majority, so that several nodes try to create the cluster.
+fn acquaintances(setup: &Setup, index: usize) -> Vec<(NodeId, SocketAddr)> {
+    let mut known: Vec<usize> = (0..setup.nodes).collect();
+    if setup.is_unattended {
+        known.sort_by_key(|other| stdx::hash::mix64(setup.seed ^ stdx::hash::mix64(*other as u64)));
+        let (own, reach) = (
+            known.iter().position(|other| *other == index).expect("it is one"),
+            (setup.nodes / 2).div_ceil(2),
+        );
+        known.rotate_left((own + setup.nodes - reach) % setup.nodes);
+        known.truncate(2 * reach + 1);
+    }
+    known.into_iter().map(|other| (id(other, 0), addresses(other).http)).collect()
 }
 
 fn platform(setup: &Setup) -> SimPlatform {

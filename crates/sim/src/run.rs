@@ -22,6 +22,10 @@ const AFTERMATH: Duration = Duration::from_millis(300);
 /// Nodes that form the cluster; the others join later.
 const FIRST_NODES: usize = 3;
 
+/// In unattended runs: the longest pause between two starts, and the share of requests lost meanwhile.
+const START_PAUSE_MS: u64 = 500;
+const START_LOSS: f64 = 0.2;
+
 /// Runs one simulation.
 pub fn run(setup: Setup) -> Report {
     run_with(setup, None)
@@ -72,16 +76,18 @@ fn simulate(setup: Setup) -> Report {
 }
 
 fn phases(world: &mut World) -> Result<(), String> {
-    for node in 0..FIRST_NODES {
-        world.start(node);
+    let first_nodes = if world.setup.is_unattended { world.setup.nodes } else { FIRST_NODES };
+    if world.setup.is_unattended {
+        start_in_any_order(world);
     }
-    if !world.until(FORMS_WITHIN, |world| is_whole(world, FIRST_NODES)) {
+    world.start_missing(first_nodes);
+    if !world.until(FORMS_WITHIN, |world| is_whole(world, first_nodes)) {
         return Err(format!("the cluster did not form: {}", state(world)));
     }
     world.begin_clients();
     world.begin_multi_key_clients(ANSWERS_WITHIN)?;
     if world.setup.has_slow_nodes {
-        world.kill_beside_a_busy_node(FIRST_NODES);
+        world.kill_beside_a_busy_node(first_nodes);
     }
     world.begin_faults();
     world.until(world.setup.trouble, |_| false);
@@ -109,6 +115,21 @@ fn phases(world: &mut World) -> Result<(), String> {
     }
     world.compare_copies();
     Ok(())
+}
+
+/// Starts all nodes, at once or one by one, while requests are lost.
+fn start_in_any_order(world: &mut World) {
+    let mut nodes: Vec<usize> = (0..world.setup.nodes).collect();
+    world.conditions.loss = START_LOSS;
+    while !nodes.is_empty() {
+        let node = nodes.swap_remove(world.random.below(nodes.len() as u64) as usize);
+        world.start(node);
+        let pause =
+            Duration::from_millis(world.random.below(2 * START_PAUSE_MS).saturating_sub(START_PAUSE_MS));
+        world.until(pause, |_| false);
+    }
+    world.until(Duration::from_millis(START_PAUSE_MS), |_| false);
+    world.calm();
 }
 
 /// Whether the cluster has `nodes` members, all know the newest map, and every replica is placed and in sync.

@@ -47,6 +47,7 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
         workers: 1,
         clients: 0,
         keeps: false,
+        is_unattended: false,
         ..Setup::of_seed(seed, 3)
     };
     let mut world = World::new(setup);

@@ -34,6 +34,9 @@ pub struct Setup {
     pub crashes_in_raft: bool,
     /// Requests, replies and records of more than a few bytes travel in pieces.
     pub sends_pieces: bool,
+    /// All nodes have the same flags, with `bootstrap-expect`, and each knows only two others. One that loses
+    /// its disk returns under its name, and no operator forgets the old member.
+    pub is_unattended: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
     pub one_slot_share: f64,
     /// The chronicle lists every operation of every client too.
@@ -61,6 +64,7 @@ impl Setup {
             has_slow_nodes: more.is_multiple_of(3),
             crashes_in_raft: (more >> 16).is_multiple_of(3),
             sends_pieces: (more >> 32).is_multiple_of(4),
+            is_unattended: (more >> 48).is_multiple_of(5),
             one_slot_share: 0.1,
             traces: false,
         }

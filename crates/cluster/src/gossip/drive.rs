@@ -80,7 +80,10 @@ impl Gossip {
         }
     }
 
-    fn note_fault(&mut self, call: impl FnOnce(&mut Engine, &mut Effects) -> Result<(), foca::Error>) {
+    pub(super) fn note_fault(
+        &mut self,
+        call: impl FnOnce(&mut Engine, &mut Effects) -> Result<(), foca::Error>,
+    ) {
         if let Err(error) = call(&mut self.engine, &mut self.effects) {
             self.stats.engine_faults += 1;
             tracing::warn!(%error, "the membership engine could not send");

@@ -44,6 +44,10 @@ impl Seeds {
         room
     }
 
+    pub(super) fn remove(&mut self, address: SocketAddr) {
+        self.seeds.retain(|seed| seed.address != address);
+    }
+
     pub(super) fn answered(&mut self, from: SocketAddr) {
         for seed in self.seeds.iter_mut().filter(|seed| seed.address == from) {
             seed.answered = true;

@@ -2,9 +2,10 @@
 //!
 //! Voters change far more slowly than partition owners. A voter that is down keeps its vote for half a
 //! minute: it usually returns, and each change is itself a risk. One that leaves is replaced at once. So is
-//! one whose address another member has taken, as soon as another can vote: it has lost its disk and will not
-//! return under its old id. The count stays odd, as an even one needs a larger quorum and survives no more
-//! failures. A witness is preferred to any other candidate, but is never left as the only voter.
+//! one whose name or address another member has taken, as soon as another can vote: it has lost its disk and
+//! will not return under its old id. The count stays odd, as an even one needs a larger quorum and survives
+//! no more failures. Five become three once only three members are up, so that one more may fail. A witness
+//! is preferred to any other candidate, but is never left as the only voter.
 
 use crate::{ClusterMap, Member, MemberState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,9 +41,13 @@ fn voters_wanted(members: usize) -> usize {
 pub(super) fn choose<F: Fn(NodeId) -> Option<Duration>>(situation: &Situation<'_, F>) -> BTreeSet<u64> {
     let Situation { map, leader, voters, caught_up, .. } = situation;
     let state = |id: u64| map.member(NodeId(id)).map(|member| member.state);
-    // Members that are down count: they are expected back until an operator forgets them.
-    let is_expected = |member: &Member| member.state != MemberState::Leaving && !has_successor(map, member);
-    let size = voters_wanted(map.members.values().filter(|member| is_expected(member)).count());
+    let is_expected = |member: &&Member| member.state != MemberState::Leaving && !has_successor(map, member);
+    let expected = || map.members.values().filter(is_expected);
+    // Members that are down count, as they may return; but five voters need four of them to survive a failure.
+    let size = match expected().filter(|member| member.is_alive()).count() {
+        0..=3 => voters_wanted(expected().count()).min(3),
+        _ => voters_wanted(expected().count()),
+    };
     let stays = |id: &&u64| matches!(state(**id), Some(MemberState::Up | MemberState::Down));
     let mut chosen: BTreeSet<u64> = voters.iter().filter(stays).copied().collect();
     let down_for = |id: &u64| (situation.down_for)(NodeId(*id));
@@ -79,10 +84,10 @@ pub(super) fn choose<F: Fn(NodeId) -> Option<Duration>>(situation: &Situation<'_
     if 2 * present > chosen.len() { chosen } else { (*voters).clone() }
 }
 
-/// Whether the member is down and another one listens where it did.
+/// Whether the member is down and another one has its name, or listens where it did.
 fn has_successor(map: &ClusterMap, gone: &Member) -> bool {
     let succeeds = |member: &Member| member.is_alive() && member.gossip == gone.gossip;
-    gone.state == MemberState::Down && map.members.values().any(succeeds)
+    map.is_replaced(gone) || (!gone.is_alive() && map.members.values().any(succeeds))
 }
 
 fn is_witness(map: &ClusterMap, id: u64) -> bool {
@@ -109,7 +114,7 @@ mod tests {
     use std::net::SocketAddr;
 
     /// Members by state: `u` up, `w` a witness that is up, `s` up and silent, `d` down, `D` down for long,
-    /// `g` down and the last one has its address, `l` leaving; numbered from 1.
+    /// `g` and `n` down and the last one has its address or name, `l` leaving; numbered from 1.
     fn check(states: &str, voters: &[u64], caught_up: &[u64], leader: u64, expect: &[u64]) {
         let mut map = ClusterMap::default();
         map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 1 });
@@ -119,7 +124,7 @@ mod tests {
             let member = Member {
                 node: NodeId(id),
                 incarnation: 1,
-                name: String::new(),
+                name: format!("n{}", if state == 'n' { states.len() } else { id as usize }),
                 zone: None,
                 weight: u32::from(state != 'w'),
                 resp: address,
@@ -136,7 +141,7 @@ mod tests {
             };
         }
         let down_for = |node: NodeId| {
-            let state = states.chars().nth(node.0 as usize - 1).filter(|state| "sdDg".contains(*state));
+            let state = states.chars().nth(node.0 as usize - 1).filter(|state| "sdDgn".contains(*state));
             state.map(|state| Duration::from_secs(if state == 'D' { 60 } else { 1 }))
         };
         let chosen = choose(&Situation {
@@ -176,6 +181,19 @@ mod tests {
         check("uguu", &[1, 2, 3], &[1, 3, 4], 1, &[1, 3, 4]);
         check("uguu", &[1, 2, 3], &[1, 3], 1, &[1, 2, 3]);
         check("gugguuu", &[1, 2, 5], &[2, 5, 6, 7], 2, &[2, 5, 6]);
+    }
+
+    #[test]
+    fn a_namesake_takes_the_vote_at_once() {
+        check("unuu", &[1, 2, 3], &[1, 3, 4], 1, &[1, 3, 4]);
+        check("unuu", &[1, 2, 3], &[1, 3], 1, &[1, 2, 3]);
+    }
+
+    #[test]
+    fn five_become_three_when_two_are_down() {
+        check("uuuud", &[1, 2, 3, 4, 5], &[1, 2, 3, 4], 1, &[1, 2, 3, 4, 5]);
+        check("uduud", &[1, 2, 3, 4, 5], &[1, 3, 4], 1, &[1, 3, 4]);
+        check("uDuDD", &[1, 3, 4], &[1, 3], 1, &[1, 3, 4]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The configured seeds: host names that are resolved repeatedly while no node answers there.
+//! The configured seeds: host names that are resolved again while no node answers there, or this node has no lease.
 
 use cluster::gossip::Gossip;
 use std::io;
@@ -8,14 +8,13 @@ use stdx::Mono;
 use tokio::net::lookup_host;
 use tokio::sync::mpsc;
 
-use super::super::events::EventBus;
 use super::seconds;
 use config::HostPort;
 
 /// Initial pause between look-ups of an unanswered name; doubled each time.
 const RESOLVE_MIN: Duration = Duration::from_secs(1);
 /// Longest such pause.
-const RESOLVE_MAX: Duration = Duration::from_secs(30);
+const RESOLVE_MAX: Duration = Duration::from_secs(4);
 /// Silence of a seed before the first warning, and between the first and the second; doubled each time.
 const WARN_MIN: Duration = Duration::from_secs(2);
 /// Longest pause between warnings.
@@ -78,6 +77,9 @@ impl SeedResolver {
         match found {
             Ok(found) => {
                 seed.error = found.is_empty().then(|| "the name has no address".to_owned());
+                for gone in seed.addresses.iter().filter(|address| !found.contains(address)) {
+                    gossip.remove_seed(*gone);
+                }
                 for address in &found {
                     if !seed.addresses.contains(address) && !gossip.join(*address, now) {
                         tracing::warn!(seed = %seed.at, %address, "too many seeds; this one is not used");
@@ -89,23 +91,25 @@ impl SeedResolver {
         }
     }
 
-    /// Resolves unanswered seeds again, and warns if they stay silent.
-    pub(super) fn look(&mut self, gossip: &Gossip, now: Mono, events: &EventBus) {
+    /// Resolves the seeds that are due, and returns warnings about those that stay silent.
+    pub(super) fn look(&mut self, gossip: &Gossip, has_lease: bool, now: Mono) -> Vec<String> {
         let pending: Vec<SocketAddr> = gossip.seeds_pending().map(|(address, _)| address).collect();
+        let mut warnings = Vec::new();
         for (index, seed) in self.seeds.iter_mut().enumerate() {
             let answers = |address: &SocketAddr| *address != self.own && !pending.contains(address);
             // A name may resolve only to this node until the others start: retry until a peer is known.
             let only_own =
                 !seed.addresses.is_empty() && seed.addresses.iter().all(|address| *address == self.own);
-            if seed.addresses.iter().any(answers) || (only_own && gossip.live_count() > 0) {
+            let is_answered = seed.addresses.iter().any(answers) || (only_own && gossip.live_count() > 0);
+            if is_answered {
                 seed.silent_since = None;
+            } else if seed.silent_since.is_none() {
+                (seed.silent_since, seed.warn_at, seed.warn_pause) = (Some(now), now + WARN_MIN, WARN_MIN);
+            }
+            if is_answered && has_lease {
+                (seed.resolve_at, seed.resolve_pause) = (now, RESOLVE_MIN);
                 continue;
             }
-            let since = *seed.silent_since.get_or_insert_with(|| {
-                (seed.warn_pause, seed.resolve_pause, seed.resolve_at) = (WARN_MIN, RESOLVE_MIN, now);
-                seed.warn_at = now + WARN_MIN;
-                now
-            });
             if !seed.resolving && now >= seed.resolve_at {
                 seed.resolving = true;
                 let (found, at) = (self.found.clone(), seed.at.clone());
@@ -116,7 +120,7 @@ impl SeedResolver {
                     let _ = found.send((index, addresses)).await;
                 });
             }
-            if now >= seed.warn_at {
+            if let Some(since) = seed.silent_since.filter(|_| now >= seed.warn_at) {
                 let nobody = if only_own {
                     "that is this node itself"
                 } else {
@@ -124,10 +128,49 @@ impl SeedResolver {
                 };
                 let reason = seed.error.clone().unwrap_or_else(|| nobody.to_owned());
                 let silent = seconds(now, since);
-                events.warn(format!("seed {} cannot be reached for {silent} s: {reason}", seed.at));
+                warnings.push(format!("seed {} cannot be reached for {silent} s: {reason}", seed.at));
                 seed.warn_at = now + seed.warn_pause;
                 seed.warn_pause = (seed.warn_pause * 2).min(WARN_MAX);
             }
+        }
+        warnings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster::gossip::{Config, Identity, SEEDS_MAX};
+    use stdx::NodeId;
+
+    fn address(port: u16) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], port))
+    }
+
+    fn start() -> (SeedResolver, Gossip) {
+        let me = Identity::new(NodeId(1), 1, "me", address(1), address(1), address(1));
+        let gossip = Gossip::new(Config::new(me, None, 1), Mono(0)).expect("valid");
+        let seed = HostPort { host: "127.0.0.1".to_owned(), port: 2 };
+        (SeedResolver::new(vec![seed], address(1), Mono(0)), gossip)
+    }
+
+    #[tokio::test]
+    async fn a_name_that_has_answered_is_resolved_again_without_a_lease() {
+        let (mut resolver, gossip) = start();
+        resolver.seeds[0].addresses = vec![address(3)];
+        resolver.look(&gossip, true, Mono(0));
+        assert!(!resolver.seeds[0].resolving);
+        assert_eq!(resolver.look(&gossip, false, Mono(0) + WARN_MAX), [""; 0]);
+        assert!(resolver.seeds[0].resolving);
+        assert_eq!(resolver.resolved().await.1.expect("an address"), [address(2)]);
+    }
+
+    #[test]
+    fn addresses_that_a_name_has_lost_make_room_for_new_ones() {
+        let (mut resolver, mut gossip) = start();
+        for port in (2..).take(2 * SEEDS_MAX) {
+            resolver.take((0, Ok(vec![address(port)])), &mut gossip, Mono(0));
+            assert_eq!(gossip.seeds_pending().map(|(seed, _)| seed).collect::<Vec<_>>(), [address(port)]);
         }
     }
 }

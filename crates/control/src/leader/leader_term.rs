@@ -54,7 +54,7 @@ pub(super) enum Action {
     Plan(Vec<PartitionChange>),
     /// Propose to record the placement of this map version as the partitions' homes.
     Settle(MapVersion),
-    /// Propose to remove a member that has left.
+    /// Propose to remove a member that has left, was replaced, or has long been down.
     Forget(NodeId),
     /// Reconcile the voters; the map says how long each member has been down or silent.
     Reconcile(BTreeMap<NodeId, Duration>),
@@ -79,8 +79,12 @@ pub(in super::super) struct LeaderTerm {
     pub(super) granter: LeaseGranter,
     /// Whether the leader serves clients. If not, it is failed over like any other member, but keeps leading.
     pub(super) is_serving: bool,
-    /// The current voters: a leaving member is not forgotten until it has stopped voting.
+    /// The current voters: a member is not forgotten until it has stopped voting.
     pub(super) voters: Vec<NodeId>,
+    /// How long a member may be down before it is forgotten.
+    pub(super) forget_after: Duration,
+    /// Whether data is kept on disks, so that a member that is down may return with it.
+    pub(super) keeps_log: bool,
     /// How often members renew their leases.
     renew: Duration,
     stepped_at: Mono,
@@ -121,6 +125,8 @@ impl LeaderTerm {
             granter: LeaseGranter::new(since, lease, margin),
             is_serving: true,
             voters: Vec::new(),
+            forget_after: Duration::MAX,
+            keeps_log: true,
             renew,
             stepped_at: since,
             alive_since: BTreeMap::new(),
@@ -169,9 +175,9 @@ impl LeaderTerm {
             // The leader itself goes once another leads: its voters are changed first.
             let gone =
                 self.drained_since.iter().find(|(node, at)| **node != me && now.since(**at) >= FORGET_AFTER);
-            if let Some((node, _)) = gone {
+            if let Some(node) = gone.map(|(node, _)| *node).or_else(|| self.gone_for_good(map, now)) {
                 self.forgetting = true;
-                actions.push(Action::Forget(*node));
+                actions.push(Action::Forget(node));
             }
         }
         if !self.reconciling && now >= self.reconcile_at {
@@ -244,6 +250,22 @@ impl LeaderTerm {
     /// The attempt to raise the feature level has ended, with or without success.
     pub(super) fn raise_resolved(&mut self, now: Mono) {
         self.raise_at = Some(now + RAISE_PERIOD);
+    }
+
+    /// A member that is down, has no vote, and either has a namesake in its place or has long been down. Last
+    /// copies are given up only for a namesake, and only if they were in memory alone.
+    fn gone_for_good(&self, map: &ClusterMap, now: Mono) -> Option<NodeId> {
+        let is_gone = |member: &Member, since: Mono| match map.is_replaced(member) {
+            true => !self.keeps_log || drained(map, member.node),
+            false => {
+                now.since(since) >= self.forget_after
+                    && !map.draining.contains(&member.node)
+                    && drained(map, member.node)
+            }
+        };
+        let mut down = self.down_since.iter().filter(|(node, _)| !self.voters.contains(node));
+        down.find(|(node, since)| map.member(**node).is_some_and(|member| is_gone(member, **since)))
+            .map(|(node, _)| *node)
     }
 
     fn note_members(&mut self, map: &ClusterMap, now: Mono) {

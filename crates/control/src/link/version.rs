@@ -9,6 +9,7 @@
 //! | 6 | the first release |
 //! | 7 | this negotiation; the control requests that raise the feature level; support for feature level 2 |
 //! | 8 | feature level 3: pieces and their credit, throttling, missed-message notices, older-copy requests |
+//! | 9 | the votes of `bootstrap-expect` |
 
 use cluster::FeatureLevel;
 use std::fmt;
@@ -27,8 +28,10 @@ impl Version {
     pub(in super::super) const FEATURE_LEVELS: Version = Version(7);
     /// The first whose nodes support [`FeatureLevel::FLOW_CONTROL`].
     pub(in super::super) const FLOW_CONTROL: Version = Version(8);
+    /// The first whose nodes vote on creating a cluster.
+    pub(in super::super) const BOOTSTRAP: Version = Version(9);
     /// The newest that this build speaks.
-    pub(in super::super) const LATEST: Version = Version::FLOW_CONTROL;
+    pub(in super::super) const LATEST: Version = Version::BOOTSTRAP;
 
     /// The highest feature level that both ends of such a link support.
     pub(in super::super) fn feature_level(self) -> FeatureLevel {

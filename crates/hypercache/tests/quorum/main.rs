@@ -9,6 +9,7 @@ mod process;
 mod recover;
 #[path = "../support/mod.rs"]
 mod support;
+mod unattended;
 mod writes;
 
 use process::{Process, wait_formed};

@@ -25,7 +25,17 @@ pub(crate) struct Process {
 impl Process {
     /// Starts `hypercache SUBCOMMAND` with an empty directory and these flags, joining `seed` if given.
     pub(crate) fn start(subcommand: &str, name: &str, seed: Option<&Process>, flags: &[&str]) -> Process {
-        let ports = free_ports();
+        Process::start_on(free_ports(), subcommand, name, seed, flags)
+    }
+
+    /// Like [`Process::start`], on these ports.
+    pub(crate) fn start_on(
+        ports: [u16; 3],
+        subcommand: &str,
+        name: &str,
+        seed: Option<&Process>,
+        flags: &[&str],
+    ) -> Process {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut words: Vec<String> = vec![subcommand.to_owned()];
         words.extend(["--node-id", name].into_iter().chain(flags.iter().copied()).map(str::to_owned));

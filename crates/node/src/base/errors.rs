@@ -14,7 +14,7 @@ pub(crate) const CLUSTER_DOWN: &[u8] = b"-CLUSTERDOWN The partition has no prima
 
 /// Like `CLUSTER_DOWN`, when this node's own disk is the cause.
 pub(crate) const FENCED: &[u8] =
-    b"-CLUSTERDOWN This node serves no more because its disk has failed or is full, and no other has the partition: see its log\r\n";
+    b"-CLUSTERDOWN This node serves no more because its disk has failed or is full or was lost, and no other has the partition: see its log\r\n";
 
 /// The reply to any command while there is no quorum.
 pub(crate) const NO_QUORUM: &[u8] =
