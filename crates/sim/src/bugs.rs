@@ -35,7 +35,7 @@ pub const BUGS: &[Bug] = &[
         seed: None,
     },
     Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(78) },
-    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(4) },
+    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(8) },
     Bug { name: "vote-for-two-founders", what: "two nodes each create a cluster", seed: Some(77) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
     Bug { name: "grant-without-quorum", what: "a leader without a quorum grants leases", seed: None },
@@ -44,7 +44,7 @@ pub const BUGS: &[Bug] = &[
         what: "a node is failed over while its lease may still hold",
         seed: Some(3),
     },
-    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(12) },
+    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(20) },
     Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(5) },
     Bug {
         name: "delete-the-source-early",
@@ -167,14 +167,14 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "skip-validation",
         what: "a read of several nodes gives up its locks at once, without the round that validates them",
-        seed: Some(1),
+        seed: Some(3),
     },
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(3),
+        seed: Some(13),
     },
-    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(0) },
+    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(1) },
     Bug {
         name: "run-a-command-through-locks",
         what: "a command outside of transactions ignores locks",
@@ -218,7 +218,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "forget-the-outcome-at-once",
         what: "a participant keeps no record that it has committed",
-        seed: Some(0),
+        seed: Some(2),
     },
     Bug {
         name: "prepare-behind-the-fence",
@@ -228,7 +228,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: Some(44),
+        seed: Some(68),
     },
     Bug {
         name: "drop-the-slow-replica",
@@ -238,7 +238,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "purge-before-the-snapshot",
         what: "the Raft log is purged on disk before the snapshot that covers it is stored",
-        seed: Some(77),
+        seed: Some(191),
     },
     Bug {
         name: "stop-the-clock-in-suspend",
