@@ -5,7 +5,7 @@
 //! failed temporarily are resent, and rejected ones are reported.
 
 use super::address::Address;
-use super::link::{Link, arguments_of, error_in};
+use super::link::{Link, LinkError, arguments_of, error_in};
 use anyhow::{Context, Result, anyhow, bail};
 use commands::generic::payload::payload_of;
 use protocol::Value;
@@ -20,6 +20,8 @@ const BATCH_BYTES: usize = 256 * 1024;
 const BATCH_COMMANDS: usize = 1_000;
 /// Larger values are sent in place, without being copied into a batch.
 const COPIED_BYTES_MAX: usize = 64 * 1024;
+/// Random keys tried to find one that a node of a Redis Cluster serves: enough for a thousand primaries.
+const KEYS_TRIED_MAX: usize = 16_384;
 /// How long a server may be unavailable, and the interval between retries.
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
@@ -217,7 +219,7 @@ impl Target {
     /// Checks that `source` is not the target: its data would be flushed, or replicated in a loop.
     /// Fails if it is, or if the check fails.
     pub(super) fn must_differ_from(&mut self, source: &mut Link) -> Result<()> {
-        let mark = format!("hypercache:import:{:016x}", Random::system().next_u64());
+        let mark = key_served_by(source)?;
         self.ask(&[b"SET", mark.as_bytes(), b"is the source the target?", b"EX", b"60"])?;
         let seen = source.ask(&["EXISTS", &mark]);
         self.ask(&[b"DEL", mark.as_bytes()])?;
@@ -333,4 +335,49 @@ pub(super) fn sizes(link: &mut Link) -> Result<Vec<u64>> {
     }
     link.ask(&["SELECT", "0"])?;
     Ok(sizes)
+}
+
+/// A random key that `source` answers for. A node of a Redis Cluster redirects the keys of other nodes.
+fn key_served_by(source: &mut Link) -> Result<String> {
+    let mut random = Random::system();
+    for _ in 0..KEYS_TRIED_MAX {
+        let key = format!("hypercache:import:{:016x}", random.next_u64());
+        match source.ask(&["EXISTS", &key]) {
+            Ok(_) => return Ok(key),
+            Err(LinkError::Rejected { reply, .. })
+                if reply.starts_with("MOVED ") || reply.starts_with("ASK ") => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    bail!("{} redirects every key: import from the primaries of its cluster", source.name())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Read;
+    use std::net::TcpListener;
+
+    /// What is found at a server that gives these replies after PING.
+    fn key_after(replies: &[&str]) -> Result<String> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let address = Address::of_authority(&listener.local_addr()?.to_string())?;
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let (mut stream, _) = listener.accept().expect("the test connects");
+                for reply in ["+PONG"].iter().chain(replies) {
+                    assert!(stream.read(&mut [0; 256]).expect("a request") > 0);
+                    stream.write_all(format!("{reply}\r\n").as_bytes()).expect("it is read");
+                }
+            });
+            key_served_by(&mut Link::connect(&address)?)
+        })
+    }
+
+    #[test]
+    fn keys_of_other_nodes_are_skipped_and_other_errors_are_not() {
+        key_after(&["-MOVED 1 127.0.0.1:1", "-ASK 2 127.0.0.1:1", ":0"]).expect("the third is served");
+        let error = key_after(&["-NOPERM no"]).expect_err("it is refused");
+        assert!(error.to_string().contains("NOPERM"), "{error}");
+    }
 }
