@@ -1,7 +1,7 @@
 //! What a worker spends on the commands that `redis-benchmark` sends by default, without sockets: 50
 //! connections with 16 commands each, with the same names of keys, members and values.
 //!
-//! `cargo bench -p node --bench commands`. Names ending in `-r` use one of 100,000 random numbers for
+//! `cargo bench -p hypercache-node --bench commands`. Names ending in `-r` use one of 100,000 random numbers for
 //! `__rand_int__`, like that option; otherwise all commands are identical. Results are per command.
 //!
 //! Instruction counts do not depend on machine load. One turn of 800 commands is counted by `valgrind

@@ -1,6 +1,6 @@
 //! What three nodes spend together on a write that two of them confirm, without sockets.
 //!
-//! `cargo bench -p node --bench replicated`. SET of 16-byte keys and 64-byte values in random order, sent to
+//! `cargo bench -p hypercache-node --bench replicated`. SET of 16-byte keys and 64-byte values in random order, sent to
 //! one of three nodes with replication factor 2: two thirds are forwarded. Results are per command, summed
 //! over all nodes.
 

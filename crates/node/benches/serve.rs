@@ -1,6 +1,6 @@
 //! What a worker spends on a command, without sockets: from the bytes of a request to the bytes of its reply.
 //!
-//! `cargo bench -p node`. A single node with one worker and a million 16-byte keys with 64-byte values,
+//! `cargo bench -p hypercache-node`. A single node with one worker and a million 16-byte keys with 64-byte values,
 //! accessed in random order. Results are per command, for MGET per key, and for expiry per key removed in one
 //! slice, which is what a client may have to wait for.
 

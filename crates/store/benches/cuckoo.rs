@@ -1,6 +1,6 @@
 //! Cuckoo filter: insert and look-up times, and bits per key, at 1 M and 10 M items and three rates.
 //!
-//! `cargo bench -p store --bench cuckoo`. Each filter is filled to its capacity, which is 95% of its slots.
+//! `cargo bench -p hypercache-store --bench cuckoo`. Each filter is filled to its capacity, which is 95% of its slots.
 //! Items are 16 bytes and are looked up in an order that has nothing to do with the order of insertion.
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput};

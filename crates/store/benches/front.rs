@@ -1,6 +1,6 @@
 //! Whether a cuckoo filter in front of a local table pays: the cost of a miss and a hit with and without it.
 //!
-//! `cargo bench -p store --bench front`. 1 M and 10 M keys of 16 bytes over 256 partitions, each with a
+//! `cargo bench -p hypercache-store --bench front`. 1 M and 10 M keys of 16 bytes over 256 partitions, each with a
 //! filter of its own for one false positive in a thousand, as a node would have them under its locks. Keys
 //! are drawn at random, so that no cache holds what they meet. `alone` looks up one after the other, `batch`
 //! 64 with prefetching, as the server does with a pipeline; both are given for 64 keys. Times are the

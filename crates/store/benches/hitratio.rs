@@ -4,7 +4,7 @@
 //! in its README. Without it nothing is done. The simulators ignored times to live, so they are ignored here
 //! as well, except in the lines of unit `ttl`, which compare our policies with one another.
 //!
-//! `cargo bench -p store --bench hitratio -- [TRACE]... [POLICY]... [seed=NUMBER]` replays a part; the seed
+//! `cargo bench -p hypercache-store --bench hitratio -- [TRACE]... [POLICY]... [seed=NUMBER]` replays a part; the seed
 //! is that of the hashes, by which `adaptive` chooses its sample. As a test it replays the shortest trace.
 #![allow(missing_docs, reason = "a program")]
 #![allow(clippy::print_stdout, reason = "it prints a table")]

@@ -114,7 +114,7 @@ pub(crate) fn campaign(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) =
         arguments.split_first().ok_or_else(|| format!("which campaign: {}?", CAMPAIGNS.join(", ")))?;
     if let Some((_, test)) = DISK_CAMPAIGNS.iter().find(|(campaign, _)| campaign == name) {
-        let release = ["test", "--release", "--locked", "-p", "persistence"];
+        let release = ["test", "--release", "--locked", "-p", "hypercache-persistence"];
         return cargo(root, &[&release[..], &[test, "--", "--ignored", "--nocapture"]].concat());
     }
     if name == "sim" {

@@ -20,13 +20,13 @@ const SIMULATED_IN_FULL: &str = "500";
 
 /// For the quick tier, which builds from scratch: optimising the top crates takes longer than it saves.
 const UNOPTIMISED: &[&str] = &[
-    "process",
-    "config",
-    "net",
-    "control",
-    "durability",
-    "http-api",
-    "tools",
+    "hypercache-process",
+    "hypercache-config",
+    "hypercache-net",
+    "hypercache-control",
+    "hypercache-durability",
+    "hypercache-http-api",
+    "hypercache-tools",
     "hypercache",
     "sim",
     "harness",
@@ -39,8 +39,11 @@ const TEST_FEATURES: &[&str] = &["planted-bugs", "test-support", "test-util"];
 
 /// Crates whose `unsafe` is more than system calls, and which of their tests run under Miri: the tests
 /// unrelated to `unsafe` would take hours.
-const MIRI_RUNS: &[(&str, &[&str])] =
-    &[("store", STORE_SKIPPED), ("stdx", &["allocator"]), ("protocol", &["append"])];
+const MIRI_RUNS: &[(&str, &[&str])] = &[
+    ("hypercache-store", STORE_SKIPPED),
+    ("hypercache-stdx", &["allocator"]),
+    ("hypercache-protocol", &["append"]),
+];
 
 /// Tests of modules that are built from vectors and trees alone.
 const STORE_SKIPPED: &[&str] =
@@ -149,7 +152,7 @@ fn install(root: &Path, full: bool, summary: &mut Summary) {
         summary.step("frameworks and other servers", || frameworks::install(root));
         summary.step("the previous release", || released::install(root));
     } else {
-        summary.step("tools", || frameworks::install_redis(root));
+        summary.step("hypercache-tools", || frameworks::install_redis(root));
     }
     match tools::missing(root) {
         Ok(missing) => {

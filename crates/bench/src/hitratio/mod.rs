@@ -4,7 +4,7 @@
 //! the contents. For every cache in its `FIGURES.csv`, a single node is started with `maxmemory` for that
 //! many keys ([`limit`]), and the trace is replayed ([`replay`]): GET, and SET after a miss. A replay
 //! measures the whole request path: memory shared between keys, lists and buffers, sampling, and per-command
-//! eviction. `cargo bench -p store --bench hitratio` measures the policies alone, in a hundredth of the time.
+//! eviction. `cargo bench -p hypercache-store --bench hitratio` measures the policies alone, in a hundredth of the time.
 //!
 //! Hit ratios do not depend on the machine's speed or load, except slightly for Redis, whose LRU and LFU use
 //! the clock. TTLs are ignored, as they were by the simulators.
