@@ -87,12 +87,15 @@ impl Manual {
 /// Not `Instant`: that stands still while the machine is suspended, and a lease would outlast its failover.
 #[allow(unsafe_code)]
 fn since_boot_ns() -> u64 {
-    // Miri has no such clock.
-    const CLOCK: libc::clockid_t = if cfg!(miri) { libc::CLOCK_MONOTONIC } else { libc::CLOCK_BOOTTIME };
+    #[cfg(all(target_os = "linux", not(miri)))]
+    const CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
+    // On macOS this one runs on during sleep. Miri has no other.
+    #[cfg(any(not(target_os = "linux"), miri))]
+    const CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
     let mut now = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the call writes one `timespec` through the pointer, which is valid for that.
     let result = unsafe { libc::clock_gettime(CLOCK, &raw mut now) };
-    assert_eq!(result, 0, "Linux has had this clock since 2.6.39");
+    assert_eq!(result, 0, "Linux has had this clock since 2.6.39, macOS since 10.12");
     now.tv_sec.unsigned_abs() * 1_000_000_000 + now.tv_nsec.unsigned_abs()
 }
 

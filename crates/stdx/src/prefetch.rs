@@ -22,6 +22,16 @@ pub fn prefetch_address(address: *const u8) {
 }
 
 /// Prefetches the cache line of an address, which need not be valid.
-#[cfg(not(all(target_arch = "x86_64", not(miri))))]
+#[cfg(all(target_arch = "aarch64", not(miri)))]
+#[inline(always)]
+pub fn prefetch_address(address: *const u8) {
+    // SAFETY: PRFM is a hint of the base instruction set: it neither faults nor changes any state.
+    unsafe {
+        std::arch::asm!("prfm pldl1keep, [{}]", in(reg) address.addr(), options(nostack, readonly, preserves_flags));
+    }
+}
+
+/// Prefetches the cache line of an address, which need not be valid.
+#[cfg(any(not(any(target_arch = "x86_64", target_arch = "aarch64")), miri))]
 #[inline(always)]
 pub fn prefetch_address(_address: *const u8) {}

@@ -1,5 +1,5 @@
 //! The monotonic clock counts the time for which the machine was suspended, so leases end meanwhile.
-#![cfg(not(miri))]
+#![cfg(all(target_os = "linux", not(miri)))]
 
 use std::path::Path;
 use std::process::Command;
