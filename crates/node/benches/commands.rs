@@ -8,8 +8,8 @@
 //! --tool=callgrind --collect-atstart=no --toggle-collect='*measured*' BENCH --bench --test NAME`.
 
 use criterion::{BatchSize, Criterion, Throughput};
-use mimalloc::MiMalloc;
 use node::{SlabId, Worker};
+use process::allocator::Mimalloc;
 use protocol::encode_command;
 use std::cell::RefCell;
 use stdx::{Clock, Random};
@@ -19,7 +19,7 @@ mod single;
 
 /// What the server runs on.
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: Mimalloc = Mimalloc;
 
 const CONNECTIONS: usize = 50;
 const PIPELINE: usize = 16;

@@ -6,8 +6,8 @@
 
 use criterion::{BatchSize, Criterion, Throughput};
 use linked::Linked;
-use mimalloc::MiMalloc;
 use node::SlabId;
+use process::allocator::Mimalloc;
 use protocol::encode_command;
 use stdx::{Clock, Random};
 
@@ -18,7 +18,7 @@ mod platform;
 
 /// What the server runs on.
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: Mimalloc = Mimalloc;
 
 const KEYS: u64 = 200_000;
 const CONNECTIONS: usize = 12;

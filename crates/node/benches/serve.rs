@@ -5,8 +5,8 @@
 //! slice, which is what a client may have to wait for.
 
 use criterion::{BatchSize, Criterion, Throughput};
-use mimalloc::MiMalloc;
 use node::{SlabId, Worker};
+use process::allocator::Mimalloc;
 use protocol::encode_command;
 use std::cell::RefCell;
 use std::time::Duration;
@@ -17,7 +17,7 @@ mod single;
 
 /// What the server runs on.
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: Mimalloc = Mimalloc;
 
 const KEYS: u64 = 1_000_000;
 const VALUE: [u8; 64] = [b'v'; 64];

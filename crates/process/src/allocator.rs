@@ -165,6 +165,16 @@ pub fn report() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use stdx::allocator::block_bytes;
+
+    /// Fails if the mimalloc that is linked is not the one of `build.rs`.
+    #[test]
+    fn what_is_counted_is_what_mimalloc_takes() {
+        for requested in (1..=256 * 1024).chain((256 * 1024..=8 << 20).step_by(1_013)) {
+            // SAFETY: a pure function of a number (mimalloc.h, `mi_good_size`).
+            assert_eq!(unsafe { ffi::mi_good_size(requested) }, block_bytes(requested), "{requested}");
+        }
+    }
 
     #[test]
     fn it_reports_and_gives_back() {
@@ -200,7 +210,7 @@ mod tests {
                     let block = Mimalloc.alloc(layout);
                     assert!(!block.is_null() && block.addr().is_multiple_of(align), "{layout:?}");
                     if is_plain(layout) {
-                        assert_eq!(ffi::mi_good_size(size), class_bytes(size), "{layout:?}");
+                        assert_eq!(ffi::mi_good_size(size), block_bytes(size), "{layout:?}");
                         assert!(ffi::mi_usable_size(block.cast()) >= size);
                     }
                     block.write_bytes(7, size);

@@ -5,7 +5,7 @@
 //! negative: memory is often freed by a thread other than the one that allocated it.
 //!
 //! The size classes are mimalloc's (`mi_bin` of its `page-queue.c`): words up to 8, then four steps per power
-//! of two, as `.cargo/config.toml` has it built. They are computed here rather than queried, because freeing
+//! of two, as `process/build.rs` compiles it. They are computed here rather than queried, because freeing
 //! must subtract exactly what allocating added, and because the same function gives the cost of one entry.
 #![allow(unsafe_code)]
 
@@ -21,12 +21,13 @@ pub const SHARED_PLACE: usize = PLACES - 1;
 
 /// Largest size that has a class; beyond, sizes are whole pages.
 pub const CLASSED_BYTES_MAX: usize = 512 * 1024;
+/// The smallest page of any platform.
 const PAGE_BYTES: usize = 4096;
 const WORD_BYTES: usize = 8;
 /// Up to here blocks come in whole words, above in quarters of a power of two.
 const WORDS_BYTES_MAX: usize = 64;
 
-/// Bytes that an allocation of `requested` bytes takes.
+/// Bytes that an allocation of `requested` bytes takes with pages of 4 KB: the same on every machine.
 #[inline]
 pub const fn class_bytes(requested: usize) -> usize {
     if requested <= WORDS_BYTES_MAX {
@@ -37,6 +38,19 @@ pub const fn class_bytes(requested: usize) -> usize {
     }
     let quarter_log = (requested - 1).ilog2() - 2;
     (((requested - 1) >> quarter_log) + 1) << quarter_log
+}
+
+/// Bytes that an allocation takes on this machine, whose pages may have 16 or 64 KB.
+#[inline]
+pub fn block_bytes(requested: usize) -> usize {
+    if requested > CLASSED_BYTES_MAX { whole_pages(requested) } else { class_bytes(requested) }
+}
+
+#[cold]
+fn whole_pages(bytes: usize) -> usize {
+    // SAFETY: it reads a constant of the process, and does not allocate.
+    let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(PAGE_BYTES);
+    bytes.checked_next_multiple_of(page).unwrap_or(bytes)
 }
 
 /// An allocator that counts.
@@ -104,7 +118,7 @@ pub fn own_place() -> usize {
 
 #[inline]
 fn counted(size: usize) -> isize {
-    class_bytes(size).cast_signed()
+    block_bytes(size).cast_signed()
 }
 
 // SAFETY: every call is handed on to `inner` as it came, and its result comes back as it is; counting neither

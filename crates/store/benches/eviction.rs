@@ -16,7 +16,7 @@ use stdx::{Clock, Mono, Random};
 use store::eviction::{Group, Policy};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: process::allocator::Mimalloc = process::allocator::Mimalloc;
 
 const KEYS: u64 = 1_000_000;
 const KEYS_OF_TEST: u64 = 1_000;

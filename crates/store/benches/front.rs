@@ -17,7 +17,7 @@ use store::cuckoo::{CuckooConfig, CuckooFilter};
 use store::{Locator, Partition};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: process::allocator::Mimalloc = process::allocator::Mimalloc;
 
 const PARTITIONS: u64 = 256;
 const MILLION: u64 = 1_000_000;

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use store::eviction::Policy;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: process::allocator::Mimalloc = process::allocator::Mimalloc;
 
 const PARTITIONS: u16 = 256;
 /// Points below the better of LRU and S3-FIFO that the adaptive policy may be.

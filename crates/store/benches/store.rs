@@ -13,7 +13,7 @@ use stdx::{Cursor, Random, Wall};
 use store::{Locator, PLACE_END, Partition, ValueRef};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: process::allocator::Mimalloc = process::allocator::Mimalloc;
 
 const PARTITIONS: usize = 256;
 const KEYS: u64 = 1_000_000;

@@ -10,7 +10,7 @@ use stdx::{Random, Wall};
 use store::Partition;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: process::allocator::Mimalloc = process::allocator::Mimalloc;
 
 const PARTITIONS: u64 = 256;
 const NOW: u64 = 1_700_000_000_000;

@@ -52,15 +52,4 @@ mod tests {
         }
         assert_eq!((filling_len::<u32>(3), slice_bytes::<u32>(3), slice_bytes::<u64>(0)), (4, 16, 0));
     }
-
-    #[cfg(not(miri))]
-    #[test]
-    #[allow(unsafe_code)]
-    fn agrees_with_the_allocator() {
-        for requested in (1..=256 * 1024).chain((256 * 1024..=8 << 20).step_by(1_013)) {
-            // SAFETY: a pure function of a number (mimalloc.h, `mi_good_size`).
-            let good = unsafe { libmimalloc_sys::mi_good_size(requested) };
-            assert_eq!(allocation_bytes(requested), good, "{requested}");
-        }
-    }
 }

@@ -29,7 +29,7 @@ const UNOPTIMISED: &[&str] = &[
     "hypercache-tools",
     "hypercache",
     "sim",
-    "harness",
+    "hypercache-harness",
     "acceptance",
     "bench",
 ];
@@ -152,7 +152,7 @@ fn install(root: &Path, full: bool, summary: &mut Summary) {
         summary.step("frameworks and other servers", || frameworks::install(root));
         summary.step("the previous release", || released::install(root));
     } else {
-        summary.step("hypercache-tools", || frameworks::install_redis(root));
+        summary.step("tools", || frameworks::install_redis(root));
     }
     match tools::missing(root) {
         Ok(missing) => {

@@ -58,9 +58,10 @@ fn output_of(test: &Executable, path: &OsStr) -> std::io::Result<(bool, String)>
 
 /// The options with which `cargo test` runs this executable alone.
 fn selector(test: &Executable) -> String {
-    let package = test.package_dir.file_name().unwrap_or_default().display();
+    let dir = test.package_dir.file_name().unwrap_or_default().display();
+    let package = format!("--manifest-path crates/{dir}/Cargo.toml");
     match test.kind.as_str() {
-        "lib" => format!("-p {package} --lib"),
-        kind => format!("-p {package} --{kind} {}", test.name),
+        "lib" => format!("{package} --lib"),
+        kind => format!("{package} --{kind} {}", test.name),
     }
 }

@@ -124,7 +124,7 @@ fn dependencies(manifest: &str) -> Vec<&str> {
     let mut inside = false;
     for line in manifest.lines().map(str::trim) {
         if let Some(table) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
-            let of_tests = table.starts_with("dev-dependencies");
+            let of_tests = table.contains("dev-dependencies");
             inside = table.ends_with("dependencies") && !of_tests;
             // The long form: [dependencies.name]
             if let Some((parent, name)) = table.rsplit_once('.')

@@ -38,7 +38,6 @@ const UNSAFE_MODULES: &[&str] = &[
     "crates/stdx/src/carryless.rs",
     "crates/stdx/src/clock.rs",
     "crates/stdx/src/prefetch.rs",
-    "crates/store/src/memory.rs",
     "crates/store/src/raw.rs",
 ];
 

@@ -1,0 +1,31 @@
+//! Compiles mimalloc with size classes in steps of 8 bytes instead of 16, which `stdx::allocator` counts with.
+//!
+//! `libmimalloc-sys` has the sources but no feature for this, and `CFLAGS` in cargo's configuration reach
+//! neither `cargo install` nor a program that embeds a node. Our archive is linked whole and ahead of that
+//! crate's, so the linker takes nothing from the latter.
+
+use std::env;
+use std::error::Error;
+use std::path::PathBuf;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let include =
+        env::var_os("DEP_MIMALLOC_INCLUDE_DIR").ok_or("libmimalloc-sys does not name its sources")?;
+    let include = PathBuf::from(include);
+    cc::Build::new()
+        .file(include.with_file_name("src").join("static.c"))
+        .include(&include)
+        .define("MI_MAX_ALIGN_SIZE", "8")
+        // `src/huge_pages.rs` decides where huge pages pay.
+        .define("MI_NO_THP", "1")
+        .define("MI_DEBUG", "0")
+        .define("MI_BUILD_RELEASE", None)
+        .define("NDEBUG", None)
+        .flag("-ftls-model=initial-exec")
+        .flag("-Wno-date-time")
+        .warnings(false)
+        .link_lib_modifier("+whole-archive")
+        .try_compile("hypercache_mimalloc")?;
+    println!("cargo::rerun-if-changed=build.rs");
+    Ok(())
+}
