@@ -5,6 +5,8 @@
 
 mod check;
 mod cluster;
+mod manual;
+mod multi_node_demo;
 mod top;
 mod watch;
 mod witness;
@@ -15,7 +17,6 @@ use std::fmt::Display;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
 use crate::server;
@@ -30,8 +31,6 @@ const EXIT_USAGE: u8 = 2;
 const DEMO_NODES_MAX: i64 = 9;
 /// Fewest: with two nodes no majority is left after the kill that the demo shows.
 const DEMO_NODES_MIN: i64 = 3;
-/// Most nodes that `multi-node-demo` numbers.
-const NUMBERED_NODES_MAX: i64 = 100;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -63,7 +62,7 @@ Examples:
 /// Runs the command line `arguments`, the program's name first, in a process that allocates with `allocator`;
 /// returns the exit code of the process.
 pub fn run(arguments: impl IntoIterator<Item = OsString>, allocator: Allocator) -> ExitCode {
-    let matches = match command().try_get_matches_from(arguments) {
+    let matches = match command().try_get_matches_from(multi_node_demo::expand_program_name(arguments)) {
         Ok(matches) => matches,
         // clap knows which of its errors are help and version, to standard output with code 0.
         Err(error) => {
@@ -82,12 +81,14 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, allocator: Allocator) 
             let nodes = usize::try_from(number(matches, "nodes")).expect("clap checked the range");
             demo::run(nodes, matches.get_flag("once"))
         }
-        Some(("multi-node-demo", matches)) => run_numbered(matches, allocator),
+        Some((multi_node_demo::NAME, matches)) => multi_node_demo::run(matches, allocator),
         Some(("cluster", matches)) => cluster::run(matches),
         Some(("top", matches)) => top::run(matches),
         Some(("check", matches)) => check::run(matches),
         Some(("import", matches)) => run_import(matches),
         Some(("bench", matches)) => run_bench(matches),
+        Some(("man", matches)) => manual::run_man(matches),
+        Some(("completions", matches)) => manual::run_completions(matches),
         _ => unreachable!("clap requires one of the subcommands"),
     }
 }
@@ -103,13 +104,15 @@ pub fn command() -> Command {
         .subcommand(server_command())
         .subcommand(witness::command())
         .subcommand(demo_command())
-        .subcommand(numbered_command())
+        .subcommand(multi_node_demo::command())
         .subcommand(cluster::command())
         .subcommand(top::command())
         .subcommand(check::command())
         .subcommand(import::command::command())
         .subcommand(load::command::command())
         .subcommand(config_command())
+        .subcommand(manual::man_command())
+        .subcommand(manual::completions_command())
 }
 
 fn server_command() -> Command {
@@ -146,7 +149,6 @@ fn config_command() -> Command {
         .about("Check a configuration file, or show what can be configured")
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .disable_help_subcommand(true)
         .subcommand(Command::new("check").about("Explain every mistake in a file, with its line").arg(file))
         .subcommand(Command::new("show").about("Print a documented TOML file with every default"))
         .subcommand(Command::new("docs").about("Print the reference of all directives as Markdown"))
@@ -167,23 +169,6 @@ fn demo_command() -> Command {
         .about("Start a cluster on this machine, show seven things it does, and keep it running")
         .arg(nodes)
         .arg(once)
-}
-
-fn numbered_command() -> Command {
-    let number = Arg::new("number")
-        .value_name("N")
-        .required(true)
-        .value_parser(value_parser!(i64).range(1..=NUMBERED_NODES_MAX))
-        .help("Number of the node: HTTP on 8079+N, gossip on 7945+N, RESP on 6378+N");
-    let seed = Arg::new("seed")
-        .value_name("SEED")
-        .value_parser(NonEmptyStringValueParser::new())
-        .help("HOST:GOSSIP_PORT to join [default: 127.0.0.1:7946, and none for node 1]");
-    Command::new("multi-node-demo")
-        .about("Run numbered node N of a cluster by hand, one terminal each")
-        .after_help("Examples:\n  hypercache multi-node-demo 1\n  hypercache multi-node-demo 2\n  hypercache multi-node-demo 3 127.0.0.1:7947")
-        .arg(number)
-        .arg(seed)
 }
 
 fn number(matches: &ArgMatches, name: &str) -> i64 {
@@ -209,22 +194,6 @@ fn flags_given<'a>(
         values.map(|value| (directive.name.to_owned(), value.clone()))
     };
     directives.into_iter().flat_map(values).collect()
-}
-
-fn run_numbered(matches: &ArgMatches, allocator: Allocator) -> ExitCode {
-    let n = number(matches, "number");
-    let seed =
-        matches.get_one::<String>("seed").cloned().or_else(|| (n > 1).then(|| "127.0.0.1:7946".to_string()));
-    let dir = std::env::temp_dir().join("hypercache-multi-node-demo").join(format!("node-{n}"));
-    let mut flags = vec![
-        ("node-id".to_string(), format!("node-{n}")),
-        ("http-port".to_string(), (8079 + n).to_string()),
-        ("gossip-port".to_string(), (7945 + n).to_string()),
-        ("port".to_string(), (6378 + n).to_string()),
-        ("dir".to_string(), dir.display().to_string()),
-    ];
-    flags.extend(seed.map(|seed| ("join".to_string(), seed)));
-    start(&flags, allocator)
 }
 
 /// Loads the configuration and runs the server with it.
