@@ -1,4 +1,4 @@
-//! Installs the frameworks, clients and servers that scenarios use (`frameworks`, `clients`, `differential`).
+//! Installs the frameworks, clients, servers and deployment tools that scenarios use.
 //!
 //! They come from four package registries, and tests must not fail because one lacks a package. What cannot
 //! be installed is recorded with its reason under `.tools/missing`, and the scenarios count it as skipped.
@@ -6,7 +6,8 @@
 use crate::Result;
 use crate::command::run;
 use crate::tools::{
-    CondaServer, REDIS, Stamp, VALKEY, install_debian_packages, install_from_conda, note_missing, tools_dir,
+    COMPOSE, CondaServer, HELM, REDIS, Stamp, VALKEY, install_debian_packages, install_from_conda,
+    note_missing, tools_dir,
 };
 use std::path::Path;
 
@@ -41,6 +42,10 @@ const FRAMEWORKS: &[(&str, Source)] = &[
     (REDIS_NAME, Source::Conda(&REDIS)),
     ("Valkey", Source::Conda(&VALKEY)),
     ("hiredis", Source::Debian("/usr/include/hiredis/hiredis.h", "libhiredis-dev")),
+    ("Helm", Source::Conda(&HELM)),
+    ("kubernetes-validate", Source::Python(&["kubernetes-validate==1.37.0"])),
+    ("Compose", Source::Conda(&COMPOSE)),
+    ("Prometheus", Source::Debian("/usr/bin/prometheus", "prometheus")),
 ];
 
 /// Installs what is missing.

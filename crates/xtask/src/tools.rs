@@ -27,7 +27,7 @@ const SYSTEM_PROGRAMS: &[(&str, &str)] = &[
     ("nft", "nftables"),
 ];
 
-/// A server as conda-forge builds it: with its own jemalloc, and newer than Debian's.
+/// A program of conda-forge. Its servers have their own jemalloc, and are newer than Debian's.
 pub(crate) struct CondaServer {
     /// Its directory among the tools.
     dir: &'static str,
@@ -38,6 +38,10 @@ pub(crate) struct CondaServer {
 pub(crate) const VALKEY: CondaServer = CondaServer { dir: "valkey", package: "valkey-server=9.1.0" };
 /// What every reply is compared with.
 pub(crate) const REDIS: CondaServer = CondaServer { dir: "redis", package: "redis-server=7.2.11" };
+/// Renders the chart.
+pub(crate) const HELM: CondaServer = CondaServer { dir: "helm", package: "kubernetes-helm=4.2.0" };
+/// Reads the Compose file.
+pub(crate) const COMPOSE: CondaServer = CondaServer { dir: "compose", package: "docker-compose=5.5.1" };
 /// Programs that install packages of conda-forge, all with the same arguments.
 const CONDA_PROGRAMS: &[&str] = &["micromamba", "mamba", "conda"];
 
