@@ -18,6 +18,7 @@ mod apply;
 mod command;
 mod feature_level;
 mod last_copy;
+mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -35,6 +36,7 @@ pub(crate) use anew::LEAP;
 pub use command::{Applied, ChangeOutcome, MapCommand, PartitionChange, PartitionOp, Refusal};
 pub use feature_level::FeatureLevel;
 pub use last_copy::LastCopyPolicy;
+pub use settings::{ClusterSettings, MemberConfig, REPLICATION_FACTOR, Setting};
 
 /// Whether a member can serve, as far as the committed map knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -214,6 +216,12 @@ pub struct ClusterMap {
     /// What members have set as `on-last-copy-lost`, where that is not the default.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     last_copy_policies: BTreeMap<NodeId, LastCopyPolicy>,
+    #[serde(default, skip_serializing_if = "ClusterSettings::is_empty")]
+    settings: ClusterSettings,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    member_configs: BTreeMap<NodeId, MemberConfig>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    hash_key: Option<u64>,
     /// Left out at the base level, so that such a map is encoded exactly as by the first release.
     #[serde(default, skip_serializing_if = "FeatureLevel::is_base")]
     feature_level: FeatureLevel,

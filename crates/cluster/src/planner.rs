@@ -72,12 +72,14 @@ pub fn desired_owners(map: &ClusterMap) -> Owners {
 }
 
 /// Whether the leader should record the current placement as the homes: the map is settled, every member is
-/// up, and the homes name other members. Once per membership, so that the ring does not feed back on itself.
+/// up, and the homes name other members or another number of copies. Only then, so that the ring does not
+/// feed back on itself.
 pub fn has_new_homes(map: &ClusterMap) -> bool {
     let at_home: BTreeSet<NodeId> = map.homes.iter().flatten().copied().collect();
     let holds = |node: &NodeId| map.partitions_of(*node).next().is_some();
     map.members.values().all(|member| member.state == MemberState::Up)
-        && map.members.keys().filter(|node| holds(node)).ne(at_home.iter())
+        && (map.members.keys().filter(|node| holds(node)).ne(at_home.iter())
+            || map.homes.iter().zip(&map.assignments).any(|(home, held)| home.len() != held.in_sync.len()))
         && is_settled(map)
 }
 

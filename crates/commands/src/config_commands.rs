@@ -59,6 +59,15 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(set),
         ..BASE
     },
+    Command {
+        name: "config|unset",
+        arity: -3,
+        complexity: "O(N) when N is the number of configuration parameters provided",
+        summary: "Undoes CONFIG SET: each node returns to the value that it was started with.",
+        properties: Properties::SETS_CONFIG,
+        run: Run::Session(unset),
+        ..BASE
+    },
 ];
 
 const HELP: &[&str] = &[
@@ -116,6 +125,22 @@ fn set(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             reply.error(&format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'"));
         }
         Err(ConfigError::Refused { name, reason }) => reply.error(&failed(&name, &reason)),
+    }
+}
+
+/// `CONFIG UNSET directive [directive ...]`: all or none.
+fn unset(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    let names = args.tail(2).iter().map(|name| String::from_utf8_lossy(name).to_ascii_lowercase());
+    match ctx.host.config_unset(&names.collect::<Vec<_>>()) {
+        Ok(()) => reply.ok(),
+        Err(ConfigError::Unknown { name }) => {
+            reply.error(&format!("ERR Unknown option for CONFIG UNSET - '{name}'"))
+        }
+        Err(ConfigError::Refused { name, reason }) => {
+            reply.error(&format!(
+                "ERR CONFIG UNSET failed (possibly related to argument '{name}') - {reason}"
+            ));
+        }
     }
 }
 

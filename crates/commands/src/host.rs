@@ -40,6 +40,10 @@ pub trait Host {
     fn config(&self) -> Vec<(String, String)>;
     /// Changes all directives or none. Names are lowercase and known to be distinct.
     fn config_set(&mut self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError>;
+    /// Returns directives to the values that each node was started with: all or none.
+    fn config_unset(&mut self, names: &[String]) -> Result<(), ConfigError> {
+        names.first().map_or(Ok(()), |name| Err(ConfigError::Unknown { name: name.clone() }))
+    }
     /// Writes the live configuration back to the file it came from; the text of a failure follows `ERR `.
     fn config_rewrite(&mut self) -> Result<(), String>;
     /// Resets the counters of `INFO` (`CONFIG RESETSTAT`).

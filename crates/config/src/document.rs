@@ -40,7 +40,8 @@ pub fn markdown() -> String {
          (`HYPERCACHE_` and the name in capitals with `_` for `-`), and flags (`--name value` or `--name=value`).\n\
          `hypercache config check FILE` explains every mistake in a file with its line, `hypercache config show` prints a\n\
          documented file of all defaults, and CONFIG GET and CONFIG SET work on a running server: *live* directives can be\n\
-         changed there, several at a time, all or nothing. Wrong or contradictory values end the server with exit code 2\n\
+         changed there, several at a time, all or nothing. The change [holds on all nodes](deployment.md#change-settings).\n\
+         Wrong or contradictory values end the server with exit code 2\n\
          before any port opens.\n\n\
          Bytes take Redis's units: `1k` = 1000, `1kb` = 1024, likewise `m`, `mb`, `g`, `gb`.\n",
     );
@@ -85,7 +86,7 @@ pub fn markdown() -> String {
          afterwards the cluster agrees on: it is in force on every node that can be reached when the command is answered, it comes\n\
          over each node's own users, and nodes that join later or come back have it too ([why](design/0011-users.md)). So a change of\n\
          `aclfile` counts for users that were never changed while the cluster ran, and for all of them after `ACL LOAD`, which takes\n\
-         the users of the file of the node it is sent to. `CONFIG SET requirepass` changes the default user of one node.\n",
+         the users of the file of the node it is sent to.\n",
     );
     out
 }

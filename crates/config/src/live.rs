@@ -4,6 +4,8 @@
 //! on every command. CONFIG SET of several names is all or nothing: it works on a copy, which replaces the
 //! original only when every name, every value and every relation between values is right.
 
+mod cluster_wide;
+
 use commands::events::Events;
 use commands::server::debug::DebugAccess;
 use std::collections::BTreeSet;
@@ -20,6 +22,8 @@ use commands::glob;
 
 /// Shown by CONFIG GET in place of a secret that no client needs.
 const HIDDEN: &str = "***";
+/// Longest value of CONFIG SET: the cluster map carries them all.
+const VALUE_BYTES_MAX: usize = 64 * 1024;
 
 /// Why CONFIG SET changed nothing. The text is Redis's, without `ERR `.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +40,8 @@ pub enum SetError {
 #[derive(Debug)]
 pub struct Directives {
     settings: RwLock<Settings>,
+    /// As the node was started.
+    configured: Settings,
     numbers: Vec<AtomicU64>,
     generation: AtomicU64,
 }
@@ -54,7 +60,12 @@ impl Directives {
     /// Directives that begin as `settings`.
     pub fn new(settings: Settings) -> Directives {
         let numbers = settings.values().map(|value| AtomicU64::new(value.bits())).collect();
-        Directives { settings: RwLock::new(settings), numbers, generation: AtomicU64::new(0) }
+        Directives {
+            configured: settings.clone(),
+            settings: RwLock::new(settings),
+            numbers,
+            generation: AtomicU64::new(0),
+        }
     }
 
     /// CONFIG GET: name and value of every directive that matches one of the glob patterns, each once.
@@ -86,12 +97,16 @@ impl Directives {
     pub fn apply(&self, pairs: &[(&str, &str)]) -> Result<(), SetError> {
         let mut guard = self.settings.write().expect("no thread panics while it holds the settings");
         let candidate = changed(&guard, pairs)?;
+        self.replace(&mut guard, candidate);
+        Ok(())
+    }
+
+    fn replace(&self, current: &mut Settings, candidate: Settings) {
         for (number, value) in self.numbers.iter().zip(candidate.values()) {
             number.store(value.bits(), Ordering::Relaxed);
         }
-        *guard = candidate;
+        *current = candidate;
         self.generation.fetch_add(1, Ordering::Release);
-        Ok(())
     }
 
     /// Replaces a port 0 by the port that the system gave, so that CONFIG GET shows the real one.
@@ -317,6 +332,9 @@ fn changed(current: &Settings, pairs: &[(&str, &str)]) -> Result<Settings, SetEr
         if !directive.live && !is_same() {
             return Err(failed(name, "can't set immutable config"));
         }
+        if text.len() > VALUE_BYTES_MAX {
+            return Err(failed(name, &format!("argument is longer than {VALUE_BYTES_MAX} bytes")));
+        }
         if !seen.insert(*index) {
             return Err(failed(name, "duplicate parameter"));
         }
@@ -334,9 +352,7 @@ fn changed(current: &Settings, pairs: &[(&str, &str)]) -> Result<Settings, SetEr
 
 fn shown(name: &str, value: &Value) -> String {
     match value {
-        Value::Secret(secret) if matches!(name, "cluster-secret" | "user") && !secret.is_empty() => {
-            HIDDEN.to_string()
-        }
+        Value::Secret(secret) if name != "requirepass" && !secret.is_empty() => HIDDEN.to_string(),
         value => value.to_string(),
     }
 }

@@ -189,7 +189,11 @@ fn exposure(settings: &Settings, report: Report<'_>) {
         return;
     }
     if !is_exposed(*bind) {
-        if joins_openly && !settings.secret(PASSWORD).is_empty() {
+        // CONFIG SET must do the same at every node of a running cluster, whether or not it has `join`.
+        if joins_openly
+            && !settings.secret(PASSWORD).is_empty()
+            && *settings.place(PASSWORD) != Place::Command
+        {
             let text = "join and requirepass are set but cluster-secret is empty: a member reads everything without a \
                         password, so set cluster-secret, or allow-insecure-bind yes";
             report(&[JOIN, PASSWORD], text.to_owned());

@@ -277,8 +277,11 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Cluster, "partitions", Kind::Number { min: 1, max: 16_384 }, "256",
         "Number of partitions of the key space, a power of two. Decided when the cluster is created: nodes that join later take its number, whatever they say."),
     Directive::new(Cluster, "replication-factor", Kind::Number { min: 1, max: 7 }, "2",
-        "Copies of every partition, the primary's included. A cluster with fewer nodes keeps as many as it has nodes. Decided \
-         when the cluster is created."),
+        "Copies of every partition, the primary's included. A cluster with fewer nodes keeps as many as it has nodes. The node \
+         that creates the cluster decides it; after that only CONFIG SET changes it, always for all nodes.").live(),
+    Directive::new(Cluster, "config-scope", Kind::Enum(&["cluster", "node"]), "cluster",
+        "Whether CONFIG SET changes all nodes, also those that restart or join later, until CONFIG UNSET. With `node` it changes only this \
+         process, and this node ignores what is set at others.").live(),
     Directive::new(Cluster, "acks", Kind::Enum(&["insync", "primary"]), "insync",
         "When a write is acknowledged: `insync` once every in-sync replica has it, `primary` at once, which may lose the \
          last writes when a node fails."),

@@ -100,15 +100,21 @@ impl Core {
         }
     }
 
-    /// Warns if this node's settings differ from those fixed at the cluster's creation, which prevail.
+    /// Warns if this node's settings differ from the cluster's, which prevail.
     fn compare_settings(&self) {
         let map = self.raft.map();
         let Settings { partitions, replication_factor, .. } = self.settings;
-        if (map.partitions, map.replication_factor) != (partitions, replication_factor) {
+        if map.partitions != partitions {
             self.events.warn(format!(
-                "the cluster was created with partitions {} and replication-factor {}: this node's own settings, {partitions} and \
-                 {replication_factor}, have no effect",
-                map.partitions, map.replication_factor
+                "the cluster was created with partitions {}: this node's own setting, {partitions}, has no effect",
+                map.partitions
+            ));
+        }
+        if map.replication_factor != replication_factor {
+            self.events.warn(format!(
+                "the cluster has replication-factor {}: this node's own setting, {replication_factor}, has no effect. CONFIG SET \
+                 replication-factor changes it",
+                map.replication_factor
             ));
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::core::Core;
 use super::error::RoundError;
@@ -83,8 +83,7 @@ pub(super) async fn run(core: Arc<Core>) {
 impl Core {
     /// Answers [`Request::OlderCopies`].
     pub(super) async fn older_copies(&self, version: MapVersion) -> Answer {
-        let mut versions = self.in_force.subscribe();
-        if !matches!(timeout(PATIENCE, versions.wait_for(|in_force| *in_force >= version)).await, Ok(Ok(_))) {
+        if !self.await_map(version).await {
             return Answer::Busy;
         }
         let copies = self.off_thread(|plane| plane.older_copies()).await.into_iter();

@@ -38,6 +38,7 @@ mod plane;
 mod recover;
 mod relay;
 mod rpc;
+mod settings;
 #[cfg(feature = "test-support")]
 pub mod simulated;
 mod split_brain;
@@ -83,6 +84,7 @@ pub use disk::{Disk, DiskError};
 pub use events::{ClusterEvent, EVENTS_CHANNEL, EVENTS_RECENT_MAX};
 pub use link::LINK_PATH;
 pub use plane::{DataLinks, Plane, Sample};
+pub use settings::DifferingSettings;
 pub use stats::{NodeStats, Percentiles};
 pub use status::{MemberStatus, RingEntry, Status};
 
@@ -222,6 +224,7 @@ impl Control {
         transport.follow(&core.raft);
         core.tasks.spawn(runner.run(commands));
         spawn_tasks(&core, knows_others, link_requests);
+        core.tasks.spawn(settings::run(Arc::clone(&core), Arc::clone(&config.directives)));
         if config.reset_users {
             core.tasks.spawn(Arc::clone(&core).replace_users(users));
         }
@@ -236,6 +239,11 @@ impl Control {
     /// The feature level that the cluster has agreed on.
     pub fn feature_level(&self) -> FeatureLevel {
         self.core.feature_level()
+    }
+
+    /// The directives on which live data nodes differ.
+    pub fn differing_settings(&self) -> DifferingSettings {
+        settings::differing(&self.core.raft.map())
     }
 
     /// The owners of each partition.

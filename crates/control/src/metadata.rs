@@ -1,4 +1,4 @@
-//! Users and libraries are changed by the Raft group, like the map that carries them.
+//! Users, libraries and settings are changed by the Raft group, like the map that carries them.
 
 use cluster::{MapCommand, Refusal};
 use commands::acl::Users;
@@ -18,10 +18,15 @@ const TELLS_EVERY: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 impl Core {
-    /// Proposes a change of users or function libraries.
+    /// Proposes a change of users, function libraries or settings.
     pub(super) async fn propose_change(self: &Arc<Self>, command: MapCommand) -> ProposalOutcome {
+        let is_config = matches!(command, MapCommand::SetConfig(_));
         match self.ask_leader(Request::Propose(command), PATIENCE).await {
             Ok(Answer::Applied(applied)) => match applied.refused {
+                None if is_config => {
+                    self.await_members(applied.version).await;
+                    ProposalOutcome::Agreed
+                }
                 None => ProposalOutcome::Agreed,
                 Some(Refusal::StaleTable) => ProposalOutcome::Stale,
                 Some(Refusal::Invalid) => {

@@ -2,7 +2,7 @@
 //!
 //! A trait, so that a cluster of control planes can be tested in one process without keys and workers.
 
-use cluster::{Applied, ClusterMap, LastCopyPolicy, PartitionChange};
+use cluster::{Applied, ClusterMap, ClusterSettings, LastCopyPolicy, PartitionChange};
 use net::io::{self, Connection};
 use node::stats::{BUCKETS, Counter};
 use node::{Coordinator, LinkPeer, Shared};
@@ -49,6 +49,14 @@ pub trait Plane: Send + Sync + 'static {
     /// This node's `on-last-copy-lost`.
     fn last_copy_policy(&self) -> LastCopyPolicy {
         LastCopyPolicy::Empty
+    }
+    /// What CONFIG SET has changed at this node and `map` lacks.
+    fn pending_settings(&self, _map: &ClusterMap) -> ClusterSettings {
+        ClusterSettings::default()
+    }
+    /// What this node seeds the key hash with.
+    fn hash_key(&self) -> u64 {
+        0
     }
     /// Complete copies kept without a role: partition, the epoch in which it began, and the last record.
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
@@ -182,6 +190,14 @@ impl Plane for NodePlane {
 
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         self.shared.older_copies()
+    }
+
+    fn pending_settings(&self, map: &ClusterMap) -> ClusterSettings {
+        self.shared.pending_settings(map)
+    }
+
+    fn hash_key(&self) -> u64 {
+        self.shared.hash_key()
     }
 
     fn older_copies_discarded(&self) -> u64 {

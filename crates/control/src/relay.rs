@@ -37,6 +37,8 @@ impl Core {
             Request::PassOn { to, message } => self.pass_on(to, message).await,
             Request::Probe if self.is_stuck() => Answer::Refused("a worker of this node is stuck".to_owned()),
             Request::Probe => Answer::Here,
+            Request::AwaitMap(version) if self.await_map(version).await => Answer::Here,
+            Request::AwaitMap(_) => Answer::Busy,
             Request::Stats => Answer::Stats(self.board.own()),
             Request::Lease => self.grant(asker),
             Request::Register(member) => self.admit(asker, *member).await,

@@ -66,6 +66,8 @@ pub(super) enum Request {
     OlderCopies(MapVersion),
     /// The asking node wants to create a cluster, and needs the vote of every node that it knows.
     Bootstrap,
+    /// Answer once this version of the map is in force.
+    AwaitMap(MapVersion),
 }
 
 /// The reply to a [`Request`].
@@ -199,6 +201,7 @@ impl Request {
             Request::FeatureLevel | Request::RequireFeatureLevel(_) => Version::FEATURE_LEVELS,
             Request::OlderCopies(_) => Version::FLOW_CONTROL,
             Request::Bootstrap => Version::BOOTSTRAP,
+            Request::AwaitMap(_) => Version::OPERATIONS,
             Request::Raft(_)
             | Request::PassOn { .. }
             | Request::Register(_)

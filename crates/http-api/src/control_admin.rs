@@ -5,7 +5,7 @@ use super::figures::{GossipFigures, RaftFigures};
 use bytes::Bytes;
 use cluster::FeatureLevel;
 use cluster::raft::RaftState;
-use control::{Control, Status};
+use control::{Control, DifferingSettings, Status};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
@@ -20,6 +20,7 @@ struct StatusAnswer {
     feature_level: FeatureLevel,
     /// The highest level that this node supports.
     feature_level_supported: FeatureLevel,
+    differing_settings: DifferingSettings,
 }
 
 fn json(value: &impl Serialize) -> String {
@@ -32,6 +33,7 @@ impl Admin for Control {
             status: self.status(),
             feature_level: self.feature_level(),
             feature_level_supported: FeatureLevel::LATEST,
+            differing_settings: self.differing_settings(),
         })
     }
 

@@ -207,6 +207,29 @@ impl Platform for ServerPlatform {
         Ok(())
     }
 
+    fn config_unset(&self, names: &[String]) -> Result<Vec<String>, ConfigError> {
+        let own = |name: &String| Ok((Directives::name_to_unset(name)?, None));
+        let values = names.iter().map(own).collect::<Result<Vec<_>, _>>().map_err(refusal)?;
+        self.config_adopt(&values);
+        Ok(values.iter().map(|(name, _)| (*name).to_owned()).collect())
+    }
+
+    fn is_cluster_wide(&self, name: &str) -> bool {
+        self.directives.is_cluster_wide(name)
+    }
+
+    fn config_for_other_nodes(&self, name: &str, value: &[u8]) -> Option<(String, String)> {
+        let (name, value) = self.directives.for_other_nodes(name, std::str::from_utf8(value).ok()?)?;
+        Some((name.to_owned(), value))
+    }
+
+    fn config_adopt(&self, values: &[(&str, Option<&str>)]) {
+        for warning in self.directives.adopt(values) {
+            tracing::warn!("{warning}");
+        }
+        logging::set_level(self.directives.loglevel());
+    }
+
     fn config_rewrite(&self) -> Result<(), String> {
         self.directives.rewrite_file()
     }
@@ -417,7 +440,7 @@ impl Platform for ServerPlatform {
 /// Which directive a refusal of CONFIG SET is about, and why.
 fn refusal(error: SetError) -> ConfigError {
     match error {
-        SetError::Unknown(ref name) => ConfigError::Refused { name: name.clone(), reason: error.to_string() },
+        SetError::Unknown(name) => ConfigError::Unknown { name },
         SetError::Refused(name, reason) => ConfigError::Refused { name, reason },
     }
 }

@@ -106,6 +106,8 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let address = config.advertised_address();
     let last_map = cluster::raft::last_map(&disk.raft_log())?;
     control::refuse_copy(&last_map, disk.node_id, SocketAddr::new(address, ports.http))?;
+    let users = shared.users();
+    shared.follow_settings(&last_map);
     let persistence = Persistence::new(&config, &shared)?;
     durability::miss_no_log(&config, disk.node_id, disk.log_kept.as_deref(), &last_map)?;
     if let Some(persistence) = &persistence {
@@ -142,7 +144,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let exit = Arc::new(Notify::new());
     let start = StartConfig {
         config: &config,
-        users: shared.users(),
+        users,
         disk,
         recovered,
         gossip_socket: bound.gossip,

@@ -20,6 +20,7 @@ mod notifications;
 pub(crate) mod routing;
 pub(crate) mod running_scripts;
 pub(crate) mod script_cache;
+mod settings;
 pub(crate) mod snapshot;
 pub(crate) mod telemetry;
 mod topology;
@@ -115,7 +116,9 @@ pub struct Shared {
     pub(crate) memory: Memory,
     /// The partitions that may have branches or outcome records, as bits.
     transacting: Box<[AtomicU64]>,
-    hash_key: u64,
+    /// The settings of the map, and newer ones that were made here.
+    settings: Mutex<cluster::ClusterSettings>,
+    hash_key: AtomicU64,
     hash_seed: AtomicU64,
     mailboxes: Vec<Mailbox>,
     pub(crate) eviction: Eviction,
@@ -180,7 +183,8 @@ impl Shared {
             defrag: Mutex::default(),
             expiry_behind_until: AtomicU64::new(0),
             started,
-            hash_key,
+            settings: Mutex::default(),
+            hash_key: AtomicU64::new(hash_key),
             hash_seed: AtomicU64::new(0),
             wall_origin: (clock.wall().0 * 1_000_000).wrapping_sub(clock.mono().0),
             config,

@@ -47,6 +47,11 @@ impl ClusterMap {
         match command {
             &MapCommand::Bootstrap { cluster_id, partitions, replication_factor } => {
                 self.bootstrap(cluster_id, partitions, replication_factor, effects)?;
+                self.feature_level = FeatureLevel::OPERATIONS;
+                Ok(())
+            }
+            &MapCommand::BootstrapAtLevel3 { cluster_id, partitions, replication_factor } => {
+                self.bootstrap(cluster_id, partitions, replication_factor, effects)?;
                 self.feature_level = FeatureLevel::FLOW_CONTROL;
                 Ok(())
             }
@@ -65,6 +70,14 @@ impl ClusterMap {
             }
             MapCommand::SetLastCopyPolicy { node, policy } => {
                 effects.changed |= self.set_last_copy_policy(*node, *policy)?;
+                Ok(())
+            }
+            MapCommand::SetConfig(settings) => {
+                effects.changed |= self.merge_settings(settings);
+                Ok(())
+            }
+            MapCommand::ReportConfig { node, config, hash_key } => {
+                effects.changed |= self.report_config(*node, config, *hash_key)?;
                 Ok(())
             }
             MapCommand::Register { member } => self.register(member, effects),
@@ -265,6 +278,7 @@ impl ClusterMap {
         self.members.remove(&node);
         self.draining.remove(&node);
         self.last_copy_policies.remove(&node);
+        self.member_configs.remove(&node);
         self.desired = DesiredCache::default();
         effects.changed = true;
         let mut primaries = self.primaries();

@@ -5,15 +5,24 @@
 use serde::{Deserialize, Serialize};
 use stdx::{Epoch, MapVersion, NodeId, PartitionId};
 
-use super::{AgreedUpdate, FeatureLevel, LastCopyPolicy, Member, SlowReplica};
+use super::{AgreedUpdate, ClusterSettings, FeatureLevel, LastCopyPolicy, Member, MemberConfig, SlowReplica};
 
 /// One entry of the Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MapCommand {
     /// Creates the cluster at [`FeatureLevel::LATEST`]: the first command, refused later. The stored name
     /// fixes the level, so a new level needs a new name, and a variant that keeps the meaning of this one.
-    #[serde(rename = "BootstrapAtLevel3")]
+    #[serde(rename = "BootstrapAtLevel4")]
     Bootstrap {
+        /// Random, not zero.
+        cluster_id: u64,
+        /// A power of two, at most 16384.
+        partitions: u16,
+        /// Copies of every partition, the primary included; at least 1.
+        replication_factor: u8,
+    },
+    /// Creates the cluster at [`FeatureLevel::FLOW_CONTROL`]. Found in older logs.
+    BootstrapAtLevel3 {
         /// Random, not zero.
         cluster_id: u64,
         /// A power of two, at most 16384.
@@ -99,6 +108,17 @@ pub enum MapCommand {
         node: NodeId,
         /// Its setting.
         policy: LastCopyPolicy,
+    },
+    /// Changes directives on all nodes, except those that have been changed since.
+    SetConfig(ClusterSettings),
+    /// Records a member's configuration.
+    ReportConfig {
+        /// The member.
+        node: NodeId,
+        /// What it has in force.
+        config: MemberConfig,
+        /// Becomes the cluster's [`hash_key`](super::ClusterMap::hash_key) if there is none yet.
+        hash_key: u64,
     },
 }
 

@@ -23,8 +23,10 @@ impl FeatureLevel {
     pub const TRANSACTIONS: FeatureLevel = FeatureLevel(2);
     /// Replacement of slow replicas, `on-last-copy-lost`, and flow control on links.
     pub const FLOW_CONTROL: FeatureLevel = FeatureLevel(3);
+    /// Cluster-wide settings, advertised host names, backups, and correlation ids on links.
+    pub const OPERATIONS: FeatureLevel = FeatureLevel(4);
     /// The highest level that this build supports.
-    pub const LATEST: FeatureLevel = FeatureLevel::FLOW_CONTROL;
+    pub const LATEST: FeatureLevel = FeatureLevel::OPERATIONS;
 
     pub(super) fn is_base(&self) -> bool {
         *self == FeatureLevel::BASE

@@ -10,6 +10,7 @@
 //! | 7 | this negotiation; the control requests that raise the feature level; support for feature level 2 |
 //! | 8 | feature level 3: pieces and their credit, throttling, missed-message notices, older-copy requests |
 //! | 9 | the votes of `bootstrap-expect` |
+//! | 10 | feature level 4: cluster-wide settings, backups, correlation ids |
 
 use cluster::FeatureLevel;
 use std::fmt;
@@ -30,12 +31,16 @@ impl Version {
     pub(in super::super) const FLOW_CONTROL: Version = Version(8);
     /// The first whose nodes vote on creating a cluster.
     pub(in super::super) const BOOTSTRAP: Version = Version(9);
+    /// The first whose nodes support [`FeatureLevel::OPERATIONS`].
+    pub(in super::super) const OPERATIONS: Version = Version(10);
     /// The newest that this build speaks.
-    pub(in super::super) const LATEST: Version = Version::BOOTSTRAP;
+    pub(in super::super) const LATEST: Version = Version::OPERATIONS;
 
     /// The highest feature level that both ends of such a link support.
     pub(in super::super) fn feature_level(self) -> FeatureLevel {
-        if self >= Version::FLOW_CONTROL {
+        if self >= Version::OPERATIONS {
+            FeatureLevel::OPERATIONS
+        } else if self >= Version::FLOW_CONTROL {
             FeatureLevel::FLOW_CONTROL
         } else if self >= Version::FEATURE_LEVELS {
             FeatureLevel::TRANSACTIONS

@@ -22,6 +22,20 @@ pub trait Platform: Send + Sync {
     fn config(&self) -> Vec<(String, String)>;
     /// Changes all directives or none.
     fn config_set(&self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError>;
+    /// Returns all directives or none to the values that the node was started with; gives their proper names.
+    fn config_unset(&self, names: &[String]) -> Result<Vec<String>, ConfigError> {
+        names.first().map_or(Ok(Vec::new()), |name| Err(ConfigError::Unknown { name: name.clone() }))
+    }
+    /// Whether a change of this directive is passed between this node and the others.
+    fn is_cluster_wide(&self, _name: &str) -> bool {
+        false
+    }
+    /// Name and value for the other nodes of a directive that was just set, if it is cluster-wide.
+    fn config_for_other_nodes(&self, _name: &str, _value: &[u8]) -> Option<(String, String)> {
+        None
+    }
+    /// Applies values that were set at other nodes; `None` restores this node's own.
+    fn config_adopt(&self, _values: &[(&str, Option<&str>)]) {}
     /// Writes the configuration back to its file.
     fn config_rewrite(&self) -> Result<(), String>;
     /// The initial users, from this node's configuration.
@@ -44,7 +58,7 @@ pub trait Platform: Send + Sync {
     fn save_users(&self, _text: &[u8]) -> Result<(), String> {
         Err("there is no file".to_owned())
     }
-    /// Proposes a change of users or libraries to the cluster. Must not block.
+    /// Proposes a change of users, libraries or settings to the cluster. Must not block.
     fn propose(&self, command: MapCommand, answer: ProposalAnswer);
     /// The limits in force now.
     fn limits(&self) -> Limits;

@@ -83,6 +83,15 @@ impl NodeHost<'_> {
         }
     }
 
+    /// Holds the reply until the other nodes have these settings. In a MULTI it cannot wait.
+    fn await_other_nodes(&mut self, changes: cluster::ClusterSettings) {
+        if self.shared.can_propose(&changes) {
+            let ended = self.answer_later();
+            self.is_late = ended.is_some();
+            self.shared.propose_settings(changes, ended.unwrap_or_else(|| Box::new(drop)));
+        }
+    }
+
     pub(crate) fn figures(&self) -> Totals {
         let mut figures = Totals::default();
         for id in 0..self.shared.cells().len() {
@@ -192,29 +201,15 @@ impl Host for NodeHost<'_> {
     }
 
     fn config(&self) -> Vec<(String, String)> {
-        self.shared.platform.config()
+        self.shared.config_get()
     }
 
     fn config_set(&mut self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError> {
-        if pairs.iter().any(|(name, _)| *name == "requirepass") && self.shared.users.default_is_agreed() {
-            let reason =
-                "the cluster has agreed on the default user: use ACL SETUSER default resetpass >PASSWORD";
-            return Err(ConfigError::Refused { name: "requirepass".to_owned(), reason: reason.to_owned() });
-        }
-        let mut asked_at = self.shared.events.configured_at.lock();
-        self.shared.platform.config_set(pairs)?;
-        self.shared.limits_version.fetch_add(1, Ordering::Release);
-        if let Some((_, password)) = pairs.iter().find(|(name, _)| *name == "requirepass") {
-            self.shared.users.set_default_password(password);
-            self.shared.changed();
-        }
-        if pairs.iter().any(|(name, _)| *name == "notify-keyspace-events") {
-            *asked_at = self.shared.clock.wall_us().max(asked_at.saturating_add(1));
-            self.shared.refresh_events();
-            // Each worker has its own links; this client's next write must not overtake the change on them.
-            (0..self.shared.config.workers).for_each(|worker| self.shared.post(worker, Mail::WantEvents));
-        }
-        Ok(())
+        self.shared.config_set(pairs).map(|changes| self.await_other_nodes(changes))
+    }
+
+    fn config_unset(&mut self, names: &[String]) -> Result<(), ConfigError> {
+        self.shared.config_unset(names).map(|changes| self.await_other_nodes(changes))
     }
 
     fn config_rewrite(&mut self) -> Result<(), String> {

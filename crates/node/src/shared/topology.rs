@@ -44,6 +44,7 @@ impl Shared {
         if map.version.0 <= self.topology.routing_version.load(Ordering::Acquire) {
             return;
         }
+        self.follow_settings(&map);
         match self.topology.routing_version.load(Ordering::Acquire) {
             0 => self.users.follow_first(&map.users),
             _ => drop(self.users.follow(&map.users)),
@@ -197,7 +198,7 @@ impl Shared {
             cells.len() == 0,
             "a node stays with its cluster, whose number of partitions never changes"
         );
-        let seed = stdx::hash::mix64(self.hash_key ^ stdx::hash::mix64(cluster_id));
+        let seed = stdx::hash::mix64(self.hash_key() ^ stdx::hash::mix64(cluster_id));
         self.hash_seed.store(seed, Ordering::Release);
         let made = PartitionLocks::new(partitions, seed, self.config.workers);
         for cell in made.iter() {

@@ -67,6 +67,11 @@ impl UserState {
         self.follow(table);
     }
 
+    /// The next change is one that the cluster had made before this node knew of it.
+    pub(crate) fn expect_first_change(&self) {
+        self.informed_at.store(self.generation() + 1, Ordering::Release);
+    }
+
     /// Applies the cluster's table; returns whether it was newer.
     pub(crate) fn follow(&self, table: &AgreedTable) -> bool {
         let mut agreed = self.agreed.lock();
@@ -97,6 +102,14 @@ impl UserState {
         let _order = self.agreed.lock();
         let mut users = (*self.users()).clone();
         users.set_default_password(password);
+        self.replace(users);
+    }
+
+    /// Returns the default user to what it is among the `configured` ones.
+    pub(crate) fn restore_default(&self, configured: &Users) {
+        let _order = self.agreed.lock();
+        let mut users = (*self.users()).clone();
+        users.put((**configured.default_user()).clone());
         self.replace(users);
     }
 

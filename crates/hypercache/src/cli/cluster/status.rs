@@ -84,7 +84,17 @@ fn render(status: &Value) -> String {
         out += cells.join("  ").trim_end();
         out.push('\n');
     }
-    out
+    out + &differing_settings(status)
+}
+
+/// A line for each directive on which the nodes differ.
+fn differing_settings(status: &Value) -> String {
+    let mut out = String::new();
+    for (name, values) in status["differing_settings"].as_object().into_iter().flatten() {
+        let values = values.as_object().into_iter().flatten().map(|(node, value)| format!("{node} {value}"));
+        out += &format!("  {name}: {}\n", values.collect::<Vec<_>>().join(", "));
+    }
+    if out.is_empty() { out } else { format!("\nsettings that differ between nodes:\n{out}") }
 }
 
 /// The end of the first line; empty for a node of the first release, which reports no level.

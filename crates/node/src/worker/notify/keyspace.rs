@@ -18,7 +18,7 @@ use stdx::NodeId;
 
 /// The directive that selects the events.
 const DIRECTIVE: &str = "notify-keyspace-events";
-/// Follows the event letters: the receiver applies them only if it has no events enabled yet.
+/// Follows the event letters: the receiver applies them only if nothing has set its events yet.
 const UNLESS_SET: &[u8] = b"unless-set";
 /// The one worker that publishes events, locally and to other nodes: several would reorder them.
 const PUBLISHER: usize = 0;
@@ -141,7 +141,7 @@ impl Env {
     fn take_wanted_events(&self, args: Args<'_>) {
         let (mut asked_at, ours) =
             (self.shared.events.configured_at.lock(), self.shared.platform.limits().events);
-        if args.get(1) == Some(UNLESS_SET) && ours.is_on() {
+        if args.get(1) == Some(UNLESS_SET) && (ours.is_on() || *asked_at > 0) {
             return;
         }
         if let Some((at, _)) = split_last(args) {

@@ -1,0 +1,88 @@
+//! Keeps the map up to date with this node's settings, and compares those of all members.
+
+use cluster::{ClusterMap, FeatureLevel, MapCommand, MemberConfig};
+use config::{DIRECTIVES, Directives};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use stdx::MapVersion;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::core::Core;
+use super::rpc::{Answer, Request};
+
+const PERIOD: Duration = Duration::from_millis(100);
+/// Longest wait for a proposal, and for a member to apply it.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// By directive, each member's value by the member's name.
+pub type DifferingSettings = BTreeMap<String, BTreeMap<String, String>>;
+
+/// Runs for as long as the node does.
+pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
+    let (mut config, mut generation) = (MemberConfig::default(), None);
+    loop {
+        sleep(PERIOD).await;
+        let map = core.raft.map();
+        if map.feature_level() < FeatureLevel::OPERATIONS || !core.is_registered(&map) {
+            continue;
+        }
+        if generation.replace(directives.generation()) != generation {
+            config.directives = directives.compared();
+        }
+        let (node, pending) = (core.me.node, core.plane.pending_settings(&map));
+        let command = if !pending.is_empty() {
+            MapCommand::SetConfig(pending)
+        } else if map.config_of(node) != Some(&config) {
+            MapCommand::ReportConfig { node, config: config.clone(), hash_key: core.plane.hash_key() }
+        } else {
+            continue;
+        };
+        if let Err(obstacle) = core.ask_leader(Request::Propose(command), PATIENCE).await {
+            tracing::debug!(%obstacle, "settings are not recorded yet");
+        }
+    }
+}
+
+impl Core {
+    /// Waits until this node's data plane has the map `version`; false if that takes too long.
+    pub(super) async fn await_map(&self, version: MapVersion) -> bool {
+        let mut versions = self.in_force.subscribe();
+        matches!(timeout(PATIENCE, versions.wait_for(|in_force| *in_force >= version)).await, Ok(Ok(_)))
+    }
+
+    /// Waits until every live member has the map `version`. One that does not answer loses its lease first.
+    pub(super) async fn await_members(&self, version: MapVersion) {
+        let (map, mut asked) = (self.raft.map(), JoinSet::new());
+        for member in map.members.values().filter(|member| member.is_alive() && member.node != self.me.node) {
+            asked.spawn(self.peers.ask(
+                self.target_of(member.node, member.http),
+                &Request::AwaitMap(version),
+                PATIENCE,
+            ));
+        }
+        let late = asked.join_all().await.iter().filter(|answer| !matches!(answer, Ok(Answer::Here))).count();
+        if !self.await_map(version).await || late > 0 {
+            tracing::debug!(late, "members have not confirmed the new settings");
+        }
+    }
+}
+
+/// The directives on which live data nodes differ.
+pub(super) fn differing(map: &ClusterMap) -> DifferingSettings {
+    let members = map.members.values().filter(|member| member.is_alive() && !member.is_witness());
+    let configs: Vec<_> =
+        members.filter_map(|member| Some((&member.name, map.config_of(member.node)?))).collect();
+    let mut differing = DifferingSettings::new();
+    for directive in DIRECTIVES {
+        let values = configs.iter().map(|(member, config)| {
+            (*member, config.directives.get(directive.name).map_or(directive.default, String::as_str))
+        });
+        if values.clone().map(|(_, value)| value).collect::<BTreeSet<_>>().len() > 1 {
+            let values = values.map(|(member, value)| (member.clone(), value.to_owned()));
+            differing.insert(directive.name.to_owned(), values.collect());
+        }
+    }
+    differing
+}

@@ -1,0 +1,185 @@
+//! CONFIG SET for the whole cluster.
+//!
+//! A node applies a change at once and records it beside the settings that it has from the map. The control
+//! plane proposes whatever is newer here than in the map, so a change that is made without a quorum reaches
+//! the others once there is one. With a quorum, the client's reply waits until they have it.
+
+use crate::base::platform::Ended;
+use crate::base::proposal::ProposalOutcome;
+use crate::shared::{Mail, Shared};
+use cluster::map::{REPLICATION_FACTOR, Setting};
+use cluster::{ClusterMap, ClusterSettings, FeatureLevel, MapCommand};
+use commands::host::ConfigError;
+use std::sync::atomic::Ordering;
+
+const PASSWORD: &str = "requirepass";
+const EVENTS: &str = "notify-keyspace-events";
+const SCOPE: &str = "config-scope";
+
+impl Shared {
+    /// Every directive with the value that is in force.
+    pub(crate) fn config_get(&self) -> Vec<(String, String)> {
+        let (mut all, map) = (self.platform.config(), self.map());
+        for (name, value) in all.iter_mut().filter(|_| map.is_bootstrapped()) {
+            match name.as_str() {
+                REPLICATION_FACTOR => *value = map.replication_factor.to_string(),
+                "partitions" => *value = map.partitions.to_string(),
+                _ => {}
+            }
+        }
+        all
+    }
+
+    /// CONFIG SET on this node; returns what the others are to change.
+    pub(crate) fn config_set(&self, pairs: &[(&str, &[u8])]) -> Result<ClusterSettings, ConfigError> {
+        let names: Vec<&str> = pairs.iter().map(|(name, _)| *name).collect();
+        if names.contains(&PASSWORD) && self.users.default_is_agreed() {
+            let reason =
+                "the cluster has agreed on the default user: use ACL SETUSER default resetpass >PASSWORD";
+            return Err(ConfigError::Refused { name: PASSWORD.to_owned(), reason: reason.to_owned() });
+        }
+        self.change_settings(&names, || {
+            self.platform.config_set(pairs)?;
+            if let Some((_, password)) = pairs.iter().find(|(name, _)| *name == PASSWORD) {
+                self.users.set_default_password(password);
+            }
+            let shared =
+                pairs.iter().filter_map(|(name, value)| self.platform.config_for_other_nodes(name, value));
+            Ok(shared.map(|(name, value)| (name, Some(value))).collect())
+        })
+    }
+
+    /// CONFIG UNSET on this node; returns what the others are to change.
+    pub(crate) fn config_unset(&self, names: &[String]) -> Result<ClusterSettings, ConfigError> {
+        self.change_settings(&names.iter().map(String::as_str).collect::<Vec<_>>(), || {
+            let names = self.platform.config_unset(names)?;
+            if names.iter().any(|name| name == PASSWORD) {
+                self.adopt_password(None);
+            }
+            Ok(names
+                .into_iter()
+                .filter(|name| self.platform.is_cluster_wide(name))
+                .map(|name| (name, None))
+                .collect())
+        })
+    }
+
+    /// Whether a client should wait until the other nodes have these `changes`.
+    pub(crate) fn can_propose(&self, changes: &ClusterSettings) -> bool {
+        let can = self.map().feature_level() >= FeatureLevel::OPERATIONS && !self.is_cut_off();
+        if !can && !changes.is_empty() {
+            warn_pending("it has no quorum, or a member runs an older release");
+        }
+        can && !changes.is_empty()
+    }
+
+    /// Proposes `changes`, and calls `ended` when the other nodes have them or cannot get them now.
+    pub(crate) fn propose_settings(&self, changes: ClusterSettings, ended: Ended) {
+        let answer = Box::new(move |outcome| {
+            if let ProposalOutcome::Failed(reason) = outcome {
+                warn_pending(&reason);
+            }
+            ended(Ok(()));
+        });
+        self.platform.propose(MapCommand::SetConfig(changes), answer);
+    }
+
+    /// What was set at this node and is not in `map` yet.
+    pub fn pending_settings(&self, map: &ClusterMap) -> ClusterSettings {
+        self.settings.lock().newer_than(map.settings())
+    }
+
+    /// Applies the settings of `map` that are new to this node.
+    pub fn follow_settings(&self, map: &ClusterMap) {
+        if let Some(key) = map.hash_key() {
+            self.hash_key.store(key, Ordering::Relaxed);
+        }
+        let mut known = self.settings.lock();
+        self.adopt(&known.merge(map.settings()));
+    }
+
+    /// What this node seeds the key hash with, beside the cluster's id.
+    pub fn hash_key(&self) -> u64 {
+        self.hash_key.load(Ordering::Relaxed)
+    }
+
+    /// Runs `change`, which changes `names` here and returns the cluster-wide values, and records those.
+    fn change_settings(
+        &self,
+        names: &[&str],
+        change: impl FnOnce() -> Result<Vec<(String, Option<String>)>, ConfigError>,
+    ) -> Result<ClusterSettings, ConfigError> {
+        let mut known = self.settings.lock();
+        let mut events_at = self.events.configured_at.lock();
+        let latest = known.0.values().map(|setting| setting.set_at).fold(*events_at, u64::max);
+        let set_at = self.clock.wall_us().max(latest.saturating_add(1));
+        let changes = change()?.into_iter().map(|(name, value)| (name, Setting { set_at, value }));
+        let changes = known.merge(&ClusterSettings(changes.collect()));
+        if names.contains(&EVENTS) {
+            *events_at = set_at;
+            // Each worker has its own links; this client's next write must not overtake the change on them.
+            (0..self.config.workers).for_each(|worker| self.post(worker, Mail::WantEvents));
+        }
+        drop(events_at);
+        if names.contains(&SCOPE) {
+            self.adopt(&known);
+        }
+        self.settings_changed();
+        Ok(changes)
+    }
+
+    fn adopt(&self, settings: &ClusterSettings) {
+        let mut events_at = self.events.configured_at.lock();
+        let mut values = Vec::new();
+        for (name, setting) in settings.0.iter().filter(|(name, _)| self.platform.is_cluster_wide(name)) {
+            if name == EVENTS {
+                // A newer value may have come over a data link.
+                if setting.set_at < *events_at {
+                    continue;
+                }
+                *events_at = setting.set_at;
+            }
+            values.push((name.as_str(), setting.value.as_deref()));
+        }
+        if values.is_empty() {
+            return;
+        }
+        self.platform.config_adopt(&values);
+        drop(events_at);
+        if let Some((_, password)) = values.iter().find(|(name, _)| *name == PASSWORD) {
+            self.adopt_password(*password);
+        }
+        self.settings_changed();
+    }
+
+    fn adopt_password(&self, password: Option<&str>) {
+        if self.users.default_is_agreed() {
+            return;
+        }
+        // A node that is open to other machines refuses an empty password.
+        let is_in_force =
+            |password| self.platform.config().iter().any(|(name, it)| name == PASSWORD && it == password);
+        match password {
+            None => self.users.restore_default(&self.platform.first_users()),
+            Some(password) if is_in_force(password) => {
+                if self.routing_version() == 0 {
+                    self.users.expect_first_change();
+                }
+                self.users.set_default_password(password.as_bytes());
+            }
+            Some(_) => {}
+        }
+    }
+
+    fn settings_changed(&self) {
+        self.limits_version.fetch_add(1, Ordering::Release);
+        self.refresh_events();
+        self.changed();
+    }
+}
+
+fn warn_pending(reason: &str) {
+    tracing::warn!(
+        "CONFIG SET has changed only this node so far ({reason}); the others follow as soon as possible"
+    );
+}
