@@ -330,6 +330,11 @@ impl Gossip {
         self.stats
     }
 
+    /// Also talks to nodes that have this secret.
+    pub fn add_secret(&mut self, secret: &[u8]) {
+        self.sealer.add_secret(secret);
+    }
+
     /// Opens a datagram and checks that it is new and from a sender within the member limit.
     fn admit(&mut self, datagram: &[u8], now: Mono, wall: Wall) -> Result<Vec<u8>, ReceiveError> {
         let opened = self.sealer.open(datagram, wall)?;
@@ -342,6 +347,7 @@ impl Gossip {
         }
         self.replays.accept(opened.sender, opened.incarnation, opened.counter, now)?;
         self.health.heard_from(opened.sender, now);
+        self.sealer.heard(&opened);
         Ok(opened.payload)
     }
 

@@ -261,6 +261,11 @@ impl Directives {
         self.read().secret(const { index_of("requirepass") }).clone()
     }
 
+    /// The second cluster secret; empty is none.
+    pub fn cluster_secret_also(&self) -> Secret {
+        self.read().secret(const { index_of("cluster-secret-also") }).clone()
+    }
+
     /// The file of users, if there is one.
     pub fn aclfile(&self) -> Option<PathBuf> {
         match self.read().value(const { index_of("aclfile") }) {

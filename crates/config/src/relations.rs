@@ -13,6 +13,7 @@ const EXPECT: usize = index_of("bootstrap-expect");
 const JOIN: usize = index_of("join");
 const SAVE: usize = index_of("save");
 const SECRET: usize = index_of("cluster-secret");
+const SECRET_ALSO: usize = index_of("cluster-secret-also");
 const TLS_CLUSTER: usize = index_of("tls-cluster");
 
 /// Every contradiction between the values of `settings`.
@@ -35,6 +36,9 @@ pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
     if settings.value(TLS_CLUSTER) == &Value::Bool(true) && settings.secret(SECRET).is_empty() {
         let text = "tls-cluster needs cluster-secret, by which nodes prove who they are: without it they would encrypt for anybody";
         report(&[TLS_CLUSTER, SECRET], text.to_owned());
+    }
+    if !settings.secret(SECRET_ALSO).is_empty() && settings.secret(SECRET).is_empty() {
+        report(&[SECRET_ALSO], "cluster-secret-also needs cluster-secret".to_owned());
     }
     if settings.number(EXPECT) > 1 && !joins(settings) {
         report(

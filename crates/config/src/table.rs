@@ -271,6 +271,8 @@ pub const DIRECTIVES: &[Directive] = &[
          join again. 0 means never.").unit("seconds"),
     Directive::new(Cluster, "cluster-secret", Kind::Secret, "",
         "Secret that nodes of one cluster share: it encrypts gossip and authenticates links. CONFIG GET never shows it."),
+    Directive::new(Cluster, "cluster-secret-also", Kind::Secret, "",
+        "A second secret that this node accepts, and uses with nodes that have only that one: for changing cluster-secret node by node."),
     Directive::new(Cluster, "tls-cluster", Kind::Bool, "no",
         "Whether everything between this node and the others is encrypted, by TLS 1.3 and without certificates. Needs cluster-secret, which \
          proves who is there. One node with `yes` is enough for its links to all others, so nodes can be switched one by one.").redis(),

@@ -18,10 +18,13 @@ pub(super) fn all(config: &Config) -> Vec<String> {
             config.bind
         ));
     }
-    if config.is_exposed() && (1..SECRET_BYTES_MIN).contains(&config.cluster_secret.expose().len()) {
-        warnings.push(format!(
-            "cluster-secret has fewer than {SECRET_BYTES_MIN} bytes and may be guessed: use one from `openssl rand -hex 32`"
-        ));
+    let also = config.directives.cluster_secret_also();
+    for (name, secret) in [("cluster-secret", &config.cluster_secret), ("cluster-secret-also", &also)] {
+        if (1..SECRET_BYTES_MIN).contains(&secret.expose().len()) {
+            warnings.push(format!(
+                "{name} is short (fewer than {SECRET_BYTES_MIN} bytes) and may be guessed: use one from `openssl rand -hex 32`"
+            ));
+        }
     }
     if config.advertise_address.is_none() && config.bind.is_unspecified() {
         let (count, address) = (advertise::candidates(config.bind).len(), config.advertised_address());
@@ -61,13 +64,13 @@ mod tests {
     }
 
     #[test]
-    fn a_short_secret_matters_beyond_loopback() {
+    fn a_short_secret_gets_a_warning() {
         let with = |bind, secret| {
             let flags = [("bind", bind), ("requirepass", "x"), ("cluster-secret", secret)];
             all(&Config::with(&flags).expect("valid")).join("\n")
         };
         assert!(with("10.0.0.1", "hush").contains("may be guessed"));
         assert_eq!(with("10.0.0.1", "0123456789abcdef"), "");
-        assert_eq!(with("127.0.0.1", "hush"), "");
+        assert!(with("127.0.0.1", "hush").contains("may be guessed"));
     }
 }

@@ -24,7 +24,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use super::disk::Disk;
 use super::events::EventBus;
 use super::split_brain::Claim;
-use config::HostPort;
+use config::{HostPort, Secret};
 use seeds::SeedResolver;
 
 /// Datagrams taken in before timers are looked at again.
@@ -116,6 +116,7 @@ pub(super) enum Command {
 /// What the task is made from.
 pub(super) struct Setup {
     pub(super) config: Config,
+    pub(super) secret_also: Secret,
     pub(super) socket: std::net::UdpSocket,
     pub(super) clock: Clock,
     pub(super) events: Arc<EventBus>,
@@ -149,12 +150,15 @@ pub(super) struct Runner {
 impl Runner {
     /// Creates the task, which will contact the seeds and the members of the last run.
     pub(super) fn new(setup: Setup) -> io::Result<Runner> {
-        let Setup { config, socket, clock, events, seeds, dir, is_deaf, snapshot } = setup;
+        let Setup { config, secret_also, socket, clock, events, seeds, dir, is_deaf, snapshot } = setup;
         socket.set_nonblocking(true)?;
         let socket = UdpSocket::from_std(socket)?;
         let now = clock.mono();
         let mut gossip =
             Gossip::new(config, now).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
+        if !secret_also.is_empty() {
+            gossip.add_secret(secret_also.expose().as_bytes());
+        }
         let saved = snapshot.unwrap_or_default();
         if !saved.is_empty() {
             match Gossip::parse_snapshot(&saved) {

@@ -181,6 +181,7 @@ impl Control {
         let open_allowed = is_open || config.allow_insecure_bind;
         let setup = gossip::Setup {
             config: gossip_config(config, &me),
+            secret_also: config.directives.cluster_secret_also(),
             socket: gossip_socket,
             clock: clock.clone(),
             events: Arc::clone(&events),
@@ -199,11 +200,7 @@ impl Control {
         let runner = gossip::Runner::new(setup).map_err(ControlError::Gossip)?;
         let view = runner.view();
         let (gossip_commands, commands) = mpsc::channel(GOSSIP_COMMANDS_MAX);
-        let links = Arc::new(Links::new(
-            (me.node, me.incarnation),
-            (config.cluster_secret.expose(), open_allowed),
-            Encryption::new(config.tls_cluster),
-        ));
+        let links = Arc::new(links(config, &me, open_allowed));
         let peers = Peers::new(Arc::clone(&links), clock.clone());
         let transport = Transport::new(me.node, peers.clone(), view.clone());
         let log = Arc::new(disk.raft_log());
@@ -472,6 +469,12 @@ fn member(
         state: MemberState::Up,
         recovered,
     }
+}
+
+fn links(config: &Config, me: &Member, open_allowed: bool) -> Links {
+    let secret = (config.cluster_secret.expose(), open_allowed);
+    Links::new((me.node, me.incarnation), secret, Encryption::new(config.tls_cluster))
+        .with_second_secret(config.directives.cluster_secret_also().expose())
 }
 
 fn gossip_config(config: &Config, me: &Member) -> GossipConfig {

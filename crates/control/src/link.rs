@@ -308,6 +308,8 @@ fn mac_bytes(mac: Hmac<Sha256>) -> [u8; MAC_BYTES] {
 pub(super) struct Links {
     /// `None` switches links off.
     key: Option<Key>,
+    /// Accepted too, and tried when a node refuses the first.
+    second_key: Option<Key>,
     me: NodeId,
     incarnation: u64,
     /// The cluster this node is part of, 0 for none.
@@ -331,6 +333,7 @@ impl Links {
     ) -> Links {
         Links {
             key: (!secret.is_empty() || open_allowed).then(|| Key::new(secret.as_bytes())),
+            second_key: None,
             me,
             incarnation,
             cluster: AtomicU64::new(0),
@@ -341,6 +344,11 @@ impl Links {
             accepting: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             dialing: Semaphore::new(HANDSHAKES_MAX),
         }
+    }
+
+    /// Also links with nodes that have this secret, unless it is empty.
+    pub(super) fn with_second_secret(self, secret: &str) -> Links {
+        Links { second_key: (!secret.is_empty()).then(|| Key::new(secret.as_bytes())), ..self }
     }
 
     /// The links of a release that speaks nothing newer than `max`.

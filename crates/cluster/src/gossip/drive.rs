@@ -106,10 +106,11 @@ impl Gossip {
         for (to, message) in self.effects.messages.drain(..) {
             // The engine remembers our former identities as dead members and may try to talk to them.
             if to.node != own {
-                let datagram = self.sealer.seal(wall, &message);
-                self.stats.sent += 1;
-                self.stats.sent_bytes += datagram.len() as u64;
-                out.datagrams.push((to.gossip, datagram));
+                for datagram in self.sealer.seal_for(to.node, wall, &message) {
+                    self.stats.sent += 1;
+                    self.stats.sent_bytes += datagram.len() as u64;
+                    out.datagrams.push((to.gossip, datagram));
+                }
             }
         }
         let mut notes = std::mem::take(&mut self.effects.notes).into_iter().peekable();

@@ -12,7 +12,8 @@
 //! serve other purposes. A node with a secret takes sealed datagrams only, one without takes plain ones only.
 //! The checksum of plain mode finds damage, not malice.
 //!
-//! Left out: changing the secret while the cluster runs (the key id has room for it).
+//! While the secret is being changed a node has two. It answers each peer under the one that the peer used
+//! last, and sends under both to a peer that it has not heard.
 
 use super::config::Nonces;
 use super::report::ReceiveError;
@@ -21,6 +22,7 @@ use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{ChaCha20Poly1305, Key, Nonce};
 use hkdf::Hkdf;
 use sha2::Sha256;
+use std::collections::BTreeMap;
 use stdx::{NodeId, Random, Wall, random};
 
 /// Largest datagram sent or accepted: fits an Ethernet frame with room for a tunnel's headers.
@@ -45,6 +47,7 @@ pub(super) struct Opened {
     pub(super) incarnation: u64,
     pub(super) counter: u64,
     pub(super) payload: Vec<u8>,
+    pub(super) has_second_secret: bool,
 }
 
 /// Seals what this process sends and opens what it receives.
@@ -52,6 +55,9 @@ pub(super) struct Sealer {
     node: NodeId,
     incarnation: u64,
     lock: Option<Lock>,
+    second: Option<Lock>,
+    /// Whether each peer has used the second secret last.
+    uses_second: BTreeMap<NodeId, bool>,
     counter: u64,
     nonces: Option<Random>,
 }
@@ -73,20 +79,60 @@ impl Sealer {
             Nonces::Entropy => None,
             Nonces::Seeded => Some(Random::seeded(seed)),
         };
-        Sealer { node, incarnation, lock: secret.map(Lock::new), counter: 0, nonces }
+        Sealer {
+            node,
+            incarnation,
+            lock: secret.map(Lock::new),
+            second: None,
+            uses_second: BTreeMap::new(),
+            counter: 0,
+            nonces,
+        }
+    }
+
+    pub(super) fn add_secret(&mut self, secret: &[u8]) {
+        self.second = Some(Lock::new(secret));
+    }
+
+    /// Notes the secret of a datagram that is no replay.
+    pub(super) fn heard(&mut self, opened: &Opened) {
+        if self.uses_second.len() >= super::MEMBERS_MAX {
+            self.uses_second.clear();
+        }
+        if self.second.is_some() {
+            self.uses_second.insert(opened.sender, opened.has_second_secret);
+        }
+    }
+
+    /// Wraps `payload` under each secret that `peer` may have.
+    pub(super) fn seal_for(
+        &mut self,
+        peer: NodeId,
+        wall: Wall,
+        payload: &[u8],
+    ) -> impl Iterator<Item = Vec<u8>> + use<> {
+        let uses_second = self.uses_second.get(&peer).copied();
+        let second = (self.second.is_some() && uses_second != Some(false))
+            .then(|| self.seal_under(true, wall, payload));
+        second.into_iter().chain((uses_second != Some(true)).then(|| self.seal(wall, payload)))
     }
 
     /// Wraps `payload`, at most [`PAYLOAD_BYTES_MAX`] bytes.
     pub(super) fn seal(&mut self, wall: Wall, payload: &[u8]) -> Vec<u8> {
+        self.seal_under(false, wall, payload)
+    }
+
+    fn seal_under(&mut self, is_second: bool, wall: Wall, payload: &[u8]) -> Vec<u8> {
+        let lock = if is_second { &self.second } else { &self.lock };
         debug_assert!(payload.len() <= PAYLOAD_BYTES_MAX);
         self.counter += 1;
-        let (mode, key_id) = self.lock.as_ref().map_or((MODE_PLAIN, 0), |lock| (MODE_SEALED, lock.key_id));
+        let (mode, key_id) = lock.as_ref().map_or((MODE_PLAIN, 0), |lock| (MODE_SEALED, lock.key_id));
         let mut out = Vec::with_capacity(HEADER_BYTES + NONCE_BYTES + payload.len() + TAG_BYTES);
         out.extend_from_slice(&[VERSION, mode, key_id]);
         for word in [self.node.0, self.incarnation, wall.0, self.counter] {
             out.extend_from_slice(&word.to_be_bytes());
         }
-        let Some(lock) = &self.lock else {
+        let Some(lock) = lock else {
             out.extend_from_slice(payload);
             out.extend_from_slice(&crc32c::crc32c(&out).to_be_bytes());
             return out;
@@ -123,9 +169,12 @@ impl Sealer {
         let incarnation = reader.u64().map_err(short)?;
         let sent_at = Wall(reader.u64().map_err(short)?);
         let counter = reader.u64().map_err(short)?;
-        let payload = match (mode, &self.lock) {
-            (MODE_PLAIN, None) => open_plain(datagram, body)?,
-            (MODE_SEALED, Some(lock)) => lock.open(key_id, header, body)?,
+        let (payload, has_second_secret) = match (mode, &self.lock) {
+            (MODE_PLAIN, None) => (open_plain(datagram, body)?, false),
+            (MODE_SEALED, Some(lock)) => match (lock.open(key_id, header, body), &self.second) {
+                (Err(_), Some(second)) => (second.open(key_id, header, body)?, true),
+                (opened, _) => (opened?, false),
+            },
             (MODE_PLAIN, Some(_)) => return Err(ReceiveError::Mode { sealed: false }),
             (MODE_SEALED, None) => return Err(ReceiveError::Mode { sealed: true }),
             _ => return Err(ReceiveError::Malformed("unknown mode")),
@@ -135,7 +184,7 @@ impl Sealer {
         if self.lock.is_some() && apart_ms > CLOCK_WINDOW_MS {
             return Err(ReceiveError::Skew { apart_ms });
         }
-        Ok(Opened { sender, incarnation, counter, payload })
+        Ok(Opened { sender, incarnation, counter, payload, has_second_secret })
     }
 }
 
@@ -198,8 +247,13 @@ mod tests {
             let good = sealer(1, secret).seal(Wall(1_000), b"message");
             let receiver = sealer(2, secret);
             let opened = receiver.open(&good, Wall(1_500)).expect("a genuine datagram opens");
-            let expected =
-                Opened { sender: NodeId(1), incarnation: 5, counter: 1, payload: b"message".to_vec() };
+            let expected = Opened {
+                sender: NodeId(1),
+                incarnation: 5,
+                counter: 1,
+                payload: b"message".to_vec(),
+                has_second_secret: false,
+            };
             assert_eq!(opened, expected);
             for at in 0..good.len() {
                 let mut bad = good.clone();

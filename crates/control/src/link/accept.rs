@@ -78,9 +78,10 @@ impl Links {
         let version = self.versions.agree(offer.versions).ok_or_else(|| {
             malformed(format!("versions {} to {} are offered", offer.versions.min, offer.versions.max))
         })?;
-        if !is_mac(key.hello(&offer), &proof) {
+        let mut keys = std::iter::once(key).chain(&self.second_key);
+        let Some(key) = keys.find(|key| is_mac(key.hello(&offer), &proof)) else {
             return Err((StatusCode::UNAUTHORIZED, "another cluster-secret is used here".to_owned()));
-        }
+        };
         if self.encryption.is_required && !offer.is_encrypted {
             let reason = "links to this node are encrypted (tls-cluster yes)".to_owned();
             return Err((StatusCode::UPGRADE_REQUIRED, reason));

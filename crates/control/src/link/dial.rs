@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use super::encrypt::{Wire, wire};
 use super::{
-    Agreement, HANDSHAKE_TIMEOUT, Kind, LINK_PATH, Link, LinkError, Links, Offer, Reply, Side, Target,
+    Agreement, HANDSHAKE_TIMEOUT, Key, Kind, LINK_PATH, Link, LinkError, Links, Offer, Reply, Side, Target,
     Versions, header, hex, mac_bytes, nonce,
 };
 
@@ -18,21 +18,30 @@ impl Links {
     /// Opens a link.
     pub(in super::super) async fn dial(&self, target: Target, kind: Kind) -> Result<Link, LinkError> {
         let _permit = self.dialing.acquire().await.map_err(|_| LinkError::Timeout)?;
-        let is_encrypted = self.encryption.is_required;
+        let mut is_encrypted = self.encryption.is_required;
+        let (mut key, mut second) = (self.key.as_ref().ok_or(LinkError::NoSecret)?, self.second_key.as_ref());
         let shaken = async {
-            match self.shake(target, kind, is_encrypted).await {
-                // That node was switched to encrypted links before this one.
-                Err(LinkError::Refused { status: 426, .. }) if !is_encrypted => {
-                    self.shake(target, kind, true).await
+            loop {
+                match self.shake(target, kind, key.clone(), is_encrypted).await {
+                    // That node was switched to encrypted links before this one.
+                    Err(LinkError::Refused { status: 426, .. }) if !is_encrypted => is_encrypted = true,
+                    Err(LinkError::Refused { status: 401, .. }) if let Some(other) = second.take() => {
+                        key = other
+                    }
+                    shaken => return shaken,
                 }
-                shaken => shaken,
             }
         };
         timeout(HANDSHAKE_TIMEOUT, shaken).await.unwrap_or(Err(LinkError::Timeout))
     }
 
-    async fn shake(&self, target: Target, kind: Kind, is_encrypted: bool) -> Result<Link, LinkError> {
-        let key = self.key.clone().ok_or(LinkError::NoSecret)?;
+    async fn shake(
+        &self,
+        target: Target,
+        kind: Kind,
+        key: Key,
+        is_encrypted: bool,
+    ) -> Result<Link, LinkError> {
         let offer = Offer {
             versions: self.versions,
             cluster: self.cluster(),

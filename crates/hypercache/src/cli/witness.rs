@@ -25,6 +25,7 @@ const NAMES: &[&str] = &[
     "allow-insecure-bind",
     "join",
     "cluster-secret",
+    "cluster-secret-also",
     "tls-cluster",
     "zone",
     "loglevel",
