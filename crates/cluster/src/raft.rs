@@ -27,6 +27,7 @@ mod monitor;
 mod network;
 #[cfg(test)]
 mod tests;
+mod timers;
 mod types;
 mod upgrade;
 mod voters;
@@ -38,6 +39,7 @@ use openraft::error::{ChangeMembershipError, ClientWriteError, InitializeError, 
 use openraft::{ChangeMembers, RaftMetrics, ServerState, SnapshotPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use stdx::NodeId;
@@ -62,8 +64,7 @@ const FIRST_ELECTION_MAX: Duration = Duration::from_secs(5);
 /// leader lease, the candidate's timeout, two more if the candidate once lost to a longer log, and the
 /// election. The rest allows for nodes that are configured differently.
 const RESIGNATION_TIMEOUTS: u32 = 8;
-/// How long a resigned leader does not stand for election. openraft draws each node's timeout only once, so
-/// the same node would otherwise win again.
+/// How long a resigned leader does not stand for election, which it might win again.
 const STANDS_BACK: Duration = Duration::from_secs(5);
 
 /// What [`RaftHandle::reconcile_voters`] did.
@@ -135,7 +136,7 @@ impl RaftHandle {
     /// of theirs can be. What they have agreed on without this node is lost then.
     pub async fn begin_anew(&self) -> Result<(), StartError> {
         let _changing = self.membership.write().await;
-        let Running { raft, journal } = self.now_running();
+        let Running { raft, journal, .. } = self.now_running();
         raft.shutdown().await.map_err(|error| StartError::Raft(error.to_string()))?;
         journal.begin_anew().await.map_err(StartError::Disk)?;
         let next = (self.launch)().await?;
@@ -399,18 +400,16 @@ impl RaftHandle {
     /// node resumes leading.
     fn resign(&self, term: u64) {
         self.leadership.resign(term);
-        let (raft, leadership) = (self.raft(), self.leadership.clone());
+        let (Running { raft, candidacy, .. }, leadership) = (self.now_running(), self.leadership.clone());
         let patience = self.config.election_max * RESIGNATION_TIMEOUTS;
-        raft.runtime_config().heartbeat(false);
         tokio::spawn(async move {
             let replaced = |metrics: &RaftMetrics<u64, RaftNode>| monitor::led_term(metrics) != Some(term);
             let outcome = raft.wait(Some(patience)).metrics(replaced, "another leads").await;
-            raft.runtime_config().heartbeat(true);
             match outcome {
                 Ok(_) => {
-                    raft.runtime_config().elect(false);
+                    candidacy.stands_back.store(true, Ordering::Relaxed);
                     tokio::time::sleep(STANDS_BACK).await;
-                    raft.runtime_config().elect(true);
+                    candidacy.stands_back.store(false, Ordering::Relaxed);
                 }
                 Err(error) => {
                     tracing::info!(%error, "no successor elected: still the leader");
@@ -496,10 +495,16 @@ fn caught_up(metrics: &RaftMetrics<u64, RaftNode>) -> BTreeSet<u64> {
 
 fn library_config(config: &RaftConfig) -> Result<openraft::Config, StartError> {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    if config.heartbeat >= config.election_min || config.election_min >= config.election_max {
+        return Err(StartError::Config("the heartbeat and the two election timeouts must ascend".to_owned()));
+    }
     openraft::Config {
         cluster_name: "hypercache".into(),
-        heartbeat_interval: ms(config.heartbeat),
-        election_timeout_min: ms(config.election_min),
+        // With the timers off, the next two are only the timeouts of appends and votes. They must ascend.
+        enable_heartbeat: false,
+        enable_elect: false,
+        heartbeat_interval: ms(config.election_max).saturating_sub(2),
+        election_timeout_min: ms(config.election_max).saturating_sub(1),
         election_timeout_max: ms(config.election_max),
         install_snapshot_timeout: ms(SNAPSHOT_TIMEOUT),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_entries),

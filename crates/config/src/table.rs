@@ -322,7 +322,7 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Timing, "raft-election-min-ms", Kind::Number { min: 10, max: MIN_MS }, "150",
         "Shortest silence of the leader after which a voter stands for election.").unit("milliseconds"),
     Directive::new(Timing, "raft-election-max-ms", Kind::Number { min: 10, max: MIN_MS }, "300",
-        "Longest such silence; voters choose at random between the two.").unit("milliseconds"),
+        "Longest such silence; voters choose at random between the two. Also the timeout of Raft requests: at least two round trips.").unit("milliseconds"),
     Directive::new(Timing, "gossip-interval-ms", Kind::Number { min: 5, max: MIN_MS }, "50",
         "How often membership news is passed on.").unit("milliseconds"),
     Directive::new(Timing, "gossip-probe-interval-ms", Kind::Number { min: 20, max: MIN_MS }, "200",

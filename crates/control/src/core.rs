@@ -103,6 +103,8 @@ pub(super) struct Core {
     pub(super) was_complete: AtomicBool,
     /// When this process first saw itself as a member.
     pub(super) member_since: std::sync::OnceLock<Mono>,
+    /// See [`Core::round_trip`].
+    pub(super) round_trip: Mutex<Duration>,
     pub(super) bootstrap_vote: BootstrapVote,
     /// This node's state as leader, while it leads.
     pub(super) leader_term: Mutex<Option<LeaderTerm>>,
@@ -141,6 +143,7 @@ impl Core {
             board: Board::default(),
             was_complete: false.into(),
             member_since: std::sync::OnceLock::new(),
+            round_trip: Mutex::default(),
             bootstrap_vote: BootstrapVote::default(),
             leader_term: Mutex::new(None),
             renew_now: Notify::new(),
@@ -156,6 +159,11 @@ impl Core {
     /// Where to dial `node`: gossip knows its present address before the map does.
     pub(super) fn target_of(&self, node: NodeId, known: SocketAddr) -> Target {
         Target { node, incarnation: 0, http: self.gossip.http(node).unwrap_or(known) }
+    }
+
+    /// The round trip to the most distant node, which fixed timeouts are extended by.
+    pub(super) fn round_trip(&self) -> Duration {
+        *self.round_trip.lock()
     }
 
     /// A node's name for messages.

@@ -51,7 +51,7 @@ fn step(core: &Arc<Core>) {
         return;
     };
     let map = core.raft.map();
-    let is_cut_off = leadership.quorum_acked_ago(core.clock.mono()) > QUORUM_TIMEOUT;
+    let is_cut_off = leadership.quorum_acked_ago(core.clock.mono()) > QUORUM_TIMEOUT + core.round_trip() * 2;
     if !map.is_bootstrapped() || (is_cut_off && !planted("decide-without-quorum")) {
         return;
     }
@@ -109,7 +109,7 @@ async fn perform(core: &Arc<Core>, term: u64, action: Action) {
         Action::Condemned(_) | Action::GivenUp(_) => {}
         Action::Probe { node, http, asked } => {
             let target = core.target_of(node, http);
-            let answer = core.peers.ask(target, &Request::Probe, PROBE_TIMEOUT).await;
+            let answer = core.peers.ask(target, &Request::Probe, PROBE_TIMEOUT + core.round_trip()).await;
             let answered = matches!(answer, Ok(Answer::Here));
             report(core, term, |leader_term| leader_term.probed(node, asked, answered));
         }

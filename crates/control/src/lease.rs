@@ -125,7 +125,7 @@ async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
                 };
                 held.holder.granted(id, Grant { duration: grant.duration + late, ..grant });
                 extend(core, &held);
-                core.settings.lease_renew
+                core.settings.lease_renew.saturating_sub(core.clock.mono().since(sent))
             }
             Ok(Answer::Lease(Err(LeaseRefusal::NoQuorum))) => RETRY_PAUSE,
             Ok(Answer::Lease(Err(refusal))) => {

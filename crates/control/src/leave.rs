@@ -181,7 +181,7 @@ impl Core {
             return;
         }
         let down = MapCommand::NodesDown(vec![(self.me.node, self.me.incarnation)]);
-        match self.ask_leader(Request::Propose(down), GOODBYE_MAX).await {
+        match self.ask_leader(Request::Propose(down), GOODBYE_MAX + self.round_trip() * 4).await {
             // Let the leader's last commit propagate: the next leader would deliver it half a second later,
             // and until then writes would wait for this node's replicas.
             Ok(_) if self.raft.is_leader() => sleep(LAST_NEWS_TIME).await,

@@ -37,6 +37,7 @@ mod metadata;
 mod plane;
 mod recover;
 mod relay;
+mod round_trip;
 mod rpc;
 mod settings;
 #[cfg(feature = "test-support")]
@@ -222,6 +223,7 @@ impl Control {
         core.tasks.spawn(runner.run(commands));
         spawn_tasks(&core, knows_others, link_requests);
         core.tasks.spawn(settings::run(Arc::clone(&core), Arc::clone(&config.directives)));
+        core.tasks.spawn(round_trip::watch(Arc::clone(&core), config.clone()));
         if config.reset_users {
             core.tasks.spawn(Arc::clone(&core).replace_users(users));
         }
@@ -410,7 +412,7 @@ impl Control {
             *core.in_force.borrow() >= map.version
                 && planner::hand_overs_at_stop(&map, core.me.node).is_empty()
         };
-        let deadline = core.clock.mono() + HAND_OVER_TIMEOUT;
+        let deadline = core.clock.mono() + HAND_OVER_TIMEOUT + core.round_trip() * 8;
         while !is_done() {
             if core.clock.mono() >= deadline {
                 return tracing::warn!("stopping before the handover has completed");

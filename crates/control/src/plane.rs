@@ -58,6 +58,8 @@ pub trait Plane: Send + Sync + 'static {
     fn hash_key(&self) -> u64 {
         0
     }
+    /// Reports the round trip to the most distant node.
+    fn set_round_trip(&self, _round_trip: Duration) {}
     /// Complete copies kept without a role: partition, the epoch in which it began, and the last record.
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         Vec::new()
@@ -174,6 +176,10 @@ impl Plane for NodePlane {
 
     fn resolved(&self, result: Result<Applied, ()>) {
         self.coordinator.lock().resolved(result);
+    }
+
+    fn set_round_trip(&self, round_trip: Duration) {
+        self.coordinator.lock().set_round_trip(round_trip);
     }
 
     fn ask_for_copies(&self) {

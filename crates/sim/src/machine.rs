@@ -277,12 +277,11 @@ impl Machine {
         });
     }
 
-    /// The node's configuration. Raft draws each voter's election timeout at random from a range: here the
-    /// range has one value, which the seed chooses.
+    /// The node's configuration. The seed chooses the range of its election timeouts.
     fn config(&self, setup: &Setup) -> Config {
         let drawn =
             stdx::hash::mix64(setup.seed ^ stdx::hash::mix64(self.starts << 8 | self.index as u64)) % 150;
-        let (patience, limit) = ((150 + drawn).to_string(), (151 + drawn).to_string());
+        let limit = (200 + drawn).to_string();
         let (partitions, copies) = (setup.partitions.to_string(), setup.copies.to_string());
         let name = format!("node-{}", if setup.is_unattended { id(self.index, 0) } else { self.id });
         let (expected, seed) = (
@@ -295,7 +294,6 @@ impl Machine {
             ("replication-factor", &copies),
             // The smallest weight: tokens on the ring take time to compute.
             ("weight", "1"),
-            ("raft-election-min-ms", &patience),
             ("raft-election-max-ms", &limit),
         ];
         if setup.is_unattended {

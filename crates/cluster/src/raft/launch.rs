@@ -6,6 +6,7 @@ use super::library_config;
 use super::machine::Machine;
 use super::monitor::{self, LeadershipCell};
 use super::network::{Network, RaftTransport};
+use super::timers::{self, Candidacy};
 use super::types::{RaftConfig, StartError, TypeConfig};
 use crate::ClusterMap;
 use std::pin::Pin;
@@ -21,6 +22,7 @@ const LOOK_PERIOD: Duration = Duration::from_secs(1);
 pub(super) struct Running {
     pub(super) raft: openraft::Raft<TypeConfig>,
     pub(super) journal: Arc<Journal>,
+    pub(super) candidacy: Arc<Candidacy>,
 }
 
 type Starting = Pin<Box<dyn Future<Output = Result<Running, StartError>> + Send>>;
@@ -40,17 +42,24 @@ pub(super) fn launcher<T: RaftTransport>(
     Ok(Arc::new(move || {
         let (config, library, disk) = (Arc::clone(&config), Arc::clone(&library), Arc::clone(&disk));
         let (publish, leadership) = (publish.clone(), leadership.clone());
-        let network = Network(Arc::clone(&transport));
+        let candidacy = Arc::<Candidacy>::default();
+        let network = Network(Arc::clone(&transport), Arc::clone(&candidacy));
         Box::pin(async move {
             let journal = open(disk, config.node.0).await?;
             let machine = Machine::new(Arc::clone(&journal), publish);
             let raft = openraft::Raft::new(config.node.0, library, network, Arc::clone(&journal), machine)
                 .await
                 .map_err(|error| StartError::Raft(error.to_string()))?;
+            tokio::spawn(timers::run(
+                raft.clone(),
+                Arc::clone(&config),
+                leadership.clone(),
+                Arc::clone(&candidacy),
+            ));
             let watched = monitor::watch(raft.clone(), config.clock.clone(), config.heartbeat, leadership);
             tokio::spawn(watched);
             tokio::spawn(keep_small(raft.clone(), Arc::clone(&journal)));
-            Ok(Running { raft, journal })
+            Ok(Running { raft, journal, candidacy })
         })
     }))
 }

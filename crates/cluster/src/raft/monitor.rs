@@ -17,7 +17,7 @@ use stdx::{Clock, Mono};
 
 use super::types::{Leadership, RaftNode, TypeConfig};
 
-/// Confirmation rounds are this many heartbeats apart.
+/// Confirmation rounds begin this many heartbeats apart.
 const HEARTBEATS_PER_ROUND: u32 = 2;
 
 /// The latest leadership, shared between the watching task and the handle.
@@ -134,7 +134,7 @@ pub(super) async fn watch(
         if !cell.has_resigned(raft.metrics().borrow().current_term) && raft.get_read_log_id().await.is_ok() {
             cell.confirm(now);
         }
-        tokio::time::sleep(heartbeat * HEARTBEATS_PER_ROUND).await;
+        tokio::time::sleep((heartbeat * HEARTBEATS_PER_ROUND).saturating_sub(clock.mono().since(now))).await;
         if metrics.has_changed().is_err() {
             cell.clear();
             return;

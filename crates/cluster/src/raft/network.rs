@@ -3,6 +3,7 @@
 //! A request names its target node, so that a process which has taken over another's address refuses it
 //! instead of answering in the wrong name. Snapshots are sent whole: the map is small.
 
+use super::timers::Candidacy;
 use super::types::{RaftNode, TypeConfig};
 use crate::ClusterMap;
 use openraft::error::{
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use std::future::Future;
 use std::io::{self, Cursor};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Pause before a node that could not be reached is tried again.
@@ -86,19 +88,20 @@ pub(super) async fn serve(raft: &openraft::Raft<TypeConfig>, me: u64, request: &
 }
 
 /// Makes clients of other nodes.
-pub(super) struct Network<T>(pub(super) Arc<T>);
+pub(super) struct Network<T>(pub(super) Arc<T>, pub(super) Arc<Candidacy>);
 
 impl<T: RaftTransport> RaftNetworkFactory<TypeConfig> for Network<T> {
     type Network = Client<T>;
 
     async fn new_client(&mut self, target: u64, node: &RaftNode) -> Client<T> {
-        Client { transport: Arc::clone(&self.0), target, node: node.clone() }
+        Client { transport: Arc::clone(&self.0), candidacy: Arc::clone(&self.1), target, node: node.clone() }
     }
 }
 
 /// Sends to one other node.
 pub(super) struct Client<T> {
     transport: Arc<T>,
+    candidacy: Arc<Candidacy>,
     target: u64,
     node: RaftNode,
 }
@@ -152,7 +155,12 @@ impl<T: RaftTransport> RaftNetwork<TypeConfig> for Client<T> {
         rpc: VoteRequest<u64>,
         option: RPCOption,
     ) -> Result<VoteResponse<u64>, RPCError<u64, RaftNode, RaftError<u64>>> {
+        let own_log = rpc.last_log_id;
         match self.call(Call::Vote(rpc), option.hard_ttl()).await? {
+            Answer::Vote(Ok(answer)) if answer.last_log_id > own_log => {
+                self.candidacy.has_shorter_log.store(true, Ordering::Relaxed);
+                Ok(answer)
+            }
             Answer::Vote(answer) => answer.map_err(|error| self.remote(error)),
             other => Err(Self::unexpected(other)),
         }

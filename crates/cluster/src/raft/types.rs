@@ -45,11 +45,11 @@ impl From<&Member> for RaftNode {
 pub struct RaftConfig {
     /// This node's id, kept beside its log. An empty directory means a new id.
     pub node: NodeId,
-    /// Interval of the leader's heartbeats; also the longest a single append may take.
+    /// Interval of the leader's heartbeats.
     pub heartbeat: Duration,
     /// Shortest silence after which a voter stands for election.
     pub election_min: Duration,
-    /// Longest such silence.
+    /// Longest such silence; also the longest that an append or a vote may take.
     pub election_max: Duration,
     /// Longest wait for a proposal.
     pub propose_timeout: Duration,

@@ -51,6 +51,8 @@ struct Pending {
 pub struct Coordinator {
     shared: Arc<Shared>,
     pending: BTreeMap<PartitionId, Pending>,
+    /// [`DRAIN_MAX`], plus the time that replicas and transactions spend on the network.
+    drain_max: Duration,
     outstanding: bool,
     /// Map version of the last batch's answer: nothing new is proposed before this node has seen it.
     answered_at: MapVersion,
@@ -72,6 +74,7 @@ impl Coordinator {
         Coordinator {
             shared,
             pending: BTreeMap::new(),
+            drain_max: DRAIN_MAX,
             outstanding: false,
             answered_at: MapVersion(0),
             asked_at: now,
@@ -80,6 +83,11 @@ impl Coordinator {
             drop_from: now,
             slow: BTreeMap::new(),
         }
+    }
+
+    /// Allows for this round trip to other nodes.
+    pub fn set_round_trip(&mut self, round_trip: Duration) {
+        self.drain_max = DRAIN_MAX + round_trip * 3;
     }
 
     /// Changes to propose now; empty if there is nothing, or a batch is still outstanding.
@@ -124,7 +132,7 @@ impl Coordinator {
                 }
                 changes.push(PartitionChange { partition, expected: pending.expected, op: pending.op });
                 self.pending.insert(partition, pending);
-            } else if now.since(pending.since) > DRAIN_MAX {
+            } else if now.since(pending.since) > self.drain_max {
                 self.pending.remove(&partition);
                 self.undo(partition, &pending, now);
             }
@@ -249,7 +257,7 @@ impl Coordinator {
                     && (is_stopping || !peer.stopping)
             };
             let is_ready = state.epoch == expected
-                && state.branches.open.iter().all(|branch| now.since(branch.opened_at) < DRAIN_MAX)
+                && state.branches.open.iter().all(|branch| now.since(branch.opened_at) < self.drain_max)
                 && state.primary().is_some_and(|primary| primary.peers().iter().any(takes_it));
             if is_ready {
                 state.set_handing_over(!planted("serve-during-a-hand-over"));
