@@ -13,6 +13,11 @@ pub(super) fn candidates(bind: IpAddr) -> Vec<IpAddr> {
     reachable(bind, interfaces.iter().map(if_addrs::Interface::ip))
 }
 
+/// Whether this machine has `address`: only then can a socket be bound to it.
+pub fn is_local_address(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_ok()
+}
+
 /// Connecting a UDP socket sends nothing; the target is a documentation address (RFC 5737).
 fn of_default_route() -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;

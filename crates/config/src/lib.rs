@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use advertise::is_local_address;
 pub use document::{markdown, toml_document};
 pub use limits::{BufferLimit, BufferLimits};
 pub use live::{Directives, SetError};
@@ -318,6 +319,7 @@ impl Config {
         };
         let address = |index| match settings.value(index) {
             Value::Address(address) => *address,
+            Value::Name(name) => name.eq_ignore_ascii_case("localhost").then_some(Ipv4Addr::LOCALHOST.into()),
             other => unreachable!("not an address: {other:?}"),
         };
         let some_port = |index| Some(port(index)).filter(|port| *port != 0);

@@ -136,6 +136,12 @@ impl Directives {
         port: "port",
         /// Port for clients over TLS; 0 is none.
         tls_port: "tls-port",
+        /// The port that other nodes are told for `http-port`; 0 is that one.
+        advertise_http_port: "advertise-http-port",
+        /// The port that other nodes are told for `gossip-port`; 0 is that one.
+        advertise_gossip_port: "advertise-gossip-port",
+        /// The port that cluster clients are told; 0 is the one that the node listens on.
+        cluster_announce_port: "cluster-announce-port",
         /// Most client connections.
         maxclients: "maxclients",
         /// Most keys tracked for client-side caching; 0: no limit.
@@ -264,6 +270,31 @@ impl Directives {
     /// The second cluster secret; empty is none.
     pub fn cluster_secret_also(&self) -> Secret {
         self.read().secret(const { index_of("cluster-secret-also") }).clone()
+    }
+
+    /// `advertise-address`, if it has to be resolved.
+    pub fn advertised_name(&self) -> Option<String> {
+        match self.read().value(const { index_of("advertise-address") }) {
+            Value::Name(name) if !name.eq_ignore_ascii_case("localhost") => Some(name.clone()),
+            _ => None,
+        }
+    }
+
+    /// The address that cluster clients are told, if it is not the one for other nodes.
+    pub fn cluster_announce_ip(&self) -> Option<std::net::IpAddr> {
+        match self.read().value(const { index_of("cluster-announce-ip") }) {
+            Value::Address(address) => *address,
+            other => unreachable!("cluster-announce-ip is {other:?}"),
+        }
+    }
+
+    /// The host name that cluster clients are told; empty if they get an address.
+    pub fn announced_hostname(&self) -> String {
+        let name = self.read().value(const { index_of("cluster-announce-hostname") }).to_string();
+        match name.is_empty() && self.cluster_announce_ip().is_none() {
+            true => self.advertised_name().unwrap_or_default(),
+            false => name,
+        }
     }
 
     /// The file of users, if there is one.

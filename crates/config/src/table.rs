@@ -234,9 +234,19 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Network, "tls-auth-clients", Kind::Enum(&["yes", "no", "optional"]), "yes",
         "Whether a client has to show a certificate of one of those authorities: `yes`, or `no`; `optional` checks the certificates of those \
          who show one.").redis(),
-    Directive::new(Network, "advertise-address", Kind::AddressOrNone, "",
-        "Address that other nodes and redirected clients are told to use. Empty means the address of bind or, when \
+    Directive::new(Network, "advertise-address", Kind::Host, "",
+        "Address or host name that other nodes and cluster clients are told to use. Empty means the address of bind or, when \
          that is 0.0.0.0 or ::, the address of the interface with the default route, or of the only interface."),
+    Directive::new(Network, "advertise-http-port", Kind::Port, "0",
+        "TCP port at which other nodes reach http-port, if that is mapped. 0 means http-port."),
+    Directive::new(Network, "advertise-gossip-port", Kind::Port, "0",
+        "UDP port at which other nodes reach gossip-port, if that is mapped. 0 means gossip-port."),
+    Directive::new(Network, "cluster-announce-hostname", Kind::Host, "",
+        "Host name that CLUSTER SLOTS, SHARDS, NODES and MOVED give for this node, in place of its address.").redis(),
+    Directive::new(Network, "cluster-announce-ip", Kind::AddressOrNone, "",
+        "Address that cluster clients are told to use, if it is not advertise-address.").redis(),
+    Directive::new(Network, "cluster-announce-port", Kind::Port, "0",
+        "Port that cluster clients are told to use, if this node's is mapped. 0 means port.").redis(),
     Directive::new(Network, "requirepass", Kind::Secret, "",
         "Password of the default user, for Redis clients (AUTH) and for HTTP (Authorization: Bearer). Empty means none.").live().redis(),
     Directive::new(Network, "user", Kind::Secret, "",

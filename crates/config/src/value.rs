@@ -60,6 +60,8 @@ pub enum Kind {
     Address,
     /// An IP address, or nothing.
     AddressOrNone,
+    /// A host name, an IP address, or nothing.
+    Host,
     /// Any number of `HOST:PORT`.
     HostPorts,
     /// Text that is never logged.
@@ -72,6 +74,9 @@ pub enum Kind {
 
 /// Longest `node-id` and `zone`, in bytes: they travel in every gossip message.
 pub const NAME_LEN_MAX: usize = 64;
+
+/// Longest host name (RFC 1035).
+const HOST_LEN_MAX: usize = 253;
 
 /// A host name or address, and a port.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -134,7 +139,7 @@ pub enum Value {
     Word(&'static str),
     /// Of `Bool`.
     Bool(bool),
-    /// Of `Name`.
+    /// Of `Name`, and of `Host` if it is no address.
     Name(String),
     /// Of `Path`.
     Path(PathBuf),
@@ -263,6 +268,9 @@ impl Kind {
             Kind::Address => address(text).map(|address| Value::Address(Some(address))),
             Kind::AddressOrNone if text.is_empty() => Ok(Value::Address(None)),
             Kind::AddressOrNone => address(text).map(|address| Value::Address(Some(address))),
+            Kind::Host => {
+                host_name(text).or_else(|refusal| Kind::AddressOrNone.parse(text, None).map_err(|_| refusal))
+            }
             Kind::HostPorts => host_ports(text),
             Kind::Secret => Ok(Value::Secret(Secret::new(text))),
             Kind::SavePoints => SavePoints::parse(text).map(Value::SavePoints),
@@ -296,6 +304,7 @@ impl Kind {
             Kind::Path => "path".into(),
             Kind::Address => "IP address".into(),
             Kind::AddressOrNone => "IP address or empty".into(),
+            Kind::Host => "host name, IP address or empty".into(),
             Kind::HostPorts => "HOST:PORT, any number".into(),
             Kind::Secret => "text".into(),
             Kind::BufferLimits => "CLASS HARD SOFT SECONDS, up to three times".into(),
@@ -316,6 +325,7 @@ impl Kind {
             Kind::Events => "LETTERS",
             Kind::Path => "PATH",
             Kind::Address | Kind::AddressOrNone => "ADDRESS",
+            Kind::Host => "HOST",
             Kind::HostPorts => "HOST:PORT",
             Kind::Secret => "SECRET",
             Kind::BufferLimits => "LIMITS",
@@ -349,6 +359,18 @@ fn share_of_memory(share: &str) -> Result<Value, Refusal> {
             "argument must be a memory value",
             format!("expects a share from 1% to 100%, got \"{share}%\""),
         )),
+    }
+}
+
+fn host_name(text: &str) -> Result<Value, Refusal> {
+    let is_name = text.len() <= HOST_LEN_MAX
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+        && text.bytes().any(|byte| byte.is_ascii_alphabetic());
+    match is_name {
+        true => Ok(Value::Name(text.to_owned())),
+        false => {
+            Err(Refusal::same(format!("expects a host name or an IP address, without a port, got {text:?}")))
+        }
     }
 }
 

@@ -26,7 +26,10 @@ pub(super) fn all(config: &Config) -> Vec<String> {
             ));
         }
     }
-    if config.advertise_address.is_none() && config.bind.is_unspecified() {
+    if config.advertise_address.is_none()
+        && config.directives.advertised_name().is_none()
+        && config.bind.is_unspecified()
+    {
         let (count, address) = (advertise::candidates(config.bind).len(), config.advertised_address());
         if count > 1 || (count == 0 && !config.join.is_empty()) {
             warnings.push(format!(

@@ -29,7 +29,8 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
             continue;
         }
         if generation.replace(directives.generation()) != generation {
-            config.directives = directives.compared();
+            config =
+                MemberConfig { hostname: directives.announced_hostname(), directives: directives.compared() };
         }
         let (node, pending) = (core.me.node, core.plane.pending_settings(&map));
         let command = if !pending.is_empty() {

@@ -12,11 +12,13 @@
 //!
 //! Control has a thread of its own so that no load of clients delays a lease renewal or a heartbeat.
 
+mod advertise;
+
 use crate::open_files;
 use crate::platform::{Ports, ServerPlatform};
 use crate::shutdown::Shutdown;
 use config::{Acks, Config, Fsync};
-use control::{Addresses, Control, StartConfig};
+use control::{Control, StartConfig};
 use durability::{OnlyHere, Persistence};
 use http_api::{HttpState, NodeBackend, UsersGate};
 use net::io;
@@ -103,9 +105,9 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
         keepalive: Duration::from_secs(config.directives.tcp_keepalive()),
         backend: config.io_backend,
     };
-    let address = config.advertised_address();
+    let addresses = advertise::addresses(&config, ports, &clock)?;
     let last_map = cluster::raft::last_map(&disk.raft_log())?;
-    control::refuse_copy(&last_map, disk.node_id, SocketAddr::new(address, ports.http))?;
+    control::refuse_copy(&last_map, disk.node_id, addresses.http)?;
     let users = shared.users();
     shared.follow_settings(&last_map);
     let persistence = Persistence::new(&config, &shared)?;
@@ -136,11 +138,6 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     disk.keep_log(config.appendonly.then_some(&config.appenddirname))?;
 
     let control_runtime = Builder::new_current_thread().enable_all().build()?;
-    let addresses = Addresses {
-        resp: SocketAddr::new(address, ports.resp),
-        http: SocketAddr::new(address, ports.http),
-        gossip: SocketAddr::new(address, ports.gossip),
-    };
     let exit = Arc::new(Notify::new());
     let start = StartConfig {
         config: &config,
@@ -178,6 +175,9 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let _memory_thread =
         MemoryThread::start(allocator, !config.disable_thp, move || limited.limits().memory_bytes_max);
     http_runtime.spawn(look_for_big_keys(Arc::clone(&shared)));
+    if let Some(name) = config.directives.advertised_name() {
+        http_runtime.spawn(advertise::watch(name, addresses.http.ip()));
+    }
     let (close_http, http_closes) = watch::channel(false);
     let secured = serve_tls(tls.as_ref(), bound.over_tls, &http_runtime, threads.handle(), &http_closes);
     let http_done = http_runtime.spawn(http_api::serve(bound.http, secured, state, http_closes));

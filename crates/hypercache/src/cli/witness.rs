@@ -19,6 +19,8 @@ const NAMES: &[&str] = &[
     "http-port",
     "gossip-port",
     "advertise-address",
+    "advertise-http-port",
+    "advertise-gossip-port",
     "requirepass",
     "user",
     "aclfile",

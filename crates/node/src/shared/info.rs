@@ -161,7 +161,9 @@ impl Shared {
             ClusterNode {
                 id: format!("{:040x}", member.node.0),
                 name: member.name.clone(),
-                host: member.resp.ip().to_string(),
+                host: map
+                    .hostname_of(member.node)
+                    .map_or_else(|| member.resp.ip().to_string(), str::to_owned),
                 port: member.resp.port(),
                 bus_port: member.gossip.port(),
                 http_port: member.http.port(),

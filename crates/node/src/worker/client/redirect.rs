@@ -43,7 +43,11 @@ impl LocalRunner<'_> {
         let Some(member) = self.env.routing.map.member(node).filter(|_| self.env.limits.redirects) else {
             return false;
         };
-        Reply::new(out, meta.version).error(&format!("MOVED {} {}", slot_of(key).0, member.resp));
+        let endpoint = match self.env.routing.map.hostname_of(node) {
+            Some(name) => format!("{name}:{}", member.resp.port()),
+            None => member.resp.to_string(),
+        };
+        Reply::new(out, meta.version).error(&format!("MOVED {} {endpoint}", slot_of(key).0));
         true
     }
 }
