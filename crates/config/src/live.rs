@@ -344,6 +344,14 @@ impl Directives {
         }
     }
 
+    /// How lines of the log are written.
+    pub fn log_format(&self) -> process::logging::Format {
+        match self.read().value(const { index_of("log-format") }) {
+            Value::Word("json") => process::logging::Format::Json,
+            _ => process::logging::Format::Text,
+        }
+    }
+
     fn number(&self, index: usize) -> u64 {
         self.numbers[index].load(Ordering::Relaxed)
     }

@@ -411,6 +411,8 @@ pub const DIRECTIVES: &[Directive] = &[
 
     Directive::new(Diagnostics, "loglevel", Kind::Enum(&["debug", "verbose", "notice", "warning"]), "notice",
         "How much is logged to standard error.").live().redis(),
+    Directive::new(Diagnostics, "log-format", Kind::Enum(&["text", "json"]), "text",
+        "Whether a line of the log is text, or a JSON object with `time`, `level`, `node`, `message` and further fields."),
     Directive::new(Diagnostics, "slowlog-log-slower-than", Kind::Number { min: -1, max: DAY_MS * 1_000 }, "10000",
         "Commands that take longer are kept in the slow log. 0 keeps all, -1 none.").unit("microseconds").live().redis(),
     Directive::new(Diagnostics, "slowlog-max-len", Kind::Number { min: 0, max: 1_000_000 }, "128",

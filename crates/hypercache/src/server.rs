@@ -66,7 +66,7 @@ struct Bound {
 
 /// Runs a node in the foreground; returns the exit code of the process.
 pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
-    logging::start(config.directives.loglevel());
+    start_log(&config);
     if let Some(warning) =
         process::memory_limit::of_container().and_then(|bytes| config.memory_warning(bytes))
     {
@@ -216,6 +216,20 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     http_runtime.shutdown_timeout(Duration::from_millis(100));
     tracing::info!("bye");
     Ok(ExitCode::SUCCESS)
+}
+
+/// Like [`run`], for the command line: the `warnings` about the configuration and a failure go to the log.
+pub fn run_logged(config: Config, warnings: &[String], allocator: Allocator) -> ExitCode {
+    start_log(&config);
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    run(config, allocator).unwrap_or_else(|error| {
+        tracing::error!("{error}");
+        ExitCode::FAILURE
+    })
+}
+
+fn start_log(config: &Config) {
+    logging::start(config.directives.loglevel(), config.directives.log_format(), &config.node_id);
 }
 
 /// Loads what is on the disk, while the HTTP port says so.

@@ -1,5 +1,9 @@
 //! The process's log: lines on standard error, of a level that CONFIG SET changes.
 
+mod line;
+
+pub use line::Format;
+
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -31,10 +35,13 @@ impl RateLimit {
 }
 
 /// Begins to log. Embedded, or in tests, there may be a log already; then that stays.
-pub fn start(level: &str) {
+pub fn start(level: &str, format: Format, node: &str) {
+    if FILTER.get().is_some() {
+        return;
+    }
     let format = tracing_subscriber::fmt::layer()
         .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())
-        .with_target(false)
+        .event_format(line::Line { format, node: node.to_owned() })
         .with_writer(std::io::stderr);
     let (filter, handle) = reload::Layer::new(targets(level));
     match tracing_subscriber::registry().with(format.with_filter(filter)).try_init() {

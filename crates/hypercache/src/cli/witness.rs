@@ -31,6 +31,7 @@ const NAMES: &[&str] = &[
     "tls-cluster",
     "zone",
     "loglevel",
+    "log-format",
 ];
 
 const EXAMPLES: &str = "\
