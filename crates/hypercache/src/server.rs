@@ -13,6 +13,7 @@
 //! Control has a thread of its own so that no load of clients delays a lease renewal or a heartbeat.
 
 mod advertise;
+mod systemd;
 
 use crate::open_files;
 use crate::platform::{Ports, ServerPlatform};
@@ -182,10 +183,13 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let secured = serve_tls(tls.as_ref(), bound.over_tls, &http_runtime, threads.handle(), &http_closes);
     let http_done = http_runtime.spawn(http_api::serve(bound.http, secured, state, http_closes));
     announce(&config, ports);
+    // Not only once the cluster is ready: the first of several nodes would block its own start.
+    systemd::notify("READY=1");
 
     http_runtime.block_on(async {
         shutdown.wait(&exit, || stopping_control.hand_on_last_copies()).await;
         tracing::info!("stopping");
+        systemd::notify("STOPPING=1");
         let finish = async {
             // Hand over first, so that other nodes execute the clients' commands from now on.
             stopping_control.hand_over_all().await;
