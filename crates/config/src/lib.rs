@@ -267,6 +267,16 @@ pub fn process_environment() -> Result<BTreeMap<String, String>, Vec<Mistake>> {
     if mistakes.is_empty() { Ok(variables) } else { Err(mistakes) }
 }
 
+/// The password for client commands: `HYPERCACHE_REQUIREPASS`, or the file `HYPERCACHE_REQUIREPASS_FILE`.
+pub fn password_from_environment() -> Result<Option<String>, Mistake> {
+    let mut variables = process_environment().map_err(|mut mistakes| mistakes.remove(0))?;
+    variables.retain(|name, _| name.starts_with("HYPERCACHE_REQUIREPASS"));
+    let (mut settings, mut mistakes) = (Settings::default(), Vec::new());
+    settings.apply_environment(&variables, &mut mistakes);
+    let password = settings.secret(const { index_of("requirepass") });
+    mistakes.pop().map_or_else(|| Ok((!password.is_empty()).then(|| password.expose().to_owned())), Err)
+}
+
 impl Config {
     /// The defaults with `flags` applied, without file or environment; for tests and embedding.
     pub fn with(flags: &[(&str, &str)]) -> Result<Config, Vec<Mistake>> {

@@ -289,13 +289,14 @@ impl Settings {
     }
 }
 
-/// The content of a file without its final line ends. An empty one is refused: it would leave the node open.
+/// The content of a file without a byte order mark and final line ends. An empty one is refused: it would
+/// leave the node open.
 fn read_secret(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     if File::open(path)?.take(FILE_LEN_MAX + 1).read_to_string(&mut text)? as u64 > FILE_LEN_MAX {
         return Err(io::Error::other(format!("the file is larger than {FILE_LEN_MAX} bytes")));
     }
-    match text.trim_end_matches(['\r', '\n']) {
+    match text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
         "" => Err(io::Error::other("the file is empty")),
         secret => Ok(secret.to_owned()),
     }

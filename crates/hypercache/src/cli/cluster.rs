@@ -1,4 +1,4 @@
-//! `hypercache cluster status|drain|leave|forget|recover`: asks a node over its HTTP port.
+//! `hypercache cluster status|ready|drain|leave|forget|recover`: asks a node over its HTTP port.
 
 mod drain;
 mod leave;
@@ -29,17 +29,23 @@ pub(super) fn connection_args() -> [Arg; 2] {
         .global(true)
         .help("HTTP address of the node to ask");
     let password = Arg::new("requirepass").long("requirepass").value_name("PASSWORD").global(true).help(
-        "Password of the cluster, or USER:PASSWORD [default: the environment's HYPERCACHE_REQUIREPASS]",
+        "Password of the cluster, or USER:PASSWORD [default: HYPERCACHE_REQUIREPASS, or the file HYPERCACHE_REQUIREPASS_FILE]",
     );
     [http, password]
 }
 
-/// A client of that node.
-pub(super) fn client(matches: &ArgMatches, timeout: Duration) -> AdminClient {
+/// Runs `act` with a client of that node.
+pub(super) fn with_client(
+    matches: &ArgMatches,
+    timeout: Duration,
+    act: impl FnOnce(&AdminClient) -> ExitCode,
+) -> ExitCode {
     let address = matches.get_one::<String>("http").expect("it has a default");
-    let password = matches.get_one::<String>("requirepass").cloned();
-    let password = password.or_else(|| std::env::var("HYPERCACHE_REQUIREPASS").ok()).unwrap_or_default();
-    AdminClient::new(address, timeout).with_password(&password)
+    let given = matches.get_one::<String>("requirepass");
+    match given.map_or_else(config::password_from_environment, |password| Ok(Some(password.clone()))) {
+        Ok(password) => act(&AdminClient::new(address, timeout).with_password(&password.unwrap_or_default())),
+        Err(mistake) => super::refuse(&[mistake]),
+    }
 }
 
 pub(super) fn command() -> Command {
@@ -53,6 +59,9 @@ pub(super) fn command() -> Command {
         "Move all partitions off a node that stays a member and serves clients, and wait until that is done",
     );
     let forget = Command::new("forget").about("Remove a node that is down and will not come back");
+    let if_scaled_down = Arg::new("if-scaled-down").long("if-scaled-down").value_name("FILE").help(
+        "For a pre-stop hook: FILE holds the wanted number of nodes. Leave only if the number that ends the node's name is at least that",
+    );
     let force = flag("force", "Do it, instead of saying what it would mean");
     let recover = Command::new("recover").about(
         "Go on with the node at --http as the only voter, after a majority of the voters is lost for good",
@@ -68,26 +77,34 @@ pub(super) fn command() -> Command {
         .disable_help_subcommand(true)
         .args(connection_args())
         .subcommand(status.args([json, watch]))
+        .subcommand(Command::new("ready").about("Exit with 0 if the node at --http is ready: a health check"))
         .subcommand(drain.args([node.clone(), undo]))
-        .subcommand(Command::new("leave").about("Hand over the partitions of the node at --http and stop it"))
+        .subcommand(Command::new("leave").about("Hand over the partitions of the node at --http and stop it").arg(if_scaled_down))
         .subcommand(forget.arg(node))
         .subcommand(recover.arg(force))
 }
 
 pub(super) fn run(matches: &ArgMatches) -> ExitCode {
     let (action, matches) = matches.subcommand().expect("clap requires one of the subcommands");
-    let client = |timeout| client(matches, timeout);
+    let timeout = if matches!(action, "status" | "ready") { STATUS_TIMEOUT } else { CHANGE_TIMEOUT };
+    with_client(matches, timeout, |client| run_action(action, matches, client))
+}
+
+fn run_action(action: &str, matches: &ArgMatches, client: &AdminClient) -> ExitCode {
     match action {
+        "ready" => conclude(ready(client)),
+        "leave" if let Some(file) = matches.get_one::<String>("if-scaled-down") => {
+            conclude(leave::run_if_scaled_down(client, file))
+        }
         "status" => {
             let as_json = matches.get_flag("json");
             match matches.get_flag("watch") {
-                false => conclude(status::look(&client(STATUS_TIMEOUT), as_json)),
-                true => status::watch(&client(STATUS_TIMEOUT), as_json),
+                false => conclude(status::look(client, as_json)),
+                true => status::watch(client, as_json),
             }
         }
-        "leave" => conclude(leave::run(&client(CHANGE_TIMEOUT))),
+        "leave" => conclude(leave::run(client)),
         "recover" => {
-            let client = client(CHANGE_TIMEOUT);
             let path = "/api/cluster/recover";
             tell(if matches.get_flag("force") { client.post(path, &nothing()) } else { client.get(path) })
         }
@@ -98,16 +115,25 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
                 complain(&format!("{node:?} is not the name of a node"));
                 return ExitCode::from(super::EXIT_USAGE);
             }
-            let client = client(CHANGE_TIMEOUT);
             match action {
                 "drain" if matches.get_flag("undo") => {
                     tell(client.delete(&format!("/api/cluster/drain/{node}")))
                 }
-                "drain" => conclude(drain::run(&client, node)),
+                "drain" => conclude(drain::run(client, node)),
                 _ => tell(client.post(&format!("/api/cluster/forget/{node}"), &nothing())),
             }
         }
     }
+}
+
+fn ready(client: &AdminClient) -> Result<&'static str> {
+    let answer = client.get("/readyz")?;
+    ensure!(
+        answer.is_success(),
+        "not ready: {}",
+        answer.json()["reason"].as_str().unwrap_or("see the node's log")
+    );
+    Ok("ready\n")
 }
 
 /// The members in a cluster status.

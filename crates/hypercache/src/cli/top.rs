@@ -1,6 +1,6 @@
 //! `hypercache top`: a live view of the most requested keys, or of those that take most memory.
 
-use super::cluster::{accepted, client, connection_args};
+use super::cluster::{accepted, connection_args, with_client};
 use super::watch::watch;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use serde_json::Value;
@@ -42,13 +42,14 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(matches: &ArgMatches) -> ExitCode {
-    let client = client(matches, TIMEOUT);
     let count = matches.get_one::<u16>("count").expect("it has a default");
     let by = matches.get_one::<String>("by").expect("it has a default");
     let (_, path, columns) =
         RANKINGS.iter().find(|(word, ..)| word == by).expect("clap allows only these words");
     let path = format!("{path}?count={count}");
-    watch("\n", || accepted(client.get(&path)).map(|answer| render(&answer, columns)))
+    with_client(matches, TIMEOUT, |client| {
+        watch("\n", || accepted(client.get(&path)).map(|answer| render(&answer, columns)))
+    })
 }
 
 fn render(answer: &Value, [(number_title, number), (name_title, name)]: &[Column; 2]) -> String {

@@ -1,6 +1,6 @@
 //! `hypercache cluster leave`: asks for it, and waits until the node has handed everything over and ended.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use std::thread::sleep;
 
 use super::{accepted, members, nothing};
@@ -10,6 +10,19 @@ use process::console::print;
 
 /// Polls allowed while peers still list a node that has exited, or a node that has left still answers.
 const LOOKS_MAX: usize = 5;
+
+/// Leaves if the node's ordinal is beyond the number of nodes in `file`. With 0 nodes wanted all of them stay
+/// members, so that they can be started again.
+pub(super) fn run_if_scaled_down(client: &AdminClient, file: &str) -> Result<&'static str> {
+    let text = std::fs::read_to_string(file).map_err(|error| anyhow!("{file}: {error}"))?;
+    let wanted: u64 = text.trim().parse().map_err(|_| anyhow!("{file} does not hold a number of nodes"))?;
+    let status = accepted(client.get("/api/cluster/status"))?;
+    let name = status["node"].as_str().unwrap_or_default();
+    let digits = name.rsplit(|c: char| !c.is_ascii_digit()).next().unwrap_or_default();
+    let ordinal: u64 =
+        digits.parse().map_err(|_| anyhow!("the node's name, {name:?}, does not end with a number"))?;
+    if (1..=ordinal).contains(&wanted) { run(client) } else { Ok("the node stays a member\n") }
+}
 
 /// Makes the node behind `client` leave. Interrupting the command stops the wait, not the leave.
 pub(super) fn run(client: &AdminClient) -> Result<&'static str> {
