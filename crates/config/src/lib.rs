@@ -76,6 +76,8 @@ pub enum IoBackend {
     Uring,
     /// epoll.
     Epoll,
+    /// The portable event loop.
+    Mio,
 }
 
 /// What TLS connections are made with.
@@ -403,6 +405,7 @@ fn io_backend(settings: &Settings) -> IoBackend {
     match settings.value(const { index_of("io-backend") }) {
         Value::Word("uring") => IoBackend::Uring,
         Value::Word("epoll") => IoBackend::Epoll,
+        Value::Word("mio") => IoBackend::Mio,
         _ => IoBackend::Auto,
     }
 }

@@ -63,6 +63,7 @@ const HANDSHAKES_MAX: usize = 256;
 const KEEPALIVE: Duration = Duration::from_secs(1);
 /// A link is closed when sent data stays unacknowledged this long. Otherwise data sent during a network
 /// partition could arrive up to two minutes after it heals, long after its client got an in-doubt error.
+#[cfg(target_os = "linux")]
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(3);
 /// Processes of an older release that are remembered, so that each is logged once.
 const OUTDATED_MAX: usize = 1_024;
@@ -399,6 +400,10 @@ fn tune(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
     socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
-    let millis = u32::try_from(UNCONFIRMED_MAX.as_millis()).expect("a few seconds");
-    Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, millis)?)
+    #[cfg(target_os = "linux")]
+    rustix::net::sockopt::set_tcp_user_timeout(
+        stream,
+        UNCONFIRMED_MAX.as_millis().try_into().expect("a few seconds"),
+    )?;
+    Ok(())
 }

@@ -292,7 +292,7 @@ fn spawn(index: usize, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHa
 /// Makes the event loops of the backend that was asked for, or of the best there is.
 fn choose(settings: Settings) -> io::Result<(Selectors, Vec<Inbox>)> {
     match settings.backend {
-        IoBackend::Epoll => polls(settings.threads),
+        IoBackend::Epoll | IoBackend::Mio => polls(settings.threads),
         IoBackend::Uring => rings(settings.threads).map_err(|error| {
             let text = format!(
                 "io-backend uring: io_uring cannot be used here ({error}); auto and epoll would work"

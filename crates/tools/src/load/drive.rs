@@ -58,7 +58,7 @@ impl<'a> Driver<'a> {
     pub(super) fn run(self) -> Result<Tally> {
         // The ring belongs to the thread that makes it, so it is made here.
         let ring = match self.backend {
-            IoBackend::Epoll => None,
+            IoBackend::Epoll | IoBackend::Mio => None,
             IoBackend::Auto => RingWire::ring().ok(),
             IoBackend::Uring => Some(RingWire::ring().map_err(NoRing)?),
         };
