@@ -1,12 +1,15 @@
 //! Clusters with just enough votes, or too few: witnesses, and operators' membership changes.
 
 mod copies;
+mod distant;
 mod drain;
 mod encrypted;
 mod long_scripts;
 mod open_files;
 mod process;
 mod recover;
+mod settings;
+mod supervised;
 #[path = "../support/mod.rs"]
 mod support;
 mod unattended;

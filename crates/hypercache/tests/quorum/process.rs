@@ -16,6 +16,8 @@ const HTTP_PATIENCE: Duration = Duration::from_secs(5);
 pub(crate) struct Process {
     pub(crate) name: String,
     words: Vec<String>,
+    /// Variables for the next start, and for commands against it.
+    pub(crate) environment: Vec<(&'static str, String)>,
     dir: tempfile::TempDir,
     /// For RESP, HTTP and gossip.
     pub(crate) ports: [u16; 3],
@@ -48,7 +50,8 @@ impl Process {
         if let Some(seed) = seed {
             words.extend(["--join".to_owned(), format!("127.0.0.1:{}", seed.ports[2])]);
         }
-        let mut process = Process { name: name.to_owned(), words, dir, ports, child: None };
+        let mut process =
+            Process { name: name.to_owned(), words, environment: Vec::new(), dir, ports, child: None };
         process.restart();
         process
     }
@@ -58,7 +61,12 @@ impl Process {
         let log = File::options().append(true).create(true).open(self.dir.path().join("stderr"));
         let log = log.expect("a writable directory");
         let mut command = program();
-        command.args(&self.words).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        command
+            .args(&self.words)
+            .envs(self.environment.clone())
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(log);
         self.child = Some(command.spawn().expect("the binary runs"));
     }
 
@@ -66,6 +74,13 @@ impl Process {
     pub(crate) fn set_flag(&mut self, flag: &str, value: &str) {
         let place = self.words.iter().position(|word| word == flag).expect("it was started with this flag");
         self.words[place + 1] = value.to_owned();
+    }
+
+    /// Writes a file beside its data, and gives the path.
+    pub(crate) fn file(&self, name: &str, content: &str) -> String {
+        let path = self.dir.path().join(name);
+        std::fs::write(&path, content).expect("a writable directory");
+        path.display().to_string()
     }
 
     /// Ends the process as `kill -9` does.
@@ -130,7 +145,12 @@ impl Process {
 
     fn run(&self, words: &[&str]) -> Output {
         let address = format!("127.0.0.1:{}", self.ports[1]);
-        program().args(words).args(["--http", &address]).output().expect("the binary runs")
+        program()
+            .args(words)
+            .envs(self.environment.clone())
+            .args(["--http", &address])
+            .output()
+            .expect("the binary runs")
     }
 
     /// The cluster as this member sees it; null if it does not answer.
@@ -190,4 +210,16 @@ pub(crate) fn wait_formed(members: &[&Process]) {
             members.iter().map(|one| format!("{}: {:#}\n{}", one.name, one.status(), one.log())).collect();
         assert!(wait.goes_on(), "not formed: {}", seen.join("\n"));
     }
+}
+
+#[track_caller]
+pub(crate) fn wait_until(process: &Process, is_done: impl Fn(&Process) -> bool) {
+    let wait = Wait::begin();
+    while !is_done(process) {
+        assert!(wait.goes_on(), "{:#}\n{}", process.status(), process.log());
+    }
+}
+
+pub(crate) fn is_ready(process: &Process) -> bool {
+    process.get("/readyz").is_some_and(|answer| answer.is_success())
 }

@@ -1,20 +1,8 @@
 //! Clusters without an operator: the same flags everywhere, lost directories, and members that never return.
 
-use crate::process::{Process, cluster, wait_formed};
-use crate::support::{Wait, free_ports};
+use crate::process::{Process, cluster, is_ready, wait_formed, wait_until};
+use crate::support::free_ports;
 use crate::writes::write_during;
-
-#[track_caller]
-fn wait_until(process: &Process, is_done: impl Fn(&Process) -> bool) {
-    let wait = Wait::begin();
-    while !is_done(process) {
-        assert!(wait.goes_on(), "{:#}\n{}", process.status(), process.log());
-    }
-}
-
-fn is_ready(process: &Process) -> bool {
-    process.get("/readyz").is_some_and(|answer| answer.is_success())
-}
 
 /// The names of the members for which `field` is `value`.
 fn members(process: &Process, field: &str, value: impl Into<serde_json::Value>) -> Vec<String> {
@@ -103,4 +91,37 @@ fn five_nodes_stopped_down_to_three_survive_one_more_stop_and_forget_the_two() {
     // Forgotten members may return with their directories.
     nodes[2..].iter_mut().for_each(Process::restart);
     wait_formed(&nodes.iter().collect::<Vec<_>>());
+}
+
+#[test]
+fn a_pre_stop_hook_leaves_only_when_scaling_down_and_without_a_warning() {
+    let mut nodes = cluster(&["cache-4", "cache-3", "cache-2"], &[]);
+    for name in ["cache-1", "cache-0"] {
+        nodes.push(Process::start("server", name, Some(&nodes[0]), &[]));
+    }
+    wait_formed(&nodes.iter().collect::<Vec<_>>());
+    let before: Vec<usize> = nodes.iter().map(|node| node.log().len()).collect();
+    let hook = |node: &Process, wanted| {
+        node.command(&["cluster", "leave", "--if-scaled-down", &node.file("replicas", wanted)])
+    };
+    for (node, wanted) in [(0, "5\n"), (0, "0"), (2, "3")] {
+        assert_eq!(hook(&nodes[node], wanted), "the node stays a member\n");
+    }
+    let file = nodes[0].file("replicas", "three");
+    assert!(
+        nodes[0].refusal(&["cluster", "leave", "--if-scaled-down", &file]).contains("does not hold a number")
+    );
+    let errors = write_during(&mut nodes[4].client(), 0, || {
+        std::thread::scope(|scope| {
+            for node in &nodes[..2] {
+                scope.spawn(|| assert!(hook(node, "3").contains("has left")));
+            }
+        });
+    });
+    assert_eq!(errors, [""; 0]);
+    wait_formed(&nodes[2..].iter().collect::<Vec<_>>());
+    for (node, before) in nodes.iter().zip(before) {
+        let log = node.log().split_off(before);
+        assert!(!log.contains(" WARN ") && !log.contains(" ERROR "), "{log}");
+    }
 }
