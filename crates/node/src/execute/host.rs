@@ -18,7 +18,6 @@ use protocol::{Reply, Version};
 use scripting::{Engine, Script, ScriptError, Settings};
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Slot, Wall};
 
