@@ -3,7 +3,7 @@
 use crate::artifacts::{Build, Executable};
 use crate::command::{cargo, cargo_output, output_of, run};
 use crate::summary::Summary;
-use crate::{Result, frameworks, released, runner, tidy, tools};
+use crate::{Result, dist, frameworks, released, runner, tidy, tools};
 use std::path::Path;
 
 /// The scenarios of the quick tier. They need no root, and no program but Redis.
@@ -177,6 +177,9 @@ fn test_executables(root: &Path, build: &Build, summary: &mut Summary) {
 fn all_scenarios(root: &Path, build: &Build, summary: &mut Summary) {
     let optimised = || Build::run(root, &["--release", "--bin", "hypercache"]);
     let Some(server) = summary.step("optimised server", optimised) else { return };
+    summary.step("packages", || {
+        dist::dist(root, &["--check", "--binary", server.program("hypercache")?].map(str::to_owned))
+    });
     summary.step("scenarios", || {
         let help = output_of(root, build.program("acceptance")?, &["--help"]);
         scenarios(root, build, &server, &scenarios_in(&help.ok_or("acceptance --help fails")?)?)

@@ -64,7 +64,8 @@ pub(crate) fn cargo_output(dir: &Path, arguments: &[&str]) -> Result<String> {
     run_command(command(dir, &cargo_program()).args(arguments))
 }
 
-fn cargo_program() -> String {
+/// The cargo that runs us.
+pub(crate) fn cargo_program() -> String {
     std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned())
 }
 

@@ -10,9 +10,13 @@ mod accept;
 mod artifacts;
 mod ci;
 mod command;
+mod dist;
+mod files;
 mod frameworks;
 mod fuzz;
 mod redis_tests;
+mod registries;
+mod release_checks;
 mod released;
 mod runner;
 mod summary;
@@ -34,11 +38,15 @@ usage: cargo xtask COMMAND
                              format, tidy, clippy, test: what continuous integration runs
   test                       unit and integration tests, 50 simulated clusters and the core scenarios; needs no root
   test --full [--without-miri]
-                             also 500 clusters, the other scenarios, each bench once, the fuzz targets' check, deny, Miri
+                             also 500 clusters, the other scenarios, dist --check, each bench once, the fuzz targets' check, deny, Miri
   miri                       unit tests of crates with unsafe code under Miri, which it installs
   tidy                       house rules that no compiler checks
   deny                       licences, bans, sources, and advisories where their database can be fetched
   setup                      only install what test --full needs
+  dist [tarball] [deb] [image] [--binary PATH] [--check]
+                             packages in target/dist; --check installs and runs each, which takes root
+  check-release [workflow] [macos] [install] [package]
+                             lint the release workflow; from scratch: type-check for macOS, cargo install --git, cargo package
   accept [NAME...|all] [--short] [--rounds N] [--operations N] [--seed N]
                              acceptance runs against real processes; all of them without a name
   bench latency|http|lua|memory
@@ -79,6 +87,8 @@ fn main() -> ExitCode {
         "tidy" => tidy::tidy(&root),
         "deny" => ci::deny(&root),
         "setup" => ci::setup(&root),
+        "dist" => dist::dist(&root, rest),
+        "check-release" => release_checks::check_release(&root, rest),
         "accept" => accept::accept(&root, rest),
         "bench" => accept::bench(&root, rest),
         "campaign" => accept::campaign(&root, rest),

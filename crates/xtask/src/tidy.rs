@@ -10,6 +10,7 @@ mod rust;
 mod scan;
 
 use crate::Result;
+use crate::files::read;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -61,10 +62,6 @@ fn collect(dir: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// The text at a link's target; empty for one that exists but is not text, such as a directory or image.
