@@ -68,7 +68,7 @@ fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
 /// Runs one of the benches.
 pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) = arguments.split_first().ok_or(
-        "which bench: latency, http, lua, memory, peers, hitratio, durability, expiry or transactions?",
+        "which bench: latency, http, lua, memory, peers, hitratio, durability, expiry, transactions or backup?",
     )?;
     match name.as_str() {
         "peers" => {
@@ -83,6 +83,7 @@ pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
             install_packages(root, REDIS_PACKAGES)?;
             return comparison(root, arguments);
         }
+        "backup" => return comparison(root, arguments),
         _ => {}
     }
     let (_, scenario) =

@@ -170,7 +170,13 @@ fn test_executables(root: &Path, build: &Build, summary: &mut Summary) {
         summary.skip("-p hypercache --test tls", "openssl is not installed, nor Redis, which brings one");
     }
     let tests: Vec<&Executable> = build.tests().filter(|test| has_openssl || test.name != "tls").collect();
-    summary.step("unit and integration tests", || runner::run_all(&tests, &tools::path_for_tests(root)?));
+    let Some(path) = summary.step("PATH for tests", || tools::path_for_tests(root)) else { return };
+    let mut arguments = Vec::new();
+    if !std::env::split_paths(&path).any(|dir| dir.join("redis-server").is_file()) {
+        summary.skip("-p hypercache --test backup redis_loads", "Redis is not installed");
+        arguments.push("--skip=redis_loads");
+    }
+    summary.step("unit and integration tests", || runner::run_all(&tests, &path, &arguments));
 }
 
 /// Tests the server as users build it: optimised, and without debug assertions or test features.

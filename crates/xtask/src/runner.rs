@@ -7,15 +7,15 @@ use std::ffi::OsStr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
-/// Runs all of them with `path` as their `PATH`, and prints the whole output of those that fail.
-pub(crate) fn run_all(tests: &[&Executable], path: &OsStr) -> Result<()> {
+/// Runs all of them with `path` as their `PATH` and these arguments, and prints the whole output of those that fail.
+pub(crate) fn run_all(tests: &[&Executable], path: &OsStr, arguments: &[&str]) -> Result<()> {
     // Tests that start servers never run concurrently: they compete for ports and have timeouts.
     let (with_servers, others): (Vec<&Executable>, Vec<&Executable>) =
         tests.iter().partition(|test| test.kind == "test" && test.package_dir.ends_with("hypercache"));
     let next = AtomicUsize::new(0);
     let run_queue = |first: &[&Executable]| -> Vec<String> {
         let shared = std::iter::from_fn(|| others.get(next.fetch_add(1, Ordering::Relaxed)).copied());
-        first.iter().copied().chain(shared).filter_map(|test| run_one(test, path).err()).collect()
+        first.iter().copied().chain(shared).filter_map(|test| run_one(test, path, arguments).err()).collect()
     };
     let failed = std::thread::scope(|scope| {
         let second = scope.spawn(|| run_queue(&[]));
@@ -26,10 +26,10 @@ pub(crate) fn run_all(tests: &[&Executable], path: &OsStr) -> Result<()> {
 }
 
 #[allow(clippy::disallowed_methods, reason = "this crate has no other, so that it builds in seconds")]
-fn run_one(test: &Executable, path: &OsStr) -> Result<()> {
+fn run_one(test: &Executable, path: &OsStr, arguments: &[&str]) -> Result<()> {
     let name = selector(test);
     let start = Instant::now();
-    let (passed, output) = output_of(test, path).map_err(|error| format!("{name}: {error}"))?;
+    let (passed, output) = output_of(test, path, arguments).map_err(|error| format!("{name}: {error}"))?;
     let seconds = start.elapsed().as_secs();
     if !passed {
         println!("{output}\nFAILED after {seconds} s: cargo test {name}");
@@ -43,10 +43,11 @@ fn run_one(test: &Executable, path: &OsStr) -> Result<()> {
 
 /// Whether it passed, and its output. The output goes to a file beside the executable: a server left behind
 /// by a crashed test would keep a pipe open, and a file shows which test hangs.
-fn output_of(test: &Executable, path: &OsStr) -> std::io::Result<(bool, String)> {
+fn output_of(test: &Executable, path: &OsStr, arguments: &[&str]) -> std::io::Result<(bool, String)> {
     let log = format!("{}.log", test.path);
     let file = std::fs::File::create(&log)?;
     let status = command(&test.package_dir, &test.path)
+        .args(arguments)
         .env("CARGO_MANIFEST_DIR", &test.package_dir)
         .env("PATH", path)
         .stdout(file.try_clone()?)
