@@ -65,3 +65,25 @@ fn what_can_be_configured_is_printed() {
     check(&["--version"], &[], 0, &format!("hypercache {}\n", env!("CARGO_PKG_VERSION")), "");
     assert_eq!(hypercache(&["server", "--prot", "1"], &[]).status.code(), Some(2));
 }
+
+#[test]
+fn help_completions_and_man_pages_know_the_flags() {
+    for (arguments, expected) in [
+        (&["help"][..], "multi-node-demo"),
+        (&["help", "server"], "--maxmemory"),
+        (&["config", "help"], "check"),
+        (&["completions", "bash"], "--maxmemory"),
+        (&["completions", "zsh"], "--maxmemory"),
+        (&["completions", "fish"], "-l maxmemory"),
+    ] {
+        let output = hypercache(arguments, &[]);
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && printed.contains(expected), "{arguments:?}: {output:?}");
+    }
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let pages = format!("{}/man1", directory.path().display());
+    check(&["man", &pages], &[], 0, "", "");
+    let page = format!("{pages}/hypercache-server.1");
+    assert!(std::fs::read_to_string(&page).expect("a page for each subcommand").contains(r"\-\-maxmemory"));
+    check(&["man", &page], &[], 1, "", &format!("cannot write to {page}: File exists (os error 17)\n"));
+}
