@@ -34,8 +34,10 @@ impl LazyFreeThread {
         let progress = Arc::new(Progress::default());
         let own = Arc::clone(&progress);
         let freeing = std::thread::Builder::new().name("garbage".into()).spawn(move || {
-            // On Linux this affects only the calling thread. If it fails, clients wait for some work.
-            if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
+            // Only Linux confines this to the calling thread. If it fails, clients wait for some work.
+            if cfg!(target_os = "linux")
+                && let Err(error) = rustix::process::setpriority_process(None, NICENESS)
+            {
                 tracing::debug!(%error, "large values are freed at full priority");
             }
             let place = *own.place.get_or_init(allocator.own_place);

@@ -7,13 +7,20 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const OTHERS: u64 = 128;
 /// HTTP connections get at most this share of all files: they need no authentication.
 const HTTP_PART: u64 = 4;
+/// What macOS grants when it reports no maximum but refuses an unlimited number.
+const OPEN_MAX: u64 = 10_240;
 
 /// Raises the open files limit to its maximum. If `maxclients` still does not fit, lowers that, as Redis
 /// does, so that excess clients get an error instead of hanging. Returns the limit on HTTP connections.
 pub(crate) fn prepare(config: &Config) -> u32 {
     let directives = &config.directives;
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    let raised = raise(maximum).or_else(|error| match (current, maximum) {
+        (Some(..OPEN_MAX), None) => raise(Some(OPEN_MAX)),
+        _ => Err(error),
+    });
+    if let Err(error) = raised {
         tracing::warn!(%error, "the limit of open files could not be raised");
     }
     let Some(files) = getrlimit(Resource::Nofile).current else { return http_api::CONNECTIONS_MAX };

@@ -3,29 +3,28 @@
 //! Thread 0 accepts connections (unless busy: see [`standby`]) and distributes them round-robin. A connection
 //! or link stays on its thread, so local commands and the replies to forwarded ones never change threads.
 //!
-//! There are two equivalent loops, on io_uring and on epoll; their shared code is in `sockets`. io_uring
-//! costs less per request, but many containers forbid it, so it is probed at startup.
+//! There are two equivalent loops, on io_uring and on mio (epoll or kqueue); their shared code is in `sockets`.
+//! io_uring costs less per request, but only Linux has it and many containers forbid it, so it is probed at startup.
 
-mod epoll;
 mod open_sockets;
+mod poll;
 mod sockets;
 mod standby;
+#[cfg(target_os = "linux")]
 mod uring;
 
 // The load generator drives connections on the same ring.
-pub use sockets::Outgoing;
-pub use uring::{Completion, Gather, Ring, SendMode, Token, probe as probe_ring};
+#[cfg(target_os = "linux")]
+pub use uring::{Completion, Gather, Outgoing, Ring, SendMode, Token, probe as probe_ring};
 
 use crate::tls::Session;
 use config::IoBackend;
 use node::{LinkPeer, Shared, Unread, WantedLink, Worker};
 use open_sockets::OpenSockets;
 use parking_lot::Mutex;
-use rustix::event::EventfdFlags;
 use sockets::Core;
 use standby::Standby;
 use std::net::{TcpListener, TcpStream};
-use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
@@ -66,16 +65,18 @@ enum Arrival {
 
 /// How a thread is woken.
 enum Waker {
-    /// Through its epoll instance.
+    /// Through its `mio::Poll`.
     Poll(mio::Waker),
     /// By an eventfd that its ring watches.
-    Event(OwnedFd),
+    #[cfg(target_os = "linux")]
+    Event(std::os::fd::OwnedFd),
 }
 
 impl Waker {
     fn wake(&self) -> io::Result<()> {
         match self {
             Waker::Poll(waker) => waker.wake(),
+            #[cfg(target_os = "linux")]
             Waker::Event(event) => Ok(rustix::io::write(event, &1u64.to_ne_bytes()).map(|_| ())?),
         }
     }
@@ -115,8 +116,10 @@ pub struct Handle {
 pub enum Backend {
     /// io_uring.
     Uring,
-    /// epoll.
+    /// epoll, with reads and writes in batches where the kernel allows it.
     Epoll,
+    /// Only what mio offers on every system: kqueue on macOS, plain epoll on Linux.
+    Mio,
 }
 
 impl Backend {
@@ -125,6 +128,7 @@ impl Backend {
         match self {
             Backend::Uring => "io_uring",
             Backend::Epoll => "epoll",
+            Backend::Mio => "mio",
         }
     }
 }
@@ -227,7 +231,8 @@ impl Threads {
 
 /// One event loop per thread, before the threads run.
 enum Selectors {
-    Poll(Vec<mio::Poll>),
+    Poll(Vec<mio::Poll>, Backend),
+    #[cfg(target_os = "linux")]
     Ring(Vec<uring::Ring>),
 }
 
@@ -262,17 +267,20 @@ pub fn start(
     let cores = cores.into_iter().enumerate();
     let mut threads = Vec::new();
     let backend = match selectors {
-        Selectors::Poll(polls) => {
+        Selectors::Poll(polls, backend) => {
             if let Some(listener) = &listener {
                 listener.set_nonblocking(true)?;
             }
             let mut listener = listener.map(mio::net::TcpListener::from_std);
             for ((index, core), poll) in cores.zip(polls) {
-                let each = epoll::Loop::new(core, poll, listener.take())?;
+                let each = poll::Loop::new(core, poll, listener.take())?;
+                #[cfg(target_os = "linux")]
+                let each = if backend == Backend::Epoll { each.with_batches() } else { each };
                 threads.push(spawn(index, move || each.run())?);
             }
-            Backend::Epoll
+            backend
         }
+        #[cfg(target_os = "linux")]
         Selectors::Ring(rings) => {
             for ((index, core), ring) in cores.zip(rings) {
                 let each = uring::Loop::new(core, ring, listener.take());
@@ -291,8 +299,11 @@ fn spawn(index: usize, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHa
 
 /// Makes the event loops of the backend that was asked for, or of the best there is.
 fn choose(settings: Settings) -> io::Result<(Selectors, Vec<Inbox>)> {
+    let best_poll = if cfg!(target_os = "linux") { Backend::Epoll } else { Backend::Mio };
     match settings.backend {
-        IoBackend::Epoll | IoBackend::Mio => polls(settings.threads),
+        IoBackend::Mio => polls(settings.threads, Backend::Mio),
+        IoBackend::Epoll => polls(settings.threads, best_poll),
+        IoBackend::Auto if !cfg!(target_os = "linux") => polls(settings.threads, best_poll),
         IoBackend::Uring => rings(settings.threads).map_err(|error| {
             let text = format!(
                 "io-backend uring: io_uring cannot be used here ({error}); auto and epoll would work"
@@ -303,22 +314,29 @@ fn choose(settings: Settings) -> io::Result<(Selectors, Vec<Inbox>)> {
             tracing::warn!(
                 "io_uring cannot be used here ({error}); falling back to epoll, which is somewhat slower"
             );
-            polls(settings.threads)
+            polls(settings.threads, best_poll)
         }),
     }
 }
 
-fn polls(threads: usize) -> io::Result<(Selectors, Vec<Inbox>)> {
+fn polls(threads: usize, backend: Backend) -> io::Result<(Selectors, Vec<Inbox>)> {
     let (mut polls, mut inboxes) = (Vec::new(), Vec::new());
     for _ in 0..threads {
         let poll = mio::Poll::new()?;
-        inboxes.push(Inbox::new(Waker::Poll(mio::Waker::new(poll.registry(), epoll::WAKE)?)));
+        inboxes.push(Inbox::new(Waker::Poll(mio::Waker::new(poll.registry(), poll::WAKE)?)));
         polls.push(poll);
     }
-    Ok((Selectors::Poll(polls), inboxes))
+    Ok((Selectors::Poll(polls, backend), inboxes))
 }
 
+#[cfg(not(target_os = "linux"))]
+fn rings(_threads: usize) -> io::Result<(Selectors, Vec<Inbox>)> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has it"))
+}
+
+#[cfg(target_os = "linux")]
 fn rings(threads: usize) -> io::Result<(Selectors, Vec<Inbox>)> {
+    use rustix::event::EventfdFlags;
     // When a ring is closed, the kernel interrupts the thread that created it. So create the rings on a
     // temporary thread, which has ended by then.
     let maker = std::thread::Builder::new().name("io-rings".into()).spawn(move || {

@@ -102,7 +102,7 @@ unsafe impl GlobalAlloc for Mimalloc {
 /// The caller owns the block, and does not need its contents.
 #[cold]
 unsafe fn release(block: *mut u8, size: usize) {
-    // The largest page of any platform that Linux runs this on.
+    // The largest page of any platform that this runs on.
     const PAGE_BYTES: usize = 64 * 1024;
     if RELEASES_LARGE.load(Ordering::Relaxed) {
         let skipped = block.align_offset(PAGE_BYTES);

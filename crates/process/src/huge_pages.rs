@@ -22,10 +22,12 @@ const QUIET_BYTES_MAX: u64 = 256 * 1024;
 const PERIODS_AT_REST: u32 = 10;
 /// Regions of the allocator are larger than this; stacks and buffers are smaller.
 const REGION_BYTES_MIN: usize = 32 * 1024 * 1024;
+/// The only page size for which this pays. With pages of 16 or 64 KB, a huge page has 32 or 512 MB.
+const PAGE_BYTES: usize = 4096;
 /// A huge page.
 const BLOCK_BYTES: usize = 2 * 1024 * 1024;
 /// Resident pages needed to collapse a block. Most lack a few: the allocator's own pages lie in between.
-const RESIDENT_PAGES_MIN: usize = BLOCK_BYTES / 4096 * 15 / 16;
+const RESIDENT_PAGES_MIN: usize = BLOCK_BYTES / PAGE_BYTES * 15 / 16;
 /// Work per period, give or take one block. In a VM a block can take milliseconds, and under a CPU quota (a
 /// container's, say) commands would stall once the quota is used up.
 const WORK_PER_PERIOD_MAX: Duration = Duration::from_millis(20);
@@ -48,11 +50,11 @@ pub(crate) struct HugePages {
 }
 
 impl HugePages {
-    /// `None` if the kernel has no transparent huge pages, or they are disabled.
+    /// `None` if the kernel has no transparent huge pages, or they are disabled or too large.
     pub(crate) fn new() -> Option<HugePages> {
         let mode = std::fs::read_to_string(MODE_FILE).ok()?;
         let blocks = Blocks::default();
-        (!mode.contains("[never]")).then_some(HugePages {
+        (has_small_pages() && !mode.contains("[never]")).then_some(HugePages {
             blocks,
             next_bytes: GROWTH_BYTES,
             last_bytes: 0,
@@ -121,10 +123,14 @@ fn region(line: &str) -> Option<(usize, usize)> {
     (len >= REGION_BYTES_MIN).then_some((start, len))
 }
 
+fn has_small_pages() -> bool {
+    rustix::param::page_size() == PAGE_BYTES
+}
+
 /// Whether enough pages of a block are resident to be worth the memory of the rest.
 fn is_resident(block: usize) -> bool {
-    let mut pages = [0u8; BLOCK_BYTES / 4096];
-    if rustix::param::page_size() != BLOCK_BYTES / pages.len() {
+    let mut pages = [0u8; BLOCK_BYTES / PAGE_BYTES];
+    if !has_small_pages() {
         return false;
     }
     // SAFETY: one byte is written per page of the range (mincore(2)); an unmapped range is an error.
@@ -217,7 +223,7 @@ mod tests {
         let address = bytes.as_ptr().addr();
         assert!(maps.lines().filter_map(region).any(|(at, len)| (at..at + len).contains(&address)));
         let block = address.next_multiple_of(BLOCK_BYTES);
-        assert!(is_resident(block));
+        assert_eq!(is_resident(block), has_small_pages());
         let mut blocks = Blocks::default();
         let finished = (0..1_000).find_map(|_| match blocks.step() {
             Ok(finished) => finished.then_some(Ok(())),
@@ -242,7 +248,7 @@ mod tests {
             assert!(pages.blocks.0.is_empty());
         }
         match pages.look(held + QUIET_BYTES_MAX) {
-            Ok(()) => assert!(!pages.blocks.0.is_empty()),
+            Ok(()) => assert_eq!(!pages.blocks.0.is_empty(), has_small_pages()),
             Err(error) => assert_eq!(error.raw_os_error(), Some(libc::EINVAL), "{error}"),
         }
     }

@@ -5,6 +5,7 @@
 pub mod allocator;
 pub mod console;
 pub mod critical_thread;
+#[cfg(target_os = "linux")]
 mod huge_pages;
 pub mod logging;
 pub mod memory_limit;

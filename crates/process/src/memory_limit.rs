@@ -34,11 +34,7 @@ fn of_groups(groups: &str, limit: impl Fn(&Path) -> Option<u64>) -> Option<u64> 
 
 /// The memory of the machine in bytes.
 pub fn of_machine() -> u64 {
-    let info = rustix::system::sysinfo();
-    // Field types differ between C libraries.
-    #[allow(clippy::useless_conversion, clippy::unnecessary_cast)]
-    let bytes = info.totalram as u64 * u64::from(info.mem_unit);
-    bytes
+    crate::usage::physical_pages() * rustix::param::page_size() as u64
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! The background thread that returns free memory to the system.
 //!
 //! By default the allocator purges free pages on whichever thread allocates next, and all at once, which
-//! would stall a worker. So its purges are delayed, and this thread purges first. It also makes [huge
-//! pages](crate::huge_pages).
+//! would stall a worker. So its purges are delayed, and this thread purges first. On Linux it also makes
+//! huge pages.
 //!
 //! It runs at normal priority, since it takes allocator and kernel locks that all threads need. At idle
 //! priority, nodes on busy CPUs stall for many seconds and lose their leases.
 
 use crate::allocator::release_large_blocks;
+#[cfg(target_os = "linux")]
 use crate::huge_pages::HugePages;
 use crate::usage::{Allocator, resident_bytes};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -33,11 +34,12 @@ impl MemoryThread {
     /// Where there can be no further thread, the allocator is left to itself. `limit` gives `maxmemory`.
     pub fn start(
         allocator: Allocator,
-        makes_huge_pages: bool,
+        #[cfg_attr(not(target_os = "linux"), allow(unused_variables))] makes_huge_pages: bool,
         limit: impl Fn() -> u64 + Send + 'static,
     ) -> MemoryThread {
         let (alive, ended) = mpsc::channel();
         let started = std::thread::Builder::new().name("memory".into()).spawn(move || {
+            #[cfg(target_os = "linux")]
             let mut huge_pages = makes_huge_pages.then(HugePages::new).flatten();
             let (mut periods, mut least_resident) = (0, 0);
             while wait_a_period(&ended, allocator, limit(), &mut least_resident) {
@@ -45,6 +47,7 @@ impl MemoryThread {
                 if periods % PERIODS_PER_PURGE == 0 {
                     (allocator.collect)();
                 }
+                #[cfg(target_os = "linux")]
                 if let Some(Err(error)) = huge_pages.as_mut().map(|it| it.look((allocator.held_bytes)())) {
                     tracing::debug!(%error, "no huge pages");
                     huge_pages = None;

@@ -1,4 +1,5 @@
 //! What the process uses: memory, by its allocator and by the system, and processor time.
+#![allow(unsafe_code)]
 
 use std::time::Duration;
 
@@ -22,10 +23,30 @@ pub struct Allocator {
 }
 
 /// Resident memory of this process in bytes; 0 where the system does not report it.
+#[cfg(target_os = "linux")]
 pub fn resident_bytes() -> u64 {
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages: u64 = statm.split_whitespace().nth(1).and_then(|pages| pages.parse().ok()).unwrap_or(0);
     pages * rustix::param::page_size() as u64
+}
+
+/// Resident memory of this process in bytes; 0 where the system does not report it.
+#[cfg(target_os = "macos")]
+pub fn resident_bytes() -> u64 {
+    const BYTES: libc::c_int = size_of::<libc::proc_taskinfo>() as libc::c_int;
+    // SAFETY: the structure holds only integers, and the call writes at most `BYTES` to it.
+    unsafe {
+        let mut task: libc::proc_taskinfo = std::mem::zeroed();
+        let written =
+            libc::proc_pidinfo(libc::getpid(), libc::PROC_PIDTASKINFO, 0, (&raw mut task).cast(), BYTES);
+        if written == BYTES { task.pti_resident_size } else { 0 }
+    }
+}
+
+/// The pages of memory that the machine has.
+pub(crate) fn physical_pages() -> u64 {
+    // SAFETY: it takes and returns a number.
+    u64::try_from(unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) }).expect("Linux and macOS report it")
 }
 
 /// Processor time of the calling thread.
@@ -36,12 +57,26 @@ pub fn thread_time() -> Duration {
 
 /// User and system time of this process.
 pub fn processor_time() -> (Duration, Duration) {
-    let ticks_per_second = rustix::param::clock_ticks_per_second().max(1);
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks = |index: usize| -> u64 {
-        fields.split_whitespace().nth(index).and_then(|ticks| ticks.parse().ok()).unwrap_or(0)
+    // SAFETY: the structure holds only integers, and the call writes one such. It fails only for bad arguments.
+    let usage = unsafe {
+        let mut usage: libc::rusage = std::mem::zeroed();
+        libc::getrusage(libc::RUSAGE_SELF, &raw mut usage);
+        usage
     };
-    let time = |ticks: u64| Duration::from_millis(ticks * 1_000 / ticks_per_second);
-    (time(ticks(11)), time(ticks(12)))
+    let time = |time: libc::timeval| Duration::new(time.tv_sec.unsigned_abs(), time.tv_usec as u32 * 1_000);
+    (time(usage.ru_utime), time(usage.ru_stime))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn work_and_memory_show() {
+        let touched = std::hint::black_box(vec![1u8; 8 << 20]);
+        while thread_time() < Duration::from_millis(30) {}
+        let (user, system) = processor_time();
+        assert!(user + system >= Duration::from_millis(20), "{user:?} {system:?}");
+        assert!((touched.len() as u64..crate::memory_limit::of_machine()).contains(&resident_bytes()));
+    }
 }

@@ -5,6 +5,7 @@
 #![allow(clippy::print_stdout)]
 
 use effect::Effect;
+use process::usage::resident_bytes;
 use std::process::Command;
 use stdx::{Random, Wall};
 use store::Partition;
@@ -14,7 +15,6 @@ static ALLOCATOR: process::allocator::Mimalloc = process::allocator::Mimalloc;
 
 const PARTITIONS: u64 = 256;
 const NOW: u64 = 1_700_000_000_000;
-const PAGE_BYTES: u64 = 4096;
 
 fn main() {
     let arguments: Vec<u64> = std::env::args().skip(1).filter_map(|argument| argument.parse().ok()).collect();
@@ -59,11 +59,4 @@ fn measure(keys: u64, value_bytes: u64, deadlines: u64) {
         beyond(resident_bytes() - before),
         beyond(counted)
     );
-}
-
-/// Resident memory of this process (Linux: `/proc/self/statm`, in pages).
-fn resident_bytes() -> u64 {
-    let statm = std::fs::read_to_string("/proc/self/statm").expect("Linux has /proc");
-    statm.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).expect("the second field")
-        * PAGE_BYTES
 }

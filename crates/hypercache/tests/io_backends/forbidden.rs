@@ -9,8 +9,11 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
 /// Runs a scenario on a thread where these calls fail with `EPERM`, as in Docker; new threads inherit it.
 fn without(calls: &[libc::c_long], scenario: impl FnOnce() + Send) {
+    filtered(calls, SeccompAction::Errno(libc::EPERM.cast_unsigned()), scenario);
+}
+
+fn filtered(calls: &[libc::c_long], refusal: SeccompAction, scenario: impl FnOnce() + Send) {
     let rules = calls.iter().map(|call| (*call, Vec::new())).collect();
-    let refusal = SeccompAction::Errno(libc::EPERM.cast_unsigned());
     let arch = std::env::consts::ARCH.try_into().expect("a processor that seccompiler knows");
     let filter = SeccompFilter::new(rules, SeccompAction::Allow, refusal, arch);
     let program: BpfProgram = filter.and_then(TryInto::try_into).expect("a valid filter");
@@ -44,4 +47,11 @@ fn without_io_submit_sockets_are_served_one_by_one() {
     for call in [libc::SYS_io_setup, libc::SYS_io_submit, libc::SYS_io_getevents] {
         without(&[libc::SYS_io_uring_setup, call], auto_serves_by_epoll);
     }
+}
+
+#[test]
+fn the_portable_loop_tries_neither_io_uring_nor_io_submit() {
+    filtered(&[libc::SYS_io_uring_setup, libc::SYS_io_setup], SeccompAction::KillProcess, || {
+        many_at_once(&mut Server::start(IoBackend::Mio, 1, Limits::default()).expect("mio is always there"));
+    });
 }

@@ -1,5 +1,6 @@
-//! The event loops: whatever clients do, both behave the same and neither drops data or stops serving.
+//! The event loops: whatever clients do, all behave the same and none drops data or stops serving.
 
+#[cfg(target_os = "linux")]
 mod forbidden;
 mod scripts;
 mod server;
@@ -15,9 +16,15 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 use store::eviction::Policy;
 
+const WITHOUT_URING: Backend = if cfg!(target_os = "linux") { Backend::Epoll } else { Backend::Mio };
+
 /// Runs a scenario on every backend that this kernel has.
 fn on_each(threads: usize, limits: Limits, scenario: impl Fn(&mut Server)) {
-    for (asked, expected) in [(IoBackend::Epoll, Backend::Epoll), (IoBackend::Uring, Backend::Uring)] {
+    for (asked, expected) in [
+        (IoBackend::Mio, Backend::Mio),
+        (IoBackend::Epoll, WITHOUT_URING),
+        (IoBackend::Uring, Backend::Uring),
+    ] {
         match Server::start(asked, threads, limits) {
             Ok(mut server) => {
                 assert_eq!(server.backend(), expected);
@@ -46,7 +53,7 @@ fn auto_takes_what_there_is() {
     match uring {
         Ok(_) => assert_eq!(auto.backend(), Backend::Uring),
         Err(error) => {
-            assert_eq!(auto.backend(), Backend::Epoll);
+            assert_eq!(auto.backend(), WITHOUT_URING);
             assert!(error.to_string().starts_with("io-backend uring: "), "{error}");
         }
     }

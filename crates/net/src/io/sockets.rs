@@ -2,9 +2,9 @@
 
 use super::open_sockets::Shown;
 use super::standby::Standby;
-use super::{Arrival, Connection, Handle, LinkRequest, Settings, Waker};
+use super::{Arrival, Connection, Handle, LinkRequest, Settings};
 use crate::tls::Session;
-use node::{Flush, SlabId, Worker};
+use node::{SlabId, Worker};
 use process::logging::RateLimit;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -28,42 +28,6 @@ const PATIENCE_MAX: Duration = Duration::from_millis(100);
 pub(super) enum Place {
     Client(SlabId),
     Link(SlabId),
-}
-
-/// Bytes on their way out.
-#[derive(Debug, Default)]
-pub struct Outgoing {
-    bytes: Vec<u8>,
-    sent: usize,
-}
-
-impl Outgoing {
-    /// Bytes of which none has been sent.
-    pub fn new(bytes: Vec<u8>) -> Outgoing {
-        Outgoing { bytes, sent: 0 }
-    }
-
-    /// What is still to be sent.
-    pub fn unsent(&self) -> &[u8] {
-        self.bytes.get(self.sent..).unwrap_or_default()
-    }
-
-    /// Records that `len` more bytes were sent.
-    pub(super) fn sent(&mut self, len: usize) {
-        self.sent = (self.sent + len).min(self.bytes.len());
-    }
-
-    /// How many bytes have been sent.
-    pub fn len_sent(&self) -> usize {
-        self.sent
-    }
-
-    /// The allocation, emptied.
-    pub fn into_buffer(self) -> Vec<u8> {
-        let mut bytes = self.bytes;
-        bytes.clear();
-        bytes
-    }
 }
 
 /// From places to the loop's own numbers of sockets.
@@ -158,7 +122,8 @@ impl Core {
     }
 
     /// How other threads wake this one.
-    pub(super) fn waker(&self) -> &Waker {
+    #[cfg(target_os = "linux")]
+    pub(super) fn waker(&self) -> &super::Waker {
         &self.handle.common.inboxes[self.index].waker
     }
 
@@ -272,10 +237,11 @@ impl Core {
     }
 
     /// Whether the worker has more to do once the output is sent.
+    #[cfg(target_os = "linux")]
     pub(super) fn awaits_send(&self, place: Place) -> bool {
         self.worker.awaits_send(match place {
-            Place::Client(key) => Flush::Connection(key),
-            Place::Link(key) => Flush::Link(key),
+            Place::Client(key) => node::Flush::Connection(key),
+            Place::Link(key) => node::Flush::Link(key),
         })
     }
 

@@ -10,15 +10,17 @@
 //! A socket has at most one receive and one send in flight. Closing it cancels both; its descriptor is closed
 //! after the last completion, so that no operation ever meets a reused descriptor.
 
+mod outgoing;
 mod probe;
 mod sizing;
 mod sys;
 
+pub use outgoing::Outgoing;
 pub use probe::probe;
 pub use sys::{Completion, Gather, Ring, SendMode, Token};
 
 use super::open_sockets::{Shown, Socket as AnySocket};
-use super::sockets::{Arrived, Core, Outgoing, Place, Places, STOP_MAX, say, set_nodelay, take_in};
+use super::sockets::{Arrived, Core, Place, Places, STOP_MAX, say, set_nodelay, take_in};
 use super::{Arrival, Connection, Waker};
 use crate::tls::Session;
 use node::Flush;

@@ -48,7 +48,7 @@ pub fn command() -> clap::Command {
         .arg(optional(
             "requirepass",
             "PASSWORD",
-            "Password of the server [default: the environment's HYPERCACHE_REQUIREPASS]",
+            "Password of the server [default: HYPERCACHE_REQUIREPASS, or the file HYPERCACHE_REQUIREPASS_FILE]",
         ))
         .arg(text("protocol", "WORD", "resp", "What to speak").value_parser(["resp", "http", "memcached"]))
         .arg(text("command", "WORD", "get", "get, set, mget:N, ping or mixed").value_parser(parse_command))
@@ -81,18 +81,22 @@ pub fn command() -> clap::Command {
                 .value_parser(value_parser!(u64).range(1..)),
         )
         .arg(text("seed", "N", "1", "Start of the random choices").value_parser(value_parser!(u64)))
-        .arg(text("io-backend", "WORD", "auto", "What the load threads wait with").value_parser(["auto", "uring", "epoll"]))
+        .arg(text("io-backend", "WORD", "auto", "What the load threads wait with").value_parser(["auto", "uring", "epoll", "mio"]))
         .arg(text("output", "WORD", "text", "How the result is printed").value_parser(["text", "json"]))
 }
 
 /// Runs what the command line asks for: the report, and whether there were no errors.
 pub fn run(matches: &ArgMatches) -> Result<(String, bool), String> {
-    let report = super::run(&options(matches))?;
+    let password = match matches.get_one::<String>("requirepass") {
+        Some(password) => (!password.is_empty()).then(|| password.clone()),
+        None => config::password_from_environment().map_err(|mistake| mistake.to_string())?,
+    };
+    let report = super::run(&options(matches, password))?;
     let format = if word(matches, "output") == "json" { Format::Json } else { Format::Text };
     Ok((report.render(format), report.clean()))
 }
 
-fn options(matches: &ArgMatches) -> Options {
+fn options(matches: &ArgMatches, password: Option<String>) -> Options {
     let count = |name: &str| value::<u64>(matches, name);
     let size = |name: &str| usize::try_from(count(name)).expect("clap checked the range");
     let (protocol, default_port) = match word(matches, "protocol") {
@@ -103,11 +107,7 @@ fn options(matches: &ArgMatches) -> Options {
     Options {
         host: word(matches, "host").to_owned(),
         port: matches.get_one::<u16>("port").copied().unwrap_or(default_port),
-        password: matches
-            .get_one::<String>("requirepass")
-            .cloned()
-            .or_else(|| std::env::var("HYPERCACHE_REQUIREPASS").ok())
-            .filter(|password| !password.is_empty()),
+        password,
         protocol,
         command: value(matches, "command"),
         threads: size("threads"),
@@ -129,6 +129,7 @@ fn options(matches: &ArgMatches) -> Options {
         backend: match word(matches, "io-backend") {
             "uring" => IoBackend::Uring,
             "epoll" => IoBackend::Epoll,
+            "mio" => IoBackend::Mio,
             _ => IoBackend::Auto,
         },
     }

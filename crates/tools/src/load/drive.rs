@@ -13,7 +13,9 @@
 
 use super::in_flight::InFlight;
 use super::tally::{Plan, Tally};
-use super::wire::{Poller, RingWire, Wire};
+#[cfg(target_os = "linux")]
+use super::wire::RingWire;
+use super::wire::{Poller, Wire};
 use anyhow::{Context, Result, bail};
 use config::IoBackend;
 use process::usage::thread_time;
@@ -56,20 +58,24 @@ impl<'a> Driver<'a> {
 
     /// Sends and receives until the limit, then waits for what is in flight.
     pub(super) fn run(self) -> Result<Tally> {
-        // The ring belongs to the thread that makes it, so it is made here.
-        let ring = match self.backend {
-            IoBackend::Epoll | IoBackend::Mio => None,
-            IoBackend::Auto => RingWire::ring().ok(),
-            IoBackend::Uring => Some(RingWire::ring().map_err(NoRing)?),
-        };
         let unusable = "cannot set up connections";
-        match ring {
-            Some(ring) => {
-                let wire = RingWire::new(ring, self.streams).context(unusable)?;
-                drive(self.in_flight, wire, &self.clock)
+        // The ring belongs to the thread that makes it, so it is made here.
+        #[cfg(target_os = "linux")]
+        if matches!(self.backend, IoBackend::Auto | IoBackend::Uring) {
+            match RingWire::ring() {
+                Ok(ring) => {
+                    let wire = RingWire::new(ring, self.streams).context(unusable)?;
+                    return drive(self.in_flight, wire, &self.clock);
+                }
+                Err(error) if self.backend == IoBackend::Uring => bail!(NoRing(error)),
+                Err(_) => {}
             }
-            None => drive(self.in_flight, Poller::new(self.streams).context(unusable)?, &self.clock),
         }
+        #[cfg(not(target_os = "linux"))]
+        if self.backend == IoBackend::Uring {
+            bail!(NoRing(io::ErrorKind::Unsupported.into()));
+        }
+        drive(self.in_flight, Poller::new(self.streams).context(unusable)?, &self.clock)
     }
 }
 

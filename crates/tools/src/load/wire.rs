@@ -1,9 +1,11 @@
-//! The I/O backends of a load thread: io_uring if available, which is cheaper, or epoll.
+//! The I/O backends of a load thread: io_uring if available, which is cheaper, or mio.
 
-mod epoll;
+mod poll;
+#[cfg(target_os = "linux")]
 mod uring;
 
-pub(super) use epoll::Poller;
+pub(super) use poll::Poller;
+#[cfg(target_os = "linux")]
 pub(super) use uring::RingWire;
 
 use super::in_flight::InFlight;

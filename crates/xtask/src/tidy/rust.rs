@@ -26,7 +26,8 @@ const UNFINISHED: &[&str] = &[
 const UNSAFE_MODULES: &[&str] = &[
     "crates/process/src/allocator.rs",
     "crates/process/src/huge_pages.rs",
-    "crates/net/src/io/epoll/aio.rs",
+    "crates/process/src/usage.rs",
+    "crates/net/src/io/poll/aio.rs",
     "crates/net/src/io/uring/sys.rs",
     "crates/node/src/execute/script/fiber.rs",
     "crates/protocol/src/append.rs",

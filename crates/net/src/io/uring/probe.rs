@@ -3,7 +3,7 @@
 //! Containers forbid io_uring in several ways, and the needed features came in several kernel versions
 //! (multishot receive last, in Linux 6.0). Trying every operation once on a socket pair covers all cases.
 
-use super::super::sockets::Outgoing;
+use super::Outgoing;
 use super::sys::{Completion, Ring, SendMode, Token};
 use std::io;
 use std::os::unix::net::UnixStream;

@@ -17,8 +17,8 @@
 //! the next requests. A `Patient` one waits for space, and its completion ends the wait.
 #![allow(unsafe_code)]
 
+use super::Outgoing;
 use super::sizing::{BUFFERS_COUNT, BufferId, MEMORY_BYTES, Sizing};
-use crate::io::sockets::Outgoing;
 use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{BufRingEntry, CancelBuilder, Fd, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, opcode};

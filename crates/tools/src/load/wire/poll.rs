@@ -1,4 +1,4 @@
-//! The epoll backend (through mio), edge-triggered.
+//! The backend on mio (epoll or kqueue), edge-triggered.
 //!
 //! A short read has drained the socket, so an unpipelined operation costs one read, one write and its share
 //! of one wait.

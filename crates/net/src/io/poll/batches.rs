@@ -2,7 +2,7 @@
 //!
 //! A batch is only a first attempt: ordinary calls handle remaining bytes, end of stream and errors.
 
-use super::aio::{BATCH_MAX, Moved};
+use super::aio::{Aio, BATCH_MAX, Moved};
 use super::{Loop, READ_BYTES};
 use smallvec::SmallVec;
 use std::os::fd::AsFd;
@@ -11,8 +11,15 @@ use std::os::fd::AsFd;
 const BATCH_MIN: usize = 4;
 
 impl Loop {
-    /// Reads from sockets that are not under backpressure and have not signalled their end of stream.
-    pub(super) fn read_all(&mut self, indexes: &[usize]) {
+    /// Has sockets share system calls, if the kernel allows it.
+    pub(in crate::io) fn with_batches(self) -> Loop {
+        let aio = Aio::new().inspect_err(|error| {
+            tracing::info!(%error, "io_submit cannot be used: sockets are read and written one by one");
+        });
+        Loop { aio: aio.ok(), ..self }
+    }
+
+    pub(super) fn read_in_batches(&mut self, indexes: &[usize]) {
         for indexes in indexes.chunks(BATCH_MAX) {
             let Some(aio) = self.aio.as_mut().filter(|_| indexes.len() >= BATCH_MIN) else {
                 indexes.iter().for_each(|index| self.read(*index, false));
@@ -34,8 +41,7 @@ impl Loop {
         }
     }
 
-    /// Writes what there is to write to these sockets, and closes those that are done.
-    pub(super) fn write_all(&mut self, indexes: &[usize]) {
+    pub(super) fn write_in_batches(&mut self, indexes: &[usize]) {
         for indexes in indexes.chunks(BATCH_MAX) {
             let moved = if indexes.len() >= BATCH_MIN { self.send_together(indexes) } else { [0; BATCH_MAX] };
             indexes.iter().zip(moved).for_each(|(index, sent)| self.write_rest(*index, sent));

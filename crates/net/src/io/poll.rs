@@ -1,15 +1,16 @@
-//! The event loop on epoll (through mio), edge-triggered.
+//! The event loop on mio (epoll on Linux, kqueue on macOS), edge-triggered.
 //!
 //! One turn: wait, read what has arrived into the worker's buffers, run it all, then write every buffer that
 //! grew. A turn thus makes one write per connection for replies, and one per link for effects. Each phase
 //! covers all sockets before the next, which keeps its code and data in the CPU caches. Reads are bounded per
 //! connection and turn; a connection with more to read is revisited in the next turn, after the others. Where
-//! the kernel allows it, many sockets share a system call ([`batches`]).
+//! Linux allows it, many sockets share a system call (`batches`).
 
+#[cfg(target_os = "linux")]
 mod aio;
+#[cfg(target_os = "linux")]
 mod batches;
 
-use self::aio::Aio;
 use super::open_sockets::{Shown, Socket as AnySocket};
 use super::sockets::{Arrived, Core, Place, Places, STOP_MAX, say, set_nodelay, take_in};
 use super::{Arrival, Connection};
@@ -142,7 +143,8 @@ pub(super) struct Loop {
     flushing: Vec<Flush>,
     /// Reusable buffer for the sockets that are read or written next.
     batch: Vec<usize>,
-    aio: Option<Aio>,
+    #[cfg(target_os = "linux")]
+    aio: Option<aio::Aio>,
     again: VecDeque<usize>,
     /// What has been read from in this turn, to be run.
     ready: Vec<usize>,
@@ -155,9 +157,6 @@ impl Loop {
         if let Some(listener) = &mut listener {
             poll.registry().register(listener, LISTEN, Interest::READABLE)?;
         }
-        let aio = Aio::new().inspect_err(|error| {
-            tracing::info!(%error, "io_submit cannot be used: sockets are read and written one by one");
-        });
         Ok(Loop {
             core,
             poll,
@@ -166,7 +165,8 @@ impl Loop {
             places: Places::default(),
             flushing: Vec::new(),
             batch: Vec::new(),
-            aio: aio.ok(),
+            #[cfg(target_os = "linux")]
+            aio: None,
             again: VecDeque::new(),
             ready: Vec::new(),
             scratch: vec![0; READ_BYTES],
@@ -350,6 +350,24 @@ impl Loop {
         let Arrived { len, ended } = take_in(bytes, session, self.core.input(socket.place));
         socket.received += len;
         socket.ended |= ended;
+    }
+
+    /// Reads from sockets that are not under backpressure and have not signalled their end of stream.
+    fn read_all(&mut self, indexes: &[usize]) {
+        #[cfg(target_os = "linux")]
+        if self.aio.is_some() {
+            return self.read_in_batches(indexes);
+        }
+        indexes.iter().for_each(|index| self.read(*index, false));
+    }
+
+    /// Writes what there is to write to these sockets, and closes those that are done.
+    fn write_all(&mut self, indexes: &[usize]) {
+        #[cfg(target_os = "linux")]
+        if self.aio.is_some() {
+            return self.write_in_batches(indexes);
+        }
+        indexes.iter().for_each(|index| self.write(*index));
     }
 
     /// Reads what has arrived. `closed`: the end of the stream is pending and will not be signalled again.
