@@ -2,11 +2,11 @@
 //! everything else under `.tools/` of the checkout, where `git clean` finds it.
 
 use crate::Result;
-use crate::command::{cargo, command, on_path, output_of, run, run_command};
+use crate::command::{cargo, on_path, output_of, run};
+use crate::registries::{from_conda, from_pypi};
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
 const CARGO_DENY_VERSION: &str = "0.20.2";
 
@@ -42,8 +42,6 @@ pub(crate) const REDIS: CondaServer = CondaServer { dir: "redis", package: "redi
 pub(crate) const HELM: CondaServer = CondaServer { dir: "helm", package: "kubernetes-helm=4.2.0" };
 /// Reads the Compose file.
 pub(crate) const COMPOSE: CondaServer = CondaServer { dir: "compose", package: "docker-compose=5.5.1" };
-/// Programs that install packages of conda-forge, all with the same arguments.
-const CONDA_PROGRAMS: &[&str] = &["micromamba", "mamba", "conda"];
 
 /// Client libraries of other languages, pinned: a new release must not break an old commit.
 const PYTHON_PACKAGES: &[&str] = &["redis==8.1.0"];
@@ -172,39 +170,11 @@ pub(crate) fn install_debian_packages(root: &Path, packages: &[&str]) -> Result<
 
 /// Installs a server of conda-forge.
 pub(crate) fn install_from_conda(root: &Path, server: &CondaServer) -> Result<()> {
-    let dir = tools_dir(root).join(server.dir);
-    let stamp = Stamp::new(&dir, "server", &[server.package]);
-    if stamp.holds() {
-        return Ok(());
-    }
-    let program = CONDA_PROGRAMS.iter().find(|program| on_path(program)).ok_or_else(|| {
-        format!(
-            "{} comes from conda-forge: please install micromamba (https://mamba.readthedocs.io), or conda",
-            server.package
-        )
-    })?;
-    let dir = dir.display().to_string();
-    let create = ["create", "--yes", "--prefix", &dir, "--channel", "conda-forge", server.package];
-    // Downloads stay in the checkout too: the installer's own cache may belong to root.
-    let downloads = tools_dir(root).join("conda-packages");
-    run_command(
-        command(root, program).args(create).env("CONDA_PKGS_DIRS", downloads).stdout(Stdio::inherit()),
-    )?;
-    stamp.write()
+    from_conda(root, server.dir, &[server.package]).map(drop)
 }
 
 fn install_python_packages(root: &Path) -> Result<()> {
-    let venv = tools_dir(root).join("venv");
-    let stamp = Stamp::new(&venv, "clients", PYTHON_PACKAGES);
-    if stamp.holds() {
-        return Ok(());
-    }
-    run(root, "python3", &["-m", "venv", &venv.display().to_string()])?;
-    let pip = venv.join("bin/pip").display().to_string();
-    let mut arguments = vec!["install", "--quiet", "--disable-pip-version-check"];
-    arguments.extend(PYTHON_PACKAGES);
-    run(root, &pip, &arguments)?;
-    stamp.write()
+    from_pypi(root, "venv", "clients", PYTHON_PACKAGES).map(drop)
 }
 
 fn install_node_packages(root: &Path) -> Result<()> {
