@@ -14,7 +14,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Enough keys to outweigh what else a server allocates.
-const KEYS: u32 = 1_000_000;
+const KEYS: u32 = 500_000;
 /// Resident bytes per key that `used_memory` may miss. With size classes of 16 bytes it misses 8 more.
 const UNCOUNTED_BYTES_MAX: f64 = 4.0;
 
@@ -37,14 +37,20 @@ pub(super) fn check_companions(prefix: &Path) -> Result<()> {
     )
 }
 
-/// `used_memory` grows as the resident memory does, for keys whose records are no multiple of 16 bytes.
+/// `used_memory` grows as the resident memory does, for keys whose records have 40 bytes: no multiple of 16.
 pub(crate) fn check_memory(prefix: &Path) -> Result<()> {
     let dir = TempDir::new("memory")?;
     let server = Server::start(command(&dir, &program(prefix)).args(["server", "--disable-thp=yes"]))?;
     let memory_with = |keys: u32| -> Result<[f64; 2]> {
         let mut bench = command(&dir, &program(prefix));
         bench.args(["bench", &format!("--port={}", server.port), &format!("--keys={keys}"), "--populate"]);
-        run_command(bench.args(["--value-size=8", "--connections=2", "--requests=1", "--warmup=0"]))?;
+        run_command(bench.args([
+            "--key-size=16",
+            "--value-size=16",
+            "--connections=2",
+            "--requests=1",
+            "--warmup=0",
+        ]))?;
         super::expect("MEMORY PURGE", &server.ask("MEMORY PURGE")?, "+OK")?;
         Ok([server.memory("used_memory")?, server.memory("used_memory_rss")?])
     };
