@@ -37,7 +37,14 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 fn evicting(context: &Context, report: &mut Report) -> Result<()> {
     let (mut cluster, mut client) = filled(context, "allkeys-lru")?;
     let less = (LIMIT_BYTES * LESS_PERCENT / 100).to_string();
-    match connect(&cluster.nodes[1])?.command(&["CONFIG", "SET", "maxmemory", &less])? {
+    match connect(&cluster.nodes[1])?.command(&[
+        "CONFIG",
+        "SET",
+        "config-scope",
+        "node",
+        "maxmemory",
+        &less,
+    ])? {
         Reply::Simple(_) => {}
         other => return Err(format!("CONFIG SET was answered {other:?}").into()),
     }

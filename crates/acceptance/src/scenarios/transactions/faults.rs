@@ -83,7 +83,8 @@ pub(super) fn participant_at_maxmemory(scene: &mut Scene<'_>) -> Result<Count> {
     for _ in 0..FILLERS {
         execute(&mut clients[FULL], &[format!("SET {} {}", scene.tags.key(FULL), "x".repeat(FILLER_BYTES))])?;
     }
-    let limit = format!("CONFIG SET maxmemory-policy noeviction maxmemory {MAXMEMORY_BYTES}");
+    let limit =
+        format!("CONFIG SET config-scope node maxmemory-policy noeviction maxmemory {MAXMEMORY_BYTES}");
     execute(&mut clients[FULL], &[limit])?;
     let probes = pipeline(&mut clients[0], &[roomy, scene.tags.key(FULL)].map(|key| format!("SET {key} x")))?;
     if !matches!(&probes[..], [Reply::Simple(_), Reply::Error(error)] if error.starts_with("OOM")) {
@@ -97,7 +98,7 @@ pub(super) fn participant_at_maxmemory(scene: &mut Scene<'_>) -> Result<Count> {
             verdict => wrong.push(format!("; {} through node {}: {verdict:?}", request.case.name, node + 1)),
         }
     }
-    execute(&mut clients[FULL], &["CONFIG SET maxmemory 0"])?;
+    execute(&mut clients[FULL], &["CONFIG SET config-scope node maxmemory 0"])?;
     Ok(Count { wrong: wrong.len() as u64, detail: format!("of {}{}", requests.len(), wrong.concat()) })
 }
 
