@@ -6,6 +6,7 @@
 
 import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
+import { CASES } from "./figures.mjs";
 
 const puppeteer = createRequire(`${process.env.CLIENT_MODULES}/`)("puppeteer-core");
 const [url, directory, ...expected] = process.argv.slice(2);
@@ -58,7 +59,28 @@ async function open(scheme) {
   return background;
 }
 
+// The page with an event stream of our own.
+async function checkFigures() {
+  const page = await browser.newPage();
+  await page.evaluateOnNewDocument(() => {
+    globalThis.EventSource = function () {
+      return (globalThis.stream = Object.assign(new EventTarget(), { close() {} }));
+    };
+  });
+  await page.goto(url, { waitUntil: "domcontentloaded" });
+  const status = { members: ["a", "b"].map((name) => ({ name, state: "up" })) };
+  for (const [name, [a, b], texts] of CASES) {
+    const shown = await page.evaluate((data, ids) => {
+      globalThis.stream.dispatchEvent(new MessageEvent("status", { data }));
+      return ids.map((id) => document.getElementById(id).textContent.replace(/\s/g, " ")).join("|");
+    }, JSON.stringify({ status, nodes: { a, b } }), Object.keys(texts));
+    check(name, shown === Object.values(texts).join("|"), shown);
+  }
+  await page.close();
+}
+
 try {
+  await checkFigures();
   const [light, dark] = [await open("light"), await open("dark")];
   check("light and dark differ", light !== dark, `${light} and ${dark}`);
 } finally {

@@ -105,6 +105,10 @@ pub struct Sample {
     pub keys: u64,
     /// Bytes of data held.
     pub memory_bytes: u64,
+    /// Bytes in use beyond those at the start.
+    pub memory_used_bytes: u64,
+    /// `maxmemory`; 0 for no limit.
+    pub memory_max_bytes: u64,
     /// Clients connected.
     pub connections: u64,
     /// Latencies of all commands so far, by bucket.
@@ -226,6 +230,8 @@ impl Plane for NodePlane {
             misses: info.stats.keyspace_misses,
             keys: info.keyspace.iter().map(|db| db.keys).sum(),
             memory_bytes: info.memory.dataset,
+            memory_used_bytes: info.memory.used.saturating_sub(info.memory.startup),
+            memory_max_bytes: info.memory.maxmemory,
             connections: info.clients.connected,
             latency,
         }

@@ -32,6 +32,14 @@ pub struct NodeStats {
     pub ops_per_second: f64,
     /// Share of reads in the last second that found their key; of all reads so far if there were none.
     pub hit_ratio: f64,
+    /// Reads per second, the weight of `hit_ratio`. The first release reports neither this nor the next three.
+    pub lookups_per_second: Option<f64>,
+    /// Reads so far.
+    pub lookups: Option<u64>,
+    /// Bytes in use beyond those at the start: what `maxmemory` limits.
+    pub memory_used_bytes: Option<u64>,
+    /// `maxmemory`; 0 for no limit.
+    pub memory_max_bytes: Option<u64>,
     /// Keys it is primary of.
     pub keys: u64,
     /// Bytes of data held.
@@ -142,6 +150,10 @@ fn difference(before: &Sample, now: &Sample, elapsed: Duration) -> NodeStats {
         input_bytes_per_second: per_second(before.input_bytes, now.input_bytes),
         output_bytes_per_second: per_second(before.output_bytes, now.output_bytes),
         hit_ratio,
+        lookups_per_second: Some(per_second(0, hits + misses)),
+        lookups: Some(now.hits + now.misses),
+        memory_used_bytes: Some(now.memory_used_bytes),
+        memory_max_bytes: Some(now.memory_max_bytes),
         keys: now.keys,
         memory_bytes: now.memory_bytes,
         latency_us: Percentiles { p50: micros(0.5), p99: micros(0.99) },
@@ -159,6 +171,7 @@ mod tests {
         let (before, now) = (sample(1_000, 10, 10), sample(1_500, 40, 20));
         let stats = difference(&before, &now, Duration::from_millis(500));
         assert_eq!((stats.ops_per_second, stats.hit_ratio, stats.keys), (1_000.0, 0.75, 5));
+        assert_eq!((stats.lookups_per_second, stats.lookups), (Some(80.0), Some(60)));
         let idle = difference(&now, &now, Duration::from_secs(1));
         assert_eq!((idle.ops_per_second, idle.hit_ratio), (0.0, 40.0 / 60.0));
         let reset = difference(&now, &sample(100, 0, 0), Duration::from_secs(1));

@@ -25,7 +25,7 @@ const ALONE: [&str; 2] = ["No quorum", "reaches no majority"];
 
 /// Opens one node's page under some load for its graphs, and again while the other nodes are paused.
 pub(crate) fn run(context: &Context) -> Result<Report> {
-    let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
+    let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES).flag("--maxmemory", "64mb"))?;
     let nodes = cluster.addresses();
     let artefacts = context.artefacts();
     fs::create_dir_all(&artefacts)?;
@@ -33,7 +33,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     for member in cluster.nodes[0].status()?.members {
         legible.extend([member.name, member.primaries.to_string()]);
     }
-    legible.push(HOT_KEY.to_owned());
+    legible.extend([HOT_KEY.to_owned(), "of 192\u{202f}MB".to_owned()]);
     let stop = AtomicBool::new(false);
     let output = thread::scope(|scope| {
         scope.spawn(|| {

@@ -66,15 +66,9 @@
     const sum = (field) => nodes.reduce((total, node) => total + (known(node[field]) ? node[field] : 0), 0);
     const worst = (field) => Math.max(...nodes.map((node) => (node.latency_us || {})[field]).filter(known));
     const ops = sum('ops_per_second');
-    let hits = 0, weight = 0;
-    for (const node of nodes) {
-      if (!known(node.hit_ratio)) continue;
-      // Weighted by traffic; a cluster at rest counts every node alike.
-      const share = (node.ops_per_second || 0) + 1e-6;
-      hits += node.hit_ratio * share;
-      weight += share;
-    }
-    const ratio = weight ? hits / weight : undefined;
+    // A node without reads in the last second reports the ratio of all its reads so far.
+    const weight = sum('lookups_per_second') ? 'lookups_per_second' : 'lookups';
+    const ratio = nodes.reduce((hits, node) => hits + node.hit_ratio * (node[weight] || 0), 0) / sum(weight);
     remember('', ops);
     for (const name in state.nodes) remember('/' + name, state.nodes[name].ops_per_second || 0);
     $('ops').textContent = count(ops);
@@ -84,9 +78,23 @@
     $('hits-bar').style.width = (known(ratio) ? ratio * 100 : 0) + '%';
     $('keys').textContent = count(sum('keys'));
     $('connections').textContent = count(sum('connections')) + ' client connections';
-    $('memory').textContent = bytes(sum('memory_bytes'));
-    $('memory-note').textContent = 'on ' + nodes.length + (nodes.length === 1 ? ' node' : ' nodes');
+    memory();
     spark($('ops-spark'), state.history[''], 240, 48);
+  }
+  // A node of the first release reports only the size of its data, and no limit.
+  const used = (node) => (known(node.memory_used_bytes) ? node.memory_used_bytes : node.memory_bytes);
+  function memory() {
+    const nodes = members().filter((one) => !one.witness && one.state !== 'down').map((one) => state.nodes[one.name]).filter(Boolean);
+    const sum = (of) => nodes.reduce((total, node) => total + of(node), 0);
+    const unlimited = nodes.filter((node) => node.memory_max_bytes === 0).length;
+    let note = 'limit not known';
+    if (unlimited) note = 'no limit' + (unlimited < nodes.length ? ' on ' + unlimited + ' of ' + nodes.length + ' nodes' : '');
+    else if (nodes.length && nodes.every((node) => node.memory_max_bytes)) {
+      const fullest = Math.max(...nodes.map((node) => used(node) / node.memory_max_bytes));
+      note = 'of ' + bytes(sum((node) => node.memory_max_bytes)) + ', fullest ' + percent(fullest);
+    }
+    $('memory').textContent = bytes(sum(used));
+    $('memory-note').textContent = note;
   }
   function remember(name, value) {
     const samples = state.history[name] || (state.history[name] = []);
@@ -143,8 +151,8 @@
     const delays = figure.latency_us || {};
     const number = (text) => element('td', { class: 'number' }, text);
     made.append(name, standing, addresses, number(count(figure.ops_per_second)), trend, number(latency(delays.p50)),
-      number(latency(delays.p99)), number(percent(figure.hit_ratio)), number(count(figure.keys)),
-      number(bytes(figure.memory_bytes)), number(count(figure.connections)));
+      number(latency(delays.p99)), number(percent(figure.lookups === 0 ? null : figure.hit_ratio)), number(count(figure.keys)),
+      number(bytes(used(figure))), number(count(figure.connections)));
     return made;
   }
   function spread() {

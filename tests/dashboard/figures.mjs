@@ -1,0 +1,17 @@
+// What the hit ratio and memory cards must show for given metrics of two nodes.
+
+const MB = 1024 * 1024;
+const reads = (hit_ratio, lookups_per_second, lookups, ops_per_second) => ({ hit_ratio, lookups_per_second, lookups, ops_per_second });
+const memory = (used, max) => ({ memory_bytes: MB, memory_used_bytes: used * MB, memory_max_bytes: max * MB });
+
+/** @type {[name: string, nodes: object[], texts: Record<string, string>][]} */
+export const CASES = [
+  ["a node that only writes has no weight", [reads(0, 0, 0, 50000), reads(0.127, 10, 10, 10)], { hits: "12.7 %" }],
+  ["hits are weighted by look-ups", [reads(1, 300, 300, 300), reads(0, 100, 9000, 9000)], { hits: "75.0 %" }],
+  ["without reads, all look-ups so far count", [reads(0.5, 0, 100, 7), reads(1, 0, 400, 0)], { hits: "90.0 %" }],
+  ["no look-up, no ratio", [reads(0, 0, 0, 5), reads(0, 0, 0, 5)], { hits: "\u2013" }],
+  ["a node of the first release has no weight", [reads(0, null, null, 99), reads(0.5, 1, 1, 1)], { hits: "50.0 %" }],
+  ["memory shows its limit", [memory(30, 100), memory(90, 100)], { memory: "120 MB", "memory-note": "of 200 MB, fullest 90.0 %" }],
+  ["one node has no limit", [memory(30, 100), memory(90, 0)], { "memory-note": "no limit on 1 of 2 nodes" }],
+  ["no node has a limit", [memory(30, 0), memory(90, 0)], { "memory-note": "no limit" }],
+];
