@@ -10,6 +10,7 @@ use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 use net::percent;
 use serde::Serialize;
+use serde_json::Value;
 use std::pin::Pin;
 use tokio::sync::broadcast;
 
@@ -124,6 +125,23 @@ pub(crate) fn ready(server: &Server) -> Response<Body> {
 /// `GET /api/cluster/status`.
 pub(crate) fn status(server: &Server) -> Response<Body> {
     respond::fresh("application/json", server.admin.status_json())
+}
+
+/// `GET /api/cluster/members`.
+pub(crate) fn members(server: &Server) -> Response<Body> {
+    let status = parsed_status(server);
+    let answer = serde_json::json!({
+        "members": status["members"],
+        "total_count": status["members"].as_array().map_or(0, Vec::len),
+        "node": server.node_name,
+        "quorum": status["quorum"],
+    });
+    respond::fresh("application/json", answer.to_string())
+}
+
+/// The answer of `/api/cluster/status`, for those that show a part of it.
+pub(crate) fn parsed_status(server: &Server) -> Value {
+    serde_json::from_str(&server.admin.status_json()).expect("the status is JSON")
 }
 
 /// `POST /api/cluster/leave`.

@@ -16,6 +16,8 @@ pub struct Figures {
     pub in_doubt: u64,
     /// Partitions copied whole to a peer.
     pub full_syncs: u64,
+    /// Bytes that may be in transit before clients wait; 0 for no limit.
+    pub transit_budget: u64,
     /// Commands that ran at least once.
     pub commands: Vec<CommandFigures>,
     /// Peers that replicate from this node.

@@ -4,6 +4,7 @@
 //! `CONFIG RESETSTAT`; histograms of durations are of execution on this node's workers, without the wait for
 //! replicas.
 
+mod storage;
 mod text;
 
 use super::Server;
@@ -32,6 +33,8 @@ pub(crate) fn response(server: &Server) -> Response<Body> {
     write_operations(&mut text, &figures.commands);
     write_commands(&mut text, &figures.commands);
     write_cluster(&mut text, &figures);
+    write_placement(&mut text, server);
+    storage::write(&mut text, &figures);
     write_losses(&mut text, &figures);
     write_syncs(&mut text, &figures);
     write_raft(&mut text, &server.admin.raft_figures());
@@ -291,6 +294,22 @@ fn write_histogram(text: &mut Text, name: &str, labels: &[(&str, &str)], command
     text.sample(&bucket, &labels_inf, total);
     text.sample_real(&format!("{name}_sum"), labels, command.nanos as f64 / NANOS);
     text.sample(&format!("{name}_count"), labels, total);
+}
+
+fn write_placement(text: &mut Text, server: &Server) {
+    let status = super::admin::parsed_status(server);
+    for (name, field, help) in [
+        (
+            "hypercache_partitions_under_replicated",
+            "under_replicated",
+            "Partitions of the cluster with fewer in-sync copies than its members allow.",
+        ),
+        ("hypercache_partitions_misplaced", "misplaced", "Partitions of the cluster that are still to move."),
+    ] {
+        if let Some(count) = status[field].as_u64() {
+            text.one(name, Kind::Gauge, help, count);
+        }
+    }
 }
 
 fn write_losses(text: &mut Text, figures: &Figures) {

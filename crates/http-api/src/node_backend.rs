@@ -106,6 +106,9 @@ impl Backend for NodeBackend {
             held_back: stats.total(Counter::HeldBack),
             in_doubt: stats.total(Counter::InDoubt),
             full_syncs: stats.total(Counter::FullSyncs),
+            transit_budget: Some(self.shared.transit_budget())
+                .filter(|bytes| *bytes != u64::MAX)
+                .unwrap_or(0),
             commands: self.commands(),
             lags: self.lags(),
         }

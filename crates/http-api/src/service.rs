@@ -25,6 +25,7 @@ enum Route<'a> {
     Live,
     Ready,
     Status,
+    Members,
     Metrics,
     Filters,
     TopKeys(By),
@@ -53,6 +54,7 @@ impl<'a> Route<'a> {
             "/api/keys/prefixes" => Route::TopKeys(By::BytesOfPrefix),
             "/" => Route::Page,
             "/api/cluster/status" => Route::Status,
+            "/api/cluster/members" => Route::Members,
             "/api/cluster/leave" => Route::Leave,
             "/api/cluster/recover" => Route::Recover,
             "/api/events/stream" => Route::Events,
@@ -85,7 +87,7 @@ impl<'a> Route<'a> {
         match self {
             Route::Leave | Route::Drain(_) | Route::Forget(_) | Route::Recover => Some(b"shutdown"),
             Route::Events => Some(stream::NEEDS),
-            Route::Status | Route::Metrics | Route::Filters | Route::Page => Some(b"info"),
+            Route::Status | Route::Members | Route::Metrics | Route::Filters | Route::Page => Some(b"info"),
             Route::Cache(_)
             | Route::TopKeys(_)
             | Route::Health
@@ -224,6 +226,7 @@ async fn administer(
         Route::Live => Ok(admin::live(server)),
         Route::Ready => Ok(admin::ready(server)),
         Route::Status => Ok(admin::status(server)),
+        Route::Members => Ok(admin::members(server)),
         Route::Metrics => Ok(metrics::response(server)),
         Route::Filters => Ok(filters::stats(server)),
         Route::Leave => admin::leave(server).await,

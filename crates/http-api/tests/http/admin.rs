@@ -38,7 +38,10 @@ fn health_liveness_and_readiness() {
 fn what_operators_do() {
     let server = Server::start();
     let mut client = server.client();
-    assert_eq!(client.get("/api/cluster/status").json(), json!({"cluster_id": "c1", "members": []}));
+    assert_eq!(client.get("/api/cluster/status").json(), crate::double::status());
+    let members =
+        json!({"members": [{"name": "node-1"}], "total_count": 1, "node": "node-1", "quorum": true});
+    assert_eq!(client.get("/api/cluster/members").json(), members);
     let answer = client.ask("POST", "/api/cluster/forget/node%202", "", b"{}");
     assert_eq!((answer.status, &answer.json()["success"]), (200, &json!(true)));
     assert_eq!(*server.cluster.forgotten.lock(), ["node 2"]);

@@ -163,9 +163,14 @@ impl Default for Cluster {
     }
 }
 
+/// The status of every [`Cluster`].
+pub(crate) fn status() -> serde_json::Value {
+    serde_json::json!({"members": [{"name": "node-1"}], "quorum": true, "under_replicated": 11, "misplaced": 12})
+}
+
 impl Admin for Cluster {
     fn status_json(&self) -> String {
-        "{\"cluster_id\":\"c1\",\"members\":[]}".to_owned()
+        status().to_string()
     }
 
     fn ring_json(&self) -> String {

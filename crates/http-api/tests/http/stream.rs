@@ -43,10 +43,7 @@ fn status_ring_and_log_arrive() {
     let mut client = open(&server);
     assert_eq!(next(&mut client), ("log".to_owned(), json!([{"text": "before"}])));
     let status = next_of(&mut client, "status");
-    assert_eq!(
-        status,
-        json!({"status": {"cluster_id": "c1", "members": []}, "nodes": {"node-1": {"keys": 1}}})
-    );
+    assert_eq!(status, json!({"status": crate::double::status(), "nodes": {"node-1": {"keys": 1}}}));
     assert_eq!(next(&mut client), ("ring".to_owned(), json!([{"partition": 0}])));
     server.cluster.happened.send(json!({"text": "now"})).expect("the stream listens");
     assert_eq!(next(&mut client), ("log".to_owned(), json!({"text": "now"})));
