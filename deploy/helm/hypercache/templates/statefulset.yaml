@@ -1,0 +1,148 @@
+{{- $name := include "hypercache.name" . -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "hypercache.metadata" . | nindent 2 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-headless
+  # No pod is ready without a quorum, so none may wait for the one before it.
+  podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
+  selector:
+    matchLabels:
+      {{- include "hypercache.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "hypercache.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- with .Values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      # A service named hypercache would set HYPERCACHE_PORT.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      securityContext:
+        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- range $key := list "imagePullSecrets" "nodeSelector" "affinity" "tolerations" "priorityClassName" }}
+      {{- with get $.Values $key }}
+      {{- dict $key . | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
+      topologySpreadConstraints:
+        {{- $keys := list "kubernetes.io/hostname" }}
+        {{- if eq .Values.zones.from "zone" }}{{ $keys = append $keys "topology.kubernetes.io/zone" }}{{ end }}
+        {{- range $keys }}
+        - topologyKey: {{ . }}
+          maxSkew: 1
+          whenUnsatisfiable: {{ $.Values.zones.whenUnsatisfiable }}
+          labelSelector:
+            matchLabels:
+              {{- include "hypercache.selector" $ | nindent 14 }}
+        {{- end }}
+      containers:
+        - name: hypercache
+          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args:
+            - server
+            - --dir=/data
+            - --join={{ $name }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:7946
+            {{- if and .Values.persistence.enabled (not (hasKey .Values.config "appendonly")) }}
+            - --appendonly=yes
+            {{- end }}
+            {{- include "hypercache.flags" . | trim | nindent 12 }}
+          env:
+            - name: HYPERCACHE_NODE_ID
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: HYPERCACHE_ADVERTISE_ADDRESS
+              valueFrom:
+                fieldRef: {fieldPath: status.podIP}
+            {{- with get (dict "node" "spec.nodeName" "zone" "metadata.labels['topology.kubernetes.io/zone']") .Values.zones.from }}
+            - name: HYPERCACHE_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: {{ quote . }}}
+            {{- end }}
+            - name: HYPERCACHE_BOOTSTRAP_EXPECT
+              valueFrom:
+                configMapKeyRef: {name: {{ $name }}, key: bootstrap-expect}
+            - name: HYPERCACHE_REQUIREPASS_FILE
+              value: /etc/hypercache/secrets/password
+            - name: HYPERCACHE_CLUSTER_SECRET_FILE
+              value: /etc/hypercache/secrets/cluster-secret
+            {{- if ternary .Values.auth.clusterSecretAlso .Values.auth.existingSecretHasAlso (empty .Values.auth.existingSecret) }}
+            - name: HYPERCACHE_CLUSTER_SECRET_ALSO_FILE
+              value: /etc/hypercache/secrets/cluster-secret-also
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - {name: resp, containerPort: 6379}
+            - {name: http, containerPort: 8080}
+            - {name: gossip, containerPort: 7946, protocol: UDP}
+          # /livez answers while data is loaded and without a quorum, so there is no startup probe.
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # A failover makes all pods unready for a moment. The threshold keeps them in the service.
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 5
+          lifecycle:
+            preStop:
+              exec:
+                command: [/usr/bin/hypercache, cluster, leave, --if-scaled-down, /etc/hypercache/size/replicas]
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: secrets, mountPath: /etc/hypercache/secrets, readOnly: true}
+            - {name: size, mountPath: /etc/hypercache/size, readOnly: true}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: secrets
+          secret:
+            secretName: {{ include "hypercache.secretName" . | quote }}
+        - name: size
+          configMap:
+            name: {{ $name }}
+        {{- if not .Values.persistence.enabled }}
+        - name: data
+          emptyDir: {}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  {{- if .Values.persistence.enabled }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size | quote }}
+  {{- end }}

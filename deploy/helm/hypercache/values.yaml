@@ -1,0 +1,87 @@
+# At least 3. Changing it restarts no pod.
+replicas: 3
+# Announces a scale-down: a pod with this ordinal or a higher one leaves the cluster when it stops. 0 means `replicas`.
+scaleDownTo: 0
+
+image:
+  # Where you have pushed the image of `cargo xtask dist`.
+  repository: hypercache
+  # Empty means the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+auth:
+  # Generated on install if empty, and kept on upgrades. Tools that only run `helm template` cannot keep them:
+  # set both there, or use existingSecret.
+  password: ""
+  clusterSecret: ""
+  # A second secret that nodes accept, while clusterSecret is rotated.
+  clusterSecretAlso: ""
+  # A Secret with the keys `password` and `cluster-secret`, used instead of the values above.
+  existingSecret: ""
+  # Whether that Secret also has the key `cluster-secret-also`.
+  existingSecretHasAlso: false
+
+# Any directives but those that the chart sets. A list repeats the flag.
+config:
+  # "::" on IPv6.
+  bind: 0.0.0.0
+  # Of resources.limits.memory.
+  maxmemory: 75%
+  maxmemory-policy: noeviction
+  log-format: json
+
+resources:
+  requests:
+    cpu: 500m
+  limits:
+    memory: 1Gi
+
+persistence:
+  # A volume for each pod, and `appendonly yes`. Cannot be changed after the install.
+  enabled: true
+  size: 8Gi
+  # Empty means the default class.
+  storageClass: ""
+
+zones:
+  # What the copies of a partition are kept apart by: the Kubernetes `node`, its `zone`, or `none`.
+  # `zone` needs the label topology.kubernetes.io/zone on the pod.
+  from: node
+  # For spreading the pods over nodes and zones: ScheduleAnyway or DoNotSchedule.
+  whenUnsatisfiable: ScheduleAnyway
+
+service:
+  type: ClusterIP
+  annotations: {}
+clusterDomain: cluster.local
+
+podDisruptionBudget:
+  enabled: true
+# Must be long enough for a pod to copy its data to the others.
+terminationGracePeriodSeconds: 300
+
+# For the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  labels: {}
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+affinity: {}
+tolerations: []
+priorityClassName: ""
+# For certificates, an aclfile or HYPERCACHE_USER_FILE.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
