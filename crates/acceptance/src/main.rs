@@ -14,6 +14,7 @@
 mod command_table;
 mod differential;
 mod models;
+mod programs;
 mod scenarios;
 
 use harness::EXIT_USAGE;

@@ -471,7 +471,7 @@ pub fn launcher(processor: Option<usize>) -> Vec<String> {
 }
 
 /// An empty directory for one cluster, beside the program under test.
-fn fresh_directory(binary: &Path) -> Result<PathBuf> {
+pub(crate) fn fresh_directory(binary: &Path) -> Result<PathBuf> {
     static SERIAL: AtomicU32 = AtomicU32::new(0);
     let base = binary.parent().and_then(Path::parent).unwrap_or(Path::new("target")).join("acceptance");
     let serial = SERIAL.fetch_add(1, Ordering::Relaxed);

@@ -35,6 +35,7 @@ impl HttpReply {
 pub struct HttpClient {
     address: SocketAddr,
     agent: Agent,
+    password: Option<String>,
 }
 
 impl HttpClient {
@@ -43,13 +44,21 @@ impl HttpClient {
         let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
         let config = config.timeout_connect(Some(CONNECT_TIMEOUT)).timeout_send_body(Some(timeout));
         let config = config.timeout_recv_response(Some(timeout)).timeout_recv_body(Some(timeout));
-        HttpClient { address, agent: config.build().into() }
+        HttpClient { address, agent: config.build().into(), password: None }
+    }
+
+    /// Authenticates as the default user.
+    pub fn with_password(self, password: &str) -> HttpClient {
+        HttpClient { password: Some(password.to_owned()), ..self }
     }
 
     /// Sends one request and reads the whole response. Never retried here.
     /// Fails with the errors of the socket and of the protocol. The next request connects anew.
     pub fn request(&mut self, method: &str, path: &str, body: &[u8]) -> io::Result<HttpReply> {
-        let request = Request::builder().method(method).uri(format!("http://{}{path}", self.address));
+        let mut request = Request::builder().method(method).uri(format!("http://{}{path}", self.address));
+        if let Some(password) = &self.password {
+            request = request.header("Authorization", format!("Bearer {password}"));
+        }
         let response = match body {
             [] => self.agent.run(request.body(()).map_err(io::Error::other)?),
             _ => self.agent.run(
@@ -65,7 +74,12 @@ impl HttpClient {
 
 /// The path of a key in the cache API, every odd byte percent-encoded.
 pub fn key_path(key: &[u8]) -> String {
-    format!("/api/cache/{}", percent_encode(key, ESCAPED))
+    format!("/api/cache/{}", escape(key))
+}
+
+/// Percent-encodes a part of a URL.
+pub fn escape(bytes: &[u8]) -> String {
+    percent_encode(bytes, ESCAPED).to_string()
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@
 )]
 
 pub mod cluster;
+pub mod container;
 pub mod context;
 pub mod floor;
 pub mod generator;

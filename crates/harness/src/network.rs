@@ -13,6 +13,8 @@ use std::io::Write;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::process::{Command, Stdio};
+use std::sync::atomic::AtomicU8;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
 /// The hosts' network, which only they are in.
@@ -22,6 +24,8 @@ const SUBNET: [u8; 3] = [10, 99, 0];
 pub struct Network {
     prefix: String,
     hosts: usize,
+    /// The last byte of each host's address.
+    octets: Vec<AtomicU8>,
 }
 
 /// Packets from one host that do not arrive at another.
@@ -47,7 +51,8 @@ pub fn play_on_hosts(nodes: usize, play: impl FnOnce(&Network) -> Result<Report>
 impl Network {
     /// Creates `nodes` hosts for nodes, and one for clients.
     pub fn new(nodes: usize) -> Result<Network> {
-        let network = Network { prefix: format!("hc{}", std::process::id()), hosts: nodes + 1 };
+        let octets = (1..=u8::try_from(nodes + 1)?).map(AtomicU8::new).collect();
+        let network = Network { prefix: format!("hc{}", std::process::id()), hosts: nodes + 1, octets };
         let switch = network.switch();
         run("ip", &["netns", "add", &switch])?;
         run("ip", &["-n", &switch, "link", "add", "bridge", "type", "bridge"])?;
@@ -87,6 +92,31 @@ impl Network {
             play()
         };
         thread::scope(|scope| scope.spawn(moved).join().expect("a run does not panic"))
+    }
+
+    /// Gives a host an address that none has had before.
+    pub fn renumber(&self, host: usize) -> Result<Ipv4Addr> {
+        let highest = self.octets.iter().map(|octet| octet.load(Relaxed)).max();
+        let highest =
+            highest.filter(|octet| *octet < u8::MAX - 1).ok_or("the subnet has no unused address")?;
+        self.octets[host].store(highest + 1, Relaxed);
+        self.remove_addresses(host)?;
+        let Host { namespace, address } = self.host(host);
+        run("ip", &["-n", &namespace, "address", "add", &format!("{address}/24"), "dev", "eth0"])?;
+        Ok(address)
+    }
+
+    /// From now on packets to this host get no answer, not even a reset.
+    pub fn remove_addresses(&self, host: usize) -> Result<()> {
+        run("ip", &["-n", &self.host(host).namespace, "address", "flush", "dev", "eth0"])
+    }
+
+    /// Runs `play` while a host has another interface, with a lower address that nobody reaches.
+    pub fn with_second_interface(&self, host: usize, play: impl FnOnce() -> Result<()>) -> Result<()> {
+        let name = self.host(host).namespace;
+        run("ip", &["-n", &name, "link", "add", "eth1", "up", "type", "bridge"])?;
+        run("ip", &["-n", &name, "address", "add", "10.98.0.1/24", "dev", "eth1"])?;
+        play().and(run("ip", &["-n", &name, "link", "delete", "eth1"]))
     }
 
     /// Drops exactly these packets from now on.
@@ -129,8 +159,8 @@ impl Network {
 
     fn host(&self, index: usize) -> Host {
         let [a, b, c] = SUBNET;
-        let last = u8::try_from(index + 1).expect("hosts are few");
-        Host { namespace: format!("{}-{last}", self.prefix), address: Ipv4Addr::new(a, b, c, last) }
+        let last = self.octets[index].load(Relaxed);
+        Host { namespace: format!("{}-{}", self.prefix, index + 1), address: Ipv4Addr::new(a, b, c, last) }
     }
 
     fn all_hosts(&self) -> impl Iterator<Item = Host> + '_ {

@@ -1,6 +1,9 @@
 //! The table of scenarios: one row and one file for each.
 
+mod addresses;
+mod chart;
 mod clients;
+mod compose;
 mod cross_node;
 mod dashboard;
 mod demo;
@@ -22,6 +25,7 @@ mod malformed;
 mod memory;
 mod messages;
 mod migration;
+mod monitoring;
 mod nemesis;
 mod pause;
 mod redis_benchmark;
@@ -152,4 +156,20 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: frameworks::run,
     },
     Scenario { name: "dashboard", what: "the dashboard in headless Chromium", run: dashboard::run },
+    Scenario {
+        name: "monitoring",
+        what: "metrics, alert rules and the Grafana board in Prometheus",
+        run: monitoring::run,
+    },
+    Scenario {
+        name: "addresses",
+        what: "containers find each other while names and addresses change",
+        run: addresses::run,
+    },
+    Scenario { name: "compose", what: "the nodes of the Compose file form a cluster", run: compose::run },
+    Scenario {
+        name: "chart",
+        what: "the Helm chart is installed, restarted and scaled under load",
+        run: chart::run,
+    },
 ];

@@ -1,0 +1,156 @@
+//! The life of the Helm chart under load, with the command line, environment, hook and probes that it renders.
+//!
+//! No Kubernetes runs: `stateful_set` and `pod` do what its controller and kubelet would.
+
+mod lint;
+mod load;
+mod manifests;
+mod pod;
+mod stateful_set;
+
+use crate::programs::{items, missing};
+use harness::Result;
+use harness::container::{Runtime, eventually, one_cluster};
+use harness::context::Context;
+use harness::network::play_on_hosts;
+use harness::report::Report;
+use manifests::Manifests;
+use serde_json::{Value, json};
+use stateful_set::StatefulSet;
+use std::time::{Duration, Instant};
+
+const PODS_MAX: usize = 5;
+const PASSWORD: &str = "p@ss: \"$(word)\"";
+const SECRETS: [&str; 2] = ["the first cluster secret", "the second cluster secret"];
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Writes that every step waits for, so that none passes without load.
+const WRITES_MIN: usize = 300;
+const ERRORS_SHOWN: usize = 5;
+/// Three quarters of the chart's memory limit.
+const MAXMEMORY_MB: u64 = 768;
+
+pub(crate) fn run(context: &Context) -> Result<Report> {
+    if let Some(skipped) = missing(context, &["Helm", "kubernetes-validate"]) {
+        return Ok(skipped);
+    }
+    let mut report = lint::run(context)?;
+    for (name, has_volumes, zones) in [("volumes", true, "zone"), ("no-volumes", false, "node")] {
+        report.append(play_on_hosts(PODS_MAX, |network| {
+            let runtime = Runtime::new(context, network, &format!("chart-{name}"))?;
+            println!("   logs in {}", runtime.logs().display());
+            let values = json!({
+                "auth": {"password": PASSWORD, "clusterSecret": SECRETS[0]},
+                "persistence": {"enabled": has_volumes},
+                "zones": {"from": zones},
+            });
+            let began = Instant::now();
+            let set = StatefulSet::install(&runtime, Manifests::render(context, &values)?)?;
+            let mut release =
+                Release { context, name, values, set, began, written: 0, report: Report::default() };
+            let outcome = release.play(has_volumes);
+            release.report.require_ok(&format!("{name}: every step completes"), outcome);
+            Ok(release.report)
+        })?);
+    }
+    Ok(report)
+}
+
+/// An installed chart.
+struct Release<'a> {
+    context: &'a Context,
+    name: &'a str,
+    values: Value,
+    set: StatefulSet<'a>,
+    /// When the current step began, and the keys written until then.
+    began: Instant,
+    written: usize,
+    report: Report,
+}
+
+impl Release<'_> {
+    fn play(&mut self, has_volumes: bool) -> Result<()> {
+        self.check("install", 3)?;
+        let maxmemory = load::connect(self.set.pods[&0].resp)?.figure("memory", "maxmemory")?;
+        self.report.exactly(
+            &format!("{}: maxmemory in MB", self.name),
+            maxmemory.div_ceil(1 << 20),
+            MAXMEMORY_MB,
+        );
+        for _ in 0..self.context.rounds(3, 1) {
+            self.roll()?;
+            self.resize(5, 0)?;
+            self.check("3 to 5", 5)?;
+            self.resize(3, 0)?;
+            self.check("5 to 3 by SIGTERM", 5)?;
+            // With five voters, two of them gone, this would be an outage.
+            self.roll()?;
+            self.resize(5, 3)?;
+            self.check("3 to 5 again", 5)?;
+            self.resize(3, 0)?;
+            self.check("5 to 3 by leaving", 3)?;
+        }
+        if !self.context.short {
+            let [old, new] = SECRETS;
+            for (secret, also) in [(old, new), (new, old), (new, "")] {
+                self.values["auth"]["clusterSecret"] = secret.into();
+                self.values["auth"]["clusterSecretAlso"] = also.into();
+                self.roll()?;
+            }
+        }
+        self.all_down_and_up(has_volumes)
+    }
+
+    fn roll(&mut self) -> Result<()> {
+        let members =
+            items(&self.set.pods[&0].server.get("/api/cluster/members", PASSWORD)?["members"]).count();
+        self.set.roll(Manifests::render(self.context, &self.values)?)?;
+        self.check("rolling restart", members)
+    }
+
+    fn resize(&mut self, replicas: usize, scale_down_to: usize) -> Result<()> {
+        self.values["replicas"] = replicas.into();
+        self.values["scaleDownTo"] = scale_down_to.into();
+        self.set.resize(Manifests::render(self.context, &self.values)?)
+    }
+
+    /// Without volumes this loses every key, which shows that a loss is noticed.
+    fn all_down_and_up(&mut self, has_volumes: bool) -> Result<()> {
+        self.set.scale(0)?;
+        if has_volumes {
+            self.set.scale(3)?;
+        } else {
+            let keys = std::mem::take(&mut *self.set.load.acknowledged.lock());
+            self.written = 0;
+            self.set.scale(3)?;
+            let lost = load::lost(self.set.pods[&0].resp, &keys)?;
+            self.report.exactly("no-volumes: keys gone with all pods", lost, keys.len() as u64);
+        }
+        self.check("all down and up", 3)
+    }
+
+    /// After a step: one settled cluster of so many `members`, in which every pod votes and no key is lost.
+    fn check(&mut self, step: &str, members: usize) -> Result<()> {
+        let name = format!("{}: {step}", self.name);
+        let servers: Vec<_> = self.set.pods.values().map(|pod| &pod.server).collect();
+        eventually(PATIENCE, || {
+            let status = one_cluster(&servers, PASSWORD)?;
+            let voters = items(&status["members"]).filter(|member| member["voter"] == true).count();
+            if (items(&status["members"]).count(), voters) != (members, servers.len()) {
+                return Err(
+                    format!("expected {members} members and {} voters: {status}", servers.len()).into()
+                );
+            }
+            let is_loaded = self.set.load.acknowledged.lock().len() >= self.written + WRITES_MIN;
+            if is_loaded { Ok(()) } else { Err("too few writes are acknowledged".into()) }
+        })
+        .map_err(|error| format!("{step}: {error}"))?;
+        let keys = self.set.load.acknowledged.lock().clone();
+        println!("   {name}: {:.1} s, {} keys", self.began.elapsed().as_secs_f64(), keys.len());
+        self.report.exactly(&format!("{name}: keys lost"), load::lost(self.set.pods[&0].resp, &keys)?, 0);
+        let errors = std::mem::take(&mut *self.set.load.errors.lock());
+        errors.iter().take(ERRORS_SHOWN).for_each(|error| self.report.note(format!("{name}: {error}")));
+        self.report.exactly(&format!("{name}: errors"), errors.len() as u64, 0);
+        (self.began, self.written) = (Instant::now(), keys.len());
+        Ok(())
+    }
+}
