@@ -111,7 +111,11 @@ impl Partition {
 
     /// The keys of the first home slot at or after place `at`, limited to `at..to`, with their database and
     /// the next place; `None` if there is no home slot before `to`.
-    fn home_between(&self, at: u64, to: u64) -> Option<(u8, impl Iterator<Item = &KeyRecord>, u64)> {
+    pub(crate) fn home_between(
+        &self,
+        at: u64,
+        to: u64,
+    ) -> Option<(u8, impl Iterator<Item = &KeyRecord>, u64)> {
         let (db, database, at) = self.database_from(at).filter(|(_, _, at)| *at < to)?;
         let (records, next) = database.table().home_at(at % POSITIONS);
         let next = place(db, next).min(to);

@@ -23,6 +23,7 @@
 mod access;
 mod batch;
 pub mod bloom;
+mod checkpoint;
 mod collection;
 pub mod cuckoo;
 mod database;
@@ -60,6 +61,7 @@ mod varint;
 
 pub use access::Use;
 pub use batch::{Wanted, get_many};
+pub use checkpoint::{Encoding, Reached};
 pub use collection::ValueRef;
 pub use defrag::DefragCursor;
 pub use entry::EntryRef;

@@ -27,6 +27,7 @@ impl Partition {
         if self.is_recording() || !self.database(db)?.table().find(at, key)?.is_large() {
             return None;
         }
+        self.copy_on_write(db, key, at);
         let before = self.tracked_len(db);
         let record = self.unlink(db, key, at.mark())?;
         self.note_change(&Effect::Remove { db, key, cause: Cause::Deleted }, at, before);
@@ -45,6 +46,7 @@ impl Partition {
         {
             list.forget_copies();
         }
+        self.copy_on_write(db, key, at);
         let before = self.tracked_len(db);
         self.replacing(db, key, at, |partition| {
             partition

@@ -10,6 +10,7 @@ mod tests;
 mod transactions;
 
 use crate::access::{Access, Moment, seconds_of};
+use crate::checkpoint::Checkpoint;
 use crate::collection::{self, Change, Collection};
 use crate::database::Database;
 use crate::entry::is_expired;
@@ -44,6 +45,8 @@ pub struct Partition {
     noise: Cell<u64>,
     /// Changes append their inverses to `undo`.
     is_recording: bool,
+    /// It is recording or has a checkpoint: one test for every write.
+    keeps_old_values: bool,
     databases: [Option<Box<Database>>; DATABASES_LEN],
     /// No database from this number on was ever allocated.
     databases_end: u8,
@@ -53,6 +56,7 @@ pub struct Partition {
     garbage: Garbage,
     undo: Undo,
     transactions: Transactions,
+    checkpoints: Vec<Checkpoint>,
 }
 
 impl Partition {
@@ -67,6 +71,8 @@ impl Partition {
             garbage: Garbage::default(),
             hooks: None,
             is_recording: false,
+            keeps_old_values: false,
+            checkpoints: Vec::new(),
             undo: Undo::default(),
             transactions: Transactions::default(),
         }
@@ -163,7 +169,7 @@ impl Partition {
             effect.key().is_none_or(|key| at.hash() == self.hash(key)),
             "the hash is that of the key"
         );
-        if self.is_recording {
+        if self.keeps_old_values {
             self.apply_recorded(effect, at, now)
         } else {
             self.apply_unrecorded(effect, at, now)
@@ -289,6 +295,7 @@ impl Partition {
     ) -> Option<T> {
         let moment = self.moment(now);
         let at = locator.into();
+        self.copy_on_write(db, key, at);
         let mut undo = self.needs_inverse(db, key, at).then(FilterUndo::default);
         let database = self.databases.get_mut(usize::from(db))?.as_mut()?;
         let remains = &mut self.garbage.remains;
@@ -423,6 +430,7 @@ impl Partition {
     pub fn clear(&mut self) {
         self.clear_transactions();
         for db in 0..DATABASES {
+            self.copy_on_flush(db);
             self.flush(db);
             self.note_flush(db);
         }
@@ -431,6 +439,25 @@ impl Partition {
     #[inline]
     pub(crate) fn database(&self, db: u8) -> Option<&Database> {
         self.databases.get(usize::from(db))?.as_deref()
+    }
+
+    #[inline]
+    pub(crate) fn has_checkpoints(&self) -> bool {
+        !self.checkpoints.is_empty()
+    }
+
+    /// Lends the checkpoints beside the content.
+    pub(crate) fn with_checkpoints<T>(
+        &mut self,
+        run: impl FnOnce(&Partition, &mut Vec<Checkpoint>) -> T,
+    ) -> T {
+        let mut checkpoints = std::mem::take(&mut self.checkpoints);
+        let result = run(self, &mut checkpoints);
+        if !checkpoints.is_empty() {
+            self.checkpoints = checkpoints;
+        }
+        self.keeps_old_values = self.is_recording || self.has_checkpoints();
+        result
     }
 
     pub(crate) fn hooks(&self) -> Option<&EvictionHooks> {

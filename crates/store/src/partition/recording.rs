@@ -20,12 +20,12 @@ impl Partition {
     /// If the partition is recording already.
     pub fn begin_undo(&mut self, undo: Undo) {
         assert!(!self.is_recording, "one log records at a time");
-        (self.is_recording, self.undo) = (true, undo);
+        (self.is_recording, self.keeps_old_values, self.undo) = (true, true, undo);
     }
 
     /// Stops recording and returns the log.
     pub fn end_undo(&mut self) -> Undo {
-        self.is_recording = false;
+        (self.is_recording, self.keeps_old_values) = (false, self.has_checkpoints());
         std::mem::take(&mut self.undo)
     }
 
@@ -54,13 +54,18 @@ impl Partition {
         self.is_recording && !self.undo.covers(db, key, at.hash())
     }
 
-    /// [`Partition::apply`] while recording.
+    /// [`Partition::apply`] while recording, or with a checkpoint.
     #[inline(never)]
     pub(super) fn apply_recorded(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
         let db = effect.db();
-        if let Effect::Flush { .. } = effect {
-            let former = self.databases[usize::from(db)].take();
-            self.undo.push(db, &[], 0, Inverse::Database(former));
+        if let Some(key) = effect.key() {
+            self.copy_on_write(db, key, at);
+        } else if let Effect::Flush { .. } = effect {
+            self.copy_on_flush(db);
+            if self.is_recording {
+                let former = self.databases[usize::from(db)].take();
+                self.undo.push(db, &[], 0, Inverse::Database(former));
+            }
         }
         let Some(key) = effect.key().filter(|key| self.needs_inverse(db, key, at)) else {
             return self.apply_unrecorded(effect, at, now);
