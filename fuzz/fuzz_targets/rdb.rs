@@ -7,14 +7,15 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|body: &[u8]| {
     // Without a checksum, so that damage behind the first record is found as well.
     let file = [b"REDIS0004", body].concat();
-    let mut reader = RdbReader::new(file.as_slice());
+    let mut reader = if body.len() % 2 == 0 { RdbReader::new(&file[..]) } else { RdbReader::of_backup(&file[..]) };
     while let Ok(record) = reader.next_record() {
         match record {
             Record::Key { code, value, .. } => {
                 let (head, tail) = payload_of(code, value);
                 assert_eq!(rdb_value(&[&head, value, &tail].concat()), Some((code, value)));
             }
-            Record::Unreadable { .. } | Record::Library(_) => {}
+            Record::Part(part) => drop(part.command()),
+            Record::Unreadable { .. } | Record::Field(..) | Record::Library(_) => {}
             Record::End => break,
         }
     }

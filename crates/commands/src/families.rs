@@ -173,6 +173,7 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::transaction::COMMANDS,
     crate::server::COMMANDS,
     crate::server::refused::COMMANDS,
+    crate::server::sync::COMMANDS,
     crate::config_commands::COMMANDS,
     crate::slowlog::COMMANDS,
     crate::top_keys::COMMANDS,

@@ -9,6 +9,7 @@ pub mod monitor;
 mod persistence;
 pub(crate) mod refused;
 pub(crate) mod rows;
+pub mod sync;
 
 use crate::host::ShutdownMode;
 use crate::info::REDIS_VERSION;

@@ -8,6 +8,7 @@
 use crate::acl::User;
 use crate::client::tracking::Tracking;
 use crate::host::{ClientFlags, ClientInfo, ClientKind, Host};
+use crate::server::sync::SyncOptions;
 use protocol::Version;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -70,6 +71,8 @@ pub struct Session {
     pub subscriptions: Subscriptions,
     /// The options of `CLIENT TRACKING ON`. That command and `RESET` change it; the node then applies it.
     pub tracking: Option<Box<Tracking>>,
+    /// `REPLCONF`.
+    pub sync: SyncOptions,
     /// The connection closes once the replies so far are written.
     pub close_after_reply: bool,
     /// Sizes of the connection's buffers, kept up to date by the connection.
@@ -158,6 +161,7 @@ impl Session {
             blocked: false,
             subscriptions: Subscriptions::default(),
             tracking: None,
+            sync: SyncOptions::default(),
             close_after_reply: false,
             buffers: Buffers::default(),
         }

@@ -151,6 +151,7 @@ pub enum ConnectionOp {
     Wait,
     WaitAof,
     Monitor,
+    Sync,
 }
 
 /// How a script is given.

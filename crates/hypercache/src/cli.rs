@@ -23,7 +23,7 @@ use crate::server;
 use config::{Config, DIRECTIVES, Directive, Mistake};
 use process::console::{complain, print};
 use process::usage::Allocator;
-use tools::{demo, import, load};
+use tools::{backup, demo, import, load};
 
 /// Exit code for wrong flags, wrong or contradictory values.
 const EXIT_USAGE: u8 = 2;
@@ -44,6 +44,7 @@ Examples:
   hypercache top                                       which keys are asked for most
   hypercache bench --populate                          how fast is it, over 50 connections
   hypercache import redis://10.0.0.5:6379              everything from a running Redis, and what is written there meanwhile
+  hypercache backup cache.rdb                          the whole cluster in one file, which `restore` loads
   hypercache check hypercache-data                     is the data on this node's disk sound?
   hypercache config show > hypercache.toml             a documented file with every directive
 
@@ -85,7 +86,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, allocator: Allocator) 
         Some(("cluster", matches)) => cluster::run(matches),
         Some(("top", matches)) => top::run(matches),
         Some(("check", matches)) => check::run(matches),
-        Some(("import", matches)) => run_import(matches),
+        Some(("import", matches)) => report(import::command::run(matches)),
+        Some(("backup", matches)) => report(backup::command::backup(matches)),
+        Some(("restore", matches)) => report(backup::command::restore(matches)),
         Some(("bench", matches)) => run_bench(matches),
         Some(("man", matches)) => manual::run_man(matches),
         Some(("completions", matches)) => manual::run_completions(matches),
@@ -109,6 +112,8 @@ pub fn command() -> Command {
         .subcommand(top::command())
         .subcommand(check::command())
         .subcommand(import::command::command())
+        .subcommand(backup::command::backup_command())
+        .subcommand(backup::command::restore_command())
         .subcommand(load::command::command())
         .subcommand(config_command())
         .subcommand(manual::man_command())
@@ -212,14 +217,11 @@ fn start_as(
         Ok(loaded) => loaded,
         Err(mistakes) => return refuse(&mistakes),
     };
-    for warning in &loaded.warnings {
-        complain(&format!("warning: {warning}"));
-    }
     let config = match finish(loaded.config) {
         Ok(config) => config,
         Err(mistake) => return refuse(&[mistake]),
     };
-    server::run(config, allocator).unwrap_or_else(|error| fail(&error))
+    server::run_logged(config, &loaded.warnings, allocator)
 }
 
 /// Has the kernel stop this process when its parent, `parent`, ends: the demo leaves nothing behind even if
@@ -247,8 +249,9 @@ fn run_bench(matches: &ArgMatches) -> ExitCode {
     }
 }
 
-fn run_import(matches: &ArgMatches) -> ExitCode {
-    match import::command::run(matches) {
+/// Prints the outcome of an import, backup or restore.
+fn report(outcome: Result<(String, bool), import::command::Failure>) -> ExitCode {
+    match outcome {
         Ok((report, true)) => print(&report),
         Ok((report, false)) => {
             print(&report);

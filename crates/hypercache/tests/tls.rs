@@ -290,3 +290,27 @@ fn who_does_not_read_is_cut_off_and_holds_nobody_up() {
         assert!(rest.len() < 30 << 20, "{kind}: {} bytes", rest.len());
     }
 }
+
+#[test]
+fn backup_and_restore_speak_tls() {
+    for more in LOOPS {
+        let server = Server::start("yes", more);
+        let check = |request: &[u8], reply: &[u8]| {
+            assert_eq!(server.ask(server.resp, true, request, reply.len()).as_deref(), Some(reply));
+        };
+        let run = |words: &str| {
+            let words = format!(
+                "{words} rediss://localhost:{} --cacert ca.crt --cert client.crt --key client.key",
+                server.resp
+            );
+            let output =
+                program().current_dir(&server.dir).args(words.split(' ')).output().expect("the binary runs");
+            assert!(output.status.success(), "{output:?}");
+        };
+        check(b"SETRANGE long 4999999 x\r\n", b":5000000\r\n");
+        run("backup file --from");
+        check(b"FLUSHALL\r\n", b"+OK\r\n");
+        run("restore file --to");
+        check(b"STRLEN long\r\n", b":5000000\r\n");
+    }
+}

@@ -32,6 +32,7 @@ pub use base::proposal::{ProposalAnswer, ProposalOutcome, replace_users};
 pub use base::slab::{SlabId, SlabId as Key};
 pub use base::stats;
 pub use partition::journal::Journal;
+pub use shared::backup::BackupStats;
 pub use shared::coordinator::Coordinator;
 pub use shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
 pub use shared::snapshot::{LiveCopy, NoCopy};

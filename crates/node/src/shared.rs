@@ -1,5 +1,6 @@
 //! What the workers of a node share: partitions, routing, lease, subscriptions, statistics, mailboxes.
 
+pub(crate) mod backup;
 mod big_keys;
 pub(crate) mod clients;
 pub(crate) mod coordinator;
@@ -35,6 +36,7 @@ pub(crate) use self::memory::{LARGE_BYTES, Reservation, STALL_MAX};
 pub(crate) use self::routing::{Destination, Routing};
 pub(crate) use self::script_cache::DIGEST_CHARS;
 
+use self::backup::BackupState;
 use self::defrag::Defrag;
 use self::eviction::Eviction;
 use self::libraries::LibraryState;
@@ -47,7 +49,7 @@ use crate::base::lease::Lease;
 use crate::base::platform::Platform;
 use crate::base::stats::AllStats;
 use crate::base::subscriptions::Registry;
-use crate::base::{Counter, Delivery, Limits, ReplyTo};
+use crate::base::{Argv, Counter, Delivery, Limits, ReplyTo};
 use crate::partition::Role;
 use crate::shared::clients::ClientRegistry;
 use crate::shared::durability::Durability;
@@ -131,6 +133,7 @@ pub struct Shared {
     pub(crate) events: KeyspaceEvents,
     pub(crate) durability: Durability,
     pub(crate) telemetry: Telemetry,
+    pub(crate) backups: BackupState,
 }
 
 /// Where a key lives, as this node's map says.
@@ -161,6 +164,7 @@ impl Shared {
         let started = clock.mono();
         Arc::new(Shared {
             telemetry: Telemetry::new(config.workers),
+            backups: BackupState::default(),
             durability: Durability::default(),
             events: KeyspaceEvents::default(),
             clients: ClientRegistry::default(),
@@ -275,6 +279,14 @@ impl Shared {
             primary,
             primary_name: name.unwrap_or_default(),
             local: primary == Some(self.me()),
+        }
+    }
+
+    /// Has the primary of a key log the correlation id of a request that this node forwards to it.
+    pub fn log_at_primary(&self, key: &[u8], command: &str, correlation_id: &str) {
+        if let Place { partition, primary: Some(primary), local: false, .. } = self.place_of(key) {
+            let argv = Argv::copy_of(&[correlation_id, command, &self.config.name].map(str::as_bytes));
+            self.post(self.owner_of(partition), Mail::Correlation(primary, Box::new(argv)));
         }
     }
 

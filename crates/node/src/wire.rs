@@ -1,5 +1,6 @@
 //! The frames that nodes send each other over links.
 
+pub(crate) mod backup;
 pub(crate) mod changes;
 pub(crate) mod frame;
 pub(crate) mod memory_budget;

@@ -13,6 +13,7 @@
 //!
 //! Nothing here blocks, and nothing waits for another thread except for the short lock of a partition.
 
+mod backup;
 mod blocking;
 pub(crate) mod client;
 mod cron;
@@ -27,6 +28,7 @@ mod route;
 mod stats;
 mod transaction;
 
+use self::backup::Backups;
 use self::blocking::BlockedCommands;
 use self::client::Clients;
 use self::client::connection::{BUFFER_KEEP_BYTES, CHOKE_BYTES, PendingReply, Queued, RepliesToCome};
@@ -140,6 +142,7 @@ pub struct Worker {
     cron: Cron,
     timers: Timers,
     sampler: Sampler,
+    backups: Backups,
 }
 
 impl Worker {
@@ -161,6 +164,7 @@ impl Worker {
             cron: Cron::default(),
             timers: Timers::default(),
             sampler: Sampler::default(),
+            backups: Backups::default(),
             env: Env::new(index, shared, now),
         }
     }
@@ -191,6 +195,9 @@ impl Worker {
         }
         self.sender().publish_events();
         self.settle();
+        if !self.backups.is_empty() {
+            self.advance_backups();
+        }
         // Deliveries and resumed connections may have raised more events.
         self.sender().publish_events();
         self.settle();
@@ -256,6 +263,9 @@ impl Worker {
             self.env.refresh_limits();
             self.env.shared.digest_evictions();
             self.survey_buffers();
+            if self.env.index == 0 {
+                self.env.shared.limit_backups(self.env.limits.memory_bytes_max, self.env.now);
+            }
             if self.env.index == 0 && (self.env.limits.has_budget() || self.env.now >= self.timers.idle_at) {
                 self.env.shared.survey_memory(self.env.now);
             }
@@ -324,6 +334,7 @@ impl Worker {
                 Mail::TakeCopies => self.cron.forget_down(),
                 Mail::Call(call) => self.run_call(call),
                 Mail::Agreed(answered) => self.answered(*answered),
+                Mail::Correlation(primary, argv) => self.sender().tell_correlation(primary, *argv),
                 Mail::Forget(node) => self.peers.drop_links_to(&mut self.queues, node),
                 Mail::Answer { link, partition, answer } => {
                     self.peers.answer_primary(&mut self.queues, link, partition, &answer);

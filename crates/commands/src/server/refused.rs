@@ -3,17 +3,17 @@
 //! That helps a client or operator more than "unknown command". Primaries and replicas follow from the
 //! cluster's membership, so commands that name a master or a replica have no meaning.
 
-use super::rows::{ADMIN, EMPTY, reply_help};
+use super::rows::{EMPTY, reply_help};
+use super::sync::NO_SYNC;
 use crate::{Command, Flags, Run};
 
 const CONFIGURES: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE);
-const SYNCS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING).with(Flags::NO_MULTI);
+pub(super) const SYNCS: Flags =
+    Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING).with(Flags::NO_MULTI);
 const LOADS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING);
 
 const NO_FAILOVER: &str = "ERR FAILOVER is not supported: a node hands its partitions over to others when it is told \
     to leave, see 'hypercache cluster leave'.";
-const NO_SYNC: &str = "ERR Redis's replication protocol is not supported: nodes that join the cluster copy what they \
-    have to hold, see the directive 'join'.";
 const NO_REPLICAOF: &str = "ERR REPLICAOF is not supported: nodes that join the cluster hold copies of each other's \
     partitions, see the directives 'join' and 'replication-factor'.";
 const NO_MODULES: &str = "ERR MODULE command not allowed. This server loads no modules; see COMMAND LIST for what it has \
@@ -40,15 +40,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         ..EMPTY
     },
     Command {
-        name: "replconf",
-        arity: -1,
-        flags: ADMIN.with(Flags::ALLOW_BUSY),
-        since: "3.0.0",
-        summary: "An internal command for configuring the replication stream.",
-        run: Run::Session(|_, _, reply| reply.error(NO_SYNC)),
-        ..EMPTY
-    },
-    Command {
         name: "replicaof",
         arity: 3,
         flags: CONFIGURES.with(Flags::NO_ASYNC_LOADING),
@@ -64,15 +55,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Sets a Redis server as a replica of another, or promotes it to being a master.",
         run: Run::Session(|_, _, reply| reply.error(NO_REPLICAOF)),
-        ..EMPTY
-    },
-    Command {
-        name: "sync",
-        arity: 1,
-        flags: SYNCS,
-        since: "1.0.0",
-        summary: "An internal command used in replication.",
-        run: Run::Session(|_, _, reply| reply.error(NO_SYNC)),
         ..EMPTY
     },
     Command {

@@ -40,6 +40,7 @@ fn read(file: &[u8]) -> Result<Contents, RdbError> {
             Record::Unreadable { db, key, why } => {
                 contents.unreadable.push(format!("{db} {}: {why}", key.escape_ascii()));
             }
+            Record::Part(_) | Record::Field(..) => unreachable!("it is not read as a backup"),
             Record::End => {
                 assert_eq!(reader.offset(), file.len() as u64);
                 return Ok(contents);

@@ -439,7 +439,6 @@ fn what_is_done_in_another_way_says_so() {
         ("REPLICAOF NO ONE", "'replication-factor'"),
         ("SLAVEOF 10.0.0.1 6379", "'replication-factor'"),
         ("PSYNC ? -1", "replication protocol"),
-        ("SYNC", "replication protocol"),
         ("REPLCONF listening-port 1", "replication protocol"),
         ("FAILOVER", "hypercache cluster leave"),
         ("MIGRATE 127.0.0.1 6379 key 0 100", "DUMP and RESTORE"),

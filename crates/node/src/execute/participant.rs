@@ -13,6 +13,7 @@ use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal, State};
 use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
 use crate::transaction::multi::token_from;
 use crate::transaction::{Conflict, Operation, Scratch, operands};
+use crate::wire::backup::Begun;
 use crate::wire::{Route, Scope};
 use commands::table::{Blocking, lookup};
 use commands::{Access, Args, Command, Gather, Run, WriteCtx, cross_shard};
@@ -130,6 +131,7 @@ impl Executor<'_> {
                 return self.with_locks(step, &[(partition, key)], operation.mode, |_, _, _| {});
             }
             Action::Watch => return self.compare_watched(step, operation.mode, first, rest),
+            Action::Checkpoint => return self.checkpoint(step, operation, first),
             // These commands take their key at the same argument position.
             Action::Fetch => (row(b"dump"), arguments, None),
             Action::Apply => (row(b"restore"), arguments, None),
@@ -248,6 +250,16 @@ impl Executor<'_> {
             ran.map_err(|stop| if matches!(stop, Stop::Wait(_)) { UNAVAILABLE } else { stop })?;
         }
         gather.finish(merge, &mut Reply::new(&mut step.out, operation.version));
+        Ok(())
+    }
+
+    /// Begins the checkpoints of a backup. Under the locks, no other transaction has changes in the stores.
+    fn checkpoint(&mut self, step: &mut Step, operation: Operation, backup: &[u8]) -> Result<(), Stop> {
+        let locks: Vec<Lock> = step.routes.iter().map(|route| (route.partition, ALL_KEYS)).collect();
+        self.with_locks(step, &locks, Mode::Shared, |_, _, _| {})?;
+        let (id, partitions) = (step.header.id, locks.iter().map(|lock| lock.0).collect());
+        let keys = self.shared.begin_checkpoints((backup, id), partitions, (self.now, self.wall));
+        Begun { node: self.shared.me(), id, keys }.encode(&mut Reply::new(&mut step.out, operation.version));
         Ok(())
     }
 

@@ -43,6 +43,8 @@ pub(crate) enum Mail {
     Agreed(Box<self::Answered>),
     /// Run a request for a caller outside the workers.
     Call(crate::base::local_call::Call),
+    /// Send a correlation id to this primary.
+    Correlation(NodeId, Box<crate::base::Argv>),
     /// The member is gone from the map or is another incarnation now: drop links to it.
     Forget(NodeId),
     /// A deferred answer to a primary may be sent.

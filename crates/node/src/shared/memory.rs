@@ -207,7 +207,8 @@ impl Shared {
     pub(crate) fn survey_memory(&self, now: Mono) {
         let is_short = self.transit_bytes() > self.transit_budget();
         let workers = self.memory.buffered_bytes.iter().map(|bytes| bytes.load(Relaxed));
-        let mut buffered = workers.fold(self.memory.reserved_bytes(), u64::saturating_add);
+        let mut buffered = workers
+            .fold(self.memory.reserved_bytes() + self.backups.bytes.load(Relaxed), u64::saturating_add);
         for cell in self.cells().iter() {
             // A long command holds the lock, and may use any amount of memory.
             let Some(mut state) = cell.state.try_lock_for(Duration::from_millis(1)) else {

@@ -163,9 +163,11 @@ pub(crate) enum Action {
     Fetch,
     /// [`commands::cross_shard::apply`].
     Apply,
+    /// Locks all partitions of the step, and begins their checkpoints for a backup.
+    Checkpoint,
 }
 
-const ACTIONS: [Action; 12] = [
+const ACTIONS: [Action; 13] = [
     Action::Lock,
     Action::Watch,
     Action::Run,
@@ -178,6 +180,7 @@ const ACTIONS: [Action; 12] = [
     Action::KeyLookup,
     Action::Fetch,
     Action::Apply,
+    Action::Checkpoint,
 ];
 
 /// An operation without its arguments.

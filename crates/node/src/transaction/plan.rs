@@ -23,7 +23,7 @@ use crate::transaction::{Operation, Rounds};
 use crate::wire::Scope;
 use commands::generic::{scan, sort};
 use commands::table::Blocking;
-use commands::{Args, Command, Merge, Run};
+use commands::{Args, Command, ConnectionOp, Merge, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use stdx::{PartitionId, Wall};
@@ -93,6 +93,10 @@ impl Planner<'_> {
         self.rounds.takes_locks = true;
         if command.run.is_everywhere() {
             return self.everywhere();
+        }
+        if command.is(ConnectionOp::Sync) {
+            let slots = self.at_all_primaries(Action::Checkpoint, args.tail(1));
+            return Next::Done(Answer::Merged(Merge::Concat, slots.into(), Vec::new()));
         }
         if let Run::Blocking(blocking) = command.run
             && let Err(text) = (blocking.wait)(args)
@@ -198,6 +202,16 @@ impl Planner<'_> {
         Next::Done(Answer::Merged(merge, slots, places))
     }
 
+    /// Adds an operation on all partitions for every primary.
+    fn at_all_primaries(&mut self, action: Action, arguments: &[&[u8]]) -> Vec<Slot> {
+        for partition in self.routing.all() {
+            self.rounds.include(self.routing, partition);
+        }
+        (0..self.rounds.participants.len())
+            .map(|participant| self.run(participant, action, arguments))
+            .collect()
+    }
+
     /// Every primary runs the command on all its partitions.
     fn everywhere(&mut self) -> Next {
         let args = self.args;
@@ -208,12 +222,7 @@ impl Planner<'_> {
         if let Err(text) = checked {
             return self.error(&text);
         }
-        for partition in self.routing.all() {
-            self.rounds.include(self.routing, partition);
-        }
-        let all = 0..self.rounds.participants.len();
-        let slots: Vec<Slot> =
-            all.map(|participant| self.run(participant, Action::Run, args.as_slice())).collect();
+        let slots = self.at_all_primaries(Action::Run, args.as_slice());
         Next::Done(match self.command.run {
             Run::Partitions { merge, .. } => Answer::Merged(merge, slots.into(), Vec::new()),
             _ => {

@@ -311,6 +311,8 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         Scope::LastAttempt => 26,
         Scope::Transact => 25,
         Scope::Notice(Notice::Missed) => 27,
+        Scope::Backup => 30,
+        Scope::Correlation => 31,
         Scope::Retired => unreachable!("such a request is refused where it arrives"),
     };
     out.push(scope);

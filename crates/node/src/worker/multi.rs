@@ -132,6 +132,7 @@ impl Worker {
                 connection.in_flight_version = self.peers.in_flight_version(&self.env, connection);
                 self.clients.wait(&self.env, &mut self.queues, conn_id, connection, (op, args), mode)
             }
+            ConnectionOp::Sync => self.begin_backup(conn_id, connection, mode),
             // A second MONITOR gets no reply.
             ConnectionOp::Monitor if connection.session.monitoring => Some(false),
             ConnectionOp::Monitor => {

@@ -1,6 +1,7 @@
 //! Links to other nodes, and the requests and replies on them.
 
 mod cancel;
+mod correlation;
 pub(crate) mod forwarder;
 mod forwards;
 mod inbox;

@@ -9,17 +9,17 @@ const DEFAULT_PORT: u16 = 6379;
 
 /// A server's address and the credentials for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Address {
+pub(crate) struct Address {
     /// A name or an address, IPv6 in brackets.
-    pub(super) host: String,
+    pub(crate) host: String,
     /// Its TCP port.
-    pub(super) port: u16,
+    pub(crate) port: u16,
     /// `default` if none is named.
-    pub(super) user: Option<String>,
+    pub(crate) user: Option<String>,
     /// For AUTH.
-    pub(super) password: Option<String>,
+    pub(crate) password: Option<String>,
     /// The TLS settings, if the server uses TLS.
-    pub(super) tls: Option<Trust>,
+    pub(crate) tls: Option<Trust>,
 }
 
 impl fmt::Display for Address {
@@ -30,7 +30,7 @@ impl fmt::Display for Address {
 
 impl Address {
     /// Parses a URL; `None` if the text is something else, such as a file name.
-    pub(super) fn of_url(text: &str) -> Option<Result<Address>> {
+    pub(crate) fn of_url(text: &str) -> Option<Result<Address>> {
         let (scheme, rest) = text.split_once("://")?;
         let tls = match scheme {
             "redis" | "valkey" => None,
@@ -41,7 +41,7 @@ impl Address {
     }
 
     /// The address in `[USER[:PASSWORD]@]HOST[:PORT]`.
-    pub(super) fn of_authority(text: &str) -> Result<Address> {
+    pub(crate) fn of_authority(text: &str) -> Result<Address> {
         let (who, place) = text.rsplit_once('@').map_or((None, text), |(who, place)| (Some(who), place));
         // An IPv6 address has colons of its own.
         let colon = place.rfind(':').filter(|colon| !place.get(*colon..).unwrap_or_default().contains(']'));
@@ -60,7 +60,7 @@ impl Address {
     }
 
     /// Sets the password if there is none: `PASSWORD`, or `USER:PASSWORD` if no user was named.
-    pub(super) fn or_password(mut self, given: Option<String>) -> Address {
+    pub(crate) fn or_password(mut self, given: Option<String>) -> Address {
         if self.password.is_none() {
             self.password = given.filter(|password| !password.is_empty());
         }
@@ -68,7 +68,7 @@ impl Address {
     }
 
     /// Sets the TLS files, if the address uses TLS.
-    pub(super) fn or_trust(mut self, trust: &Trust) -> Address {
+    pub(crate) fn or_trust(mut self, trust: &Trust) -> Address {
         self.tls = self.tls.map(|_| trust.clone());
         self
     }

@@ -1,10 +1,11 @@
-//! The command line of `hypercache import`.
+//! The command line of `hypercache import`, and the options that `backup` and `restore` share with it.
 
 use super::address::Address;
 use super::stream::Trust;
 use super::{Existing, Options, Outcome, Source};
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use std::fmt::Display;
 use std::path::PathBuf;
 
 /// Maximum number of connections to the target.
@@ -27,42 +28,15 @@ Examples:
 
 /// The subcommand.
 pub fn command() -> Command {
-    let flag = |name: &'static str, help: &'static str| {
-        Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
-    };
     let source = Arg::new("source").value_name("SOURCE").required(true).help(
         "An RDB file, or redis://[USER:PASSWORD@]HOST[:PORT], rediss:// over TLS [default password: the environment's REDISCLI_AUTH]",
     );
-    let to = Arg::new("to")
-        .long("to")
-        .value_name("HOST:PORT")
-        .default_value("127.0.0.1:6379")
-        .help("Any node of HyperCache; over TLS with rediss:// before it");
-    let password = Arg::new("requirepass")
-        .long("requirepass")
-        .value_name("PASSWORD")
-        .help("Password there, or USER:PASSWORD [default: the environment's HYPERCACHE_REQUIREPASS]");
-    let connections = Arg::new("connections")
-        .long("connections")
-        .value_name("N")
-        .default_value("4")
-        .value_parser(value_parser!(u64).range(1..=CONNECTIONS_MAX))
-        .help("Connections that load the snapshot");
-    let file = |name: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf)).help(help)
-    };
-    let tls = [
-        file("cacert", "Authorities to trust over TLS [default: those of the system]"),
-        file("cert", "Certificate to show over TLS, to servers that ask for one").requires("key"),
-        file("key", "Its key").requires("cert"),
-    ];
     Command::new("import")
         .about("Bring the data of a running Redis or Valkey, or of an RDB file, into HyperCache")
         .after_help(EXAMPLES)
-        .args([source, to, password, connections])
-        .args(tls)
-        .arg(flag("flush", "Delete everything that HyperCache holds first").conflicts_with("replace"))
-        .arg(flag("replace", "Keep what HyperCache holds, but for keys that the source has as well"))
+        .arg(source)
+        .args(node_arguments("to"))
+        .args(loading_arguments())
         .arg(flag("once", "End after the snapshot"))
         .arg(flag(
             "scan",
@@ -70,50 +44,116 @@ pub fn command() -> Command {
         ))
 }
 
-/// Why an import failed.
+pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+}
+
+/// How to reach a node, whose address is the option `name`.
+pub(crate) fn node_arguments(name: &'static str) -> [Arg; 5] {
+    let address = Arg::new(name)
+        .long(name)
+        .value_name("HOST:PORT")
+        .default_value("127.0.0.1:6379")
+        .help("Any node of HyperCache; over TLS with rediss:// before it");
+    let password = Arg::new("requirepass")
+        .long("requirepass")
+        .value_name("PASSWORD")
+        .help("Password there, or USER:PASSWORD [default: the environment's HYPERCACHE_REQUIREPASS or HYPERCACHE_REQUIREPASS_FILE]");
+    let file = |name: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf)).help(help)
+    };
+    [
+        address,
+        password,
+        file("cacert", "Authorities to trust over TLS [default: those of the system]"),
+        file("cert", "Certificate to show over TLS, to servers that ask for one").requires("key"),
+        file("key", "Its key").requires("cert"),
+    ]
+}
+
+/// How keys are loaded.
+pub(crate) fn loading_arguments() -> [Arg; 3] {
+    let connections = Arg::new("connections")
+        .long("connections")
+        .value_name("N")
+        .default_value("4")
+        .value_parser(value_parser!(u64).range(1..=CONNECTIONS_MAX))
+        .help("Connections that load the snapshot");
+    [
+        connections,
+        flag("flush", "Delete everything that HyperCache holds first").conflicts_with("replace"),
+        flag("replace", "Keep what HyperCache holds, but for keys that the source has as well"),
+    ]
+}
+
+/// Why an import, backup or restore failed.
 pub enum Failure {
     /// The command line is wrong.
     Usage(String),
-    /// The import could not start or was aborted.
+    /// It could not start or was aborted.
     Broken(String),
+}
+
+impl Failure {
+    pub(crate) fn usage(error: impl Display) -> Failure {
+        Failure::Usage(format!("{error:#}"))
+    }
 }
 
 /// Runs the import. Returns the report, and whether everything was imported.
 pub fn run(matches: &ArgMatches) -> Result<(String, bool), Failure> {
-    let options = options(matches).map_err(|error| Failure::Usage(format!("{error:#}")))?;
-    let Outcome { text, is_complete } =
-        super::run(&options).map_err(|error| Failure::Broken(format!("{error:#}")))?;
+    report(super::run(&options(matches).map_err(Failure::usage)?))
+}
+
+pub(crate) fn report(outcome: Result<Outcome>) -> Result<(String, bool), Failure> {
+    let Outcome { text, is_complete } = outcome.map_err(|error| Failure::Broken(format!("{error:#}")))?;
     Ok((text, is_complete))
 }
 
 fn options(matches: &ArgMatches) -> Result<Options> {
-    let word = |name: &str| matches.get_one::<String>(name).cloned();
-    let environment = |name: &str| std::env::var(name).ok();
-    let file = |name: &str| matches.get_one::<PathBuf>(name).cloned();
-    let trust = Trust { authorities: file("cacert"), identity: file("cert").zip(file("key")) };
-    let source = word("source").unwrap_or_default();
+    let source = matches.get_one::<String>("source").cloned().unwrap_or_default();
     let source = match (Address::of_url(&source).transpose()?, matches.get_flag("scan")) {
         (None, false) => Source::File(PathBuf::from(source)),
         (None, true) => bail!("--scan is for a running server: redis://HOST:PORT"),
         (Some(address), scan) => {
-            let address = address.or_password(environment("REDISCLI_AUTH")).or_trust(&trust);
+            let address =
+                address.or_password(std::env::var("REDISCLI_AUTH").ok()).or_trust(&trust_of(matches));
             if scan { Source::Scan(address) } else { Source::Primary(address) }
         }
     };
-    let password = word("requirepass").or_else(|| environment("HYPERCACHE_REQUIREPASS"));
-    let existing = match (matches.get_flag("flush"), matches.get_flag("replace")) {
+    Ok(Options {
+        source,
+        target: node_of(matches, "to")?,
+        existing: existing_of(matches),
+        once: matches.get_flag("once"),
+        connections: connections_of(matches),
+    })
+}
+
+/// The node that [`node_arguments`] describe.
+pub(crate) fn node_of(matches: &ArgMatches, name: &str) -> Result<Address> {
+    let password = match matches.get_one::<String>("requirepass") {
+        Some(password) => Some(password.clone()),
+        None => config::password_from_environment().map_err(|mistake| anyhow!("{mistake}"))?,
+    };
+    let text = matches.get_one::<String>(name).map_or("", String::as_str);
+    let address = Address::of_url(text).unwrap_or_else(|| Address::of_authority(text))?;
+    Ok(address.or_password(password).or_trust(&trust_of(matches)))
+}
+
+fn trust_of(matches: &ArgMatches) -> Trust {
+    let file = |name: &str| matches.get_one::<PathBuf>(name).cloned();
+    Trust { authorities: file("cacert"), identity: file("cert").zip(file("key")) }
+}
+
+pub(crate) fn existing_of(matches: &ArgMatches) -> Existing {
+    match (matches.get_flag("flush"), matches.get_flag("replace")) {
         (true, _) => Existing::Flush,
         (_, true) => Existing::Replace,
         _ => Existing::Refuse,
-    };
-    let target = word("to").unwrap_or_default();
-    let target = Address::of_url(&target).unwrap_or_else(|| Address::of_authority(&target))?;
-    let connections = matches.get_one::<u64>("connections").copied().unwrap_or(1);
-    Ok(Options {
-        source,
-        target: target.or_password(password).or_trust(&trust),
-        existing,
-        once: matches.get_flag("once"),
-        connections: usize::try_from(connections).unwrap_or(1),
-    })
+    }
+}
+
+pub(crate) fn connections_of(matches: &ArgMatches) -> usize {
+    matches.get_one::<u64>("connections").and_then(|count| usize::try_from(*count).ok()).unwrap_or(1)
 }

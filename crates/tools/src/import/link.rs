@@ -12,7 +12,7 @@ use std::time::Duration;
 use stdx::limits::BULK_BYTES_MAX;
 
 /// Silence after which a server counts as lost: `repl-timeout` of Redis.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Bytes per read; the buffer grows while a longer frame arrives.
 const BUFFER_BYTES: usize = 256 * 1024;
 /// Maximum growth step, so that the buffer does not take twice the size of a large value.
@@ -20,7 +20,7 @@ const GROWTH_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Why a request on a connection failed. Each variant begins with the server's name.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LinkError {
+pub(crate) enum LinkError {
     #[error("{0} has closed the connection")]
     Closed(String),
     #[error("{0} has been silent for {SILENCE_MAX:?}")]
@@ -35,7 +35,7 @@ pub(super) enum LinkError {
 }
 
 /// A connection.
-pub(super) struct Link {
+pub(crate) struct Link {
     name: String,
     stream: Stream,
     /// Unconsumed input is `start..end`; its first `taken` bytes are the frame last returned.
@@ -48,7 +48,7 @@ pub(super) struct Link {
 
 impl Link {
     /// Connects and authenticates.
-    pub(super) fn connect(address: &Address) -> anyhow::Result<Link> {
+    pub(crate) fn connect(address: &Address) -> anyhow::Result<Link> {
         let name = address.to_string();
         let refused = || format!("cannot connect to {name}");
         let addresses: Vec<_> = name.to_socket_addrs().with_context(refused)?.collect();
@@ -82,12 +82,12 @@ impl Link {
     }
 
     /// The server's name, for messages.
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
     /// The error for a lost connection.
-    pub(super) fn lost(&self, error: io::Error) -> LinkError {
+    pub(crate) fn lost(&self, error: io::Error) -> LinkError {
         let name = self.name.clone();
         match error.kind() {
             ErrorKind::UnexpectedEof => LinkError::Closed(name),
@@ -98,7 +98,7 @@ impl Link {
 
     /// Sends a command and waits for its reply.
     /// Fails also when the reply is an error.
-    pub(super) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Value, LinkError> {
+    pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Value, LinkError> {
         let mut command = Vec::new();
         protocol::encode_command(&mut command, words);
         self.send(&command)?;
@@ -117,13 +117,13 @@ impl Link {
     }
 
     /// Sends encoded commands, or a part of one.
-    pub(super) fn send(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
+    pub(crate) fn send(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
         let sent = self.stream.write_all(bytes).and_then(|()| self.stream.flush());
         sent.map_err(|error| self.lost(error))
     }
 
     /// The next reply, decoded.
-    pub(super) fn reply(&mut self) -> Result<Value, LinkError> {
+    pub(crate) fn reply(&mut self) -> Result<Value, LinkError> {
         let frame = self.frame()?;
         let decoded = protocol::decode(frame);
         decoded
@@ -133,7 +133,7 @@ impl Link {
     }
 
     /// The next reply or command as raw bytes. Waits for it.
-    pub(super) fn frame(&mut self) -> Result<&[u8], LinkError> {
+    pub(crate) fn frame(&mut self) -> Result<&[u8], LinkError> {
         while !self.has_frame()? {
             self.fill().map_err(|error| self.lost(error))?;
         }
@@ -141,7 +141,7 @@ impl Link {
     }
 
     /// The next frame, if it is already buffered.
-    pub(super) fn buffered_frame(&mut self) -> Result<Option<&[u8]>, LinkError> {
+    pub(crate) fn buffered_frame(&mut self) -> Result<Option<&[u8]>, LinkError> {
         Ok(self.has_frame()?.then(|| self.current_frame()))
     }
 
@@ -163,7 +163,7 @@ impl Link {
     }
 
     /// Waits for more input, up to the configured timeout.
-    pub(super) fn wait(&mut self) -> Result<bool, LinkError> {
+    pub(crate) fn wait(&mut self) -> Result<bool, LinkError> {
         match self.fill() {
             Ok(()) => Ok(true),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(false),
@@ -172,7 +172,7 @@ impl Link {
     }
 
     /// Sets how long [`Link::wait`] waits.
-    pub(super) fn set_read_timeout(&mut self, timeout: Duration) -> Result<(), LinkError> {
+    pub(crate) fn set_read_timeout(&mut self, timeout: Duration) -> Result<(), LinkError> {
         self.stream.socket().set_read_timeout(Some(timeout)).map_err(|error| self.lost(error))
     }
 
@@ -232,7 +232,7 @@ impl BufRead for Link {
 }
 
 /// The arguments of an encoded command.
-pub(super) fn arguments_of(mut command: &[u8]) -> Vec<&[u8]> {
+pub(crate) fn arguments_of(mut command: &[u8]) -> Vec<&[u8]> {
     let mut words = Vec::new();
     while let Ok(Some((item, length))) = protocol::item(command) {
         if let protocol::Item::Bulk { bytes, .. } = item {
@@ -244,7 +244,7 @@ pub(super) fn arguments_of(mut command: &[u8]) -> Vec<&[u8]> {
 }
 
 /// The first error in a reply: the reply itself, or one of a transaction's.
-pub(super) fn error_in(mut reply: &[u8]) -> Option<String> {
+pub(crate) fn error_in(mut reply: &[u8]) -> Option<String> {
     if !matches!(reply.first(), Some(b'-' | b'*')) {
         return None;
     }

@@ -12,15 +12,15 @@
 //! An import keeps no state: after any failure, the next run starts over. So it first checks that the target
 //! is empty. Not supported: partial resynchronisation, and append-only files without a snapshot.
 
-mod address;
+pub(crate) mod address;
 pub mod command;
 mod follow;
-mod link;
-mod primary;
-mod progress;
+pub(crate) mod link;
+pub(crate) mod primary;
+pub(crate) mod progress;
 mod scan;
 mod stream;
-mod target;
+pub(crate) mod target;
 mod ttls;
 
 use address::Address;
@@ -53,7 +53,7 @@ enum Source {
 
 /// What happens to the target's existing keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Existing {
+pub(crate) enum Existing {
     /// There must be none.
     Refuse,
     /// The source's keys overwrite those with the same name.
@@ -74,10 +74,10 @@ struct Options {
 }
 
 /// The result of a completed import.
-struct Outcome {
-    text: String,
+pub(crate) struct Outcome {
+    pub(crate) text: String,
     /// Whether nothing was refused.
-    is_complete: bool,
+    pub(crate) is_complete: bool,
 }
 
 /// Runs an import.
@@ -113,6 +113,18 @@ fn open(path: &Path) -> Result<BufReader<File>> {
     Ok(BufReader::with_capacity(READ_BYTES, file))
 }
 
+/// A flag that SIGINT and SIGTERM set.
+pub(crate) fn stop_flag() -> Result<Arc<AtomicBool>> {
+    let stop = Arc::new(AtomicBool::new(false));
+    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
+        // The second one ends the process at once.
+        signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(&stop))
+            .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&stop)))
+            .context("cannot listen for signals")?;
+    }
+    Ok(stop)
+}
+
 /// Replicates the source until interrupted. Returns the number of commands.
 fn follow(
     primary: Primary,
@@ -121,13 +133,7 @@ fn follow(
     delay: Delay,
     target: &mut Target,
 ) -> Result<u64> {
-    let stop = Arc::new(AtomicBool::new(false));
-    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
-        // The second one ends the process at once.
-        signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(&stop))
-            .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&stop)))
-            .context("cannot listen for signals")?;
-    }
+    let stop = stop_flag()?;
     let databases = target.databases;
     let mut follower =
         Follower::begin(primary, source, (&options.target, databases), delay, &mut target.refusals)?;
@@ -141,7 +147,8 @@ fn follow(
 }
 
 /// The state of an import while keys go to the target.
-struct Import {
+#[derive(Default)]
+pub(crate) struct Import {
     /// Whether the target still has to be flushed. That waits until the source has proved readable.
     must_flush: bool,
     /// Keys that were skipped because they had expired.
@@ -166,7 +173,7 @@ impl Import {
             Source::File(path) => {
                 let mut file = open(path)?;
                 let length = file.get_ref().metadata().map(|metadata| metadata.len()).ok();
-                self.snapshot(&mut file, length, target, progress)?;
+                self.snapshot(RdbReader::new(&mut file), length, target, progress)?;
                 if file.fill_buf().is_ok_and(|rest| !rest.is_empty()) {
                     bail!(
                         "the file has data after its snapshot, as append-only files do: create a \
@@ -188,7 +195,7 @@ impl Import {
                 let mut primary = Primary::connect(address)?;
                 self.delay = (!options.once).then(Delay::new);
                 let length = primary.snapshot_bytes();
-                let read = self.snapshot(&mut primary.link, length, target, progress)?;
+                let read = self.snapshot(RdbReader::new(&mut primary.link), length, target, progress)?;
                 primary.end_snapshot(read)?;
                 self.delay.map(|delay| follow(primary, address, options, delay, target)).transpose()
             }
@@ -196,14 +203,13 @@ impl Import {
     }
 
     /// Sends a snapshot to the target and waits until it is loaded. Returns its size in bytes.
-    fn snapshot<R: BufRead>(
+    pub(crate) fn snapshot<R: BufRead>(
         &mut self,
-        input: R,
+        mut reader: RdbReader<R>,
         length: Option<u64>,
         target: &mut Target,
         progress: &mut Progress,
     ) -> Result<u64> {
-        let mut reader = RdbReader::new(input);
         let now = Clock::system().wall().0;
         loop {
             let record =
@@ -221,6 +227,11 @@ impl Import {
                     };
                     target.restore(db, key, deadline, (code, value))?;
                 }
+                Record::Part(part) if part.expire_at.is_some_and(|deadline| deadline <= now) => {
+                    self.expired += u64::from(part.is_last);
+                }
+                Record::Part(part) => target.restore_part(&part)?,
+                Record::Field(..) => {}
                 Record::Unreadable { key, why, .. } => target.refusals.add(&[key], &why),
                 Record::Library(code) => target.load_library(&code),
                 Record::End => break,
@@ -237,7 +248,7 @@ impl Import {
     }
 
     /// The report for the user.
-    fn outcome(&self, target: &Target, followed: Option<u64>, progress: &Progress) -> Outcome {
+    pub(crate) fn outcome(&self, target: &Target, followed: Option<u64>, progress: &Progress) -> Outcome {
         let (keys, size) = (target.keys, bytes(target.bytes));
         let mut text = format!("{keys} keys, {size}, in {:.1} s\n", progress.elapsed().as_secs_f64());
         if let Some(commands) = followed {

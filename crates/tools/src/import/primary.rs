@@ -23,17 +23,17 @@ enum Frame {
 }
 
 /// A connection on which a snapshot follows, then commands.
-pub(super) struct Primary {
+pub(crate) struct Primary {
     /// The connection.
-    pub(super) link: Link,
+    pub(crate) link: Link,
     /// The offset of what follows the snapshot.
-    pub(super) offset: u64,
+    pub(crate) offset: u64,
     frame: Frame,
 }
 
 impl Primary {
     /// Connects, requests a full sync, and waits until the snapshot begins.
-    pub(super) fn connect(address: &Address) -> Result<Primary> {
+    pub(crate) fn connect(address: &Address) -> Result<Primary> {
         let mut link = Link::connect(address)?;
         link.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"]).map_err(suggest_scan)?;
         let mut psync = Vec::new();
@@ -45,6 +45,16 @@ impl Primary {
             (Some("+FULLRESYNC"), Some(_), Some(Ok(offset))) => offset,
             _ => bail!("{} answers PSYNC with {text:?}; {NO_REPLICATION}", link.name()),
         };
+        Primary::await_snapshot(link, offset)
+    }
+
+    /// Requests a snapshot without an offset, and waits until it begins.
+    pub(crate) fn sync(mut link: Link) -> Result<Primary> {
+        link.send(b"SYNC\r\n")?;
+        Primary::await_snapshot(link, 0)
+    }
+
+    fn await_snapshot(mut link: Link, offset: u64) -> Result<Primary> {
         let line = line(&mut link)?;
         let frame = match (line.strip_prefix("$EOF:"), line.strip_prefix('$').map(str::parse)) {
             (Some(mark), _) if mark.len() == MARK_BYTES => Frame::Mark(mark.to_owned()),
@@ -55,7 +65,7 @@ impl Primary {
     }
 
     /// The length of the snapshot, if the source announced it.
-    pub(super) fn snapshot_bytes(&self) -> Option<u64> {
+    pub(crate) fn snapshot_bytes(&self) -> Option<u64> {
         match self.frame {
             Frame::Length(length) => Some(length),
             Frame::Mark(_) => None,
@@ -64,7 +74,7 @@ impl Primary {
 
     /// Reads the trailer of a snapshot, of which `read` bytes have been consumed.
     /// Fails when the snapshot does not end there.
-    pub(super) fn end_snapshot(&mut self, read: u64) -> Result<()> {
+    pub(crate) fn end_snapshot(&mut self, read: u64) -> Result<()> {
         let ends = match &self.frame {
             Frame::Length(length) => *length == read,
             Frame::Mark(mark) => {
@@ -78,7 +88,7 @@ impl Primary {
     }
 
     /// Acknowledges all commands up to this offset.
-    pub(super) fn acknowledge(&mut self, offset: u64) -> Result<()> {
+    pub(crate) fn acknowledge(&mut self, offset: u64) -> Result<()> {
         let mut command = Vec::new();
         protocol::encode_command(&mut command, &["REPLCONF", "ACK", &offset.to_string()]);
         Ok(self.link.send(&command)?)
@@ -86,7 +96,7 @@ impl Primary {
 }
 
 /// A primary's current replication offset.
-pub(super) fn offset_of(link: &mut Link) -> Result<u64> {
+pub(crate) fn offset_of(link: &mut Link) -> Result<u64> {
     let answer = link.ask(&["INFO", "replication"])?;
     let text = String::from_utf8_lossy(answer.as_bytes().unwrap_or_default());
     let offset = text.lines().find_map(|line| line.strip_prefix("master_repl_offset:")?.trim().parse().ok());

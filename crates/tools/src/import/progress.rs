@@ -9,7 +9,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 const CLEAR: &str = "\r\x1b[K";
 
 /// The progress of an import.
-pub(super) struct Progress {
+pub(crate) struct Progress {
     clock: Clock,
     began: Mono,
     said: Mono,
@@ -20,19 +20,19 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Begins now.
-    pub(super) fn begin() -> Progress {
+    pub(crate) fn begin() -> Progress {
         let clock = Clock::system();
         let began = clock.mono();
         Progress { clock, began, said: began, counted: 0, is_terminal: stderr().is_terminal() }
     }
 
     /// Time since the beginning.
-    pub(super) fn elapsed(&self) -> Duration {
+    pub(crate) fn elapsed(&self) -> Duration {
         self.clock.mono().since(self.began)
     }
 
     /// The rate of `count`, if another line is due. That line then counts as written.
-    pub(super) fn is_due(&mut self, count: u64) -> Option<Rate> {
+    pub(crate) fn is_due(&mut self, count: u64) -> Option<Rate> {
         let now = self.clock.mono();
         let passed = now.since(self.said);
         if passed < PERIOD {
@@ -44,13 +44,13 @@ impl Progress {
     }
 
     /// Writes a line that the next one may replace. Errors on standard error are ignored.
-    pub(super) fn say(&self, text: &str) {
+    pub(crate) fn say(&self, text: &str) {
         let (before, after) = if self.is_terminal { (CLEAR, "") } else { ("", "\n") };
         let _ = write!(stderr(), "{before}{text}{after}");
     }
 
     /// Leaves the last line as it stands.
-    pub(super) fn end_line(&self) {
+    pub(crate) fn end_line(&self) {
         if self.is_terminal {
             let _ = writeln!(stderr());
         }
@@ -58,7 +58,7 @@ impl Progress {
 }
 
 /// A rate per second.
-pub(super) struct Rate(f64);
+pub(crate) struct Rate(f64);
 
 impl std::fmt::Display for Rate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -67,7 +67,7 @@ impl std::fmt::Display for Rate {
 }
 
 /// A byte count in human-readable units.
-pub(super) fn bytes(count: u64) -> String {
+pub(crate) fn bytes(count: u64) -> String {
     let units = [("GB", 1e9), ("MB", 1e6), ("kB", 1e3)];
     let unit = units.iter().find(|(_, size)| count as f64 >= *size);
     unit.map_or_else(|| format!("{count} bytes"), |(name, size)| format!("{:.1} {name}", count as f64 / size))

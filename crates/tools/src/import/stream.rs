@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 /// The trusted CAs and the client certificate for TLS.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Trust {
+pub(crate) struct Trust {
     /// A file of CA certificates; the system's if `None`.
-    pub(super) authorities: Option<PathBuf>,
+    pub(crate) authorities: Option<PathBuf>,
     /// Files with a certificate and its key, for servers that ask for one.
-    pub(super) identity: Option<(PathBuf, PathBuf)>,
+    pub(crate) identity: Option<(PathBuf, PathBuf)>,
 }
 
 impl Trust {
@@ -50,14 +50,14 @@ fn authorities_of_the_system() -> Result<RootCertStore> {
 }
 
 /// A connection.
-pub(super) enum Stream {
+pub(crate) enum Stream {
     Plain(TcpStream),
     Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
 }
 
 impl Stream {
     /// TLS over a connection to this host. The handshake comes with the first bytes.
-    pub(super) fn over_tls(stream: TcpStream, host: &str, trust: &Trust) -> Result<Stream> {
+    pub(crate) fn over_tls(stream: TcpStream, host: &str, trust: &Trust) -> Result<Stream> {
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(host)?;
         let session = ClientConnection::new(Arc::new(trust.config()?), name)?;
@@ -65,7 +65,7 @@ impl Stream {
     }
 
     /// The underlying socket.
-    pub(super) fn socket(&self) -> &TcpStream {
+    pub(crate) fn socket(&self) -> &TcpStream {
         match self {
             Stream::Plain(stream) => stream,
             Stream::Tls(stream) => stream.get_ref(),

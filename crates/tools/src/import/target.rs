@@ -7,7 +7,7 @@
 use super::address::Address;
 use super::link::{Link, LinkError, arguments_of, error_in};
 use anyhow::{Context, Result, anyhow, bail};
-use commands::generic::payload::payload_of;
+use commands::generic::payload::{Part, payload_of};
 use protocol::Value;
 use std::fmt::Display;
 use std::io::Write;
@@ -22,6 +22,8 @@ const BATCH_COMMANDS: usize = 1_000;
 const COPIED_BYTES_MAX: usize = 64 * 1024;
 /// Random keys tried to find one that a node of a Redis Cluster serves: enough for a thousand primaries.
 const KEYS_TRIED_MAX: usize = 16_384;
+/// Keys asked for to find out whether a node redirects.
+const KEYS_PROBED: usize = 64;
 /// How long a server may be unavailable, and the interval between retries.
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
@@ -46,16 +48,16 @@ const FATAL_ERRORS: &[(&str, &str)] = &[
 
 /// What could not be imported.
 #[derive(Default)]
-pub(super) struct Refusals {
+pub(crate) struct Refusals {
     /// The number of rejections.
-    pub(super) count: u64,
+    pub(crate) count: u64,
     /// The first rejections, as report lines.
-    pub(super) named: Vec<String>,
+    pub(crate) named: Vec<String>,
 }
 
 impl Refusals {
     /// Adds one: `what` is a key or the arguments of a command.
-    pub(super) fn add(&mut self, what: &[&[u8]], why: impl Display) {
+    pub(crate) fn add(&mut self, what: &[&[u8]], why: impl Display) {
         self.count += 1;
         if self.named.len() < NAMED_MAX {
             let shown = |word: &&[u8]| word.get(..SHOWN_BYTES_MAX).unwrap_or(word).escape_ascii().to_string();
@@ -66,22 +68,22 @@ impl Refusals {
 }
 
 /// A command that the server has answered with an error.
-pub(super) struct Failed {
+pub(crate) struct Failed {
     /// As it was sent.
-    pub(super) command: Vec<u8>,
+    pub(crate) command: Vec<u8>,
     /// The answer.
-    pub(super) error: String,
+    pub(crate) error: String,
 }
 
 impl Failed {
     /// Whether a retry may succeed.
-    pub(super) fn is_temporary(&self) -> bool {
+    pub(crate) fn is_temporary(&self) -> bool {
         TEMPORARY_ERRORS.iter().any(|word| self.error.starts_with(word))
     }
 
     /// Records the command as rejected.
     /// Fails when every further command would fail as well.
-    pub(super) fn note(&self, server: &str, refusals: &mut Refusals) -> Result<()> {
+    pub(crate) fn note(&self, server: &str, refusals: &mut Refusals) -> Result<()> {
         if let Some((_, advice)) = FATAL_ERRORS.iter().find(|(word, _)| self.error.starts_with(word)) {
             bail!("{server} answers {}: {advice}", self.error);
         }
@@ -92,9 +94,9 @@ impl Failed {
 }
 
 /// A connection with a batch of commands.
-pub(super) struct TargetConnection {
+pub(crate) struct TargetConnection {
     /// The connection.
-    pub(super) link: Link,
+    pub(crate) link: Link,
     batch: Vec<u8>,
     commands: usize,
     db: usize,
@@ -102,28 +104,28 @@ pub(super) struct TargetConnection {
 
 impl TargetConnection {
     /// A new connection.
-    pub(super) fn connect(address: &Address) -> Result<TargetConnection> {
+    pub(crate) fn connect(address: &Address) -> Result<TargetConnection> {
         Ok(TargetConnection { link: Link::connect(address)?, batch: Vec::new(), commands: 0, db: 0 })
     }
 
     /// Adds an encoded command.
-    pub(super) fn push(&mut self, command: &[u8]) {
+    pub(crate) fn push(&mut self, command: &[u8]) {
         self.batch.extend_from_slice(command);
         self.commands += 1;
     }
 
     /// Whether the batch is full.
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.batch.len() >= BATCH_BYTES || self.commands >= BATCH_COMMANDS
     }
 
     /// Sends the batch.
-    pub(super) fn send(&mut self) -> Result<()> {
+    pub(crate) fn send(&mut self) -> Result<()> {
         Ok(self.link.send(&self.batch)?)
     }
 
     /// Waits for all replies to the sent batch and returns the errors. The batch is empty afterwards.
-    pub(super) fn collect(&mut self) -> Result<Vec<Failed>> {
+    pub(crate) fn collect(&mut self) -> Result<Vec<Failed>> {
         let (mut failed, mut rest, mut passed) = (Vec::new(), self.batch.as_slice(), 0);
         for nth in 0..self.commands {
             let Some(error) = error_in(self.link.frame()?) else { continue };
@@ -165,6 +167,23 @@ impl TargetConnection {
         }
     }
 
+    /// Runs a command that must not run twice. The batch has to be empty.
+    fn run_once(&mut self, command: &[u8], refusals: &mut Refusals) -> Result<()> {
+        let clock = Clock::system();
+        let began = clock.mono();
+        loop {
+            self.push(command);
+            self.send()?;
+            let Some(failed) = self.collect()?.pop() else { return Ok(()) };
+            let has_not_run = failed.is_temporary() && !failed.error.starts_with("INDOUBT");
+            if !has_not_run || clock.mono().since(began) > UNAVAILABLE_MAX {
+                failed.note(self.link.name(), refusals)?;
+                bail!("{} answers {}", self.link.name(), failed.error);
+            }
+            sleep(PAUSE);
+        }
+    }
+
     /// Selects the database for the following commands.
     fn select(&mut self, db: usize, refusals: &mut Refusals) -> Result<()> {
         if self.db != db {
@@ -177,17 +196,17 @@ impl TargetConnection {
 }
 
 /// The server, while a snapshot is loaded.
-pub(super) struct Target {
+pub(crate) struct Target {
     /// Databases that it has.
-    pub(super) databases: usize,
+    pub(crate) databases: usize,
     /// Keys in them before anything was written.
-    pub(super) keys_before: u64,
+    pub(crate) keys_before: u64,
     /// Keys that were sent.
-    pub(super) keys: u64,
+    pub(crate) keys: u64,
     /// Bytes of their values.
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
     /// What could not be imported.
-    pub(super) refusals: Refusals,
+    pub(crate) refusals: Refusals,
     connections: Vec<TargetConnection>,
     /// The connection being filled; it has nothing in flight.
     current: usize,
@@ -195,7 +214,7 @@ pub(super) struct Target {
 
 impl Target {
     /// Opens `connections` connections and counts the existing keys.
-    pub(super) fn connect(address: &Address, connections: usize) -> Result<Target> {
+    pub(crate) fn connect(address: &Address, connections: usize) -> Result<Target> {
         let mut connections: Vec<TargetConnection> =
             (0..connections).map(|_| TargetConnection::connect(address)).collect::<Result<_>>()?;
         let first = connections.first_mut().context(NO_CONNECTION)?;
@@ -212,13 +231,13 @@ impl Target {
     }
 
     /// Deletes all keys of all databases.
-    pub(super) fn flush(&mut self) -> Result<()> {
+    pub(crate) fn flush(&mut self) -> Result<()> {
         self.ask(&[b"FLUSHALL"]).map(drop)
     }
 
     /// Checks that `source` is not the target: its data would be flushed, or replicated in a loop.
     /// Fails if it is, or if the check fails.
-    pub(super) fn must_differ_from(&mut self, source: &mut Link) -> Result<()> {
+    pub(crate) fn must_differ_from(&mut self, source: &mut Link) -> Result<()> {
         let mark = key_served_by(source)?;
         self.ask(&[b"SET", mark.as_bytes(), b"is the source the target?", b"EX", b"60"])?;
         let seen = source.ask(&["EXISTS", &mark]);
@@ -229,14 +248,30 @@ impl Target {
         }
     }
 
-    fn ask(&mut self, words: &[&[u8]]) -> Result<Value> {
+    /// Fails if the target redirects keys to other nodes.
+    pub(crate) fn must_serve_all_keys(&mut self) -> Result<()> {
+        let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
+        (0..KEYS_PROBED).for_each(|key| connection.push(&encoded(&["EXISTS", &key.to_string()])));
+        connection.finish(&mut self.refusals)
+    }
+
+    /// The number of keys in all databases.
+    pub(crate) fn count_keys(&mut self) -> Result<u64> {
+        let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
+        connection.finish(&mut self.refusals)?;
+        connection.db = 0;
+        Ok(sizes(&mut connection.link)?.iter().sum())
+    }
+
+    /// Sends a command and waits for its reply.
+    pub(crate) fn ask(&mut self, words: &[&[u8]]) -> Result<Value> {
         let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
         connection.finish(&mut self.refusals)?;
         Ok(connection.link.ask(words)?)
     }
 
     /// Loads a function library, replacing one with the same name.
-    pub(super) fn load_library(&mut self, code: &[u8]) {
+    pub(crate) fn load_library(&mut self, code: &[u8]) {
         if let Err(error) = self.ask(&[b"FUNCTION", b"LOAD", b"REPLACE", code]) {
             let name = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
             self.refusals.add(&[b"the library", name], &error);
@@ -244,7 +279,7 @@ impl Target {
     }
 
     /// Writes a key with an encoded value, replacing any existing one. A `deadline` of 0 means no expiry.
-    pub(super) fn restore(
+    pub(crate) fn restore(
         &mut self,
         db: usize,
         key: &[u8],
@@ -279,6 +314,24 @@ impl Target {
         if connection.is_full() { self.next_connection() } else { Ok(()) }
     }
 
+    /// Writes a part of a large value. The first replaces any existing key, and the last sets the TTL.
+    pub(crate) fn restore_part(&mut self, part: &Part<'_>) -> Result<()> {
+        let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
+        connection.select(part.db, &mut self.refusals)?;
+        if part.is_first {
+            self.keys += 1;
+            connection.push(&encoded(&[b"UNLINK", part.key]));
+            connection.finish(&mut self.refusals)?;
+        }
+        let command = encoded(&part.command().context("a part of a large value is damaged")?);
+        self.bytes += command.len() as u64;
+        connection.run_once(&command, &mut self.refusals)?;
+        if let Some(deadline) = part.expire_at.filter(|_| part.is_last) {
+            connection.push(&encoded(&[b"PEXPIREAT", part.key, deadline.to_string().as_bytes()]));
+        }
+        Ok(())
+    }
+
     /// Sends a command that is in pieces, and waits for its reply.
     fn restore_large(&mut self, key: &[u8], pieces: [&[u8]; 3]) -> Result<()> {
         let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
@@ -288,9 +341,7 @@ impl Target {
         loop {
             pieces.iter().try_for_each(|piece| connection.link.send(piece))?;
             let Some(error) = error_in(connection.link.frame()?) else { return Ok(()) };
-            let mut command = Vec::new();
-            protocol::encode_command(&mut command, &[b"RESTORE", key]);
-            let failed = Failed { command, error };
+            let failed = Failed { command: encoded(&[b"RESTORE", key]), error };
             if !failed.is_temporary() || clock.mono().since(began) > UNAVAILABLE_MAX {
                 return failed.note(connection.link.name(), &mut self.refusals);
             }
@@ -312,12 +363,18 @@ impl Target {
     }
 
     /// Waits until everything sent is applied.
-    pub(super) fn finish(&mut self) -> Result<()> {
+    pub(crate) fn finish(&mut self) -> Result<()> {
         for _ in 0..self.connections.len() {
             self.next_connection()?;
         }
         Ok(())
     }
+}
+
+fn encoded<A: AsRef<[u8]>>(words: &[A]) -> Vec<u8> {
+    let mut command = Vec::new();
+    protocol::encode_command(&mut command, words);
+    command
 }
 
 /// Bytes of the first of these commands.
@@ -326,7 +383,7 @@ fn command_len(commands: &[u8]) -> usize {
 }
 
 /// The number of keys in each database.
-pub(super) fn sizes(link: &mut Link) -> Result<Vec<u64>> {
+pub(crate) fn sizes(link: &mut Link) -> Result<Vec<u64>> {
     let mut sizes = Vec::new();
     // The first database that is not there answers with an error.
     while link.ask(&["SELECT", &sizes.len().to_string()]).is_ok() {

@@ -15,11 +15,11 @@ use super::{Reader, Source, encode_length, finish};
 use effect::{Elements, ElementsBuilder, Kind};
 use stdx::hash::BytesSet;
 
-const LIST: u8 = 1;
-const SET: u8 = 2;
+pub(super) const LIST: u8 = 1;
+pub(super) const SET: u8 = 2;
 const ZSET: u8 = 3;
-const HASH: u8 = 4;
-const ZSET_2: u8 = 5;
+pub(super) const HASH: u8 = 4;
+pub(super) const ZSET_2: u8 = 5;
 const LIST_ZIPLIST: u8 = 10;
 const SET_INTSET: u8 = 11;
 const ZSET_ZIPLIST: u8 = 12;
@@ -30,7 +30,7 @@ const ZSET_LISTPACK: u8 = 17;
 const LIST_QUICKLIST_2: u8 = 18;
 const SET_LISTPACK: u8 = 20;
 const HASH_OF_VALKEY: u8 = 22;
-const HASH_EXPIRING: u8 = 24;
+pub(super) const HASH_EXPIRING: u8 = 24;
 const HASH_EXPIRING_LISTPACK: u8 = 25;
 
 /// A node of a quicklist that is one element, and one that is a listpack.
@@ -120,7 +120,7 @@ fn expiring_of_valkey(reader: &mut Reader<'_>) -> Option<Vec<Vec<u8>>> {
     Some(strings)
 }
 
-fn string(bytes: &[u8], out: &mut Vec<u8>) {
+pub(super) fn string(bytes: &[u8], out: &mut Vec<u8>) {
     encode_length(bytes.len(), out);
     out.extend_from_slice(bytes);
 }

@@ -13,6 +13,7 @@
 //! Source: Redis's `rdb.c`, `crc64.c` and `lzf_d.c`. We read compressed strings but never write them. A
 //! filter has its own type (224, unknown to Redis) and is encoded as a string; RedisBloom's layout differs.
 
+pub mod backup;
 mod collections;
 mod extent;
 mod functions;
@@ -23,7 +24,7 @@ mod streams;
 
 pub use collections::dump_collection;
 pub use functions::{dump_libraries, restore_libraries};
-pub use rdb::{RdbError, RdbReader, Record, payload_of, rdb_value};
+pub use rdb::{Part, RdbError, RdbReader, Record, payload_of, rdb_value};
 pub use streams::dump_stream;
 
 use crc::{CRC_64_REDIS, Crc, Table};

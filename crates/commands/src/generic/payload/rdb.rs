@@ -20,6 +20,11 @@
 //! claims. Not supported: module values written by release candidates of Redis 4.0, and types newer than
 //! Redis 7.4, except streams.
 
+mod parts;
+
+pub use self::parts::Part;
+use self::parts::Unfinished;
+use super::backup::FILTER_FIELD;
 use super::extent::{self, Passing};
 use super::{FOOTER_BYTES, Reader, Source, TYPE_FILTER, VERSION, VERSION_READ_MAX, crc64_on};
 use std::fmt;
@@ -27,17 +32,19 @@ use std::io::{self, BufRead, ErrorKind};
 use stdx::limits::BULK_BYTES_MAX;
 
 const SLOT_INFO: u8 = 244;
-const LIBRARY: u8 = 245;
+pub(super) const LIBRARY: u8 = 245;
 const MODULE_AUX: u8 = 247;
 const IDLE: u8 = 248;
 const FREQUENCY: u8 = 249;
-const AUX: u8 = 250;
+pub(super) const AUX: u8 = 250;
 const SIZES: u8 = 251;
-const DEADLINE_MS: u8 = 252;
+pub(super) const DEADLINE_MS: u8 = 252;
 const DEADLINE: u8 = 253;
-const SELECT: u8 = 254;
-const END: u8 = 255;
+pub(super) const SELECT: u8 = 254;
+pub(super) const END: u8 = 255;
 
+/// Bytes of a key that an error shows.
+const KEY_BYTES_SHOWN_MAX: usize = 200;
 /// Magic and version.
 const HEADER_BYTES: usize = 9;
 /// Version from which on a checksum stands at the end.
@@ -74,6 +81,10 @@ pub enum Record<'a> {
         /// Why the value cannot be carried.
         why: String,
     },
+    /// A part of a large value; only in [backups](RdbReader::of_backup).
+    Part(Part<'a>),
+    /// The name and value of an auxiliary field; only in backups.
+    Field(Vec<u8>, Vec<u8>),
     /// The code of a library of functions.
     Library(Vec<u8>),
     /// The end of the file, with a valid checksum.
@@ -136,13 +147,20 @@ pub struct RdbReader<R> {
     version: Option<u32>,
     db: usize,
     key: Vec<u8>,
+    is_backup: bool,
+    unfinished: Option<Unfinished>,
 }
 
 impl<R: BufRead> RdbReader<R> {
     /// A reader of the file that `input` begins with. What follows the file is left in it.
     pub fn new(input: R) -> RdbReader<R> {
         let input = Recorder { input, offset: 0, record: Vec::new(), is_kept: true, crc: 0, failed: None };
-        RdbReader { input, version: None, db: 0, key: Vec::new() }
+        RdbReader { input, version: None, db: 0, key: Vec::new(), is_backup: false, unfinished: None }
+    }
+
+    /// A reader of what [`super::backup`] writes. It demands a checksum.
+    pub fn of_backup(input: R) -> RdbReader<R> {
+        RdbReader { is_backup: true, ..RdbReader::new(input) }
     }
 
     /// Bytes that were read.
@@ -155,6 +173,9 @@ impl<R: BufRead> RdbReader<R> {
         self.input.begin();
         if self.version.is_none() {
             self.version = Some(self.header()?);
+        }
+        if let Some(value) = self.unfinished.take() {
+            return self.part(value, None);
         }
         let mut expire_at = None;
         loop {
@@ -169,11 +190,13 @@ impl<R: BufRead> RdbReader<R> {
                 SLOT_INFO => self.lengths(3),
                 IDLE => self.lengths(1),
                 FREQUENCY => self.input.byte().map(drop),
-                AUX => {
-                    extent::pass_string(&mut self.input).and_then(|()| extent::pass_string(&mut self.input))
-                }
+                AUX => match self.string("the name of a field")? {
+                    name if name == FILTER_FIELD.as_bytes() => return self.filter(),
+                    name if self.is_backup => return Ok(Record::Field(name, self.string("a field")?)),
+                    _ => extent::pass_string(&mut self.input),
+                },
                 MODULE_AUX => self.lengths(1).and_then(|()| extent::pass_module_value(&mut self.input)),
-                LIBRARY => return self.library(),
+                LIBRARY => return self.string("a library of functions").map(Record::Library),
                 END => return self.end(),
                 _ if extent::is_value(code) => {
                     let expire_at = expire_at.map(|at| u64::try_from(at).unwrap_or_default());
@@ -203,26 +226,35 @@ impl<R: BufRead> RdbReader<R> {
         (0..count).try_for_each(|_| self.input.length().map(drop))
     }
 
-    fn library(&mut self) -> Result<Record<'_>, RdbError> {
+    /// Reads a string; `what` names it if it is damaged.
+    fn string(&mut self, what: &str) -> Result<Vec<u8>, RdbError> {
         let start = self.input.record.len();
-        let code = match extent::pass_string(&mut self.input) {
-            Some(()) => self.input.record.get(start..).and_then(|bytes| Reader(bytes).string()),
-            None => None,
-        };
-        code.map(Record::Library).ok_or_else(|| self.damage("a library of functions is damaged"))
+        let passed = extent::pass_string(&mut self.input);
+        let string = passed.and_then(|()| Reader(self.input.record.get(start..)?).string());
+        string.ok_or_else(|| self.damage(&format!("{what} is damaged")))
+    }
+
+    /// The key in an auxiliary field.
+    fn filter(&mut self) -> Result<Record<'_>, RdbError> {
+        let expire_at =
+            self.input.length().and_then(|_| self.input.array()).ok_or_else(|| self.damage(""))?;
+        self.key(TYPE_FILTER, Some(u64::from_le_bytes(expire_at)).filter(|at| *at > 0))
+    }
+
+    fn damaged_value(&mut self) -> RdbError {
+        let key = self.key.get(..KEY_BYTES_SHOWN_MAX).unwrap_or(&self.key).escape_ascii().to_string();
+        self.damage(&format!("the value of the key {key} is damaged"))
     }
 
     fn key(&mut self, code: u8, expire_at: Option<u64>) -> Result<Record<'_>, RdbError> {
+        self.key = self.string("the name of a key")?;
         let start = self.input.record.len();
-        let key = match extent::pass_string(&mut self.input) {
-            Some(()) => self.input.record.get(start..).and_then(|bytes| Reader(bytes).string()),
-            None => None,
-        };
-        self.key = key.ok_or_else(|| self.damage("the name of a key is damaged"))?;
-        let start = self.input.record.len();
+        if self.is_backup && parts::has_parts(code) {
+            let left = self.input.length().ok_or_else(|| self.damaged_value())?;
+            return self.part(Unfinished { code, expire_at, left }, Some(start));
+        }
         if extent::pass_value(code, &mut self.input).is_none() {
-            let key = self.key.escape_ascii().to_string();
-            return Err(self.damage(&format!("the value of the key {key} is damaged")));
+            return Err(self.damaged_value());
         }
         let (db, key) = (self.db, self.key.as_slice());
         if !self.input.is_kept {
@@ -243,11 +275,11 @@ impl<R: BufRead> RdbReader<R> {
 
     fn end(&mut self) -> Result<Record<'_>, RdbError> {
         self.input.begin();
-        if self.version.is_some_and(|version| version >= VERSION_WITH_CHECKSUM) {
+        if self.is_backup || self.version.is_some_and(|version| version >= VERSION_WITH_CHECKSUM) {
             let crc = self.input.crc;
             let stored = self.input.array().map(u64::from_le_bytes).ok_or_else(|| self.damage(""))?;
             // A server with checksums turned off writes zero.
-            if stored != 0 && stored != crc {
+            if (stored != 0 || self.is_backup) && stored != crc {
                 return Err(self.damage("the checksum is wrong: something before this was damaged"));
             }
         }

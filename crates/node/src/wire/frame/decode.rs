@@ -117,6 +117,8 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         26 => Scope::LastAttempt,
         25 => Scope::Transact,
         27 => Scope::Notice(Notice::Missed),
+        30 => Scope::Backup,
+        31 => Scope::Correlation,
         8 | 9 | 17 | 18 | 20 | WITH_PASS.. => Scope::Retired,
         _ => return Err(Malformed),
     };

@@ -43,6 +43,10 @@ pub(crate) enum Scope {
     Relay,
     /// A message between a transaction's coordinator and participants: [`crate::transaction::message`].
     Transact,
+    /// A request about a checkpoint: [`crate::wire::backup`].
+    Backup,
+    /// The correlation id of an HTTP request, to be logged. Its reply is empty.
+    Correlation,
     /// A step by which a release without transactions runs a command over several nodes. It is refused.
     Retired,
 }
@@ -65,7 +69,15 @@ pub(crate) enum Notice {
 impl Scope {
     /// Whether such a request is not resent when its link breaks: its sender notices, or does not wait.
     pub(crate) fn is_never_resent(self) -> bool {
-        matches!(self, Scope::Await | Scope::Cancel | Scope::Follow | Scope::Notice(_))
+        matches!(
+            self,
+            Scope::Await
+                | Scope::Cancel
+                | Scope::Follow
+                | Scope::Notice(_)
+                | Scope::Backup
+                | Scope::Correlation
+        )
     }
 
     /// Whether its reply is empty if there is no data.

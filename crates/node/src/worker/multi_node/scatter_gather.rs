@@ -40,6 +40,8 @@ pub(crate) enum Kind {
     Commit(TransactionId, Vec<PartitionId>),
     /// The participants are asked for the outcome of a transaction.
     Recovery(Box<Recovery>),
+    /// One reply for the backup of a connection: from a node, or from the transaction that begins it.
+    Backup { connection: SlabId, from: Option<NodeId> },
     /// Parts of one SCAN call.
     Scan(ScanPlan),
     /// A transaction: part 0 is its keyed commands, the others follow.
@@ -253,6 +255,9 @@ impl Worker {
             Kind::Round(transaction) => return self.transaction_runner().round_ended(transaction, parts),
             Kind::Commit(id, partitions) => return self.transactions.commit_ended(id, &partitions, &parts),
             Kind::Recovery(recovery) => return self.transaction_runner().recovery_ended(&recovery, &parts),
+            Kind::Backup { connection, from } => {
+                return self.backup_answered(connection, from, parts.pop().unwrap_or_default());
+            }
             Kind::Exec(plan) => {
                 self.finish_exec(plan, reply_to, version, parts);
                 return;

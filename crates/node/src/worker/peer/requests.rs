@@ -75,6 +75,10 @@ impl Worker {
             {
                 return self.peers.respond(&self.env, &mut self.queues, link_id, id, Status::Done, &[]);
             }
+            Scope::Backup => {
+                let reply = self.env.shared.serve_backup(request.argv(), self.env.now);
+                return self.peers.send_reply(&self.env, &mut self.queues, link_id, id, reply);
+            }
             Scope::Retired => {
                 return self.peers.respond(
                     &self.env,
@@ -161,6 +165,10 @@ impl Worker {
         match scope {
             Scope::Notice(notice) => {
                 self.local().take_notice(notice, args);
+                return Ok(Outcome::Ready);
+            }
+            Scope::Correlation => {
+                super::correlation::log(args);
                 return Ok(Outcome::Ready);
             }
             Scope::Follow => return self.env.answer_follow(args, out).ok_or(Refusal::Behind),

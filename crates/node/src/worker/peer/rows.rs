@@ -20,7 +20,13 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         | Scope::KeyLookup
         | Scope::Copy => commands::find(args).ok(),
         // These are not commands, or are for another node to run.
-        Scope::Notice(_) | Scope::Follow | Scope::Relay | Scope::Transact | Scope::Retired => None,
+        Scope::Notice(_)
+        | Scope::Follow
+        | Scope::Relay
+        | Scope::Transact
+        | Scope::Backup
+        | Scope::Correlation
+        | Scope::Retired => None,
         // These have extra arguments after the command's own.
         Scope::Await | Scope::Cancel | Scope::Limited | Scope::LongRunningLimited => {
             let more = match scope {

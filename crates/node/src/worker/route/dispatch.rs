@@ -159,6 +159,8 @@ impl Worker {
                 | Scope::Follow
                 | Scope::Relay
                 | Scope::Transact
+                | Scope::Backup
+                | Scope::Correlation
                 | Scope::Retired,
                 _,
             ) => Some(Outcome::Ready),

@@ -7,7 +7,7 @@ use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
 use crate::transaction::{Rounds, Watched, decode_transaction};
 use crate::wire::Scope;
-use commands::{Args, Command, Flags, Merge, Properties, Run};
+use commands::{Args, Command, ConnectionOp, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use scripting::Libraries;
 use smallvec::SmallVec;
@@ -114,7 +114,7 @@ impl Member {
     pub(crate) fn may_go_unlocked(&self) -> bool {
         let is_cheap = |it: &Statement| match it.command.run {
             Run::Partitions { merge, .. } => matches!(merge, Merge::Sum | Merge::AnyOne),
-            Run::Script(_) | Run::Scan => false,
+            Run::Script(_) | Run::Scan | Run::Connection(ConnectionOp::Sync) => false,
             _ => true,
         };
         self.watches.is_empty() && !self.writes() && self.statements.iter().all(is_cheap)
@@ -122,7 +122,8 @@ impl Member {
 
     /// Whether it may share a transaction with other requests. A WATCH would miss their changes.
     pub(crate) fn may_share(&self) -> bool {
-        self.watches.is_empty() && !self.statements.iter().any(|it| it.command.run.is_everywhere())
+        let locks_all = |it: &Statement| it.command.run.is_everywhere() || it.command.is(ConnectionOp::Sync);
+        self.watches.is_empty() && !self.statements.iter().any(locks_all)
     }
 
     /// Whether it is one LMOVE or RPOPLPUSH that will run.

@@ -1,0 +1,101 @@
+//! Large values of a backup are read in parts, so that no size is too large for memory or for RESTORE.
+
+use super::super::collections::{HASH, LIST, SET, ZSET_2};
+use super::super::extent::{Passing, pass_string};
+use super::super::{Reader, Source, TYPE_STRING};
+use super::{RdbError, RdbReader, Record};
+use std::io::BufRead;
+
+/// A part ends with the element that reaches this size.
+const PART_BYTES: usize = 512 * 1024;
+
+/// Some elements of a collection, or bytes of a string.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Part<'a> {
+    /// Number of the key's database.
+    pub db: usize,
+    /// Its name.
+    pub key: &'a [u8],
+    /// When it expires, in milliseconds since 1970.
+    pub expire_at: Option<u64>,
+    /// Whether the value begins with this part.
+    pub is_first: bool,
+    /// Whether it ends with this part.
+    pub is_last: bool,
+    code: u8,
+    encoded: &'a [u8],
+}
+
+/// A value of which `left` elements or bytes are unread.
+#[derive(Clone, Copy)]
+pub(super) struct Unfinished {
+    pub(super) code: u8,
+    pub(super) expire_at: Option<u64>,
+    pub(super) left: usize,
+}
+
+/// Whether values of this type can be read in parts.
+pub(super) fn has_parts(code: u8) -> bool {
+    matches!(code, TYPE_STRING | LIST | SET | HASH | ZSET_2)
+}
+
+impl Part<'_> {
+    /// The command that adds this part to those before it; `None` if the part is damaged.
+    pub fn command(&self) -> Option<Vec<Vec<u8>>> {
+        let name = match self.code {
+            LIST => "RPUSH",
+            SET => "SADD",
+            HASH => "HSET",
+            ZSET_2 => "ZADD",
+            _ => return Some(vec![b"APPEND".to_vec(), self.key.to_vec(), self.encoded.to_vec()]),
+        };
+        let (mut words, mut reader) = (vec![name.into(), self.key.to_vec()], Reader(self.encoded));
+        while !reader.0.is_empty() {
+            let element = reader.string()?;
+            if self.code == ZSET_2 {
+                words.push(format!("{:e}", f64::from_le_bytes(reader.array()?)).into_bytes());
+            }
+            words.push(element);
+        }
+        Some(words)
+    }
+}
+
+impl<R: BufRead> RdbReader<R> {
+    /// The next part of a value. If the value began at `begun` in this record and ends in it, the whole key.
+    pub(super) fn part(&mut self, value: Unfinished, begun: Option<usize>) -> Result<Record<'_>, RdbError> {
+        let (Unfinished { code, expire_at, .. }, start) = (value, self.input.record.len());
+        let Some(left) = self.pass_part(value) else { return Err(self.damaged_value()) };
+        self.unfinished = (left > 0).then_some(Unfinished { left, ..value });
+        let (db, key) = (self.db, self.key.as_slice());
+        let from = |start: usize| self.input.record.get(start..).unwrap_or_default();
+        Ok(match begun {
+            _ if !self.input.is_kept => {
+                Record::Unreadable { db, key, why: "an element is too large".to_owned() }
+            }
+            Some(begun) if left == 0 => Record::Key { db, key, expire_at, code, value: from(begun) },
+            _ => {
+                let (is_first, is_last) = (begun.is_some(), left == 0);
+                Record::Part(Part { db, key, expire_at, is_first, is_last, code, encoded: from(start) })
+            }
+        })
+    }
+
+    /// Reads a part and returns what is left.
+    fn pass_part(&mut self, Unfinished { code, mut left, .. }: Unfinished) -> Option<usize> {
+        if code == TYPE_STRING {
+            return self.input.pass(left.min(PART_BYTES)).map(|()| left.saturating_sub(PART_BYTES));
+        }
+        let end = self.input.offset + PART_BYTES as u64;
+        while left > 0 && self.input.offset < end {
+            pass_string(&mut self.input)?;
+            match code {
+                HASH => pass_string(&mut self.input)?,
+                ZSET_2 => self.input.pass(size_of::<f64>())?,
+                _ => {}
+            }
+            left -= 1;
+        }
+        Some(left)
+    }
+}

@@ -1,0 +1,161 @@
+//! What a backup holds, and who can load it.
+
+use crate::process::Process;
+use crate::support::{Client, Wait, free_ports, wait};
+use crate::{backup, cluster, fails, restore, scratch_file, succeeds};
+use std::process::{Child, Command, Stdio};
+
+/// A backup of [`fill_all`] in format 1. It is kept for ever.
+pub(crate) const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/backup/fixtures/format-1.rdb");
+const LIBRARY: &str = "#!lua name=answers\nredis.register_function('answer', function() return 42 end)";
+
+/// A write, a read, and its reply.
+type Case = (&'static str, &'static str, &'static str);
+
+/// What Redis 7.0 has.
+const PLAIN: &[Case] = &[
+    ("SET text hello", "GET text", "hello"),
+    ("SET number -12 PXAT 99999999999999", "PEXPIRETIME number", "99999999999999"),
+    ("RPUSH list a b a", "LRANGE list 0 -1", "a b a"),
+    ("SADD set 2 1", "SMEMBERS set", "1 2"),
+    ("HSET hash f v", "HGETALL hash", "f v"),
+    ("ZADD scores 1.5 a -inf b", "ZRANGE scores 0 -1 WITHSCORES", "b -inf a 1.5"),
+    ("SELECT 15", "SELECT 15", "OK"),
+    ("SET text other", "GET text", "other"),
+];
+const FILTERS: &[Case] = &[
+    ("BF.ADD bloom a", "BF.MEXISTS bloom a b", "1 0"),
+    ("CF.ADD cuckoo a", "CF.MEXISTS cuckoo a b", "1 0"),
+    ("PEXPIREAT cuckoo 99999999999999", "PEXPIRETIME cuckoo", "99999999999999"),
+];
+const OTHERS: &[Case] = &[
+    ("XADD stream 1-1 f v", "XRANGE stream - +", "1-1 f v"),
+    ("XGROUP CREATE stream group 0", "XLEN stream", "1"),
+    ("XREADGROUP GROUP group reader STREAMS stream >", "XPENDING stream group", "1 1-1 1-1 reader 1"),
+    ("HSET session f v g w", "HGET session g", "w"),
+    ("HPEXPIREAT session 9999999999999 FIELDS 1 f", "HPEXPIRETIME session FIELDS 2 f g", "9999999999999 -1"),
+    ("ACL SETUSER app on >secret ~text +get (~list +llen)", "ACL DRYRUN app LLEN list", "OK"),
+];
+
+fn fill(node: &Process, cases: &[Case]) {
+    let mut client = node.client();
+    assert_eq!(client.ask(&["FUNCTION", "LOAD", LIBRARY]), "answers");
+    for (write, ..) in cases {
+        let reply = client.ask(&write.split(' ').collect::<Vec<_>>());
+        assert!(!reply.starts_with('-'), "{write}: {reply}");
+    }
+}
+
+fn check(client: &mut Client, cases: &[Case]) {
+    client.check(&[("FCALL answer 0", "42")]);
+    cases.iter().for_each(|(_, read, reply)| client.check(&[(read, reply)]));
+}
+
+fn fill_all(node: &Process) {
+    fill(node, &[OTHERS, PLAIN, FILTERS].concat());
+}
+
+fn check_all(node: &Process) {
+    check(&mut node.client(), &[OTHERS, PLAIN, FILTERS].concat());
+    node.client().check(&[("DBSIZE", "8"), ("AUTH app secret", "OK"), ("GET text", "hello")]);
+}
+
+#[test]
+fn all_types_databases_functions_and_users_come_back() {
+    let (source, target, file) = (cluster(2, &["--appendonly", "yes"]), cluster(1, &[]), scratch_file());
+    fill_all(&source[0]);
+    let report = succeeds(&mut backup(&file, &source[1]));
+    assert!(report.starts_with("keys: 11, function libraries: 1, users: 2,"), "{report}");
+    succeeds(&mut restore(&file, &target[0]));
+    check_all(&target[0]);
+}
+
+#[test]
+fn the_first_format_is_restored_and_existing_keys_need_a_flag() {
+    let node = &cluster(1, &[])[0];
+    node.client().check(&[("MSET own 1 text 2", "OK")]);
+    fails(&mut restore(FIXTURE, node), "holds 2 keys");
+    succeeds(restore(FIXTURE, node).args(["--replace", "--no-users"]));
+    node.client().check(&[("MGET own text", "1 hello"), ("ACL USERS", "default")]);
+    succeeds(restore("-", node).arg("--flush").stdin(std::fs::File::open(FIXTURE).expect("it is there")));
+    check_all(node);
+}
+
+#[test]
+fn large_values_come_back_in_parts() {
+    const FILL: &str = "for i = 1, 1500 do local e = string.rep(i .. '-', 200) redis.call('rpush', 'l', e) \
+        redis.call('sadd', 's', e) redis.call('hset', 'h', i, e) redis.call('zadd', 'z', i / 7, e) \
+        redis.call('append', 't', e) end return redis.call('pexpireat', 'l', 99999999999999)";
+    let (one, two, file) = (cluster(1, &[]), cluster(2, &[]), scratch_file());
+    let read = |node: &Process| {
+        let ask = |command: &str| node.client().ask(&command.split(' ').collect::<Vec<_>>());
+        let mut words = ask("HGETALL h").split(' ').map(str::to_owned).collect::<Vec<_>>();
+        words.sort();
+        (
+            words,
+            ["LRANGE l 0 -1", "SORT s ALPHA", "ZRANGE z 0 -1 WITHSCORES", "GET t", "PEXPIRETIME l"].map(ask),
+        )
+    };
+    assert_eq!(one[0].client().ask(&["EVAL", FILL, "0"]), "1");
+    let expected = read(&one[0]);
+    for (from, to) in [(&one[0], &two[0]), (&two[1], &one[0])] {
+        succeeds(&mut backup(&file, from));
+        succeeds(restore(&file, to).arg("--replace"));
+        assert!(read(to) == expected);
+    }
+}
+
+#[test]
+fn passwords_are_needed_and_a_restore_does_not_remove_them() {
+    let (node, file, secret) = (&cluster(1, &[])[0], scratch_file(), scratch_file());
+    node.client().check(&[
+        ("ACL SETUSER saver on >pw +ping +replconf +sync", "OK"),
+        ("ACL SETUSER default >closed", "OK"),
+    ]);
+    fails(&mut backup(&file, node), "NOAUTH");
+    fails(backup(&file, node).args(["--requirepass", "saver:pw"]), "--no-users");
+    assert!(
+        succeeds(backup(&file, node).args(["--requirepass", "saver:pw", "--no-users"])).contains("users: 0")
+    );
+    let report = succeeds(restore(FIXTURE, node).env("HYPERCACHE_REQUIREPASS", "closed"));
+    assert!(report.contains("user default keeps"), "{report}");
+    std::fs::write(&secret, "closed\n").expect("a temporary file");
+    succeeds(backup(&file, node).env("HYPERCACHE_REQUIREPASS_FILE", &secret));
+    let open = &cluster(1, &[])[0];
+    succeeds(&mut restore(&file, open));
+    for mut client in [node, open].map(Process::client) {
+        assert!(client.ask(&["GET", "text"]).starts_with("-NOAUTH"));
+        client.check(&[("AUTH closed", "OK"), ("ACL USERS", "app default saver")]);
+    }
+}
+
+struct Redis(Child);
+
+impl Drop for Redis {
+    fn drop(&mut self) {
+        if self.0.kill().is_ok() {
+            wait(&mut self.0);
+        }
+    }
+}
+
+#[test]
+fn redis_loads_what_redis_cli_fetches() {
+    let (nodes, dir) = (cluster(3, &[]), tempfile::tempdir().expect("a temporary directory"));
+    fill(&nodes[0], &[FILTERS, PLAIN].concat());
+    assert!(nodes[0].client().ask(&["SYNC"]).contains("replication protocol is not supported"));
+    for (option, cases, keys) in [("--rdb", PLAIN, "6"), ("--functions-rdb", &[][..], "0")] {
+        let (ours, port) = (nodes[1].ports[0].to_string(), free_ports()[0]);
+        succeeds(Command::new("redis-cli").current_dir(&dir).args(["-p", &ours, option, "dump.rdb"]));
+        let mut server = Command::new("redis-server");
+        server
+            .current_dir(&dir)
+            .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
+            .stdout(Stdio::null());
+        let (_redis, wait) = (Redis(server.spawn().expect("`cargo xtask test` installs it")), Wait::begin());
+        while Client::connect(port).is_none_or(|mut client| client.ask(&["DBSIZE"]) != keys) {
+            assert!(wait.goes_on(), "Redis does not load the file of {option}");
+        }
+        check(&mut Client::connect(port).expect("it listens"), cases);
+    }
+}

@@ -1,0 +1,112 @@
+//! Damaged files, and what may happen while a backup runs.
+
+use crate::contents::FIXTURE;
+use crate::process::Process;
+use crate::support::wait;
+use crate::{backup, cluster, fails, has_failed, restore, scratch_file, succeeds, wait_logged, wait_settled};
+use std::io::Read;
+use std::process::{Child, Output, Stdio};
+
+/// Values of 100 kB: together more than the sockets buffer.
+const VALUES: usize = 400;
+
+/// Sets the last byte of every value.
+fn write_values(node: &Process, byte: &str) {
+    let mut client = node.client();
+    (0..VALUES).for_each(|key| client.check(&[(&format!("SETRANGE {key} 99999 {byte}"), "100000")]));
+}
+
+/// A backup that has begun, and whose output is not read.
+struct Stalled(Child, [u8; 1]);
+
+impl Stalled {
+    fn begin(node: &Process) -> Stalled {
+        let child = backup("-", node).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut stalled = Stalled(child.expect("the binary runs"), [0]);
+        stalled.0.stdout.as_mut().expect("a pipe").read_exact(&mut stalled.1).expect("it begins");
+        stalled
+    }
+
+    fn finish(self) -> Output {
+        let output = self.0.wait_with_output().expect("a child of ours");
+        Output { stdout: [&self.1[..], &output.stdout].concat(), ..output }
+    }
+
+    /// It has to fail, and leave nothing that can be restored.
+    #[track_caller]
+    fn must_fail(self, node: &Process, reason: &str) {
+        let (output, file) = (self.finish(), scratch_file());
+        has_failed(&output, reason);
+        std::fs::write(&file, output.stdout).expect("a temporary file");
+        fails(restore(&file, node).arg("--flush"), "nothing was changed");
+    }
+}
+
+#[test]
+fn a_damaged_file_is_refused_before_anything_changes() {
+    let (node, file, sound) =
+        (&cluster(1, &[])[0], scratch_file(), std::fs::read(FIXTURE).expect("it is there"));
+    node.client().check(&[("SET own 1", "OK")]);
+    let mut damaged = vec![[&sound[..], b"\n"].concat(), [&sound[..sound.len() - 8], &[0; 8]].concat()];
+    for at in (0..sound.len()).step_by(sound.len() / 20).chain([7, sound.len() - 1]) {
+        damaged.extend([sound[..at].to_vec(), [&sound[..at], &[sound[at] ^ 1], &sound[at + 1..]].concat()]);
+    }
+    for bytes in damaged {
+        std::fs::write(&file, bytes).expect("a temporary file");
+        fails(restore(&file, node).arg("--flush"), "nothing was changed");
+    }
+    node.client().check(&[("KEYS *", "own"), ("FUNCTION LIST", ""), ("ACL USERS", "default")]);
+}
+
+#[test]
+fn a_stalled_backup_stops_neither_writes_nor_handovers_and_a_lost_node_fails_it() {
+    let (mut nodes, file) = (cluster(1, &["--replication-factor", "3"]), scratch_file());
+    write_values(&nodes[0], "a");
+    let stalled = Stalled::begin(&nodes[0]);
+    for name in ["n1", "n2"] {
+        nodes.push(Process::start("server", name, nodes.first(), &["--replication-factor", "3"]));
+    }
+    wait_settled(&nodes);
+    write_values(&nodes[1], "b");
+    let output = stalled.finish();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    std::fs::write(&file, output.stdout).expect("a temporary file");
+    let target = &cluster(1, &[])[0];
+    succeeds(&mut restore(&file, target));
+    (0..VALUES).for_each(|key| target.client().check(&[(&format!("GETRANGE {key} -1 -1"), "a")]));
+
+    let small = &cluster(1, &["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru"])[0];
+    fails(&mut restore(&file, small), "were evicted");
+
+    let stalled = Stalled::begin(&nodes[0]);
+    nodes[2].kill();
+    stalled.must_fail(target, "node n2: it does not answer");
+}
+
+#[test]
+fn backups_end_with_their_clients_and_at_their_limits() {
+    let node = &cluster(1, &["--maxmemory", "128mb", "--maxmemory-clients", "128mb"])[0];
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    write_values(node, "a");
+    let running = [(); 4].map(|()| Stalled::begin(node));
+    let file = dir.path().join("backup");
+    std::fs::write(&file, "yesterday's").expect("a temporary file");
+    fails(&mut backup(&file, node), "too many backups");
+    assert_eq!(std::fs::read(&file).expect("it stays"), b"yesterday's");
+    assert_eq!(std::fs::read_dir(&dir).expect("a directory").count(), 1);
+    for Stalled(mut child, _) in running {
+        child.kill().expect("a child of ours");
+        wait(&mut child);
+    }
+    wait_logged(node, "the client has disconnected");
+
+    let stalled = Stalled::begin(node);
+    write_values(node, "b");
+    wait_logged(node, "backup takes too much memory");
+    stalled.must_fail(node, "too much memory");
+
+    let stalled = Stalled::begin(node);
+    node.client().check(&[("FLUSHALL", "OK")]);
+    stalled.must_fail(node, "was flushed");
+    assert!(succeeds(&mut backup(&file, node)).starts_with("keys: 0,"));
+}

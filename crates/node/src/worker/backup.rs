@@ -1,0 +1,286 @@
+//! SYNC: sends a client one RDB file of the whole cluster. See `docs/design/0023-backups.md`.
+//!
+//! A transaction takes shared locks on all partitions, begins a checkpoint in each, and ends. This worker then
+//! fetches chunks from every node, one at a time from each, as fast as the client reads them.
+
+use crate::base::{Delivery, Owner, ReplyTo, SlabId};
+use crate::wire::backup::{Begun, Chunk, Order};
+use crate::wire::{Request, Scope};
+use crate::worker::client::connection::Connection;
+use crate::worker::multi_node::scatter_gather::Kind;
+use crate::worker::{Env, Flush, Hints, Invocation, Outcome, Routes, Worker};
+use cluster::FeatureLevel;
+use commands::Args;
+use commands::generic::payload::backup::{self as file, Checksum};
+use commands::server::sync::{NO_SYNC, SyncOptions};
+use commands::session::ReplyMode;
+use protocol::{Reply, Version};
+use std::collections::VecDeque;
+use std::time::Duration;
+use stdx::{Mono, NodeId};
+use store::Reached;
+
+/// No chunk is added while the client has more than this to read.
+const UNREAD_BYTES_MAX: usize = 256 * 1024;
+/// A backup fails after this long without progress: Redis's `repl-timeout`.
+const STALL_MAX: Duration = Duration::from_secs(60);
+const KEEP_PERIOD: Duration = Duration::from_secs(1);
+
+const UPGRADING: &str = "ERR a backup needs all nodes to run this release: finish the upgrade first";
+const NOT_READY: &str = "CLUSTERDOWN this node has not joined its cluster yet";
+const HAS_MESSAGES: &str = "ERR SYNC is not allowed on a connection that receives messages";
+
+/// The backups that a worker is sending.
+#[derive(Default)]
+pub(crate) struct Backups(Vec<Backup>);
+
+struct Backup {
+    connection: SlabId,
+    /// The place of SYNC among the connection's replies. It stays open while the file goes to the output.
+    slot: u64,
+    options: SyncOptions,
+    /// Stands before and after the file, whose length is not known.
+    end_mark: String,
+    has_begun: bool,
+    /// Nodes with keys left, in the order of their turns.
+    sources: VecDeque<Source>,
+    /// The last chunk ended within a value, so the next must come from the first source again.
+    is_within_value: bool,
+    checksum: Checksum,
+    /// Replies that have arrived: from a node, or from the transaction.
+    replies: Vec<(Option<NodeId>, Vec<u8>)>,
+    progress_at: Mono,
+    keep_at: Mono,
+}
+
+struct Source {
+    begun: Begun,
+    is_asked: bool,
+    chunk: Option<Chunk>,
+}
+
+impl Backups {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Worker {
+    /// Runs SYNC. Returns whether it has failed, or `None` if it has to wait for earlier replies.
+    pub(super) fn begin_backup(
+        &mut self,
+        conn_id: SlabId,
+        connection: &mut Connection,
+        mode: ReplyMode,
+    ) -> Option<bool> {
+        if let Some(refusal) = self.env.refusal_of_backup(connection) {
+            return self.env.answer(connection, Err(refusal), mode);
+        }
+        if !connection.is_direct() {
+            return None;
+        }
+        let random = &mut self.env.random;
+        let mut backup = Backup {
+            connection: conn_id,
+            slot: connection.next_slot(),
+            options: connection.session.sync,
+            end_mark: format!("{:020}{:020}", random.next_u64(), random.next_u64()),
+            has_begun: false,
+            sources: VecDeque::new(),
+            is_within_value: false,
+            checksum: Checksum::default(),
+            replies: Vec::new(),
+            progress_at: self.env.now,
+            keep_at: self.env.now + KEEP_PERIOD,
+        };
+        connection.await_reply(true, false);
+        if backup.options.is_functions_only {
+            backup.begin(&self.env, &[], &mut connection.output);
+        } else {
+            tracing::info!(client = connection.session.addr, "backup started");
+            self.env.shared.backups.stats.lock().in_progress += 1;
+            let command = commands::table::lookup(b"sync").expect("it is in the table");
+            let (argv, mut out) = ([&b"sync"[..], backup.end_mark.as_bytes()], Vec::new());
+            let (meta, reply_to) =
+                (self.env.new_meta(0, Version::Resp2), self.reply_to_backup(conn_id, None));
+            let call = Invocation { command, args: Args::new(&argv), meta: &meta, reply_to };
+            if self.transaction_runner().begin_transaction(&call, Hints::default(), &mut out)
+                == Outcome::Ready
+            {
+                self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out)));
+            }
+        }
+        self.backups.0.push(backup);
+        Some(false)
+    }
+
+    /// Takes a reply for the backup of this connection.
+    pub(super) fn backup_answered(&mut self, connection: SlabId, from: Option<NodeId>, reply: Vec<u8>) {
+        if let Some(backup) = self.backups.0.iter_mut().find(|backup| backup.connection == connection) {
+            backup.replies.push((from, reply));
+            self.queues.go_on_next_turn(Flush::Connection(connection));
+        }
+    }
+
+    /// Advances every backup by at most one chunk of each node.
+    #[cold]
+    pub(super) fn advance_backups(&mut self) {
+        for mut backup in std::mem::take(&mut self.backups.0) {
+            let connection = self.clients.get_mut(backup.connection).filter(|it| !it.is_gone && !it.killed);
+            let written = connection
+                .ok_or_else(|| "the client has disconnected".to_owned())
+                .and_then(|connection| backup.write(&self.env, connection));
+            if written == Ok(true) {
+                self.clients.flush_now(&mut self.queues, backup.connection);
+            }
+            if written.is_err() || (backup.has_begun && backup.sources.is_empty()) {
+                self.end_backup(&backup, written.err());
+                continue;
+            }
+            let is_keep_due = self.env.now >= backup.keep_at;
+            if is_keep_due {
+                backup.keep_at = self.env.now + KEEP_PERIOD;
+            }
+            for source in &mut backup.sources {
+                if !std::mem::replace(&mut source.is_asked, true) {
+                    let reply_to = self.reply_to_backup(backup.connection, Some(source.begun.node));
+                    self.order_checkpoint(source.begun, Order::Read, reply_to);
+                } else if is_keep_due {
+                    self.order_checkpoint(source.begun, Order::Keep, self.env.discarded_reply());
+                }
+            }
+            self.backups.0.push(backup);
+        }
+    }
+
+    fn reply_to_backup(&mut self, connection: SlabId, from: Option<NodeId>) -> ReplyTo {
+        let kind = Kind::Backup { connection, from };
+        let op = self.multi_node_ops.begin(self.env.discarded_reply(), Version::Resp2, kind, 1);
+        self.env.reply_to(Owner::MultiNodeOp(op), 0)
+    }
+
+    fn order_checkpoint(&mut self, Begun { node, id, .. }: Begun, order: Order, reply_to: ReplyTo) {
+        let (argv, deadline) = (order.encode(id), self.env.deadline());
+        let reply = if node == self.env.routing.me {
+            self.env.shared.serve_backup(argv.iter(), self.env.now)
+        } else if let Some(hop) = self.sender().next_hop(node, reply_to) {
+            let request = Request::internal(Scope::Backup, argv);
+            self.sender().forward(hop, Routes::new(), request, reply_to, deadline);
+            return;
+        } else {
+            Vec::new()
+        };
+        self.queues.deliveries.push_back((reply_to, Delivery::Bytes(reply)));
+    }
+
+    fn end_backup(&mut self, backup: &Backup, failure: Option<String>) {
+        for source in &backup.sources {
+            self.order_checkpoint(source.begun, Order::Abandon, self.env.discarded_reply());
+        }
+        let mut last = Vec::new();
+        match &failure {
+            None => {
+                backup.checksum.end(&mut last);
+                last.extend_from_slice(backup.end_mark.as_bytes());
+            }
+            Some(why) if !backup.has_begun => Reply::new(&mut last, Version::Resp2).error(why),
+            Some(_) if backup.is_within_value => {}
+            Some(why) => file::field(file::ERROR_FIELD, why.as_bytes(), &mut last),
+        }
+        if let Some(connection) = self.clients.get_mut(backup.connection) {
+            connection.closing = true;
+            connection.killed |= self.env.now > backup.progress_at + STALL_MAX;
+        }
+        let reply_to = self.env.reply_to(Owner::Connection(backup.connection), backup.slot);
+        self.queues.deliveries.push_back((reply_to, Delivery::Bytes(last)));
+        if !backup.options.is_functions_only {
+            self.env.count_backup(failure);
+        }
+    }
+}
+
+impl Env {
+    fn refusal_of_backup(&self, Connection { session, .. }: &Connection) -> Option<&'static str> {
+        if !(session.sync.takes_end_mark && session.sync.is_rdb_only) {
+            Some(NO_SYNC)
+        } else if session.monitoring || session.tracking.is_some() || session.subscriptions.total() > 0 {
+            Some(HAS_MESSAGES)
+        } else if self.routing.partitions() == 0 {
+            Some(NOT_READY)
+        } else {
+            (self.routing.map.feature_level() < FeatureLevel::OPERATIONS).then_some(UPGRADING)
+        }
+    }
+
+    fn count_backup(&self, failure: Option<String>) {
+        let mut stats = self.shared.backups.stats.lock();
+        stats.in_progress -= 1;
+        if let Some(reason) = failure {
+            stats.failed += 1;
+            tracing::warn!(reason, "backup failed");
+        } else {
+            stats.completed += 1;
+            stats.last_success_unix_seconds = self.wall.0 / 1_000;
+            tracing::info!("backup sent");
+        }
+    }
+}
+
+impl Backup {
+    /// Writes all that precedes the keys.
+    fn begin(&mut self, env: &Env, checkpoints: &[Begun], out: &mut Vec<u8>) {
+        let mut head = file::header(checkpoints.iter().map(|begun| begun.keys).sum(), env.wall.0 / 1_000);
+        for user in env.shared.users().iter().filter(|_| self.options.has_users) {
+            file::field(file::USER_FIELD, &[user.name(), b" ", &user.rules()].concat(), &mut head);
+        }
+        for library in env.shared.libraries.current().iter() {
+            file::library(&library.shared_source(), &mut head);
+        }
+        self.checksum.add(&head);
+        out.extend_from_slice(format!("$EOF:{}\r\n", self.end_mark).as_bytes());
+        out.extend_from_slice(&head);
+        self.sources.extend(checkpoints.iter().map(|&begun| Source { begun, is_asked: false, chunk: None }));
+        self.has_begun = true;
+    }
+
+    /// Passes on what has arrived, as far as the client reads it. Returns whether there is new output.
+    fn write(&mut self, env: &Env, connection: &mut Connection) -> Result<bool, String> {
+        let before = connection.output.len();
+        for (from, reply) in std::mem::take(&mut self.replies) {
+            if let Some(source) = self.sources.iter_mut().find(|source| Some(source.begun.node) == from) {
+                let name = env.routing.map.member(source.begun.node).map_or("that has left", |it| &it.name);
+                source.chunk = Some(Chunk::decode(reply).map_err(|why| format!("node {name}: {why}"))?);
+            } else {
+                let error = || String::from_utf8_lossy(&reply).trim_start_matches('-').trim_end().to_owned();
+                self.begin(env, &Begun::decode_all(&reply).ok_or_else(error)?, &mut connection.output);
+            }
+        }
+        while connection.unread_bytes() <= UNREAD_BYTES_MAX
+            && let Some(bytes) = self.next_chunk()
+        {
+            self.checksum.add(&bytes);
+            connection.output.extend_from_slice(&bytes);
+            self.progress_at = env.now;
+        }
+        // This makes a turn begin when the client has read it.
+        connection.flow.is_backed_up = connection.unread_bytes() > UNREAD_BYTES_MAX;
+        if env.now > self.progress_at + STALL_MAX {
+            return Err(format!("the client has stalled for {STALL_MAX:?}"));
+        }
+        Ok(connection.output.len() > before)
+    }
+
+    fn next_chunk(&mut self) -> Option<Vec<u8>> {
+        let at =
+            if self.is_within_value { 0 } else { self.sources.iter().position(|it| it.chunk.is_some())? };
+        let Chunk { bytes, reached } = self.sources.get_mut(at)?.chunk.take()?;
+        let source = Source { is_asked: false, ..self.sources.remove(at)? };
+        self.is_within_value = reached == Reached::WithinValue;
+        match reached {
+            Reached::WithinValue => self.sources.push_front(source),
+            Reached::NextKey => self.sources.push_back(source),
+            Reached::End => {}
+        }
+        Some(bytes)
+    }
+}

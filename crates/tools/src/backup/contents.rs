@@ -1,0 +1,79 @@
+//! Reads a backup to its checksum, and says what it holds.
+
+use crate::import::progress::{Progress, bytes};
+use anyhow::{Result, bail, ensure};
+use commands::generic::payload::backup::{
+    ERROR_FIELD, FORMAT, FORMAT_FIELD, KEYS_FIELD, USER_FIELD, has_field_ttls,
+};
+use commands::generic::payload::{RdbReader, Record};
+use std::fmt;
+use std::io::BufRead;
+
+/// What a sound backup holds.
+#[derive(Default)]
+pub(super) struct Contents {
+    pub(super) bytes: u64,
+    keys: u64,
+    /// Keys that cannot expire.
+    pub(super) lasting_keys: u64,
+    libraries: u64,
+    /// Name and rules of each.
+    pub(super) users: Vec<Vec<u8>>,
+    /// Keys whose values are too large for RESTORE.
+    pub(super) oversized: Vec<String>,
+}
+
+impl Contents {
+    /// Reads one backup, and leaves what follows it in `input`. `doing` begins the lines of progress.
+    pub(super) fn read(input: impl BufRead, doing: &str, progress: &mut Progress) -> Result<Contents> {
+        let (mut reader, mut contents, mut expected) = (RdbReader::of_backup(input), Contents::default(), 0);
+        match reader.next_record()? {
+            Record::Field(name, format) if name == FORMAT_FIELD.as_bytes() => ensure!(
+                format == FORMAT.as_bytes(),
+                "it has format {}, which needs a newer release",
+                format.escape_ascii()
+            ),
+            _ => bail!("it is no backup of HyperCache; `hypercache import` loads the RDB files of Redis"),
+        }
+        loop {
+            match reader.next_record()? {
+                Record::Key { expire_at, code, .. } => {
+                    contents.count(expire_at.is_some() || has_field_ttls(code))
+                }
+                Record::Part(part) if part.is_last => contents.count(part.expire_at.is_some()),
+                Record::Part(_) => {}
+                Record::Unreadable { key, .. } => contents.oversized.push(key.escape_ascii().to_string()),
+                Record::Library(_) => contents.libraries += 1,
+                Record::Field(name, value) => match std::str::from_utf8(&name) {
+                    Ok(USER_FIELD) => contents.users.push(value),
+                    Ok(KEYS_FIELD) => expected = protocol::parse_i64(&value).unwrap_or_default(),
+                    Ok(ERROR_FIELD) => bail!("the cluster aborted it: {}", value.escape_ascii()),
+                    _ => {}
+                },
+                Record::End => return Ok(Contents { bytes: reader.offset(), ..contents }),
+            }
+            if let Some(rate) = progress.is_due(contents.keys) {
+                let (keys, size) = (contents.keys, bytes(reader.offset()));
+                let share = keys * 100 / expected.unsigned_abs().max(keys).max(1);
+                progress.say(&format!("{doing}: {keys} keys ({share}%), {size}, {rate}"));
+            }
+        }
+    }
+
+    fn count(&mut self, may_expire: bool) {
+        self.keys += 1;
+        self.lasting_keys += u64::from(!may_expire);
+    }
+}
+
+impl fmt::Display for Contents {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Contents { keys, libraries, users, .. } = self;
+        write!(
+            f,
+            "keys: {keys}, function libraries: {libraries}, users: {}, {}",
+            users.len(),
+            bytes(self.bytes)
+        )
+    }
+}

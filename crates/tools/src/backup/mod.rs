@@ -1,0 +1,14 @@
+//! `hypercache backup` and `hypercache restore`: a cluster's keys, functions and users in one file.
+//!
+//! The file is what a node sends for SYNC (`docs/formats/backup.md`). One function checks it: while it
+//! arrives, and again before a restore changes anything. Connections and loading are those of the import.
+
+pub mod command;
+mod contents;
+mod fetch;
+mod restore;
+
+/// The file name that stands for standard output or input.
+const STANDARD_STREAM: &str = "-";
+/// Bytes of a file that are read or written at once.
+const BUFFER_BYTES: usize = 256 * 1024;

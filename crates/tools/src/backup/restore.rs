@@ -1,0 +1,131 @@
+//! Restores a backup: checks all of the file, then loads functions and keys, and users last.
+
+use super::contents::Contents;
+use super::{BUFFER_BYTES, STANDARD_STREAM};
+use crate::import::address::Address;
+use crate::import::progress::Progress;
+use crate::import::target::Target;
+use crate::import::{Existing, Import, Outcome};
+use anyhow::{Context, Result, anyhow, ensure};
+use commands::generic::payload::RdbReader;
+use protocol::Value;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Seek};
+use std::path::Path;
+
+const DEFAULT_USER: &[u8] = b"default";
+const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
+
+/// Where and how to restore.
+pub(super) struct Options {
+    pub(super) target: Address,
+    pub(super) connections: usize,
+    pub(super) existing: Existing,
+    pub(super) has_users: bool,
+}
+
+/// A file that was read to its end without damage.
+pub(super) struct Checked {
+    file: BufReader<File>,
+    pub(super) contents: Contents,
+}
+
+impl Checked {
+    pub(super) fn open(path: &Path) -> Result<Checked> {
+        let mut progress = Progress::begin();
+        let checked = Checked::read(path, &mut progress);
+        progress.end_line();
+        checked.with_context(|| format!("{} cannot be restored, and nothing was changed", path.display()))
+    }
+
+    fn read(path: &Path, progress: &mut Progress) -> Result<Checked> {
+        let file = match path == Path::new(STANDARD_STREAM) {
+            true => spool(io::stdin().lock())?,
+            false if path.is_file() || path.is_dir() => File::open(path)?,
+            false => spool(File::open(path)?)?,
+        };
+        let mut file = BufReader::with_capacity(BUFFER_BYTES, file);
+        ensure!(!file.fill_buf()?.starts_with(GZIP_MAGIC), "it is compressed: run gunzip first");
+        let contents = Contents::read(&mut file, "checking", progress)?;
+        ensure!(file.fill_buf()?.is_empty(), "at byte {}: there is data after its end", contents.bytes);
+        file.rewind()?;
+        Ok(Checked { file, contents })
+    }
+
+    pub(super) fn restore(self, options: &Options) -> Result<Outcome> {
+        let address = &options.target;
+        let mut target = Target::connect(address, options.connections)?;
+        target.must_serve_all_keys()?;
+        ensure!(
+            options.existing != Existing::Refuse || target.keys_before == 0,
+            "{address} holds {} keys: --flush deletes them first; --replace keeps those that the backup does not have",
+            target.keys_before
+        );
+        let kept = match options.has_users && !self.contents.users.is_empty() {
+            true => users_to_keep(&mut target).map_err(|error| anyhow!("{error:#}; see --no-users"))?,
+            false => Vec::new(),
+        };
+        if options.existing == Existing::Flush {
+            target.flush()?;
+            target.ask(&[b"FUNCTION", b"FLUSH"])?;
+        }
+        let mut progress = Progress::begin();
+        let loaded = self.load(&mut target, options.has_users.then_some(&kept[..]), &mut progress);
+        progress.end_line();
+        let flag = if options.existing == Existing::Replace { "--replace" } else { "--flush" };
+        loaded.map_err(|error| {
+            anyhow!("{error:#}\n{address} has only part of the backup: restore it again with {flag}")
+        })
+    }
+
+    /// Without `kept`, no users are restored.
+    fn load(self, target: &mut Target, kept: Option<&[Vec<u8>]>, progress: &mut Progress) -> Result<Outcome> {
+        let (Checked { file, contents }, mut import) = (self, Import::default());
+        import.snapshot(RdbReader::of_backup(file), Some(contents.bytes), target, progress)?;
+        let missing = contents.lasting_keys.saturating_sub(target.count_keys()? + target.refusals.count);
+        ensure!(
+            missing == 0,
+            "{missing} keys were evicted or deleted meanwhile: raise maxmemory, and keep clients away"
+        );
+        let mut outcome = import.outcome(target, None, progress);
+        if let Some(kept) = kept {
+            outcome.text += &restore_users(target, &contents.users, kept)?;
+        }
+        Ok(outcome)
+    }
+}
+
+/// Copies a pipe to a temporary file, which can be read twice.
+fn spool(mut input: impl Read) -> Result<File> {
+    let mut file = tempfile::tempfile().context("cannot create a temporary file in TMPDIR")?;
+    io::copy(&mut input, &mut file).context("cannot copy it to a temporary file in TMPDIR")?;
+    file.rewind()?;
+    Ok(file)
+}
+
+/// A restore must neither lock its operator out, nor open a cluster whose default user is closed.
+fn users_to_keep(target: &mut Target) -> Result<Vec<Vec<u8>>> {
+    let own = target.ask(&[b"ACL", b"WHOAMI"])?.as_bytes().unwrap_or_default().to_vec();
+    let is_open = |line: &Value| line.as_bytes().is_some_and(|it| it.starts_with(b"user default on nopass "));
+    let is_open = matches!(target.ask(&[b"ACL", b"LIST"])?, Value::Array(lines) if lines.iter().any(is_open));
+    Ok(if is_open && own == DEFAULT_USER { Vec::new() } else { vec![own, DEFAULT_USER.to_vec()] })
+}
+
+/// Returns the lines of the report.
+fn restore_users(target: &mut Target, users: &[Vec<u8>], kept: &[Vec<u8>]) -> Result<String> {
+    let mut users: Vec<Vec<&[u8]>> =
+        users.iter().map(|user| user.split(|byte| *byte == b' ').collect()).collect();
+    // This connection may lose its permissions with the default user.
+    users.sort_by_key(|words| words.first() == Some(&DEFAULT_USER));
+    let (mut restored, mut notes) = (0, String::new());
+    for (name, rules) in users.iter().filter_map(|words| words.split_first()) {
+        if kept.iter().any(|kept| kept == name) {
+            notes += &format!("user {} keeps its present password and rules\n", name.escape_ascii());
+            continue;
+        }
+        let command = [&[&b"ACL"[..], b"SETUSER", name, b"reset"][..], rules].concat();
+        target.ask(&command).with_context(|| format!("user {}", name.escape_ascii()))?;
+        restored += 1;
+    }
+    Ok(format!("users restored: {restored}\n{notes}"))
+}
