@@ -21,6 +21,8 @@ pub trait Backend: Send + Sync + 'static {
     fn call_with_room(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
         self.call(user, words, respond);
     }
+    /// Has the key's primary log the correlation id of a request that is forwarded to it.
+    fn log_at_primary(&self, _key: &[u8], _command: &str, _correlation_id: &str) {}
     /// Reserves bytes of the `maxmemory-clients` budget; `None` if there is plenty. `waker` is called if they
     /// are granted later.
     fn reserve(&self, _bytes: u64, _waker: Waker) -> Option<Reservation> {

@@ -75,7 +75,7 @@ async fn get(
     mut room: Option<Room>,
 ) -> Result<Response<Body>, Failure> {
     let place = server.backend.place_of(key);
-    note(server, correlation, "GET", &place);
+    note(server, correlation, ("GET", key), &place);
     let reply = loop {
         let words = [b"GET", key];
         let reply = match &room {
@@ -116,7 +116,7 @@ async fn set(
     let store = value::parse(&body)?;
     drop(body);
     let place = server.backend.place_of(key);
-    note(server, correlation, "SET", &place);
+    note(server, correlation, ("SET", key), &place);
     let ttl = store.ttl_ms.map(|ms| ms.to_string());
     let mut words: Vec<&[u8]> = vec![b"SET", key, &store.value];
     if let Some(ttl) = &ttl {
@@ -195,7 +195,7 @@ async fn delete(
         ));
     }
     let place = server.backend.place_of(key);
-    note(server, correlation, "DEL", &place);
+    note(server, correlation, ("DEL", key), &place);
     let reply = call(server, user, &[b"DEL", key]).await?;
     let deleted = match Reply::parse(&reply) {
         Some(Reply::Integer(count)) => count > 0,
@@ -251,11 +251,12 @@ fn write_nodes(out: &mut Vec<u8>, server: &Server, place: Option<&Place>) {
     json::string(out, place.map_or(&server.node_name, |place| &place.primary_name));
 }
 
-/// Logs where a request is forwarded to, under its correlation id, which links do not carry.
-fn note(server: &Server, correlation: &HeaderValue, command: &str, place: &Place) {
-    if !place.local {
+/// Logs the correlation id of a forwarded request, here and at the key's primary.
+fn note(server: &Server, correlation: &HeaderValue, (command, key): (&str, &[u8]), place: &Place) {
+    if !place.local && tracing::enabled!(tracing::Level::DEBUG) {
         let correlation_id = correlation.to_str().unwrap_or_default();
         debug!(correlation_id, command, node = server.node_name, primary = place.primary_name, "forwarding");
+        server.backend.log_at_primary(key, command, correlation_id);
     }
 }
 

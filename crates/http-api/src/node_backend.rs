@@ -93,6 +93,10 @@ impl Backend for NodeBackend {
         self.post(user, words, true, respond);
     }
 
+    fn log_at_primary(&self, key: &[u8], command: &str, correlation_id: &str) {
+        self.shared.log_at_primary(key, command, correlation_id);
+    }
+
     fn reserve(&self, bytes: u64, waker: Waker) -> Option<Reservation> {
         self.shared.reserve(bytes, || waker)
     }
