@@ -6,6 +6,7 @@
     reason = "measures other processes from outside, by the wall clock; nothing here is simulated"
 )]
 
+mod backup;
 mod cli;
 mod durability;
 mod expiry;
@@ -21,12 +22,13 @@ fn main() -> ExitCode {
     match arguments.split_first().map(|(first, rest)| (first.as_str(), rest)) {
         Some(("peers", rest)) => peers::main(rest),
         Some(("durability", rest)) => durability::main(rest),
+        Some(("backup", rest)) => backup::main(rest),
         Some(("hitratio", rest)) => hitratio::main(rest),
         Some(("expiry", rest)) => expiry::main(rest),
         Some((transaction_cost::NAME, rest)) => transaction_cost::main(rest),
         Some((floor::NAME, rest)) => floor::main(rest),
         _ => {
-            eprintln!("usage: compare peers|hitratio|durability|expiry|transaction-cost [--help]");
+            eprintln!("usage: compare peers|hitratio|durability|backup|expiry|transaction-cost [--help]");
             ExitCode::from(EXIT_USAGE)
         }
     }
