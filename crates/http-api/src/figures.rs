@@ -18,6 +18,8 @@ pub struct Figures {
     pub full_syncs: u64,
     /// Bytes that may be in transit before clients wait; 0 for no limit.
     pub transit_budget: u64,
+    /// Backups taken through this node.
+    pub backups: node::BackupStats,
     /// Commands that ran at least once.
     pub commands: Vec<CommandFigures>,
     /// Peers that replicate from this node.

@@ -113,6 +113,7 @@ impl Backend for NodeBackend {
             transit_budget: Some(self.shared.transit_budget())
                 .filter(|bytes| *bytes != u64::MAX)
                 .unwrap_or(0),
+            backups: self.shared.backup_stats(),
             commands: self.commands(),
             lags: self.lags(),
         }

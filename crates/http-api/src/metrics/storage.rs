@@ -3,6 +3,7 @@
 use super::text::{Kind, Text};
 use crate::figures::Figures;
 use commands::info::{MemoryInfo, PersistenceInfo};
+use node::BackupStats;
 use stdx::Wall;
 
 pub(super) fn write(text: &mut Text, figures: &Figures) {
@@ -10,6 +11,7 @@ pub(super) fn write(text: &mut Text, figures: &Figures) {
     write_memory(text, &info.memory, figures.transit_budget);
     write_log(text, &info.persistence);
     write_saves(text, &info.persistence);
+    write_backups(text, &figures.backups);
 }
 
 fn write_memory(text: &mut Text, memory: &MemoryInfo, transit_budget: u64) {
@@ -49,6 +51,14 @@ fn write_saves(text: &mut Text, persistence: &PersistenceInfo) {
     }
     let took = saving.took.unwrap_or_default().as_secs_f64();
     text.real("hypercache_last_save_duration_seconds", Kind::Gauge, "How long the last snapshot took.", took);
+}
+
+fn write_backups(text: &mut Text, backups: &BackupStats) {
+    let (counter, gauge, last) = (Kind::Counter, Kind::Gauge, backups.last_success_unix_seconds);
+    text.one("hypercache_backups_total", counter, "Backups completed through this node.", backups.completed);
+    text.one("hypercache_backups_failed_total", counter, "Backups that did not complete.", backups.failed);
+    text.one("hypercache_backups_in_progress", gauge, "Backups running now.", backups.in_progress);
+    text.one("hypercache_last_backup_timestamp_seconds", gauge, "When one last completed; 0: never.", last);
 }
 
 fn unix_seconds(time: Option<Wall>) -> u64 {
