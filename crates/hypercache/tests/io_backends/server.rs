@@ -144,7 +144,8 @@ impl Client {
         let mut found = vec![0; expected.len()];
         self.stream.read_exact(&mut found).expect("a reply in time");
         let at = found.iter().zip(expected).position(|(found, expected)| found != expected);
-        assert_eq!(at, None, "replies differ from this byte on, of {}", expected.len());
+        let rest = found[at.unwrap_or(0)..].chunks(80).next().unwrap_or_default().escape_ascii();
+        assert_eq!(at, None, "replies differ from this byte on, of {}: {rest}", expected.len());
     }
 
     pub(crate) fn check(&mut self, words: &[&[u8]], expected: &[u8]) {
