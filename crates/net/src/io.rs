@@ -239,7 +239,7 @@ enum Selectors {
 /// Starts the threads, with a listener if clients are served. Fails if io_uring is required and refused.
 pub fn start(
     settings: Settings,
-    mut listener: Option<TcpListener>,
+    listener: Option<TcpListener>,
     shared: &Arc<Shared>,
     wanted: UnboundedSender<LinkRequest>,
 ) -> io::Result<Threads> {
@@ -282,6 +282,7 @@ pub fn start(
         }
         #[cfg(target_os = "linux")]
         Selectors::Ring(rings) => {
+            let mut listener = listener;
             for ((index, core), ring) in cores.zip(rings) {
                 let each = uring::Loop::new(core, ring, listener.take());
                 threads.push(spawn(index, move || each.run())?);

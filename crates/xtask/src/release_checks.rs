@@ -18,6 +18,11 @@ const MACOS_TARGET: &str = "aarch64-apple-darwin";
 const MACOS_RUST: &[&str] = &["rust=1.96.0", "rust-std-aarch64-apple-darwin=1.96.0"];
 /// A C compiler that comes with the headers of macOS.
 const ZIG: &[&str] = &["ziglang==0.14.1"];
+/// zig lacks two headers of Apple's SDK. These declare what mimalloc uses of them.
+const MISSING_HEADERS: &[(&str, &str)] = &[
+    ("CommonCrypto/CommonCryptoError.h", "enum { kCCSuccess = 0 };\n"),
+    ("CommonCrypto/CommonRandom.h", "int CCRandomGenerateBytes(void *bytes, size_t count);\n"),
+];
 const ACTIONLINT: &[&str] = &["actionlint=1.7.12"];
 
 /// Runs the checks that are named, or all.
@@ -44,8 +49,11 @@ fn macos(root: &Path) -> Result<()> {
     let rust = from_conda(root, "macos-rust", MACOS_RUST)?.join("bin");
     let zig = from_pypi(root, "zig", "compiler", ZIG)?;
     // zig does not know LLVM's name of the target, which the crate `cc` passes; the last one counts.
-    let script = "#!/bin/sh\nexec \"${0%/*}/bin/python\" -m ziglang cc \"$@\" -target aarch64-macos\n";
+    let script = "#!/bin/sh\nexec \"${0%/*}/bin/python\" -m ziglang cc \"$@\" -I\"${0%/*}/sdk\" -target aarch64-macos\n";
     files::write(&zig.join("macos-cc"), script)?;
+    for (name, declarations) in MISSING_HEADERS {
+        files::write(&zig.join("sdk").join(name), declarations)?;
+    }
     run(&zig, "chmod", &["+x", "macos-cc"])?;
     let outside = TempDir::new("macos")?;
     let mut cargo = plain_cargo(&text(&rust.join("cargo")), &outside, &root.join("target/macos"));

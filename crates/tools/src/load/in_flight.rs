@@ -112,6 +112,7 @@ impl<'a> InFlight<'a> {
     }
 
     /// Roughly how many reads the outstanding replies will take; 1 when none may wait for others.
+    #[cfg(target_os = "linux")]
     pub(super) fn reads_expected(&self) -> usize {
         if self.interval_ns.is_some() { 1 } else { self.in_flight / self.plan.pipeline.max(1) }
     }
