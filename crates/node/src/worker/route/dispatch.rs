@@ -152,18 +152,8 @@ impl Worker {
                 self.attempt(&Invocation { meta: &Meta { scope: Scope::Keys, ..*meta }, ..*call }, out)
             }
             // These are never rerouted: see `reroute`.
-            (
-                Scope::Await
-                | Scope::Cancel
-                | Scope::Notice(_)
-                | Scope::Follow
-                | Scope::Relay
-                | Scope::Transact
-                | Scope::Backup
-                | Scope::Correlation
-                | Scope::Retired,
-                _,
-            ) => Some(Outcome::Ready),
+            (Scope::Relay | Scope::Transact | Scope::Retired, _) => Some(Outcome::Ready),
+            (scope, _) if scope.is_never_resent() => Some(Outcome::Ready),
             _ => self.attempt_routed(call, out),
         }
     }
