@@ -397,7 +397,12 @@ impl Clients {
             self.tell_due(env, queues, conn_id);
         }
         // Processing ends with a flush, which may then wait for the next replies.
-        if goes_on { queues.ready.push(conn_id) } else { self.queue_flush(env, queues, conn_id) }
+        if !goes_on {
+            self.queue_flush(env, queues, conn_id);
+        } else if queues.ready.last() != Some(&conn_id) {
+            // Once for a run of replies: each attempt parses the waiting commands again.
+            queues.ready.push(conn_id);
+        }
     }
 
     /// Writes a published message to its subscriber.
