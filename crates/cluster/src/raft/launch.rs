@@ -46,6 +46,7 @@ pub(super) fn launcher<T: RaftTransport>(
         let network = Network(Arc::clone(&transport), Arc::clone(&candidacy));
         Box::pin(async move {
             let journal = open(disk, config.node.0).await?;
+            let map = publish.subscribe();
             let machine = Machine::new(Arc::clone(&journal), publish);
             let raft = openraft::Raft::new(config.node.0, library, network, Arc::clone(&journal), machine)
                 .await
@@ -54,6 +55,7 @@ pub(super) fn launcher<T: RaftTransport>(
                 raft.clone(),
                 Arc::clone(&config),
                 leadership.clone(),
+                map,
                 Arc::clone(&candidacy),
             ));
             let watched = monitor::watch(raft.clone(), config.clock.clone(), config.heartbeat, leadership);

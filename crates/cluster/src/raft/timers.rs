@@ -4,16 +4,19 @@
 //! distant nodes. Its own timers are therefore off, its interval is only that timeout, and this task triggers
 //! heartbeats and elections. Safety does not depend on when either happens.
 
-use openraft::ServerState;
 use openraft::error::Fatal;
+use openraft::{ServerState, Vote};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use stdx::NodeId;
 use stdx::hash::mix64;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::monitor::LeadershipCell;
 use super::types::{RaftConfig, TypeConfig};
+use crate::{ClusterMap, MemberState};
 
 /// Reasons to leave an election to other voters.
 #[derive(Default)]
@@ -29,6 +32,7 @@ pub(super) async fn run(
     raft: openraft::Raft<TypeConfig>,
     config: Arc<RaftConfig>,
     leadership: LeadershipCell,
+    map: watch::Receiver<Arc<ClusterMap>>,
     candidacy: Arc<Candidacy>,
 ) -> Result<(), Fatal<u64>> {
     loop {
@@ -38,7 +42,7 @@ pub(super) async fn run(
                 state.server_state,
                 *state.vote_ref(),
                 silence,
-                state.membership_state.effective().voter_ids().count(),
+                state.membership_state.effective().voter_ids().collect::<Vec<u64>>(),
             )
         });
         let (role, vote, silence, voters) = state.await?;
@@ -47,11 +51,11 @@ pub(super) async fn run(
         let mut pause = config.heartbeat * 3 / 2;
         match role {
             ServerState::Leader if !leadership.has_resigned(term) => raft.trigger().heartbeat().await?,
-            ServerState::Follower if voters == 1 => raft.trigger().elect().await?,
+            ServerState::Follower if voters.len() == 1 => raft.trigger().elect().await?,
             ServerState::Follower | ServerState::Candidate
-                if voters > 1 && !candidacy.stands_back.load(Ordering::Relaxed) =>
+                if voters.len() > 1 && !candidacy.stands_back.load(Ordering::Relaxed) =>
             {
-                let mut timeout = election_timeout(&config, term, vote.is_committed());
+                let mut timeout = election_timeout(&config, &map.borrow(), &vote, &voters);
                 if candidacy.has_shorter_log.load(Ordering::Relaxed) {
                     timeout += config.election_max * 2;
                 }
@@ -70,8 +74,24 @@ pub(super) async fn run(
 
 /// For `election_max` after they have heard a leader, voters refuse candidates; an election may take as long.
 /// The random part follows from node and term, so that a simulated run repeats.
-fn election_timeout(config: &RaftConfig, term: u64, has_leader: bool) -> Duration {
-    let share = mix64(config.node.0 ^ mix64(term)) as f64 / u64::MAX as f64;
-    let random = config.election_max.saturating_sub(config.election_min).mul_f64(share);
-    config.election_max + random + if has_leader { config.election_min } else { Duration::ZERO }
+fn election_timeout(config: &RaftConfig, map: &ClusterMap, vote: &Vote<u64>, voters: &[u64]) -> Duration {
+    let state = |id: u64| map.member(NodeId(id)).map(|member| member.state);
+    let is_leader_going =
+        vote.is_committed() && state(vote.leader_id.node_id).is_some_and(|it| it != MemberState::Up);
+    let successors = voters.iter().filter(|id| map.is_up(NodeId(**id)));
+    if is_leader_going && let Some((turn, _)) = (0..).zip(successors).find(|(_, id)| **id == config.node.0) {
+        // Its silence is expected, so the voters that stay stand in turn, well before any lease expires.
+        return config.election_max + config.heartbeat / 2 + config.heartbeat * 2 * turn;
+    }
+    let share = mix64(config.node.0 ^ mix64(vote.leader_id.term)) as f64 / u64::MAX as f64;
+    let mut timeout =
+        config.election_max + config.election_max.saturating_sub(config.election_min).mul_f64(share);
+    if vote.is_committed() {
+        timeout += config.election_min;
+    }
+    if state(config.node.0) == Some(MemberState::Leaving) {
+        // It would have to resign at once.
+        timeout += config.election_max * 2;
+    }
+    timeout
 }

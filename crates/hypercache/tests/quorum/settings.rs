@@ -106,7 +106,10 @@ fn the_replication_factor_changes_under_load_and_config_get_tells_what_is_in_for
 #[test]
 fn the_cluster_secret_changes_node_by_node() {
     let new = "a secret that is long enough";
-    let mut nodes = cluster(&["a", "b", "c"], &["--cluster-secret", "old", "--cluster-secret-also", ""]);
+    let mut nodes = cluster(
+        &["a", "b", "c"],
+        &["--cluster-secret", "old", "--cluster-secret-also", "", "--partitions", "16"],
+    );
     assert!(nodes[0].log().contains("cluster-secret is short"));
     let mut client = nodes[0].client();
     (0..50).for_each(|number| client.check(&[(&format!("SET {{scanned}}{number} v"), "OK")]));

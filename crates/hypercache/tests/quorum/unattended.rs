@@ -95,9 +95,10 @@ fn five_nodes_stopped_down_to_three_survive_one_more_stop_and_forget_the_two() {
 
 #[test]
 fn a_pre_stop_hook_leaves_only_when_scaling_down_and_without_a_warning() {
-    let mut nodes = cluster(&["cache-4", "cache-3", "cache-2"], &[]);
+    let flags = ["--partitions", "16", "--weight", "1"];
+    let mut nodes = cluster(&["cache-4", "cache-3", "cache-2"], &flags);
     for name in ["cache-1", "cache-0"] {
-        nodes.push(Process::start("server", name, Some(&nodes[0]), &[]));
+        nodes.push(Process::start("server", name, Some(&nodes[0]), &flags));
     }
     wait_formed(&nodes.iter().collect::<Vec<_>>());
     let before: Vec<usize> = nodes.iter().map(|node| node.log().len()).collect();
