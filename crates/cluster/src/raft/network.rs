@@ -7,8 +7,8 @@ use super::timers::Candidacy;
 use super::types::{RaftNode, TypeConfig};
 use crate::ClusterMap;
 use openraft::error::{
-    Fatal, InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, ReplicationClosed,
-    StreamingError, Unreachable,
+    Fatal, InstallSnapshotError, NetworkError, PayloadTooLarge, RPCError, RaftError, RemoteError,
+    ReplicationClosed, StreamingError, Unreachable,
 };
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
@@ -25,6 +25,10 @@ use std::time::Duration;
 
 /// Pause before a node that could not be reached is tried again.
 const UNREACHABLE_PAUSE: Duration = Duration::from_millis(100);
+
+/// An append of several entries is split above this size. One that cannot be answered within the timeout would
+/// be repeated for ever, and a new member would never get the log.
+const APPEND_BYTES_MAX: usize = 64 * 1024;
 
 /// Carries requests to other nodes; [`RaftHandle::serve`](super::RaftHandle::serve) answers them there.
 pub trait RaftTransport: Send + Sync + 'static {
@@ -115,6 +119,13 @@ impl<T: RaftTransport> Client<T> {
         let request = Request { to: self.target, call };
         let bytes =
             serde_json::to_vec(&request).map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
+        if let Call::Append(append) = &request.call
+            && append.entries.len() > 1
+            && bytes.len() > APPEND_BYTES_MAX
+        {
+            let entries = (append.entries.len() * APPEND_BYTES_MAX / bytes.len()).max(1);
+            return Err(RPCError::PayloadTooLarge(PayloadTooLarge::new_entries_hint(entries as u64)));
+        }
         let answer =
             match tokio::time::timeout(timeout, self.transport.call(self.target, &self.node, bytes)).await {
                 Ok(answer) => answer,
