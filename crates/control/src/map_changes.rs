@@ -73,17 +73,7 @@ fn members_changed(core: &Core, before: &ClusterMap, map: &ClusterMap) {
             None if member.is_witness() => {
                 core.events.info(format!("the witness {} has joined at {}", member.name, member.http));
             }
-            None => {
-                core.events.info(format!("{} has joined at {}", member.name, member.resp));
-                let is_namesake = |other: &&Member| other.is_alive() && other.name == member.name;
-                let namesakes = map.members.values().filter(is_namesake).count();
-                if namesakes > 1 {
-                    core.events.warn(format!(
-                        "{namesakes} live members are named {}: give each one a different node-id",
-                        member.name
-                    ));
-                }
-            }
+            None => core.events.info(format!("{} has joined at {}", member.name, member.resp)),
             Some(known) => member_changed(core, known, member, map),
         }
     }

@@ -1,4 +1,5 @@
 //! Nodes that answer gossip but are not members: usually they have created their own cluster by accident.
+//! And members that have the same name.
 
 use cluster::gossip::Identity;
 use std::collections::BTreeMap;
@@ -12,13 +13,25 @@ use super::core::Core;
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 /// A node that joins is a member within this time.
 const PATIENCE: Duration = Duration::from_secs(15);
+/// Looks after which two members of one name are a mistake.
+const NAMESAKE_LOOKS: u64 = 5;
 
 /// Warns once about every such node.
 pub(super) async fn watch(core: Arc<Core>) {
     let mut since: BTreeMap<NodeId, (Mono, bool)> = BTreeMap::new();
+    let mut namesake_looks = 0;
     loop {
         sleep(LOOK_PERIOD).await;
         let (map, now) = (core.raft.map(), core.clock.mono());
+        // A node's predecessor counts as alive until it is failed over.
+        let name = &core.me.name;
+        let namesakes = map.members.values().filter(|other| other.is_alive() && other.name == *name).count();
+        namesake_looks = if namesakes > 1 && core.plane.may_serve(now) { namesake_looks + 1 } else { 0 };
+        if namesake_looks == NAMESAKE_LOOKS {
+            core.events.warn(format!(
+                "{namesakes} live members are named {name}: give each one a different node-id"
+            ));
+        }
         let mut there = core.gossip.there();
         there.retain(|identity| identity.node != core.me.node && map.member(identity.node).is_none());
         if !core.is_registered(&map) || core.is_retired() {
