@@ -329,11 +329,7 @@ impl Config {
             Value::Name(name) => name.clone(),
             other => unreachable!("not a name: {other:?}"),
         };
-        let address = |index| match settings.value(index) {
-            Value::Address(address) => *address,
-            Value::Name(name) => name.eq_ignore_ascii_case("localhost").then_some(Ipv4Addr::LOCALHOST.into()),
-            other => unreachable!("not an address: {other:?}"),
-        };
+        let address = |index| address(settings.value(index));
         let some_port = |index| Some(port(index)).filter(|port| *port != 0);
         let resp_port = port(const { index_of("port") });
         let tls_port = some_port(const { index_of("tls-port") });
@@ -391,6 +387,15 @@ impl Config {
             config_file: settings.config_file(),
             directives: Arc::new(Directives::new(settings)),
         }
+    }
+}
+
+/// `None` for a host name, which the server resolves.
+fn address(value: &Value) -> Option<IpAddr> {
+    match value {
+        Value::Address(address) => *address,
+        Value::Name(name) => name.eq_ignore_ascii_case("localhost").then_some(Ipv4Addr::LOCALHOST.into()),
+        other => unreachable!("not an address: {other:?}"),
     }
 }
 
