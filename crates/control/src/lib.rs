@@ -89,7 +89,7 @@ pub use settings::DifferingSettings;
 pub use stats::{NodeStats, Percentiles};
 pub use status::{MemberStatus, RingEntry, Status};
 
-/// How long an exiting process waits for its last copies to be replicated.
+/// How long an exiting process waits for the next of its last copies to be replicated.
 const LAST_COPIES_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a stopping node's hand-over of its primaries, and the polling interval.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -366,9 +366,9 @@ impl Control {
         self.core.failure.get().map(String::as_str)
     }
 
-    /// Before exit: waits, with a timeout, until other nodes have the data that only this process holds.
+    /// Before exit: waits, while there is progress, until other nodes have what only this process holds.
     pub async fn hand_on_last_copies(&self) {
-        let (core, mut is_told, mut is_alone) = (&self.core, false, false);
+        let (core, mut is_told, mut fewest) = (&self.core, false, usize::MAX);
         let mut deadline = core.clock.mono() + LAST_COPIES_TIMEOUT;
         if tokio::time::timeout(LAST_COPIES_TIMEOUT, core.recall_drained()).await.is_err() {
             tracing::warn!("timed out asking drained nodes to take over partitions");
@@ -377,22 +377,22 @@ impl Control {
             if core.may_stop().await {
                 return;
             }
-            if !is_alone && core.last_copies() > 0 {
-                // If another is stopping too, copies are made once it is gone.
-                (is_alone, deadline) = (true, core.clock.mono() + LAST_COPIES_TIMEOUT);
+            // If another is stopping too, copies are made once it is gone.
+            let left = core.last_copies();
+            if (1..fewest).contains(&left) {
+                (fewest, deadline) = (left, core.clock.mono() + LAST_COPIES_TIMEOUT);
             }
             if core.clock.mono() >= deadline {
                 let what = match core.settings.keeps_log {
                     true => "cannot be served until this node is back",
                     false => "are lost on exit",
                 };
-                let left = core.last_copies();
                 return core.events.error(format!("{left} partitions {what}: no other node has them yet"));
             }
             if !std::mem::replace(&mut is_told, true) {
                 core.events.info("shutdown waits for partitions that only this node holds to move");
             }
-            if is_alone {
+            if fewest != usize::MAX {
                 core.plane.ask_for_copies();
             }
             tokio::time::sleep(LAST_COPIES_PERIOD).await;
