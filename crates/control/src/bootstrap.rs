@@ -49,6 +49,8 @@ impl BootstrapVote {
 enum Obstacle {
     #[error("{0} of {1} nodes have found each other")]
     TooFew(usize, usize),
+    #[error("a name in join has {1} addresses, and only {0} nodes have found each other")]
+    Unanswered(usize, usize),
     #[error("{0} is to create it, and needs bootstrap-expect too")]
     NotFirst(String),
     #[error("{0} does not agree: {1}")]
@@ -84,6 +86,10 @@ impl Core {
         let data_nodes = || nodes.iter().filter(|(.., has_data)| *has_data);
         if data_nodes().count() < self.settings.bootstrap_expect {
             return Err(Obstacle::TooFew(data_nodes().count(), self.settings.bootstrap_expect));
+        }
+        // After scaling up, the new nodes alone may be as many as expected; the silent ones have the cluster.
+        if nodes.len() < self.gossip.nodes_named() {
+            return Err(Obstacle::Unanswered(nodes.len(), self.gossip.nodes_named()));
         }
         if let Some((_, name, ..)) = data_nodes().next().filter(|(node, ..)| *node != self.me.node) {
             return Err(Obstacle::NotFirst(name.clone()));

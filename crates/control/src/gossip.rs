@@ -50,6 +50,7 @@ struct Seen {
     claimed_by: Option<u64>,
     /// Whether this node holds a lease, as the control plane has reported.
     has_lease: bool,
+    nodes_named: usize,
 }
 
 impl View {
@@ -94,6 +95,11 @@ impl View {
     /// Without a lease the seeds are resolved again: the nodes that answer may not be those of the cluster.
     pub(super) fn set_has_lease(&self, has_lease: bool) {
         self.0.write().has_lease = has_lease;
+    }
+
+    /// The most nodes that any one name in `join` stands for.
+    pub(super) fn nodes_named(&self) -> usize {
+        self.0.read().nodes_named
     }
 
     pub(super) fn stats(&self) -> Stats {
@@ -321,6 +327,7 @@ impl Runner {
             self.gossip.members().map(|(identity, state)| (identity.node, (identity.clone(), state)));
         let (members, mut seen) = (members.collect(), self.view.0.write());
         (seen.members, seen.stats) = (members, self.gossip.stats());
+        seen.nodes_named = self.seeds.nodes_named();
     }
 
     /// Writes the addresses of live members. A node that has lost sight of all keeps those it knew.

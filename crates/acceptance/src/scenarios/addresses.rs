@@ -28,6 +28,7 @@ type Case = fn(&mut Hosts<'_>) -> Result<()>;
 
 const CASES: &[(&str, Case)] = &[
     ("bootstrap under packet loss", bootstrap_under_loss),
+    ("new nodes that are cut off", scaled_up),
     ("namesakes at new addresses", namesakes),
     ("no default route", no_default_route),
     ("a join name is resolved again", join_name),
@@ -150,6 +151,18 @@ fn bootstrap_under_loss(hosts: &mut Hosts<'_>) -> Result<()> {
         order.iter().try_for_each(|host| hosts.kill(*host).and_then(|_| hosts.runtime.wipe(*host)))?;
     }
     Ok(())
+}
+
+/// Three more nodes with the same flags, which reach only each other, create no second cluster.
+fn scaled_up(hosts: &mut Hosts<'_>) -> Result<()> {
+    let id = hosts.bootstrap()?;
+    hosts.runtime.network.lose(&between(&[0, 1, 2], &[3, 4, 5], 100))?;
+    hosts.seeds(&[0, 1, 2, 3, 4, 5])?;
+    (3..6).try_for_each(|host| hosts.start(host, BOOTSTRAP))?;
+    sleep(WATCH);
+    ensure(hosts.clusters()?.len() == 1, "the new nodes have created a cluster")?;
+    hosts.runtime.network.lose(&[])?;
+    ensure(hosts.settled()? == id, "another cluster was created")
 }
 
 /// Every node is killed and replaced, the next as soon as the last is ready.

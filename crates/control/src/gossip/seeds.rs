@@ -1,6 +1,7 @@
 //! The configured seeds: host names that are resolved again while no node answers there, or this node has no lease.
 
 use cluster::gossip::Gossip;
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -61,6 +62,13 @@ impl SeedResolver {
             warn_pause: WARN_MIN,
         };
         SeedResolver { seeds: seeds.into_iter().map(seed).collect(), own, found, finds }
+    }
+
+    /// The most nodes that any one name stands for.
+    pub(super) fn nodes_named(&self) -> usize {
+        let is_own_family = |address: &&SocketAddr| address.is_ipv4() == self.own.is_ipv4();
+        let count = |seed: &Seed| seed.addresses.iter().filter(is_own_family).collect::<BTreeSet<_>>().len();
+        self.seeds.iter().map(count).max().unwrap_or(0)
     }
 
     /// The next finished look-up.
