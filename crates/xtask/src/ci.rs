@@ -34,6 +34,10 @@ const UNOPTIMISED: &[&str] = &[
     "bench",
 ];
 
+/// The arguments of eslint. Scripts that are older than this check are left out.
+const ESLINT: &[&str] =
+    &["--config=tests/eslint.config.mjs", "tests/eslint.config.mjs", "tests/dashboard/figures.mjs"];
+
 /// Features that no server for users may have.
 const TEST_FEATURES: &[&str] = &["planted-bugs", "test-support", "test-util"];
 
@@ -76,6 +80,7 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     let mut summary = Summary::default();
     summary.step("format", || cargo(root, &["fmt", "--all", "--check"]));
     summary.step("tidy", || tidy::tidy(root));
+    summary.step("eslint", || run(root, &tools::eslint(root)?, ESLINT));
     // Without Redis, `test` skips the comparison with it, which must not count as a pass.
     summary.step("Redis is installed", || tools::install_from_conda(root, &tools::REDIS));
     let goes_on = |summary: &Summary| options.full || summary.failed().is_empty();

@@ -45,6 +45,7 @@ pub(crate) const COMPOSE: CondaServer = CondaServer { dir: "compose", package: "
 
 /// Client libraries of other languages, pinned: a new release must not break an old commit.
 const PYTHON_PACKAGES: &[&str] = &["redis==8.1.0"];
+const ESLINT_PACKAGES: &[&str] = &["eslint@9.39.1", "@eslint/js@9.39.1"];
 const NODE_PACKAGES: &[&str] = &["ioredis@5.11.1", "puppeteer-core@24.43.1"];
 
 /// The tools directory of this checkout. Symlinks are resolved, because installers embed this path in what
@@ -178,14 +179,24 @@ fn install_python_packages(root: &Path) -> Result<()> {
 }
 
 fn install_node_packages(root: &Path) -> Result<()> {
-    let dir = tools_dir(root).join("node");
-    let stamp = Stamp::new(&dir, "clients", NODE_PACKAGES);
+    from_npm(root, "node", NODE_PACKAGES)
+}
+
+/// Installs eslint, and gives its path.
+pub(crate) fn eslint(root: &Path) -> Result<String> {
+    from_npm(root, "eslint", ESLINT_PACKAGES)?;
+    Ok(tools_dir(root).join("eslint/node_modules/.bin/eslint").display().to_string())
+}
+
+fn from_npm(root: &Path, name: &str, packages: &[&str]) -> Result<()> {
+    let dir = tools_dir(root).join(name);
+    let stamp = Stamp::new(&dir, "clients", packages);
     if stamp.holds() {
         return Ok(());
     }
     let prefix = dir.display().to_string();
     let mut arguments = vec!["install", "--prefix", &prefix, "--no-audit", "--no-fund", "--silent"];
-    arguments.extend(NODE_PACKAGES);
+    arguments.extend(packages);
     fs::create_dir_all(&dir).map_err(|error| format!("{prefix}: {error}"))?;
     run(root, "npm", &arguments)?;
     stamp.write()
