@@ -33,10 +33,21 @@ fn raft_logs_of_every_format_open() {
         ("format-3-upgraded.raft", FeatureLevel::FLOW_CONTROL),
         ("format-3-entries.raft", FeatureLevel::FLOW_CONTROL),
         ("format-3-snapshot.raft", FeatureLevel::FLOW_CONTROL),
+        // With `maxmemory` set and `hz` unset for the cluster, and a host name.
+        ("format-4-entries.raft", FeatureLevel::OPERATIONS),
+        ("format-4-snapshot.raft", FeatureLevel::OPERATIONS),
     ] {
         let map = map_of(fixture);
         map.check().expect("a sound map");
         assert_eq!((map.feature_level(), map.partitions), (level, 16), "{fixture}");
+        if level >= FeatureLevel::OPERATIONS {
+            let values = ["maxmemory", "hz"].map(|name| map.settings().0[name].value.as_deref());
+            assert_eq!((values, map.hash_key().is_some()), ([Some("1gb"), None], true), "{fixture}");
+            assert!(
+                map.members.keys().any(|node| map.hostname_of(*node) == Some("one.example")),
+                "{fixture}"
+            );
+        }
         let mut members: Vec<_> =
             map.members.values().map(|member| (&*member.name, member.is_witness())).collect();
         members.sort_unstable();

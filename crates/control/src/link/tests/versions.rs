@@ -27,9 +27,9 @@ async fn both_ends_use_the_newest_version_that_both_speak() {
 #[tokio::test]
 async fn a_dialer_without_a_common_version_is_told_what_is_spoken() {
     let (http, _results) = serve(acceptor("hush", false)).await;
-    let later = Links { versions: Versions { min: Version(10), max: Version(11) }, ..dialer(10, "hush", 7) };
+    let later = Links { versions: Versions { min: Version(11), max: Version(12) }, ..dialer(10, "hush", 7) };
     let refused = later.dial(target(http), DATA).await.expect_err("too new").to_string();
-    assert!(refused.contains("hypercache-link/6 to 9: versions 10 to 11 are offered"), "{refused}");
+    assert!(refused.contains("hypercache-link/6 to 10: versions 11 to 12 are offered"), "{refused}");
 }
 
 #[tokio::test]
@@ -37,7 +37,7 @@ async fn an_older_release_is_refused_in_both_directions_once_the_level_has_risen
     let (http, _results) = serve_by(acceptor("hush", false), raised_map).await;
     let older = dialer(11, "hush", 0).up_to(Version::OLDEST);
     let refused = older.dial(target(http), Kind::Control).await.expect_err("too old").to_string();
-    assert!(refused.contains("409") && refused.contains("feature level 3"), "{refused}");
+    assert!(refused.contains("409") && refused.contains("feature level 4"), "{refused}");
 
     let dialer = dialer(10, "hush", 7);
     dialer.set_feature_level(FeatureLevel::LATEST);
