@@ -6,6 +6,7 @@
 use super::timers::Candidacy;
 use super::types::{RaftNode, TypeConfig};
 use crate::ClusterMap;
+use crate::map::LEAP;
 use openraft::error::{
     Fatal, InstallSnapshotError, NetworkError, PayloadTooLarge, RPCError, RaftError, RemoteError,
     ReplicationClosed, StreamingError, Unreachable,
@@ -55,6 +56,18 @@ enum Call {
     Snapshot(Box<SnapshotCall>),
 }
 
+impl Call {
+    /// Whether it comes from a history that a forced recovery has replaced with this node's.
+    fn is_superseded(&self, own_last_index: u64) -> bool {
+        let known = match self {
+            Call::Append(call) => call.leader_commit.max(call.prev_log_id),
+            Call::Vote(call) => call.last_log_id,
+            Call::Snapshot(call) => call.meta.last_log_id,
+        };
+        own_last_index.saturating_sub(known.map_or(0, |log_id| log_id.index)) > LEAP / 2
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 struct SnapshotCall {
     vote: Vote<u64>,
@@ -74,10 +87,15 @@ enum Answer {
 
 /// Answers one request.
 pub(super) async fn serve(raft: &openraft::Raft<TypeConfig>, me: u64, request: &[u8]) -> Vec<u8> {
+    let last_index = raft.metrics().borrow().last_log_index.unwrap_or(0);
     let answer = match serde_json::from_slice::<Request>(request) {
         Err(error) => Answer::Refused(format!("malformed raft request: {error}")),
         Ok(Request { to, .. }) if to != me => {
             Answer::Refused(format!("meant for node {to}, this is node {me}"))
+        }
+        // Raft's own answer would give away the new term, and the old voters would elect a leader above it.
+        Ok(Request { call, .. }) if call.is_superseded(last_index) => {
+            Answer::Refused("this node's log was begun anew by cluster recover".to_owned())
         }
         Ok(Request { call: Call::Append(call), .. }) => Answer::Append(raft.append_entries(call).await),
         Ok(Request { call: Call::Vote(call), .. }) => Answer::Vote(raft.vote(call).await),
