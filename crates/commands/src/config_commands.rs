@@ -134,7 +134,7 @@ fn unset(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     match ctx.host.config_unset(&names.collect::<Vec<_>>()) {
         Ok(()) => reply.ok(),
         Err(ConfigError::Unknown { name }) => {
-            reply.error(&format!("ERR Unknown option for CONFIG UNSET - '{name}'"))
+            reply.error(&format!("ERR Unknown option for CONFIG UNSET - '{name}'"));
         }
         Err(ConfigError::Refused { name, reason }) => {
             reply.error(&format!(

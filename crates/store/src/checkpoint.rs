@@ -120,7 +120,7 @@ impl Partition {
     pub(crate) fn copy_on_write(&mut self, db: u8, key: &[u8], at: Locator) {
         if self.has_checkpoints() {
             self.with_checkpoints(|partition, all| {
-                all.iter_mut().for_each(|it| it.copy(partition, db, key, at))
+                all.iter_mut().for_each(|it| it.copy(partition, db, key, at));
             });
         }
     }

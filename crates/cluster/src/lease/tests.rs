@@ -110,6 +110,7 @@ fn the_holder_counts_from_sending_and_waits_for_the_map() {
 }
 
 /// A message in flight: a request to a leader or a grant to a node.
+#[allow(clippy::large_enum_variant, reason = "a test has few of them")]
 enum Message {
     Request { leader: usize, node: usize, id: u64 },
     Answer { node: usize, id: u64, grant: Grant },

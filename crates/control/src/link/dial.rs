@@ -26,7 +26,7 @@ impl Links {
                     // That node was switched to encrypted links before this one.
                     Err(LinkError::Refused { status: 426, .. }) if !is_encrypted => is_encrypted = true,
                     Err(LinkError::Refused { status: 401, .. }) if let Some(other) = second.take() => {
-                        key = other
+                        key = other;
                     }
                     shaken => return shaken,
                 }

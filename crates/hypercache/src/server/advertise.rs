@@ -68,7 +68,7 @@ fn await_address(name: &str, bind: IpAddr, clock: &Clock) -> Result<IpAddr, AnyE
             }
             _ if std::mem::replace(&mut is_logged, true) => {}
             Ok(address) => {
-                tracing::info!("advertise-address {name} is {address}, not this machine's: asking again")
+                tracing::info!("advertise-address {name} is {address}, not this machine's: asking again");
             }
             Err(error) => tracing::warn!("waiting for advertise-address {name}: {error}"),
         }

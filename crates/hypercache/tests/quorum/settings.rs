@@ -13,7 +13,7 @@ fn config_set_holds_on_all_nodes_also_those_that_restart_or_join() {
     let mut nodes = cluster(&["a", "b", "c"], &["--maxmemory", "1gb"]);
     nodes[1].client().check(&[("CONFIG SET maxmemory-policy allkeys-lru maxmemory 100mb", "OK")]);
     let check = |node: &Process| {
-        assert_eq!([get(node, "maxmemory"), get(node, "maxmemory-policy")], ["104857600", "allkeys-lru"])
+        assert_eq!([get(node, "maxmemory"), get(node, "maxmemory-policy")], ["104857600", "allkeys-lru"]);
     };
     nodes.iter().for_each(check);
     nodes[2].terminate();

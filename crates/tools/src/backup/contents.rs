@@ -38,7 +38,7 @@ impl Contents {
         loop {
             match reader.next_record()? {
                 Record::Key { expire_at, code, .. } => {
-                    contents.count(expire_at.is_some() || has_field_ttls(code))
+                    contents.count(expire_at.is_some() || has_field_ttls(code));
                 }
                 Record::Part(part) if part.is_last => contents.count(part.expire_at.is_some()),
                 Record::Part(_) => {}
