@@ -34,15 +34,15 @@ pub const BUGS: &[Bug] = &[
         what: "a lost replica is not waited for before the map drops it",
         seed: None,
     },
-    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(78) },
-    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(8) },
+    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(157) },
+    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(12) },
     Bug { name: "vote-for-two-founders", what: "two nodes each create a cluster", seed: Some(77) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
     Bug { name: "grant-without-quorum", what: "a leader without a quorum grants leases", seed: None },
     Bug {
         name: "fail-over-at-once",
         what: "a node is failed over while its lease may still hold",
-        seed: Some(3),
+        seed: Some(4),
     },
     Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(20) },
     Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(5) },
@@ -147,22 +147,22 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "release-before-commit",
         what: "a participant unlocks its keys when it prepares",
-        seed: Some(0),
+        seed: Some(1),
     },
     Bug {
         name: "forget-a-prepare-at-failover",
         what: "a new primary does not take over prepared transactions",
-        seed: Some(2),
+        seed: Some(5),
     },
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: Some(20),
+        seed: Some(25),
     },
     Bug {
         name: "skip-the-watch",
         what: "a transaction runs although a watched key has changed",
-        seed: Some(0),
+        seed: Some(1),
     },
     Bug {
         name: "skip-validation",
@@ -172,18 +172,18 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(13),
+        seed: Some(14),
     },
     Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(1) },
     Bug {
         name: "run-a-command-through-locks",
         what: "a command outside of transactions ignores locks",
-        seed: Some(0),
+        seed: Some(2),
     },
     Bug {
         name: "share-an-exclusive-lock",
         what: "a transaction writes a key that another has locked for reading",
-        seed: Some(0),
+        seed: Some(1),
     },
     Bug {
         name: "abort-without-undo",
@@ -193,17 +193,17 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: Some(26),
+        seed: Some(81),
     },
     Bug {
         name: "abort-a-prepare-alone",
         what: "a participant aborts a prepared transaction without asking the others",
-        seed: Some(7),
+        seed: Some(19),
     },
     Bug {
         name: "commit-without-all-votes",
         what: "a participant commits although others have not answered",
-        seed: Some(0),
+        seed: Some(5),
     },
     Bug {
         name: "commit-without-prepare",
@@ -213,12 +213,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",
         what: "a prepare counts before the replicas have it",
-        seed: Some(2),
+        seed: Some(6),
     },
     Bug {
         name: "forget-the-outcome-at-once",
         what: "a participant keeps no record that it has committed",
-        seed: Some(2),
+        seed: Some(3),
     },
     Bug {
         name: "prepare-behind-the-fence",
@@ -238,11 +238,11 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "purge-before-the-snapshot",
         what: "the Raft log is purged on disk before the snapshot that covers it is stored",
-        seed: Some(191),
+        seed: Some(617),
     },
     Bug {
         name: "stop-the-clock-in-suspend",
         what: "a lease does not run out while its machine is suspended",
-        seed: Some(23),
+        seed: Some(50),
     },
 ];
