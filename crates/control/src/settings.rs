@@ -22,6 +22,7 @@ pub type DifferingSettings = BTreeMap<String, BTreeMap<String, String>>;
 /// Runs for as long as the node does.
 pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
     let (mut config, mut generation) = (MemberConfig::default(), None);
+    let (mut users_version, mut was_ignored) = (0, false);
     loop {
         sleep(PERIOD).await;
         let map = core.raft.map();
@@ -31,6 +32,14 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
         if generation.replace(directives.generation()) != generation {
             config =
                 MemberConfig { hostname: directives.announced_hostname(), directives: directives.compared() };
+        }
+        if std::mem::replace(&mut users_version, map.users.version) != users_version {
+            let is_ignored = overrides_password(&map, directives.requirepass().expose());
+            if !std::mem::replace(&mut was_ignored, is_ignored) && is_ignored {
+                core.events.warn(
+                    "requirepass has no effect: the cluster's default user overrides it. Use ACL SETUSER default, or reset-users",
+                );
+            }
         }
         let (node, pending) = (core.me.node, core.plane.pending_settings(&map));
         let command = if !pending.is_empty() {
@@ -44,6 +53,15 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
             tracing::debug!(%obstacle, "settings are not recorded yet");
         }
     }
+}
+
+/// Whether the cluster has agreed on a default user that needs no password, or another one.
+fn overrides_password(map: &ClusterMap, password: &str) -> bool {
+    let Some(Some(rules)) = map.users.entries.get("default").filter(|_| !password.is_empty()) else {
+        return false;
+    };
+    let user = commands::acl::described(b"default", rules.as_bytes(), false);
+    user.is_ok_and(|user| user.is_open() || !user.admits(password.as_bytes()))
 }
 
 impl Core {

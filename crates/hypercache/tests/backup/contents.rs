@@ -82,6 +82,18 @@ fn the_first_format_is_restored_and_existing_keys_need_a_flag() {
 }
 
 #[test]
+fn requirepass_works_after_a_restore_and_is_never_overridden_in_silence() {
+    let (node, file) = (&cluster(1, &[])[0], scratch_file());
+    succeeds(&mut backup(&file, node));
+    succeeds(&mut restore(&file, node));
+    let mut admin = node.client();
+    admin.check(&[("CONFIG SET requirepass x", "OK")]);
+    node.client().check(&[("GET k", "-NOAUTH Authentication required.")]);
+    admin.check(&[("ACL SETUSER default nopass", "OK")]);
+    crate::wait_logged(node, "requirepass has no effect");
+}
+
+#[test]
 fn large_values_come_back_in_parts() {
     const FILL: &str = "for i = 1, 1500 do local e = string.rep(i .. '-', 200) redis.call('rpush', 'l', e) \
         redis.call('sadd', 's', e) redis.call('hset', 'h', i, e) redis.call('zadd', 'z', i / 7, e) \

@@ -117,10 +117,17 @@ fn restore_users(target: &mut Target, users: &[Vec<u8>], kept: &[Vec<u8>]) -> Re
         users.iter().map(|user| user.split(|byte| *byte == b' ').collect()).collect();
     // This connection may lose its permissions with the default user.
     users.sort_by_key(|words| words.first() == Some(&DEFAULT_USER));
+    let present = target.ask(&[b"ACL", b"LIST"])?;
     let (mut restored, mut notes) = (0, String::new());
     for (name, rules) in users.iter().filter_map(|words| words.split_first()) {
         if kept.iter().any(|kept| kept == name) {
             notes += &format!("user {} keeps its present password and rules\n", name.escape_ascii());
+            continue;
+        }
+        // ACL SETUSER would override the nodes' configuration from now on, a later `requirepass` included.
+        let line = [&[&b"user"[..], name][..], rules].concat().join(&b' ');
+        if matches!(&present, Value::Array(lines) if lines.iter().any(|it| it.as_bytes() == Some(&line[..])))
+        {
             continue;
         }
         let command = [&[&b"ACL"[..], b"SETUSER", name, b"reset"][..], rules].concat();
