@@ -30,8 +30,11 @@ impl Directives {
 
     /// The table's name for a directive that CONFIG UNSET can return to each node's own value.
     pub fn name_to_unset(name: &str) -> Result<&'static str, SetError> {
-        let directive = &DIRECTIVES[table::find(name).ok_or_else(|| SetError::Unknown(name.to_owned()))?];
         let refused = |why: &str| Err(SetError::Refused(name.to_owned(), why.to_owned()));
+        if crate::redis_names::value(name).is_some() {
+            return refused("it is fixed in this server, see CONFIG GET");
+        }
+        let directive = &DIRECTIVES[table::find(name).ok_or_else(|| SetError::Unknown(name.to_owned()))?];
         match directive {
             Directive { live: false, .. } => refused("can't unset immutable config"),
             Directive { name: REPLICATION_FACTOR, .. } => refused("a cluster has one value: use CONFIG SET"),

@@ -47,7 +47,7 @@ fn replace_file<T>(path: &Path, write: impl FnOnce(&mut dyn Write) -> Result<T>)
     let mut partial = partial.with_context(cannot)?;
     let written = write(&mut partial)?;
     partial.as_file().sync_all().with_context(cannot)?;
-    partial.persist(&path).with_context(cannot)?;
+    partial.persist(&path).map_err(|failed| failed.error).with_context(cannot)?;
     File::open(directory).and_then(|directory| directory.sync_all()).with_context(cannot)?;
     Ok(written)
 }
