@@ -7,8 +7,8 @@ use crate::{backup, cluster, fails, has_failed, restore, scratch_file, succeeds,
 use std::io::Read;
 use std::process::{Child, Output, Stdio};
 
-/// Values of 100 kB: together more than the sockets buffer.
-const VALUES: usize = 400;
+/// Values of 100 kB: together more than the sockets buffer (up to 36 MB) and a backup may keep (16 MB).
+const VALUES: usize = 700;
 
 /// Sets the last byte of every value.
 fn write_values(node: &Process, byte: &str) {

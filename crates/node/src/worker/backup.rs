@@ -184,7 +184,7 @@ impl Worker {
                 last.extend_from_slice(backup.end_mark.as_bytes());
             }
             Some(why) if !backup.has_begun => Reply::new(&mut last, Version::Resp2).error(why),
-            Some(_) if backup.is_within_value => {}
+            // Also within a value: the file is void anyway, and the client looks at its last bytes.
             Some(why) => file::field(file::ERROR_FIELD, why.as_bytes(), &mut last),
         }
         if let Some(connection) = self.clients.get_mut(backup.connection) {

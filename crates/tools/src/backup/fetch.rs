@@ -9,10 +9,14 @@ use crate::import::progress::Progress;
 use crate::import::{Outcome, stop_flag};
 use anyhow::{Context, Result, anyhow, ensure};
 use commands::generic::payload::RdbError;
+use commands::generic::payload::backup::ERROR_FIELD;
 use std::fs::File;
 use std::io::{self, BufRead, BufWriter, IsTerminal, Read, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The last bytes of a failed backup, in which the node gives the reason.
+const TAIL_BYTES: usize = 512;
 
 pub(super) fn run(path: &Path, source: &Address, has_users: bool) -> Result<Outcome> {
     let (mut progress, is_piped) = (Progress::begin(), path == Path::new(STANDARD_STREAM));
@@ -65,12 +69,14 @@ fn fetch(
     }
     let mut primary = Primary::sync(link)?;
     let out = BufWriter::with_capacity(BUFFER_BYTES, out);
-    let mut tee = Tee { link: &mut primary.link, out, failure: None, stop: &stop };
+    let mut tee = Tee { link: &mut primary.link, out, tail: Vec::new(), failure: None, stop: &stop };
     let read = Contents::read(&mut tee, "saving", progress);
+    let reason = read.as_ref().is_err_and(|error| error.is::<RdbError>()).then(|| tee.reason()).flatten();
     tee.failure.take().map_or_else(|| tee.out.flush(), Err).context("cannot write it")?;
     drop(tee);
     ensure!(!stop.load(Ordering::Relaxed), "interrupted");
     let contents = read.map_err(|error| match error.downcast() {
+        Ok(_) if let Some(reason) = reason => anyhow!("{reason}"),
         Ok(RdbError::Io(error)) => primary.link.lost(error).into(),
         Ok(damage) => anyhow!("{source} did not send all of it ({damage}); see the log of that node"),
         Err(other) => other,
@@ -83,8 +89,23 @@ fn fetch(
 struct Tee<'a, W: Write> {
     link: &'a mut Link,
     out: BufWriter<W>,
+    /// At least the last [`TAIL_BYTES`] that were consumed.
+    tail: Vec<u8>,
     failure: Option<io::Error>,
     stop: &'a AtomicBool,
+}
+
+impl<W: Write> Tee<'_, W> {
+    /// The reason that a node has appended to a value that it could not finish.
+    fn reason(&mut self) -> Option<String> {
+        // The node closes the connection after it, which the link reports as an error.
+        let _closed = io::copy(&mut self.take(TAIL_BYTES as u64), &mut io::sink());
+        let name = ERROR_FIELD.as_bytes();
+        let at = self.tail.windows(name.len()).rposition(|bytes| bytes == name)?;
+        // A length below 64 takes one byte, and a longer one two.
+        let ([0..64, text @ ..] | [_, _, text @ ..]) = &self.tail[at + name.len()..] else { return None };
+        Some(String::from_utf8_lossy(text).replace(char::is_control, " "))
+    }
 }
 
 impl<W: Write> Read for Tee<'_, W> {
@@ -106,7 +127,14 @@ impl<W: Write> BufRead for Tee<'_, W> {
 
     fn consume(&mut self, count: usize) {
         if count > 0 {
-            self.failure = self.link.fill_buf().and_then(|bytes| self.out.write_all(&bytes[..count])).err();
+            if self.tail.len() > 8 * TAIL_BYTES {
+                self.tail.drain(..self.tail.len() - TAIL_BYTES);
+            }
+            let written = self.link.fill_buf().and_then(|bytes| {
+                self.tail.extend_from_slice(&bytes[count.saturating_sub(TAIL_BYTES)..count]);
+                self.out.write_all(&bytes[..count])
+            });
+            self.failure = written.err();
             self.link.consume(count);
         }
     }
