@@ -3,6 +3,7 @@
 use crate::process::{Process, cluster, is_ready, wait_formed, wait_until};
 use crate::writes::write_during;
 use serde_json::json;
+use std::collections::BTreeSet;
 
 fn get(node: &Process, name: &str) -> String {
     node.client().ask(&["CONFIG", "GET", name]).replacen(&format!("{name} "), "", 1)
@@ -103,6 +104,16 @@ fn the_replication_factor_changes_under_load_and_config_get_tells_what_is_in_for
     }
 }
 
+/// Adds a page of keys, which may be empty, and returns the next cursor.
+fn scan(node: &Process, cursor: &str, keys: &mut BTreeSet<String>) -> String {
+    let page = node.client().ask(&["SCAN", cursor, "COUNT", "50"]);
+    assert!(!page.starts_with('-'), "{page}");
+    let mut words = page.split_whitespace().map(str::to_owned);
+    let next = words.next().expect("a cursor");
+    keys.extend(words);
+    next
+}
+
 #[test]
 fn the_cluster_secret_changes_node_by_node() {
     let new = "a secret that is long enough";
@@ -112,10 +123,12 @@ fn the_cluster_secret_changes_node_by_node() {
     );
     assert!(nodes[0].log().contains("cluster-secret is short"));
     let mut client = nodes[0].client();
-    (0..50).for_each(|number| client.check(&[(&format!("SET {{scanned}}{number} v"), "OK")]));
-    let scan = |node: &Process| node.client().ask(&["SCAN", "0", "MATCH", "{scanned}*", "COUNT", "10"]);
-    let first_page = scan(&nodes[0]);
-    assert!(first_page.contains("{scanned}"), "{first_page}");
+    (0..400).for_each(|number| client.check(&[(&format!("SET {{scanned}}{number} v"), "OK")]));
+    let (mut cursor, mut scanned) = ("0".to_owned(), BTreeSet::new());
+    while scanned.is_empty() {
+        cursor = scan(&nodes[0], &cursor, &mut scanned);
+        assert_ne!(cursor, "0", "the iteration is left unfinished");
+    }
     for round in 0..6 {
         let at = round % 3;
         let mut writer = nodes[(at + 1) % 3].client();
@@ -131,7 +144,10 @@ fn the_cluster_secret_changes_node_by_node() {
         assert_eq!(errors, [""; 0], "round {round}");
         assert_eq!(get(&nodes[at], "cluster-secret-also"), if round < 3 { "***" } else { "" });
     }
-    assert_eq!(scan(&nodes[0]), first_page, "cursors outlast the secret");
+    while cursor != "0" {
+        cursor = scan(&nodes[0], &cursor, &mut scanned);
+    }
+    assert_eq!(scanned.len(), 400, "cursors outlast the secret");
     let stranger = Process::start("server", "d", Some(&nodes[0]), &["--cluster-secret", "old"]);
     wait_until(&stranger, |d| d.log().contains("not registered in a cluster yet"));
 }
