@@ -13,7 +13,7 @@ use harness::cluster::{Cluster, Options};
 use harness::context::Context;
 use harness::report::Report;
 use rustix::process::{Pid, Signal, kill_process};
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -243,6 +243,8 @@ fn hold_locks(source: SocketAddr, stop: &AtomicBool) -> Result<()> {
 struct Import {
     child: Child,
     lines: mpsc::Receiver<String>,
+    /// Its progress and errors.
+    messages: mpsc::Receiver<String>,
 }
 
 impl Import {
@@ -251,18 +253,21 @@ impl Import {
             .args(["import", &format!("redis://{source}"), "--to", &target.to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
+            .stderr(Stdio::piped())
             .spawn()?;
-        let out = child.stdout.take().ok_or("it has a standard output")?;
-        let (sender, lines) = mpsc::channel();
-        std::thread::spawn(move || {
-            BufReader::new(out).lines().map_while(std::io::Result::ok).try_for_each(|line| sender.send(line))
-        });
-        Ok(Import { child, lines })
+        let lines = lines_of(child.stdout.take().ok_or("it has a standard output")?);
+        let messages = lines_of(child.stderr.take().ok_or("it has a standard error")?);
+        Ok(Import { child, lines, messages })
     }
 
     fn wait_until_level(&self) -> Result<()> {
-        let line = self.lines.recv_timeout(CATCH_UP_TIMEOUT).map_err(|_| "it does not catch up")?;
+        let line = self.lines.recv_timeout(CATCH_UP_TIMEOUT).map_err(|error| {
+            let (what, messages): (_, Vec<String>) = match error {
+                mpsc::RecvTimeoutError::Timeout => ("does not catch up", self.messages.try_iter().collect()),
+                mpsc::RecvTimeoutError::Disconnected => ("has ended", self.messages.iter().collect()),
+            };
+            format!("it {what}:\n{}", messages.join("\n"))
+        })?;
         if line.starts_with("caught up") { Ok(()) } else { Err(line.into()) }
     }
 
@@ -270,9 +275,17 @@ impl Import {
     fn interrupt(&mut self) -> Result<()> {
         kill_process(Pid::from_child(&self.child), Signal::INT)?;
         let status = self.child.wait()?;
-        let report: Vec<String> = self.lines.iter().collect();
+        let report: Vec<String> = self.lines.iter().chain(&self.messages).collect();
         if status.success() { Ok(()) } else { Err(format!("{status}: {}", report.join("; ")).into()) }
     }
+}
+
+fn lines_of(pipe: impl Read + Send + 'static) -> mpsc::Receiver<String> {
+    let (sender, lines) = mpsc::channel();
+    std::thread::spawn(move || {
+        BufReader::new(pipe).lines().map_while(std::io::Result::ok).try_for_each(|line| sender.send(line))
+    });
+    lines
 }
 
 impl Drop for Import {
