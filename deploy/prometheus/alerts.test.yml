@@ -16,11 +16,16 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'up{job="hypercache",instance="node-1"}', values: 1+0x9 0+0x60}
+      - {series: 'up{job="hypercache-pending",instance="pod-0"}', values: 1+0x9 stale}
+      - {series: 'up{job="hypercache-replaced",instance="old"}', values: 1+0x9 stale}
+      - {series: 'up{job="hypercache-replaced",instance="new"}', values: _x10 1+0x60}
     alert_rule_test:
       - {alertname: HyperCacheClusterDown, eval_time: 10m}
       - alertname: HyperCacheClusterDown
         eval_time: 11m
         exp_alerts:
+          - exp_labels: {severity: critical, job: hypercache-pending}
+            exp_annotations: {summary: "No node can be scraped."}
           - exp_labels: {severity: critical, job: hypercache}
             exp_annotations: {summary: "No node can be scraped."}
   - interval: 1m

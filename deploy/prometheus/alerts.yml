@@ -9,7 +9,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped."
       - alert: HyperCacheClusterDown
-        expr: max by (namespace, job) (up{job=~".*hypercache.*"}) == 0
+        # A pod without an address is no target. A job that has lost all its targets counts as down for an hour.
+        expr: >-
+          max by (namespace, job) (last_over_time(up{job=~".*hypercache.*"}[1h]))
+          unless max by (namespace, job) (up{job=~".*hypercache.*"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
