@@ -1,7 +1,13 @@
-{{/* A StatefulSet's name has at most 52 characters: its pods get a label with the name and a hash. */}}
+{{/*
+A StatefulSet's name has at most 52 characters: its pods get a label with the name and a hash.
+A Service's name begins with a letter. It is also Prometheus's job, in which the alerts look for "hypercache".
+*/}}
 {{- define "hypercache.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-hypercache" .Release.Name) (contains "hypercache" .Release.Name) -}}
-{{- $name | replace "." "-" | trunc 52 | trimSuffix "-" -}}
+{{- if not (regexMatch "^[a-z].{0,51}$" $name) -}}
+{{- $name = printf "hypercache-%s-%s" (trunc 32 .Release.Name) (sha256sum .Release.Name | trunc 8) -}}
+{{- end -}}
+{{- $name | replace "." "-" -}}
 {{- end }}
 
 {{- define "hypercache.secretName" -}}
@@ -33,6 +39,9 @@ labels:
 {{- range $name, $values := .Values.config }}
 {{- if has $name $own }}{{ fail (printf "config.%s is set by the chart" $name) }}{{ end }}
 {{- if has $name $secrets }}{{ fail (printf "config.%s would show on the command line: set it under auth" $name) }}{{ end }}
+{{- if and (eq $name "user") (regexMatch "\\s[\"']?>" (toString $values)) }}
+{{- fail "config.user would show a password on the command line: give its #hash, or set HYPERCACHE_USER_FILE under extraEnv" }}
+{{- end }}
 {{- range $value := ternary $values (list $values) (kindIs "slice" $values) }}
 {{- if kindIs "bool" $value }}{{ $value = ternary "yes" "no" $value }}{{ end }}
 {{- if kindIs "float64" $value }}{{ $value = int64 $value }}{{ end }}
