@@ -85,11 +85,16 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'hypercache_last_copies_lost_total{job="hypercache",node="node-1"}', values: 0+0x9 3+0x60}
+      - {series: 'hypercache_last_copies_lost_total{job="hypercache-restarted",node="node-1"}', values: _x10 256+0x60}
+      - {series: 'hypercache_uptime_seconds{job="hypercache-restarted",node="node-1"}', values: _x10 10+60x60}
     alert_rule_test:
       - {alertname: HyperCacheDataLost, eval_time: 9m}
+      - {alertname: HyperCacheDataLost, eval_time: 26m}
       - alertname: HyperCacheDataLost
         eval_time: 10m
         exp_alerts:
+          - exp_labels: {severity: critical, job: hypercache-restarted}
+            exp_annotations: {summary: "Partitions have lost their last in-sync copy."}
           - exp_labels: {severity: critical, job: hypercache}
             exp_annotations: {summary: "Partitions have lost their last in-sync copy."}
   - interval: 1m

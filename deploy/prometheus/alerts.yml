@@ -47,7 +47,12 @@ groups:
         annotations:
           summary: "Partitions have no in-sync copy and are not served."
       - alert: HyperCacheDataLost
-        expr: max by (namespace, job) (increase(hypercache_last_copies_lost_total[15m])) > 0
+        # increase() misses what a node has counted before its first scrape.
+        expr: >-
+          max by (namespace, job) (
+            (hypercache_last_copies_lost_total > 0 and hypercache_uptime_seconds < 900)
+            or increase(hypercache_last_copies_lost_total[15m])
+          ) > 0
         labels: {severity: critical}
         annotations:
           summary: "Partitions have lost their last in-sync copy."
