@@ -65,6 +65,8 @@ struct Share {
     heard_at: Mono,
     /// Partitions with keys to read; the last is being read.
     partitions: Vec<PartitionId>,
+    /// The memory of the checkpoint of each, at the last count.
+    counted_bytes: Vec<usize>,
     is_within_value: bool,
     /// Encoded records, and how many of their bytes were sent.
     backlog: Vec<u8>,
@@ -96,6 +98,7 @@ impl Shared {
             id,
             heard_at: now,
             partitions: if is_full { Vec::new() } else { partitions },
+            counted_bytes: Vec::new(),
             is_within_value: false,
             backlog: Vec::new(),
             sent: 0,
@@ -139,7 +142,7 @@ impl Shared {
         };
         let mut total = 0;
         for share in shares.iter_mut() {
-            let Some(bytes) = share.count_bytes(&cells) else { return };
+            let bytes = share.count_bytes(&cells);
             if bytes.saturating_sub(share.largest_bytes) as u64 > limit {
                 tracing::warn!(bytes, limit, "a backup takes too much memory: aborted");
                 share.release(&cells);
@@ -195,15 +198,20 @@ impl Share {
         Some(())
     }
 
-    /// The memory of its checkpoints; `None` while a long command holds a partition.
-    fn count_bytes(&mut self, cells: &PartitionLocks) -> Option<usize> {
-        let (id, mut total) = (self.checkpoint(), 0);
-        for partition in &self.partitions {
-            let mut state = cells.get(*partition)?.state.try_lock_for(LOCK_TIMEOUT)?;
+    /// The memory of its checkpoints. A partition that a long command holds keeps its last count.
+    fn count_bytes(&mut self, cells: &PartitionLocks) -> usize {
+        let (id, mut timeout) = (self.checkpoint(), LOCK_TIMEOUT);
+        self.counted_bytes.resize(self.partitions.len(), 0);
+        for (partition, counted) in self.partitions.iter().zip(&mut self.counted_bytes) {
+            let Some(mut state) = cells.get(*partition).and_then(|cell| cell.state.try_lock_for(timeout))
+            else {
+                timeout = Duration::ZERO;
+                continue;
+            };
             let (bytes, largest) = state.store.checkpoint_bytes(id).unwrap_or_default();
-            (total, self.largest_bytes) = (total + bytes, self.largest_bytes.max(largest));
+            (*counted, self.largest_bytes) = (bytes, self.largest_bytes.max(largest));
         }
-        Some(total)
+        self.counted_bytes.iter().sum()
     }
 
     fn release(&mut self, cells: &PartitionLocks) {
