@@ -63,7 +63,9 @@ pub fn restore(matches: &ArgMatches) -> Result<(String, bool), Failure> {
     };
     report(Checked::open(file_of(matches)).and_then(|checked| match matches.get_flag("check") {
         true => {
-            Ok(Outcome { text: format!("the backup is sound; {}\n", checked.contents), is_complete: true })
+            let contents = checked.contents;
+            let text = format!("the backup is sound; {contents}\n{}", contents.oversized_report());
+            Ok(Outcome { text, is_complete: contents.oversized.is_empty() })
         }
         false => checked.restore(&options),
     }))

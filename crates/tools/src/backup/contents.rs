@@ -24,6 +24,12 @@ pub(super) struct Contents {
 }
 
 impl Contents {
+    /// A line for each key that cannot be restored.
+    pub(super) fn oversized_report(&self) -> String {
+        let line = |key: &String| format!("{key} is in the file, but too large for `hypercache restore`\n");
+        self.oversized.iter().map(line).collect()
+    }
+
     /// Reads one backup, and leaves what follows it in `input`. `doing` begins the lines of progress.
     pub(super) fn read(input: impl BufRead, doing: &str, progress: &mut Progress) -> Result<Contents> {
         let (mut reader, mut contents, mut expected) = (RdbReader::of_backup(input), Contents::default(), 0);

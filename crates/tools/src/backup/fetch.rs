@@ -30,9 +30,7 @@ pub(super) fn run(path: &Path, source: &Address, has_users: bool) -> Result<Outc
     progress.end_line();
     let contents = fetched.context("no backup was made")?;
     let mut text = format!("{contents}, in {:.1} s\n", progress.elapsed().as_secs_f64());
-    for key in &contents.oversized {
-        text += &format!("{key} is in the file, but too large for `hypercache restore`\n");
-    }
+    text += &contents.oversized_report();
     if is_piped {
         progress.say(std::mem::take(&mut text).trim_end());
         progress.end_line();

@@ -66,6 +66,11 @@ impl Checked {
             false => Vec::new(),
         };
         if options.existing == Existing::Flush {
+            ensure!(
+                target.keys_before == 0 || self.contents.oversized.is_empty(),
+                "{}nothing was changed: to restore the rest, use --replace or an empty cluster",
+                self.contents.oversized_report()
+            );
             target.flush()?;
             target.ask(&[b"FUNCTION", b"FLUSH"])?;
         }
