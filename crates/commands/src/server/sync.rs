@@ -3,7 +3,7 @@
 use super::refused::SYNCS;
 use super::rows::{ADMIN, EMPTY};
 use crate::acl::check_command;
-use crate::session::SessionCtx;
+use crate::session::{Session, SessionCtx};
 use crate::{Args, Command, ConnectionOp, Flags, Run, find};
 use protocol::Reply;
 
@@ -47,6 +47,15 @@ pub struct SyncOptions {
     pub has_users: bool,
 }
 
+impl SyncOptions {
+    /// The error if the session's user may not read what these options ask for.
+    pub fn refusal_for(self, session: &Session) -> Option<&'static str> {
+        let list = Args::new(&[b"acl", b"list"]);
+        let may_list = find(list).is_ok_and(|row| check_command(&session.user, row, list).is_ok());
+        (self.has_users && !may_list).then_some(NO_USERS)
+    }
+}
+
 fn replconf(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let mut options = ctx.session.sync;
     for at in (1..args.len().max(2)).step_by(2) {
@@ -59,9 +68,8 @@ fn replconf(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             _ => return reply.error(NO_SYNC),
         }
     }
-    let list = Args::new(&[b"acl", b"list"]);
-    if options.has_users && !find(list).is_ok_and(|row| check_command(&ctx.session.user, row, list).is_ok()) {
-        return reply.error(NO_USERS);
+    if let Some(refusal) = options.refusal_for(ctx.session) {
+        return reply.error(refusal);
     }
     ctx.session.sync = options;
     reply.ok();

@@ -203,6 +203,8 @@ impl Env {
     fn refusal_of_backup(&self, Connection { session, .. }: &Connection) -> Option<&'static str> {
         if !(session.sync.takes_end_mark && session.sync.is_rdb_only) {
             Some(NO_SYNC)
+        } else if let Some(refusal) = session.sync.refusal_for(session) {
+            Some(refusal)
         } else if session.monitoring || session.tracking.is_some() || session.subscriptions.total() > 0 {
             Some(HAS_MESSAGES)
         } else if self.routing.partitions() == 0 {
