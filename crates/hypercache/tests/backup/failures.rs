@@ -84,6 +84,28 @@ fn a_stalled_backup_stops_neither_writes_nor_handovers_and_a_lost_node_fails_it(
 }
 
 #[test]
+fn a_value_that_is_evicted_between_its_parts_is_not_left_truncated() {
+    let (source, dir) = (&cluster(1, &[])[0], tempfile::tempdir().expect("a temporary directory"));
+    source.client().check(&[("SETRANGE large 29999999 x", "30000000")]);
+    let file = dir.path().join("backup");
+    succeeds(&mut backup(&file, source));
+    let small = &cluster(1, &["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru"])[0];
+    fails(&mut restore(&file, small), "parts of large were evicted");
+    small.client().check(&[("EXISTS large", "0")]);
+}
+
+#[test]
+fn the_permission_to_read_users_is_checked_when_the_backup_begins() {
+    let node = &cluster(1, &[])[0];
+    let mut client = node.client();
+    client.check(&[
+        ("REPLCONF capa eof rdb-only 1 rdb-users 1", "OK"),
+        ("ACL SETUSER default -acl|list", "OK"),
+    ]);
+    assert!(client.ask(&["SYNC"]).starts_with("-NOPERM"));
+}
+
+#[test]
 fn backups_end_with_their_clients_and_at_their_limits() {
     let node = &cluster(1, &["--maxmemory", "128mb", "--maxmemory-clients", "128mb"])[0];
     let dir = tempfile::tempdir().expect("a temporary directory");

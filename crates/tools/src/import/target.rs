@@ -210,6 +210,8 @@ pub(crate) struct Target {
     connections: Vec<TargetConnection>,
     /// The connection being filled; it has nothing in flight.
     current: usize,
+    /// The length that the value being written in parts should have.
+    written_length: usize,
 }
 
 impl Target {
@@ -227,6 +229,7 @@ impl Target {
             refusals: Refusals::default(),
             connections,
             current: 0,
+            written_length: 0,
         })
     }
 
@@ -320,13 +323,28 @@ impl Target {
         connection.select(part.db, &mut self.refusals)?;
         if part.is_first {
             self.keys += 1;
+            self.written_length = 0;
             connection.push(&encoded(&[b"UNLINK", part.key]));
             connection.finish(&mut self.refusals)?;
         }
         let command = encoded(&part.command().context("a part of a large value is damaged")?);
         self.bytes += command.len() as u64;
         connection.run_once(&command, &mut self.refusals)?;
-        if let Some(deadline) = part.expire_at.filter(|_| part.is_last) {
+        self.written_length += part.length;
+        if !part.is_last {
+            return Ok(());
+        }
+        // A key that was evicted between two parts holds only the later ones.
+        if connection.link.ask(&part.length_command())?.as_integer()
+            != i64::try_from(self.written_length).ok()
+        {
+            connection.link.ask(&[b"UNLINK", part.key])?;
+            bail!(
+                "parts of {} were evicted or changed meanwhile: raise maxmemory, and keep clients away",
+                part.key.escape_ascii()
+            );
+        }
+        if let Some(deadline) = part.expire_at {
             connection.push(&encoded(&[b"PEXPIREAT", part.key, deadline.to_string().as_bytes()]));
         }
         Ok(())

@@ -22,6 +22,8 @@ pub struct Part<'a> {
     pub is_first: bool,
     /// Whether it ends with this part.
     pub is_last: bool,
+    /// Its number of elements, or of bytes of a string.
+    pub length: usize,
     code: u8,
     encoded: &'a [u8],
 }
@@ -40,6 +42,18 @@ pub(super) fn has_parts(code: u8) -> bool {
 }
 
 impl Part<'_> {
+    /// The command that returns the sum of the lengths of all parts.
+    pub fn length_command(&self) -> [&[u8]; 2] {
+        let name = match self.code {
+            LIST => "LLEN",
+            SET => "SCARD",
+            HASH => "HLEN",
+            ZSET_2 => "ZCARD",
+            _ => "STRLEN",
+        };
+        [name.as_bytes(), self.key]
+    }
+
     /// The command that adds this part to those before it; `None` if the part is damaged.
     pub fn command(&self) -> Option<Vec<Vec<u8>>> {
         let name = match self.code {
@@ -76,7 +90,17 @@ impl<R: BufRead> RdbReader<R> {
             Some(begun) if left == 0 => Record::Key { db, key, expire_at, code, value: from(begun) },
             _ => {
                 let (is_first, is_last) = (begun.is_some(), left == 0);
-                Record::Part(Part { db, key, expire_at, is_first, is_last, code, encoded: from(start) })
+                let length = value.left - left;
+                Record::Part(Part {
+                    db,
+                    key,
+                    expire_at,
+                    is_first,
+                    is_last,
+                    length,
+                    code,
+                    encoded: from(start),
+                })
             }
         })
     }
