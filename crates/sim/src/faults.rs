@@ -326,10 +326,10 @@ impl World {
         let serving = self.witness.newest.members.values().filter(|member| member.is_alive()).count();
         let Some(process) = self.machines[node].awake().filter(|_| serving > 3) else { return };
         let control = process.control.clone();
-        process.runtime.spawn(async move {
+        process.leave_requests.push(process.runtime.spawn(async move {
             // Refused while the node is no member at present; then it stays.
             let _ = control.leave().await;
-        });
+        }));
     }
 
     /// Resumes all stopped processes and repairs the network.

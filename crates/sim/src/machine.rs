@@ -85,6 +85,8 @@ pub(crate) struct Process {
     /// Workers that were stopped between looking at the clock and reading what had arrived.
     pub(crate) mid_turn: Vec<bool>,
     pub(crate) control: Control,
+    /// One that has waited for a quorum still ends the process after all faults are repaired.
+    pub(crate) leave_requests: Vec<tokio::task::JoinHandle<()>>,
     pub(crate) runtime: Runtime,
     /// When it started, by its runtime and by its machine's clock.
     began: (Instant, Mono),
@@ -263,6 +265,7 @@ impl Machine {
         }
         self.process = Some(Process {
             incarnation,
+            leave_requests: Vec::new(),
             workers: (0..setup.workers).map(|worker| Worker::new(worker, Arc::clone(&shared))).collect(),
             shared,
             platform,

@@ -142,6 +142,7 @@ fn is_whole(world: &mut World, nodes: usize) -> bool {
     running.clone().count() == nodes
         && running.clone().all(|process| {
             process.control.is_ready()
+                && process.leave_requests.iter().all(tokio::task::JoinHandle::is_finished)
                 && process.shared.map().version == map.version
                 && process.shared.replication_lag().values().all(|lag| *lag == (0, 0))
         })
