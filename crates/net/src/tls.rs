@@ -7,7 +7,7 @@ mod certificates;
 mod session;
 
 use certificates::Certificates;
-pub use certificates::{TlsError, authorities, certificates, private_key, provider};
+pub use certificates::{TlsError, authorities, certificates, check, private_key, provider};
 use config::{Config, Directives};
 use process::logging::RateLimit;
 pub use session::Session;
@@ -25,7 +25,7 @@ use tokio_rustls::server::TlsStream;
 /// Timeout of the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long accepting rests after it failed, as it does when the process is out of file descriptors.
-const ACCEPT_REST: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_REST: Duration = Duration::from_millis(100);
 
 /// State shared by the TLS ports.
 pub struct Tls {
@@ -34,6 +34,7 @@ pub struct Tls {
     directives: Arc<Directives>,
     /// Handshakes in progress.
     handshakes: AtomicU64,
+    old_certificates: parking_lot::Mutex<RateLimit>,
 }
 
 impl Tls {
@@ -45,6 +46,7 @@ impl Tls {
             clock: clock.clone(),
             directives: Arc::clone(&config.directives),
             handshakes: AtomicU64::new(0),
+            old_certificates: parking_lot::Mutex::default(),
         })))
     }
 
@@ -105,7 +107,14 @@ impl Tls {
     async fn shake(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         stream.set_nodelay(true)?;
         let acceptor = TlsAcceptor::from(self.certificates.current());
-        timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await?
+        timeout(HANDSHAKE_MAX, acceptor.accept(stream)).await?.inspect_err(|error| {
+            let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+            if cause.is_some_and(certificates::is_version_1)
+                && self.old_certificates.lock().allows(self.clock.mono())
+            {
+                tracing::warn!("a client was refused: {}", certificates::VERSION_1);
+            }
+        })
     }
 }
 

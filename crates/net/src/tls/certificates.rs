@@ -16,6 +16,11 @@ use std::time::{Duration, SystemTime};
 /// How often the files are checked for changes.
 const LOOK_PERIOD: Duration = Duration::from_secs(10);
 
+/// What to do about a certificate without extensions, as older versions of `openssl x509 -req` make them.
+pub(super) const VERSION_1: &str = "the certificate is X.509 v1, and only v3 is supported. Sign its request \
+    again with an extension: echo subjectAltName=DNS:HOST > v3.ext; \
+    openssl x509 -req -in NAME.csr -CA ca.crt -CAkey ca.key -days 365 -extfile v3.ext -out NAME.crt";
+
 /// Why certificates or keys cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
@@ -97,7 +102,26 @@ fn read(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
         Some(verifier) => config.with_client_cert_verifier(verifier),
         None => config.with_no_client_auth(),
     };
-    config.with_single_cert(certificates, key).map_err(TlsError::Mismatch)
+    config.with_single_cert(certificates, key).map_err(|error| match is_version_1(&error) {
+        true => invalid("tls-cert-file", &files.certificates, VERSION_1),
+        false => TlsError::Mismatch(error),
+    })
+}
+
+/// rustls passes this error of webpki on without a variant of its own.
+pub(super) fn is_version_1(error: &rustls::Error) -> bool {
+    error.to_string().contains("UnsupportedCertVersion")
+}
+
+/// Why a server could not use `files`: an error for each one that is wrong.
+pub fn check(files: &TlsFiles) -> Vec<TlsError> {
+    let mut errors = Vec::from_iter(certificates("tls-cert-file", &files.certificates).err());
+    errors.extend(private_key("tls-key-file", &files.key).err());
+    errors.extend(files.authorities.as_ref().and_then(|path| verifier(path, files.admits_anyone).err()));
+    if errors.is_empty() {
+        errors.extend(read(files).err());
+    }
+    errors
 }
 
 /// The key in a file that `what` names.
