@@ -2,6 +2,7 @@
 //!
 //! Must not know Raft or HTTP routes.
 
+pub mod accept;
 pub mod admin_client;
 pub mod io;
 pub mod percent;

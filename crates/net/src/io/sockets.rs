@@ -186,9 +186,14 @@ impl Core {
     /// Registers a client; `None` if it is refused, in which case it was sent the reason.
     pub(super) fn admit(&mut self, stream: &impl AsFd, session: Option<&mut Session>) -> Option<Place> {
         let socket = socket2::SockRef::from(stream);
-        let address = |addr: std::io::Result<socket2::SockAddr>| addr.ok()?.as_socket();
-        let name = |addr: Option<SocketAddr>| addr.map_or_else(|| "?:0".into(), |addr| addr.to_string());
-        let (addr, laddr) = (name(address(socket.peer_addr())), name(address(socket.local_addr())));
+        let local = socket.local_addr().ok();
+        // As in Redis, both ends of a Unix socket are named by its path.
+        let path = local.as_ref().and_then(socket2::SockAddr::as_pathname).unwrap_or("?".as_ref());
+        let name = |addr: Option<SocketAddr>| {
+            addr.map_or_else(|| format!("{}:0", path.display()), |addr| addr.to_string())
+        };
+        let addr = name(socket.peer_addr().ok().and_then(|addr| addr.as_socket()));
+        let laddr = name(local.as_ref().and_then(socket2::SockAddr::as_socket));
         let key = match self.worker.accept(addr, laddr, stream.as_fd().as_raw_fd()) {
             Ok(key) => key,
             Err(refusal) => {
