@@ -1,10 +1,12 @@
-//! The process's log: lines on standard error, of a level that CONFIG SET changes.
+//! The process's log: lines on standard error or in a file, of a level that CONFIG SET changes.
 
 mod line;
 
 pub use line::Format;
 
-use std::io::IsTerminal;
+use std::fs::File;
+use std::io::{self, IsTerminal, Write};
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 use stdx::Mono;
@@ -15,6 +17,8 @@ use tracing_subscriber::{Registry, reload};
 
 /// What is logged, to be changed; there is one log in a process.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
+/// Where the log goes, if not to standard error.
+static FILE: OnceLock<PathBuf> = OnceLock::new();
 
 /// How often a failure that repeats is logged.
 const REPEAT_PERIOD: Duration = Duration::from_secs(60);
@@ -40,13 +44,45 @@ pub fn start(level: &str, format: Format, node: &str) {
         return;
     }
     let format = tracing_subscriber::fmt::layer()
-        .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())
+        .with_ansi(!has_file() && io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())
         .event_format(line::Line { format, node: node.to_owned() })
-        .with_writer(std::io::stderr);
+        // It would report them with `eprintln`, which panics in a daemon.
+        .log_internal_errors(false)
+        .with_writer(writer);
     let (filter, handle) = reload::Layer::new(targets(level));
     match tracing_subscriber::registry().with(format.with_filter(filter)).try_init() {
         Ok(()) => drop(FILTER.set(handle)),
         Err(error) => tracing::debug!(%error, "logging was set up before"),
+    }
+}
+
+/// Sends the log, and panics, to the file at `path`. To be called before [`start`]; the first file stays.
+pub fn use_file(path: &Path) -> io::Result<()> {
+    open(path)?;
+    if FILE.set(path.to_owned()).is_ok() {
+        let previous = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            previous(panic);
+            tracing::error!("{panic}");
+        }));
+    }
+    Ok(())
+}
+
+/// Whether the log goes to a file.
+pub fn has_file() -> bool {
+    FILE.get().is_some()
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    File::options().append(true).create(true).open(path)
+}
+
+/// Opens the file for each line, as Redis does, so that it can be rotated. Standard error is the fallback.
+fn writer() -> Box<dyn Write> {
+    match FILE.get().map(|path| open(path)) {
+        Some(Ok(file)) => Box::new(file),
+        _ => Box::new(io::stderr()),
     }
 }
 
