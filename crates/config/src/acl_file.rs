@@ -1,6 +1,6 @@
 //! The users a node begins with, from `aclfile` or the directive `user`, and the file that `ACL SAVE` writes.
 
-use crate::Directives;
+use crate::{Directives, text_file};
 use commands::acl::Users;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -37,8 +37,16 @@ pub fn first_users(directives: &Directives, file: Option<&Path>) -> Result<Users
 /// The users of a file.
 pub(crate) fn read_users(path: &Path, all_channels: bool) -> Result<Users, AclError> {
     let name = path.display().to_string();
-    let text = std::fs::read(path).map_err(|error| AclError::Read(name.clone(), error))?;
+    let text = read(path).map_err(|error| AclError::Read(name.clone(), error))?;
     Users::from_file(&name, &text, all_channels).map_err(AclError::Rules)
+}
+
+/// The rules in a file. Comments become empty lines, so that errors name the right line.
+pub fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let text = text_file::decode(&std::fs::read(path)?)?;
+    let lines: Vec<&str> =
+        text.lines().map(|line| if text_file::is_comment(line) { "" } else { line }).collect();
+    Ok(text_file::to_bytes(&lines.join("\n")))
 }
 
 /// Replaces the content of the file: a temporary file beside it, sync, rename, sync of the directory.

@@ -1,6 +1,6 @@
 //! Configuration: from one table of directives to a typed [`Config`], reporting each error with its source.
 //!
-//! Sources, each overriding the one before: defaults, a TOML file, `HYPERCACHE_*` variables, flags. Loading
+//! Sources, each overriding the one before: defaults, a file, `HYPERCACHE_*` variables, flags. Loading
 //! reads them all before any port opens, so that a user can fix all errors in one round. Settings that can
 //! change at run time are not fields of [`Config`] but getters of [`Directives`].
 //!
@@ -8,15 +8,20 @@
 
 pub mod acl_file;
 mod advertise;
+mod bind;
+mod convert;
 mod document;
 mod limits;
 mod live;
+mod redis_conf;
 pub mod redis_names;
+pub mod redis_only;
 mod relations;
 mod rewrite;
 mod save_points;
 mod source;
 mod table;
+mod text_file;
 mod value;
 mod warnings;
 
@@ -27,9 +32,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use advertise::is_local_address;
+pub use bind::BindAddress;
+pub use convert::convert;
 pub use document::{markdown, toml_document};
 pub use limits::{BufferLimit, BufferLimits};
 pub use live::{Directives, SetError};
+pub use redis_conf::split as split_words;
 pub use save_points::{SavePoint, SavePoints};
 pub use source::{Mistake, Place, Settings};
 pub use table::{DIRECTIVES, Directive, Section};
@@ -44,8 +52,14 @@ pub const DATABASES: u16 = 16;
 const IO_THREADS_AUTO_MAX: usize = 4;
 
 /// What a witness is started with, whatever file and environment say for nodes with data.
-pub const WITNESS_FLAGS: &[(&str, &str)] =
-    &[("port", "0"), ("tls-port", "0"), ("io-threads", "1"), ("appendonly", "no"), ("save", "")];
+pub const WITNESS_FLAGS: &[(&str, &str)] = &[
+    ("port", "0"),
+    ("tls-port", "0"),
+    ("io-threads", "1"),
+    ("appendonly", "no"),
+    ("save", ""),
+    ("unixsocket", ""),
+];
 
 /// When a write is acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,7 +118,7 @@ pub struct Config {
     pub io_threads: usize,
     /// How they wait for the network.
     pub io_backend: IoBackend,
-    /// Address that all ports listen on.
+    /// Address that all ports listen on; see also [`Directives::further_addresses`].
     pub bind: IpAddr,
     /// RESP port; 0 for any free one, or for none if there is one for TLS.
     pub port: u16,
@@ -187,7 +201,7 @@ pub struct Loaded {
     pub warnings: Vec<String>,
 }
 
-/// The result of `hypercache config check`.
+/// The result of checking a file alone.
 #[derive(Clone, Debug)]
 pub struct Checked {
     /// How many directives the file sets.
@@ -214,11 +228,13 @@ pub fn load(
     }
     let mut warnings = settings.apply_environment(environment, &mut mistakes);
     settings.apply_flags(flags, &mut mistakes);
+    redis_conf::resolve_paths(&mut settings);
     mistakes.extend(relations::contradictions(&settings));
     mistakes.extend(relations::wrong_users(&settings));
     if !mistakes.is_empty() {
         return Err(mistakes);
     }
+    warnings.extend(warnings::of_sources(&settings));
     let config = Config::from_settings(settings);
     warnings.extend(warnings::all(&config));
     Ok(Loaded { config, warnings })
@@ -229,6 +245,7 @@ pub fn check_file(path: &Path) -> Checked {
     let mut settings = Settings::default();
     let mut mistakes = Vec::new();
     let directives = settings.apply_file(path, &mut mistakes);
+    redis_conf::resolve_paths(&mut settings);
     finish_check(&settings, directives, mistakes)
 }
 
@@ -307,6 +324,7 @@ impl Config {
     /// Whether the ports can be reached from other machines.
     pub fn is_exposed(&self) -> bool {
         relations::is_exposed(self.bind)
+            || self.directives.further_addresses().iter().any(|it| relations::is_exposed(it.ip))
     }
 
     /// The address advertised to other nodes and clients: advertise-address, else bind, else, if bind is
@@ -337,14 +355,14 @@ impl Config {
         Config {
             node_id: Some(name(const { index_of("node-id") }))
                 .filter(|name| !name.is_empty())
-                .unwrap_or_else(|| default_node_id(tls_port.filter(|_| resp_port == 0).unwrap_or(resp_port))),
+                .unwrap_or_else(|| default_node_id(naming_port(&settings))),
             dir: match settings.value(const { index_of("dir") }) {
                 Value::Path(path) => path.clone(),
                 other => unreachable!("dir is {other:?}"),
             },
             io_threads: io_threads(&settings),
             io_backend: io_backend(&settings),
-            bind: address(const { index_of("bind") }).expect("the kind of bind has no empty value"),
+            bind: bind::addresses(settings.value(const { index_of("bind") }))[0].ip,
             port: resp_port,
             tls_port,
             https_port,
@@ -442,6 +460,13 @@ fn io_threads(settings: &Settings) -> usize {
         Value::Threads(Some(threads)) => usize::try_from(*threads).expect("the table's range is 1 to 64"),
         _ => std::thread::available_parallelism().map_or(1, |cores| cores.get().min(IO_THREADS_AUTO_MAX)),
     }
+}
+
+/// The port in the default name: that of Redis clients, or the HTTP port if they have only a Unix socket.
+fn naming_port(settings: &Settings) -> u16 {
+    let http = settings.path(const { index_of("unixsocket") }).map(|_| const { index_of("http-port") });
+    let ports = const { [index_of("port"), index_of("tls-port")] }.into_iter().chain(http);
+    ports.filter_map(|index| u16::try_from(settings.number(index)).ok()).find(|port| *port != 0).unwrap_or(0)
 }
 
 /// Host name, dash, port: unique on a network, and the same after a restart unless the port is "any".

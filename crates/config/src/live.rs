@@ -5,6 +5,7 @@
 //! original only when every name, every value and every relation between values is right.
 
 mod cluster_wide;
+mod startup;
 
 use commands::events::Events;
 use commands::server::debug::DebugAccess;
@@ -99,6 +100,12 @@ impl Directives {
         let candidate = changed(&guard, pairs)?;
         self.replace(&mut guard, candidate);
         Ok(())
+    }
+
+    /// Notes that CONFIG SET gave directives without effect; returns a warning about those that are new.
+    pub fn note_ignored(&self, names: &[&'static str]) -> Option<String> {
+        let mut guard = self.settings.write().expect("no thread panics while it holds the settings");
+        crate::redis_only::notice(names.iter().filter(|name| guard.notes.ignored.insert(name)))
     }
 
     fn replace(&self, current: &mut Settings, candidate: Settings) {
@@ -299,10 +306,7 @@ impl Directives {
 
     /// The file of users, if there is one.
     pub fn aclfile(&self) -> Option<PathBuf> {
-        match self.read().value(const { index_of("aclfile") }) {
-            Value::Path(path) => Some(path.clone()).filter(|path| !path.as_os_str().is_empty()),
-            other => unreachable!("aclfile is {other:?}"),
-        }
+        self.configured.path(const { index_of("aclfile") })
     }
 
     /// The users that the configuration describes, each as in a file but for the word `user`.

@@ -1,21 +1,14 @@
-//! Redis directives whose value is fixed here: CONFIG GET shows them, so that tools read the true value, and
-//! CONFIG SET accepts only that value.
+//! Redis directives whose value is fixed here: CONFIG GET shows them, so that tools read the true value.
 //!
-//! They are not in the directive table: file, environment and flags do not accept them. A name belongs here
-//! only if its value is true of this server.
+//! A name belongs here only if its value is true of this server. `redis_only` judges other values.
 
 /// Name and value, in Redis's spelling.
 const FIXED: &[(&str, &str)] = &[
     // How the process runs.
     ("always-show-logo", "no"),
-    ("daemonize", "no"),
     ("enable-module-command", "no"),
     ("enable-protected-configs", "no"),
-    ("logfile", ""),
-    ("pidfile", ""),
-    ("supervised", "no"),
     ("syslog-enabled", "no"),
-    ("unixsocket", ""),
     // Clients see one server, whose nodes replicate to each other by themselves.
     ("cluster-enabled", "no"),
     ("masterauth", ""),

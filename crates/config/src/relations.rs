@@ -85,6 +85,10 @@ fn numbers(settings: &Settings, report: Report<'_>) {
             format!("partitions must be a power of two, such as {near}, not {}", number(partitions)),
         );
     }
+    let mode = const { index_of("unixsocketperm") };
+    if number(mode).to_string().contains(['8', '9']) {
+        report(&[mode], format!("unixsocketperm must be octal, such as 770, not {}", number(mode)));
+    }
     let mut at_most = |small: usize, factor: i64, large: usize, strictly: bool| {
         let (left, right) = (number(small) * factor, number(large));
         if left < right || (left == right && !strictly) {
@@ -122,6 +126,13 @@ fn ports(settings: &Settings, report: Report<'_>) {
         index_of("https-port"),
         index_of("gossip-port"),
     ];
+    const SOCKET: usize = index_of("unixsocket");
+    let has_no_tcp =
+        settings.path(SOCKET).is_some() && PORTS[..2].iter().all(|port| settings.number(*port) == 0);
+    // Nodes that create a cluster together take one without a port for a witness.
+    if has_no_tcp && settings.number(EXPECT) > 0 {
+        report(&[EXPECT, SOCKET], "bootstrap-expect needs port or tls-port beside unixsocket".to_owned());
+    }
     for (position, first) in PORTS.iter().enumerate() {
         for second in &PORTS[position + 1..] {
             let port = settings.number(*first);
@@ -186,13 +197,13 @@ fn exposure(settings: &Settings, report: Report<'_>) {
             format!("advertise-address {address} is not an address that others could connect to"),
         );
     }
-    let Value::Address(Some(bind)) = settings.value(BIND) else { return };
+    let bind = settings.value(BIND);
     let allowed = settings.value(const { index_of("allow-insecure-bind") }) == &Value::Bool(true);
     let joins_openly = joins(settings) && settings.secret(SECRET).is_empty();
     if allowed {
         return;
     }
-    if !is_exposed(*bind) {
+    if !crate::bind::addresses(bind).iter().any(|address| is_exposed(address.ip)) {
         // CONFIG SET must do the same at every node of a running cluster, whether or not it has `join`.
         if joins_openly
             && !settings.secret(PASSWORD).is_empty()

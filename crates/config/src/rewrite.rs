@@ -3,9 +3,12 @@
 //! The new text is loaded before it replaces the file, so a mistake cannot cost a node its configuration.
 
 use super::source::{Place, Settings};
-use super::table::DIRECTIVES;
+use super::table::{DIRECTIVES, index_of};
 use super::value::Value;
 use crate::acl_file::save;
+use crate::{redis_conf, text_file};
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use toml_edit::{DocumentMut, Item, TomlError};
 
@@ -18,30 +21,54 @@ pub(super) enum RewriteError {
     NotToml(#[from] TomlError),
     #[error("the file has mistakes, change it by hand")]
     Mistakes,
+    #[error("its line `user default` would override the new requirepass, change it by hand")]
+    DefaultUser,
 }
 
 /// Writes the values of `settings` that came by CONFIG SET to the file at `path`.
 /// Fails with the errors of the file, and when it cannot be changed without harm.
 pub(super) fn rewrite(path: &Path, settings: &Settings) -> Result<(), RewriteError> {
-    let text = std::fs::read_to_string(path)?;
-    let changed: Vec<usize> =
+    const PASSWORD: usize = index_of("requirepass");
+    let mut text = text_file::read(path)?;
+    let mut changed: Vec<usize> =
         (0..DIRECTIVES.len()).filter(|index| *settings.place(*index) == Place::Command).collect();
-    let mut document: DocumentMut = text.parse()?;
-    for index in &changed {
-        document[DIRECTIVES[*index].name] = toml(settings.value(*index));
+    let is_redis_file = redis_conf::is_format_of(path, &text);
+    if is_redis_file {
+        // The others were set to what they were, and a relative path would be resolved twice.
+        changed.retain(|index| DIRECTIVES[*index].live);
+        for index in &changed {
+            text = redis_conf::with_value(&text, *index, settings.value(*index));
+        }
+    } else {
+        let mut document: DocumentMut = text.parse()?;
+        for index in &changed {
+            document[DIRECTIVES[*index].name] = toml(settings.value(*index));
+        }
+        text = document.to_string();
     }
-    let text = document.to_string();
     let (mut again, mut mistakes) = (Settings::default(), Vec::new());
-    again.apply_toml(path, &text, &mut mistakes);
+    again.apply_text(path, &text, &mut mistakes);
     let is_there = |index: &usize| again.value(*index).to_string() == settings.value(*index).to_string();
     if !mistakes.is_empty() || !changed.iter().all(is_there) {
         return Err(RewriteError::Mistakes);
     }
-    Ok(save(path, text.as_bytes())?)
+    let has_password = changed.contains(&PASSWORD);
+    let mut users = again.secret(const { index_of("user") }).expose().lines();
+    if is_redis_file && has_password && users.any(|user| user.starts_with("default ")) {
+        return Err(RewriteError::DefaultUser);
+    }
+    // A symbolic link stays one. The permissions stay too, unless others could read a new password.
+    let path = path.canonicalize()?;
+    let mode = path.metadata()?.permissions().mode();
+    save(&path, &text_file::to_bytes(&text))?;
+    if !has_password {
+        std::fs::set_permissions(&path, Permissions::from_mode(mode))?;
+    }
+    Ok(())
 }
 
 /// A value as TOML writes it.
-fn toml(value: &Value) -> Item {
+pub(super) fn toml(value: &Value) -> Item {
     let text = value.to_string();
     match (value, text.parse::<i64>()) {
         (Value::Number(_), Ok(number)) => toml_edit::value(number),

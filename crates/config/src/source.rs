@@ -1,12 +1,11 @@
-//! Where values come from: defaults, a TOML file, the environment and flags, each overriding the one before.
+//! Where values come from: defaults, a file, the environment and flags, each overriding the one before.
 //!
 //! Every value remembers its place, so that a mistake, even a contradiction between two values, is reported
 //! where the user can mend it. Reading never stops at the first mistake.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use toml::Spanned;
@@ -14,16 +13,15 @@ use toml::de::{DeTable, DeValue};
 
 use super::table::{self, DIRECTIVES, Directive, index_of};
 use super::value::{HostPort, Kind, Secret, Value};
-
-/// Most bytes of a configuration file: a wrong path should not read a disk image.
-pub(super) const FILE_LEN_MAX: u64 = 1 << 20;
+use crate::redis_only::{self, Verdict};
+use crate::{redis_conf, text_file};
 
 /// Where a value was given.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Place {
     /// Nowhere: it is the default.
     Default,
-    /// In a TOML file; line and column count from 1.
+    /// In a file; line and column count from 1.
     File {
         /// The file.
         path: PathBuf,
@@ -71,6 +69,18 @@ impl fmt::Display for Mistake {
 #[derive(Clone, Debug)]
 pub struct Settings {
     settings: Vec<(Value, Place)>,
+    pub(crate) notes: Notes,
+}
+
+/// What reading the sources has shown, besides the values.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Notes {
+    pub(crate) is_redis_file: bool,
+    pub(crate) directives_in_file: usize,
+    /// The directives without effect that were given.
+    pub(crate) ignored: BTreeSet<&'static str>,
+    /// As written: a share is another number on each machine.
+    pub(crate) maxmemory: String,
 }
 
 impl Default for Settings {
@@ -79,7 +89,7 @@ impl Default for Settings {
             let value = directive.kind.parse(directive.default, None);
             (value.expect("a test parses every default of the table"), Place::Default)
         };
-        Settings { settings: DIRECTIVES.iter().map(default).collect() }
+        Settings { settings: DIRECTIVES.iter().map(default).collect(), notes: Notes::default() }
     }
 }
 
@@ -118,9 +128,44 @@ impl Settings {
         }
     }
 
+    /// The path of the directive at `index`, if it has one that is not empty.
+    pub(super) fn path(&self, index: usize) -> Option<PathBuf> {
+        match self.value(index) {
+            Value::Path(path) if !path.as_os_str().is_empty() => Some(path.clone()),
+            _ => None,
+        }
+    }
+
+    /// Sets the directive `name`, which may be one that only Redis has.
+    pub(super) fn assign(&mut self, name: &str, text: &str, place: Place) -> Result<(), Mistake> {
+        if let Some(index) = table::find(name) {
+            return self.parse(index, text, place);
+        }
+        match redis_only::judge(name, text) {
+            Some(Verdict::Satisfied) => {}
+            Some(Verdict::Ignored(name)) => self.notes.ignored.extend([name]),
+            Some(Verdict::Refused(text)) => return Err(Mistake { place, text }),
+            None => return Err(Mistake { place, text: unknown(name) }),
+        }
+        Ok(())
+    }
+
     /// Lays `text` over the directive at `index`.
     fn parse(&mut self, index: usize, text: &str, place: Place) -> Result<(), Mistake> {
         let directive = &DIRECTIVES[index];
+        if text_file::has_raw_bytes(text) {
+            let text = format!("the value of {} is not UTF-8: save the file as UTF-8", directive.name);
+            return Err(Mistake { place, text });
+        }
+        if matches!(directive.kind, Kind::Memory) {
+            text.clone_into(&mut self.notes.maxmemory);
+        }
+        // Words of Redis and Valkey, and the nearest that this server has.
+        let text = match (directive.name, text) {
+            ("loglevel", "nothing") => "warning",
+            ("log-format", "legacy") => "text",
+            _ => text,
+        };
         match directive.kind.parse(text, Some(self.value(index))) {
             Ok(value) => {
                 self.set(index, value, place);
@@ -136,7 +181,7 @@ impl Settings {
         for (name, text) in flags {
             let place = Place::Flag(name.clone());
             let Some(index) = table::find(name) else {
-                mistakes.push(Mistake { place, text: unknown(name) });
+                mistakes.extend(self.assign(name, text, place).err());
                 continue;
             };
             if let Err(mistake) = self.parse(index, text, place.clone()) {
@@ -202,24 +247,26 @@ impl Settings {
         warnings
     }
 
-    /// Reads the TOML file at `path` over what is there; returns how many directives it sets.
+    /// Reads the file at `path`, in either format, over what is there; returns how many directives it sets.
     pub fn apply_file(&mut self, path: &Path, mistakes: &mut Vec<Mistake>) -> usize {
-        let whole = || Place::File { path: path.to_path_buf(), line: 1, column: 1 };
-        match std::fs::metadata(path) {
-            Ok(metadata) if metadata.len() > FILE_LEN_MAX => {
-                let text = format!("is larger than {FILE_LEN_MAX} bytes: not a configuration file");
-                mistakes.push(Mistake { place: whole(), text });
-                return 0;
-            }
-            _ => {}
-        }
-        match std::fs::read_to_string(path) {
-            Ok(text) => self.apply_toml(path, &text, mistakes),
+        match text_file::read(path) {
+            Ok(text) => self.apply_text(path, &text, mistakes),
             Err(error) => {
-                mistakes.push(Mistake { place: whole(), text: format!("cannot be read: {error}") });
+                let place = Place::File { path: path.to_path_buf(), line: 1, column: 1 };
+                mistakes.push(Mistake { place, text: format!("cannot be read: {error}") });
                 0
             }
         }
+    }
+
+    /// Like [`Settings::apply_file`], for a file with the content `text`.
+    pub(super) fn apply_text(&mut self, path: &Path, text: &str, mistakes: &mut Vec<Mistake>) -> usize {
+        self.notes.is_redis_file = redis_conf::is_format_of(path, text);
+        self.notes.directives_in_file = match self.notes.is_redis_file {
+            true => redis_conf::apply(self, path, text, mistakes),
+            false => self.apply_toml(path, text, mistakes),
+        };
+        self.notes.directives_in_file
     }
 
     /// Reads TOML `text`, as if from `path`, over what is there; returns how many directives it sets.
@@ -266,8 +313,14 @@ impl Settings {
                 "directives are plain `name = value` lines: there is no table [{name}]"
             )));
         }
-        let Some(index) = DIRECTIVES.iter().position(|directive| directive.name == name) else {
-            return Err(at_name(unknown(name)));
+        let Some(index) = table::find(name) else {
+            let text = match value.get_ref() {
+                DeValue::String(text) => text.to_string(),
+                DeValue::Integer(number) => number.as_str().to_owned(),
+                DeValue::Boolean(yes) => Value::Bool(*yes).to_string(),
+                other => described(other),
+            };
+            return self.assign(name, &text, place).map_err(|mistake| at_name(mistake.text));
         };
         let directive = &DIRECTIVES[index];
         if !directive.in_file {
@@ -282,21 +335,14 @@ impl Settings {
 
     /// The file that `config` names, if any.
     pub(super) fn config_file(&self) -> Option<PathBuf> {
-        match self.value(const { index_of("config") }) {
-            Value::Path(path) if !path.as_os_str().is_empty() => Some(path.clone()),
-            _ => None,
-        }
+        self.path(const { index_of("config") })
     }
 }
 
 /// The content of a file without a byte order mark and final line ends. An empty one is refused: it would
 /// leave the node open.
 fn read_secret(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    if File::open(path)?.take(FILE_LEN_MAX + 1).read_to_string(&mut text)? as u64 > FILE_LEN_MAX {
-        return Err(io::Error::other(format!("the file is larger than {FILE_LEN_MAX} bytes")));
-    }
-    match text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
+    match text_file::read(path)?.trim_end_matches(['\r', '\n']) {
         "" => Err(io::Error::other("the file is empty")),
         secret => Ok(secret.to_owned()),
     }
@@ -322,14 +368,26 @@ fn text_of(directive: &Directive, value: &DeValue<'_>) -> Result<String, String>
         |expected: &str| Err(format!("{} expects {expected}, got {}", directive.name, described(value)));
     match (directive.kind, value) {
         (_, DeValue::String(text)) => Ok(text.to_string()),
+        (_, DeValue::Integer(number)) if directive.name == "unixsocketperm" && number.radix() == 8 => {
+            Ok(number.as_str().to_owned())
+        }
+        (Kind::Name, DeValue::Integer(number)) if number.radix() == 10 => Ok(number.as_str().to_owned()),
         (
-            Kind::Bytes { .. } | Kind::Port | Kind::Number { .. } | Kind::Threads { .. } | Kind::Fixed { .. },
+            Kind::Bytes { .. }
+            | Kind::Memory
+            | Kind::BytesOrPercent
+            | Kind::Port
+            | Kind::Number { .. }
+            | Kind::Threads { .. }
+            | Kind::Fixed { .. },
             DeValue::Integer(number),
         ) => match i64::from_str_radix(number.as_str(), number.radix()) {
             Ok(number) => Ok(number.to_string()),
             Err(_) => wrong("a number of 64 bits"),
         },
-        (Kind::Bool, DeValue::Boolean(yes)) => Ok(if *yes { "yes" } else { "no" }.to_string()),
+        (Kind::Bool | Kind::Enum(_), DeValue::Boolean(yes)) => {
+            Ok(if *yes { "yes" } else { "no" }.to_string())
+        }
         (Kind::Fixed { accepted, .. }, DeValue::Boolean(false)) if accepted.contains(&"no") => {
             Ok("no".to_string())
         }
@@ -337,11 +395,13 @@ fn text_of(directive: &Directive, value: &DeValue<'_>) -> Result<String, String>
             let texts: Option<Vec<&str>> = items.iter().map(|item| item.get_ref().as_str()).collect();
             texts.map_or_else(|| wrong("only strings in its array"), |texts| Ok(texts.join("\n")))
         }
-        (Kind::HostPorts, DeValue::Array(items)) => {
+        (_, DeValue::Array(items)) if directive.takes_several_words() => {
             let texts: Option<Vec<&str>> = items.iter().map(|item| item.get_ref().as_str()).collect();
             texts.map_or_else(|| wrong("only strings in its array"), |texts| Ok(texts.join(" ")))
         }
-        (Kind::Bytes { .. }, _) => wrong("bytes such as 1048576 or \"512mb\""),
+        (Kind::Bytes { .. } | Kind::Memory | Kind::BytesOrPercent, _) => {
+            wrong("bytes such as 1048576 or \"512mb\"")
+        }
         (Kind::Port, _) => wrong("a port from 0 to 65535"),
         (Kind::Number { min, max }, _) => wrong(&format!("a whole number from {min} to {max}")),
         (Kind::Bool, _) => wrong("\"yes\", \"no\", true or false"),

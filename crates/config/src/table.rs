@@ -110,6 +110,17 @@ impl Directive {
         self
     }
 
+    /// The directive with this name or alias, in any case.
+    pub fn find(name: &str) -> Option<&'static Directive> {
+        find(name).map(|index| &DIRECTIVES[index])
+    }
+
+    /// Whether its value may be several words without quotes, in Redis's format and as a flag.
+    pub fn takes_several_words(&self) -> bool {
+        matches!(self.kind, Kind::Address | Kind::HostPorts | Kind::BufferLimits | Kind::SavePoints)
+            || self.name == "user"
+    }
+
     /// The environment variable of this directive.
     pub fn environment(&self) -> String {
         format!("HYPERCACHE_{}", self.name.to_uppercase().replace('-', "_"))
@@ -145,9 +156,13 @@ const fn same(left: &[u8], right: &[u8]) -> bool {
     true
 }
 
-/// Former names in Redis, with the directives that they stand for.
-pub(super) const ALIASES: &[(&str, &str)] =
-    &[("min-slaves-to-write", "min-replicas-to-write"), ("min-slaves-max-lag", "min-replicas-max-lag")];
+/// Other names in Redis and Valkey, with the directives that they stand for.
+pub(super) const ALIASES: &[(&str, &str)] = &[
+    ("min-slaves-to-write", "min-replicas-to-write"),
+    ("min-slaves-max-lag", "min-replicas-max-lag"),
+    ("commandlog-execution-slower-than", "slowlog-log-slower-than"),
+    ("commandlog-slow-execution-max-len", "slowlog-max-len"),
+];
 
 /// Finds a directive by name, ignoring case as Redis does.
 pub(super) fn find(name: &str) -> Option<usize> {
@@ -198,7 +213,8 @@ pub(super) const POLICIES: &[&str] = &[
 #[rustfmt::skip]
 pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Node, "config", Kind::Path, "",
-        "TOML file to read directives from. Environment and flags take precedence over it.").not_in_file(),
+        "File to read directives from, in TOML or as redis.conf. \
+         Environment and flags take precedence over it.").not_in_file(),
     Directive::new(Node, "node-id", Kind::Name, "",
         "Name of this node, unique in its cluster and the same after a restart. Empty means host name, dash, port."),
     Directive::new(Node, "dir", Kind::Path, "hypercache-data",
@@ -210,12 +226,23 @@ pub const DIRECTIVES: &[Directive] = &[
          it), `epoll` works on every Linux, `mio` on macOS too, `auto` takes the first that works."),
     Directive::new(Node, "databases", Kind::Fixed { accepted: &["16"], why: "the number of databases is fixed at 16" }, "16",
         "Number of databases that SELECT can choose. Fixed at 16.").redis(),
+    Directive::new(Node, "daemonize", Kind::Bool, "no",
+        "Whether the node runs in the background. The command returns once the node listens, or fails with \
+         its error. Without logfile, the rest of the log is lost.").redis(),
+    Directive::new(Node, "supervised", Kind::Enum(&["no", "auto", "systemd"]), "no",
+        "With `systemd`, or `auto` under systemd, daemonize has no effect. Readiness is always reported to \
+         NOTIFY_SOCKET, if that is set.").redis(),
+    Directive::new(Node, "pidfile", Kind::Path, "",
+        "File that holds the process id while the node runs. Failing to write it is a warning.").redis(),
 
     Directive::new(Network, "bind", Kind::Address, "127.0.0.1",
-        "Address that all ports listen on. Anything but a loopback address needs requirepass, and cluster-secret \
-         if the node joins others.").redis(),
+        "Addresses to listen on; one with a leading `-` is skipped if this machine lacks it. Redis clients \
+         may use all of them. HTTP and gossip use one: the first without `-`, preferring non-loopback and \
+         then IPv4. Anything but loopback needs requirepass, and cluster-secret if the node joins \
+         others.").redis(),
     Directive::new(Network, "port", Kind::Port, "6379",
-        "TCP port for Redis clients (RESP2 and RESP3). 0 takes any free port; with tls-port it opens none, as in Redis.").redis(),
+        "TCP port for Redis clients (RESP2 and RESP3). 0 takes any free port; with tls-port or unixsocket \
+         it opens none, as in Redis.").redis(),
     Directive::new(Network, "http-port", Kind::Port, "8080",
         "TCP port for the HTTP API, the dashboard, metrics and the links between nodes. 0 takes any free port."),
     Directive::new(Network, "gossip-port", Kind::Port, "7946",
@@ -267,6 +294,12 @@ pub const DIRECTIVES: &[Directive] = &[
          allow-insecure-bind, without which such a node does not even start beyond loopback.").live().redis(),
     Directive::new(Network, "allow-insecure-bind", Kind::Bool, "no",
         "Override, by name, of the refusal to listen beyond loopback without requirepass or cluster-secret."),
+    Directive::new(Network, "unixsocket", Kind::Path, "",
+        "Unix socket for Redis clients. Empty opens none.").redis(),
+    Directive::new(Network, "unixsocketperm", Kind::Number { min: 0, max: 777 }, "0",
+        "Permissions of that socket in octal digits, such as 770. 0 leaves them to the umask.").redis(),
+    Directive::new(Network, "tcp-backlog", Kind::Number { min: 0, max: I32_MAX }, "511",
+        "Connections that may wait to be accepted, per port. The kernel caps it at somaxconn.").redis(),
     Directive::new(Network, "tcp-keepalive", Kind::Number { min: 0, max: I32_MAX }, "300",
         "Seconds between keep-alive probes on idle client connections. 0 sends none.").unit("seconds").redis(),
 
@@ -410,7 +443,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "How fast a background save reads data at most.").unit("bytes per second").live(),
 
     Directive::new(Diagnostics, "loglevel", Kind::Enum(&["debug", "verbose", "notice", "warning"]), "notice",
-        "How much is logged to standard error.").live().redis(),
+        "How much is written to the log.").live().redis(),
+    Directive::new(Diagnostics, "logfile", Kind::Path, "",
+        "File that the log is appended to; empty means standard error. Rotation needs no signal.").redis(),
     Directive::new(Diagnostics, "log-format", Kind::Enum(&["text", "json"]), "text",
         "Whether a line of the log is text, or a JSON object with `time`, `level`, `node`, `message` and further fields."),
     Directive::new(Diagnostics, "slowlog-log-slower-than", Kind::Number { min: -1, max: DAY_MS * 1_000 }, "10000",

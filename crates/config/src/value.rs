@@ -7,6 +7,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use super::bind::{self, BindAddress};
 use super::limits::BufferLimits;
 use super::save_points::SavePoints;
 use commands::events::Events;
@@ -56,7 +57,7 @@ pub enum Kind {
     Name,
     /// A path of the file system.
     Path,
-    /// An IP address; `localhost` and `*` are understood.
+    /// IP addresses to listen on; `localhost`, `*` and `::*` are understood.
     Address,
     /// An IP address, or nothing.
     AddressOrNone,
@@ -145,6 +146,8 @@ pub enum Value {
     Path(PathBuf),
     /// Of `Address` and `AddressOrNone`.
     Address(Option<IpAddr>),
+    /// Of `Address`, if there are several or one is optional.
+    Addresses(Vec<BindAddress>),
     /// Of `HostPorts`.
     HostPorts(Vec<HostPort>),
     /// Of `Secret`.
@@ -185,18 +188,18 @@ impl fmt::Display for Value {
             Value::Path(path) => write!(f, "{}", path.display()),
             Value::Address(None) => Ok(()),
             Value::Address(Some(address)) => write!(f, "{address}"),
-            Value::HostPorts(list) => {
-                for (index, one) in list.iter().enumerate() {
-                    write!(f, "{}{one}", if index == 0 { "" } else { " " })?;
-                }
-                Ok(())
-            }
+            Value::Addresses(list) => write_list(f, list),
+            Value::HostPorts(list) => write_list(f, list),
             Value::Secret(secret) => f.write_str(secret.expose()),
             Value::BufferLimits(limits) => write!(f, "{limits}"),
             Value::Events(events) => f.write_str(&events.letters()),
             Value::SavePoints(points) => write!(f, "{points}"),
         }
     }
+}
+
+fn write_list(f: &mut fmt::Formatter<'_>, list: &[impl ToString]) -> fmt::Result {
+    f.write_str(&list.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "))
 }
 
 /// Why a text is not a value of a kind.
@@ -264,8 +267,8 @@ impl Kind {
                 )),
             },
             Kind::Name => name(text),
-            Kind::Path => Ok(Value::Path(PathBuf::from(text))),
-            Kind::Address => address(text).map(|address| Value::Address(Some(address))),
+            Kind::Path => path(text).map(Value::Path),
+            Kind::Address => bind::parse(text),
             Kind::AddressOrNone if text.is_empty() => Ok(Value::Address(None)),
             Kind::AddressOrNone => address(text).map(|address| Value::Address(Some(address))),
             Kind::Host => {
@@ -302,7 +305,7 @@ impl Kind {
             Kind::Events => "letters out of Ag$lshzxeKEtmdn".into(),
             Kind::Name => "name".into(),
             Kind::Path => "path".into(),
-            Kind::Address => "IP address".into(),
+            Kind::Address => "IP addresses".into(),
             Kind::AddressOrNone => "IP address or empty".into(),
             Kind::Host => "host name, IP address or empty".into(),
             Kind::HostPorts => "HOST:PORT, any number".into(),
@@ -452,9 +455,21 @@ fn name(text: &str) -> Result<Value, Refusal> {
     )))
 }
 
-fn address(text: &str) -> Result<IpAddr, Refusal> {
+/// Expands a leading `~`, unless the path exists as written: a node may have its data there.
+pub(super) fn path(text: &str) -> Result<PathBuf, Refusal> {
+    let path = PathBuf::from(text);
+    match path.strip_prefix("~") {
+        Ok(rest) if !path.exists() => std::env::home_dir()
+            .map(|home| home.join(rest))
+            .ok_or_else(|| Refusal::same("begins with ~, but this user has no home directory")),
+        _ => Ok(path),
+    }
+}
+
+pub(super) fn address(text: &str) -> Result<IpAddr, Refusal> {
     match text {
         "localhost" => return Ok(IpAddr::from([127, 0, 0, 1])),
+        "::*" => return Ok(std::net::Ipv6Addr::UNSPECIFIED.into()),
         "*" => return Ok(IpAddr::from([0, 0, 0, 0])),
         _ => {}
     }

@@ -1,14 +1,55 @@
 //! Settings that are valid, but probably not what the operator wants.
 
-use crate::{Config, advertise};
+use crate::table::index_of;
+use crate::{Config, DIRECTIVES, Place, Settings, Value, advertise, redis_only};
 
 /// A shorter cluster secret can be guessed offline from one captured datagram.
 const SECRET_BYTES_MIN: usize = 16;
 
+/// The warnings about how `settings` were written.
+pub(super) fn of_sources(settings: &Settings) -> Vec<String> {
+    let mut warnings = Vec::from_iter(redis_only::notice(&settings.notes.ignored));
+    for (index, directive) in DIRECTIVES.iter().enumerate() {
+        let (value, place) = (settings.value(index), settings.place(index));
+        if matches!(value, Value::Secret(_) | Value::Path(_)) && has_variable(&value.to_string()) {
+            warnings.push(format!(
+                "{place}: {} seems to name a variable, but nothing is substituted and it is used as written: \
+                 put the value in the environment variable {}",
+                directive.name,
+                directive.environment()
+            ));
+        }
+    }
+    let is_omitted = |index| settings.notes.is_redis_file && *settings.place(index) == Place::Default;
+    let has_log = *settings.value(const { index_of("appendonly") }) == Value::Bool(true);
+    if is_omitted(const { index_of("save") }) && !has_log {
+        let text = "Redis would save snapshots with this file, but this node keeps no data on disk: set \
+                    appendonly yes to keep it, or save \"\" to confirm";
+        warnings.push(text.to_owned());
+    }
+    if is_omitted(const { index_of("bind") }) {
+        warnings.push("without bind, this node listens only on 127.0.0.1, unlike Redis".to_owned());
+    }
+    warnings
+}
+
+/// Whether `text` has `${NAME}` or `$(NAME)`, or a word or path component `$NAME`.
+fn has_variable(text: &str) -> bool {
+    let is_name = |name: &str| {
+        name.starts_with(|first: char| first.is_ascii_uppercase())
+            && name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
+    };
+    let encloses =
+        |open: &str, close: char| text.split_once(open).is_some_and(|(_, rest)| rest.contains(close));
+    encloses("${", '}')
+        || encloses("$(", ')')
+        || text.split([' ', '\n', '>', '/']).any(|word| word.strip_prefix('$').is_some_and(is_name))
+}
+
 /// The warnings for `config`.
 pub(super) fn all(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
-    if config.is_exposed() && config.cluster_secret.is_empty() {
+    if !config.bind.is_loopback() && config.cluster_secret.is_empty() {
         let consequence = match config.allow_insecure_bind {
             true => format!("anyone who reaches port {} may join", config.gossip_port),
             false => "no other node can join until it is set".to_owned(),

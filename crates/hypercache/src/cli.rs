@@ -7,6 +7,7 @@ mod check;
 mod cluster;
 mod manual;
 mod multi_node_demo;
+mod redis_flags;
 mod top;
 mod watch;
 mod witness;
@@ -19,7 +20,7 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
-use crate::server;
+use crate::{daemon, server};
 use config::{Config, DIRECTIVES, Directive, Mistake};
 use process::console::{complain, print};
 use process::usage::Allocator;
@@ -57,13 +58,15 @@ A flag takes precedence over the environment, the environment over the file. Byt
 
 Examples:
   hypercache server --maxmemory 2gb --requirepass secret
+  hypercache server /etc/redis/redis.conf --daemonize no
   hypercache server --config /etc/hypercache.toml --node-id cache-1
   hypercache server --bind 0.0.0.0 --requirepass secret --cluster-secret s3cret --join cache.internal:7946";
 
 /// Runs the command line `arguments`, the program's name first, in a process that allocates with `allocator`;
 /// returns the exit code of the process.
 pub fn run(arguments: impl IntoIterator<Item = OsString>, allocator: Allocator) -> ExitCode {
-    let matches = match command().try_get_matches_from(multi_node_demo::expand_program_name(arguments)) {
+    let (arguments, redis_flags) = redis_flags::normalize(multi_node_demo::expand_program_name(arguments));
+    let matches = match command().try_get_matches_from(arguments) {
         Ok(matches) => matches,
         // clap knows which of its errors are help and version, to standard output with code 0.
         Err(error) => {
@@ -75,7 +78,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, allocator: Allocator) 
         }
     };
     match matches.subcommand() {
-        Some(("server", matches)) => run_server(matches, allocator),
+        Some(("server", matches)) => run_server(matches, redis_flags, allocator),
         Some(("witness", matches)) => witness::run(matches, allocator),
         Some(("config", matches)) => run_config(matches),
         Some(("demo", matches)) => {
@@ -129,6 +132,7 @@ fn server_command() -> Command {
     Command::new("server")
         .about("Run a node in the foreground")
         .after_help(SERVER_EXAMPLES)
+        .arg(Arg::new("file").value_name("FILE").conflicts_with("config").help("The same as --config FILE"))
         .args(DIRECTIVES.iter().map(flag))
         .arg(stop_with_parent)
 }
@@ -149,12 +153,17 @@ fn flag(directive: &'static Directive) -> Arg {
 }
 
 fn config_command() -> Command {
-    let file = Arg::new("file").value_name("FILE").required(true).help("A TOML file");
+    let file = Arg::new("file")
+        .value_name("FILE")
+        .required(true)
+        .value_parser(clap::builder::NonEmptyStringValueParser::new())
+        .help("A TOML file or a redis.conf");
     Command::new("config")
-        .about("Check a configuration file, or show what can be configured")
+        .about("Check or convert a configuration file, or show what can be configured")
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommand(Command::new("check").about("Explain every mistake in a file, with its line").arg(file))
+        .subcommand(Command::new("check").about("Explain every mistake in a file, with its line").arg(&file))
+        .subcommand(Command::new("convert").about("Print a redis.conf and its includes as TOML").arg(file))
         .subcommand(Command::new("show").about("Print a documented TOML file with every default"))
         .subcommand(Command::new("docs").about("Print the reference of all directives as Markdown"))
 }
@@ -180,13 +189,15 @@ fn number(matches: &ArgMatches, name: &str) -> i64 {
     *matches.get_one::<i64>(name).expect("clap requires it or has a default")
 }
 
-fn run_server(matches: &ArgMatches, allocator: Allocator) -> ExitCode {
+fn run_server(matches: &ArgMatches, mut flags: Vec<(String, String)>, allocator: Allocator) -> ExitCode {
     if let Some(parent) = matches.get_one::<i32>("stop-with-parent")
         && let Err(error) = stop_with_parent(*parent)
     {
         return fail(&error);
     }
-    start(&flags_given(matches, DIRECTIVES), allocator)
+    flags.extend(matches.get_one::<String>("file").map(|file| ("config".to_owned(), file.clone())));
+    flags.extend(flags_given(matches, DIRECTIVES));
+    start(&flags, allocator)
 }
 
 /// Names and values of those of `directives` that are given as flags.
@@ -212,8 +223,7 @@ fn start_as(
     finish: impl FnOnce(Config) -> Result<Config, Mistake>,
     allocator: Allocator,
 ) -> ExitCode {
-    let loaded = config::process_environment().and_then(|environment| config::load(flags, &environment));
-    let loaded = match loaded {
+    let loaded = match load_config(flags) {
         Ok(loaded) => loaded,
         Err(mistakes) => return refuse(&mistakes),
     };
@@ -221,7 +231,15 @@ fn start_as(
         Ok(config) => config,
         Err(mistake) => return refuse(&[mistake]),
     };
-    server::run_logged(config, &loaded.warnings, allocator)
+    match daemon::detach(&config) {
+        Ok(None) => server::run_logged(config, &loaded.warnings, allocator),
+        Ok(Some(code)) => code,
+        Err(error) => fail(&error),
+    }
+}
+
+fn load_config(flags: &[(String, String)]) -> Result<config::Loaded, Vec<Mistake>> {
+    config::load(flags, &config::process_environment()?)
 }
 
 /// Has the kernel stop this process when its parent, `parent`, ends: the demo leaves nothing behind even if
@@ -270,15 +288,36 @@ fn run_config(matches: &ArgMatches) -> ExitCode {
         Some(("show", _)) => print(&config::toml_document()),
         Some(("docs", _)) => print(&config::markdown()),
         Some(("check", matches)) => {
-            let file = matches.get_one::<String>("file").expect("clap requires it");
-            let checked = config::check_file(Path::new(file));
-            if checked.mistakes.is_empty() {
-                return print(&format!("{file}: ok, {} directives\n", checked.directives));
+            check_config(matches.get_one::<String>("file").expect("clap requires it"))
+        }
+        Some(("convert", matches)) => {
+            match config::convert(Path::new(matches.get_one::<String>("file").expect("clap requires it"))) {
+                Ok((toml, warnings)) => {
+                    warn(&warnings);
+                    print(&toml)
+                }
+                Err(mistakes) => refuse(&mistakes),
             }
-            refuse(&checked.mistakes)
         }
         _ => unreachable!("clap requires one of the subcommands"),
     }
+}
+
+/// Loads `file` as `hypercache server` would, and looks at the files that it names.
+fn check_config(file: &str) -> ExitCode {
+    let loaded = match load_config(&[("config".to_owned(), file.to_owned())]) {
+        Ok(loaded) => loaded,
+        Err(mistakes) => return refuse(&mistakes),
+    };
+    warn(&loaded.warnings);
+    match &server::check(&loaded.config)[..] {
+        [] => print(&format!("{file}: ok, {} directives\n", loaded.config.directives.count_in_file())),
+        mistakes => refuse(mistakes),
+    }
+}
+
+fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| complain(&format!("warning: {warning}")));
 }
 
 /// Reports an error; returns the exit code for a failure.
@@ -292,7 +331,7 @@ fn conclude(outcome: Result<impl AsRef<str>>) -> ExitCode {
     outcome.map_or_else(|error| fail(&error), |text| print(text.as_ref()))
 }
 
-fn refuse(mistakes: &[Mistake]) -> ExitCode {
+fn refuse(mistakes: &[impl Display]) -> ExitCode {
     for mistake in mistakes {
         complain(mistake);
     }

@@ -4,6 +4,7 @@
 //! items under the paths that `tests/public_api.rs` pins.
 
 pub mod cli;
+mod daemon;
 mod lazy_free;
 mod open_files;
 pub mod platform;
@@ -23,10 +24,10 @@ pub mod allocator {
 /// Directives, and loading them from a file, the environment and flags.
 pub mod config {
     pub use ::config::{
-        Acks, BufferLimit, BufferLimits, Checked, Config, DATABASES, DIRECTIVES, Directive, Directives,
-        Fsync, HostPort, IoBackend, Kind, Loaded, Mistake, NAME_LEN_MAX, Place, Refusal, SavePoint,
-        SavePoints, Secret, Section, Settings, TlsFiles, Value, WITNESS_FLAGS, check_file, check_text, load,
-        markdown, process_environment, redis_names, toml_document,
+        Acks, BindAddress, BufferLimit, BufferLimits, Checked, Config, DATABASES, DIRECTIVES, Directive,
+        Directives, Fsync, HostPort, IoBackend, Kind, Loaded, Mistake, NAME_LEN_MAX, Place, Refusal,
+        SavePoint, SavePoints, Secret, Section, Settings, TlsFiles, Value, WITNESS_FLAGS, check_file,
+        check_text, load, markdown, process_environment, redis_names, toml_document,
     };
 }
 

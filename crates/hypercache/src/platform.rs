@@ -6,6 +6,7 @@ use cluster::MapCommand;
 use commands::acl::Users;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
+use config::redis_only::{self, Verdict};
 use config::{BufferLimit, Directives, SetError, acl_file, redis_names};
 use control::Control;
 use durability::Persistence;
@@ -105,15 +106,7 @@ impl ServerPlatform {
         let mut id = [0; 20];
         stdx::random::entropy(&mut id);
         let users_file = config.directives.aclfile();
-        let first_users = acl_file::first_users(&config.directives, users_file.as_deref())
-            .map_err(|error| error.to_string())?;
-        if config.is_exposed() && !config.allow_insecure_bind && first_users.default_user().is_open() {
-            let bind = config.bind;
-            return Err(format!(
-                "bind {bind} is open to other machines but the default user needs no password: give it one, or \
-                 allow-insecure-bind yes"
-            ));
-        }
+        let first_users = first_users(config)?;
         let uname = rustix::system::uname();
         Ok(ServerPlatform {
             allow_insecure_bind: config.allow_insecure_bind,
@@ -170,6 +163,21 @@ impl ServerPlatform {
     }
 }
 
+/// The users that a node begins with. Fails if they would leave it open to other machines.
+pub(crate) fn first_users(config: &config::Config) -> Result<Users, String> {
+    let users = acl_file::first_users(&config.directives, config.directives.aclfile().as_deref())
+        .map_err(|error| error.to_string())?;
+    if config.is_exposed() && !config.allow_insecure_bind && users.default_user().is_open() {
+        let further = config.directives.further_addresses();
+        let bind = further.iter().fold(config.bind.to_string(), |all, address| format!("{all} {address}"));
+        return Err(format!(
+            "bind {bind} is open to other machines but the default user needs no password: give it one, or \
+             allow-insecure-bind yes"
+        ));
+    }
+    Ok(users)
+}
+
 impl Platform for ServerPlatform {
     fn config(&self) -> Vec<(String, String)> {
         let fixed = redis_names::all().map(|(name, value)| (name, value.to_owned()));
@@ -178,29 +186,26 @@ impl Platform for ServerPlatform {
     }
 
     fn config_set(&self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError> {
-        let (fixed, pairs): (Vec<_>, Vec<_>) =
-            pairs.iter().copied().partition(|(name, _)| redis_names::value(name).is_some());
-        if let Some((name, _)) =
-            fixed.iter().find(|(name, value)| redis_names::value(name).map(str::as_bytes) != Some(*value))
-        {
-            let reason = "it is fixed in this server, see CONFIG GET".to_owned();
-            return Err(ConfigError::Refused { name: (*name).to_owned(), reason });
-        }
-        for (name, value) in &pairs {
-            // Read as a pattern, a name may be that of others.
-            if !self.directives.get([*name]).iter().any(|(known, _)| known == name) {
-                return Err(ConfigError::Unknown { name: (*name).to_owned() });
-            }
-            if std::str::from_utf8(value).is_err() {
-                let reason = "argument must be text".to_owned();
-                return Err(ConfigError::Refused { name: (*name).to_owned(), reason });
+        let (mut texts, mut ignored) = (Vec::new(), Vec::new());
+        for &(name, value) in pairs {
+            let refused = |reason| ConfigError::Refused { name: name.to_owned(), reason };
+            match redis_only::judge(name, &String::from_utf8_lossy(value)) {
+                Some(Verdict::Satisfied) => {}
+                Some(Verdict::Ignored(name)) => ignored.push(name),
+                Some(Verdict::Refused(reason)) => return Err(refused(reason)),
+                None if config::Directive::find(name).is_none() => {
+                    return Err(ConfigError::Unknown { name: name.to_owned() });
+                }
+                None => {
+                    let text = std::str::from_utf8(value);
+                    texts.push((name, text.map_err(|_| refused("argument must be text".to_owned()))?));
+                }
             }
         }
-        let texts: Vec<(&str, &str)> = pairs
-            .iter()
-            .map(|(name, value)| (*name, std::str::from_utf8(value).unwrap_or_default()))
-            .collect();
         self.directives.apply(&texts).map_err(refusal)?;
+        if let Some(warning) = self.directives.note_ignored(&ignored) {
+            tracing::warn!("{warning}");
+        }
         if texts.iter().any(|(name, _)| *name == "loglevel") {
             logging::set_level(self.directives.loglevel());
         }
@@ -248,7 +253,7 @@ impl Platform for ServerPlatform {
 
     fn read_users(&self) -> Result<Vec<u8>, String> {
         let path = self.users_file.as_ref().ok_or("there is no file")?;
-        std::fs::read(path).map_err(|error| error.to_string())
+        acl_file::read(path).map_err(|error| error.to_string())
     }
 
     fn save_users(&self, text: &[u8]) -> Result<(), String> {

@@ -13,7 +13,9 @@
 //! Control has a thread of its own so that no load of clients delays a lease renewal or a heartbeat.
 
 mod advertise;
-mod systemd;
+mod files;
+mod listeners;
+pub(crate) mod systemd;
 
 use crate::open_files;
 use crate::platform::{Ports, ServerPlatform};
@@ -30,7 +32,7 @@ use process::memory_thread::MemoryThread;
 use process::usage::Allocator;
 use sha2::{Digest, Sha256};
 use std::error::Error;
-use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, TcpListener};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,11 +43,6 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_rustls::server::TlsStream;
 
-/// Connections that may wait to be accepted, as Redis's `tcp-backlog`.
-const BACKLOG: i32 = 511;
-/// How often a start tries to get a port that is taken, and the pause between tries.
-const PORT_TRIES: usize = 50;
-const PORT_PAUSE: Duration = Duration::from_millis(20);
 /// Timeout for notifying the cluster of the shutdown.
 const SHUTDOWN_NOTICE_MAX: Duration = Duration::from_secs(2);
 /// How long a stopping process waits for its clients to take their replies, and the polling interval.
@@ -54,20 +51,15 @@ const DRAIN_PERIOD: Duration = Duration::from_millis(2);
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
-/// The ports, bound before anything else so that a mistake costs nothing.
-struct Bound {
-    /// None at a witness, and where all clients come over TLS.
-    resp: Option<TcpListener>,
-    http: TcpListener,
-    /// For RESP and for HTTP.
-    over_tls: [Option<TcpListener>; 2],
-    gossip: UdpSocket,
-    ports: Ports,
+/// What would stop [`run`] although `config` is valid, as far as that shows without starting.
+pub(crate) fn check(config: &Config) -> Vec<String> {
+    let tls = config.tls.iter().flat_map(net::tls::check).map(|error| error.to_string());
+    tls.chain(crate::platform::first_users(config).err()).chain(files::missing_directories(config)).collect()
 }
 
 /// Runs a node in the foreground; returns the exit code of the process.
 pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
-    start_log(&config);
+    files::start_log(&config)?;
     if let Some(warning) =
         process::memory_limit::of_container().and_then(|bytes| config.memory_warning(bytes))
     {
@@ -77,7 +69,9 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let mut disk =
         control::disk::open(&config.dir, &config.node_id, &clock, || durability::make_room(&config))?;
     let node_id = disk.node_id;
-    let bound = bind(&config)?;
+    let bound = listeners::bind(&config)?;
+    let _pid_file = files::write_pid(&config);
+    files::warn_of_redis_data(&config);
     let ports = bound.ports;
     for (name, port) in [("http-port", ports.http), ("gossip-port", ports.gossip)] {
         config.directives.port_bound(name, port);
@@ -170,7 +164,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
         node_id: control::hex::node(node_id),
         connections_max: http_connections_max,
         max_body: config.http_max_body,
-        is_local: !config.is_exposed(),
+        is_local: config.bind.is_loopback(),
     };
     let limited = Arc::clone(&shared);
     let _memory_thread =
@@ -181,10 +175,15 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     }
     let (close_http, http_closes) = watch::channel(false);
     let secured = serve_tls(tls.as_ref(), bound.over_tls, &http_runtime, threads.handle(), &http_closes);
+    for listener in bound.further {
+        let _context = http_runtime.enter();
+        net::accept::spawn(listener, threads.handle(), shared.clock().clone(), http_closes.clone())?;
+    }
     let http_done = http_runtime.spawn(http_api::serve(bound.http, secured, state, http_closes));
     announce(&config, ports);
     // Not only once the cluster is ready: the first of several nodes would block its own start.
     systemd::notify("READY=1");
+    crate::daemon::report_ready();
 
     http_runtime.block_on(async {
         shutdown.wait(&exit, || stopping_control.hand_on_last_copies()).await;
@@ -224,16 +223,17 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
 
 /// Like [`run`], for the command line: the `warnings` about the configuration and a failure go to the log.
 pub fn run_logged(config: Config, warnings: &[String], allocator: Allocator) -> ExitCode {
-    start_log(&config);
-    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    run(config, allocator).unwrap_or_else(|error| {
+    let outcome = files::start_log(&config).and_then(|()| {
+        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        run(config, allocator)
+    });
+    outcome.unwrap_or_else(|error| {
         tracing::error!("{error}");
+        if logging::has_file() {
+            process::console::complain(&error);
+        }
         ExitCode::FAILURE
     })
-}
-
-fn start_log(config: &Config) {
-    logging::start(config.directives.loglevel(), config.directives.log_format(), &config.node_id);
 }
 
 /// Loads what is on the disk, while the HTTP port says so.
@@ -299,7 +299,7 @@ async fn drain_clients(threads: &io::Handle, tls: Option<&Tls>, http: &JoinHandl
 /// Serves the ports for TLS, if there are any. HTTP connections come out of what is returned.
 fn serve_tls(
     tls: Option<&Arc<Tls>>,
-    [resp, https]: [Option<TcpListener>; 2],
+    (resp, https): (Vec<TcpListener>, Option<TcpListener>),
     runtime: &Runtime,
     data: io::Handle,
     stop: &watch::Receiver<bool>,
@@ -307,7 +307,8 @@ fn serve_tls(
     let (https_sender, secured) = mpsc::unbounded_channel();
     let Some(tls) = tls else { return secured };
     runtime.spawn(Arc::clone(tls).watch());
-    if let Some(listener) = resp {
+    for listener in resp {
+        let data = data.clone();
         let hand_over = move |stream: TlsStream<TcpStream>| {
             let (stream, session) = stream.into_inner();
             let session = Some(Box::new(Session::new(session)));
@@ -337,6 +338,7 @@ fn announce(config: &Config, ports: Ports) {
     let at = |port: u16| SocketAddr::new(config.bind, port);
     let clients = match (config.is_witness(), config.tls_port) {
         (true, _) => "as a witness without clients".to_owned(),
+        (false, None) if ports.resp == 0 => "RESP on the Unix socket".to_owned(),
         (false, None) => format!("RESP {}", at(ports.resp)),
         (false, Some(port)) if port == ports.resp => format!("RESP over TLS {}", at(port)),
         (false, Some(port)) => format!("RESP {}, over TLS {}", at(ports.resp), at(port)),
@@ -348,63 +350,4 @@ fn announce(config: &Config, ports: Ports) {
         at(ports.http),
         at(ports.gossip),
     );
-}
-
-fn bind(config: &Config) -> Result<Bound, AnyError> {
-    let open = |directive, what, port| {
-        retry_in_use(|| listen(config.bind, port)).map_err(|e| taken(directive, what, port, config.bind, &e))
-    };
-    let open_some =
-        |directive, what, port: Option<u16>| port.map(|port| open(directive, what, port)).transpose();
-    let has_plain = !config.is_witness() && (config.port != 0 || config.tls_port.is_none());
-    let resp = open_some("port", "RESP", has_plain.then_some(config.port))?;
-    let http = open("http-port", "HTTP", config.http_port)?;
-    let over_tls = [
-        open_some("tls-port", "TLS", config.tls_port)?,
-        open_some("https-port", "HTTPS", config.https_port)?,
-    ];
-    let gossip = retry_in_use(|| UdpSocket::bind((config.bind, config.gossip_port)))
-        .map_err(|e| taken("gossip-port", "gossip", config.gossip_port, config.bind, &e))?;
-    let ports = Ports {
-        resp: match &resp {
-            Some(resp) => resp.local_addr()?.port(),
-            None => config.tls_port.unwrap_or(0),
-        },
-        http: http.local_addr()?.port(),
-        gossip: gossip.local_addr()?.port(),
-    };
-    Ok(Bound { resp, http, over_tls, gossip, ports })
-}
-
-/// Retries a port that is in use for a while: the kernel closes a killed process's io_uring sockets a moment
-/// after it has exited, and a supervisor often restarts it sooner.
-fn retry_in_use<T>(open: impl Fn() -> std::io::Result<T>) -> std::io::Result<T> {
-    for _ in 0..PORT_TRIES {
-        match open() {
-            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => std::thread::sleep(PORT_PAUSE),
-            outcome => return outcome,
-        }
-    }
-    open()
-}
-
-fn listen(address: IpAddr, port: u16) -> std::io::Result<TcpListener> {
-    let address = SocketAddr::new(address, port);
-    let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::STREAM, None)?;
-    // A restarted node takes its port at once, whatever old connections still linger.
-    socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    Ok(socket.into())
-}
-
-fn taken(directive: &str, what: &str, port: u16, address: IpAddr, error: &std::io::Error) -> AnyError {
-    let (reason, directive) = match error.kind() {
-        std::io::ErrorKind::AddrInUse => ("it is taken by another process".to_owned(), directive),
-        std::io::ErrorKind::PermissionDenied => ("this user may not open it".to_owned(), directive),
-        std::io::ErrorKind::AddrNotAvailable => ("this machine has no such address".to_owned(), "bind"),
-        _ => (error.to_string(), directive),
-    };
-    format!("cannot open the {what} port {port} on {address}: {reason}; choose another with --{directive}")
-        .into()
 }

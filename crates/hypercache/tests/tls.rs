@@ -314,3 +314,22 @@ fn backup_and_restore_speak_tls() {
         check(b"STRLEN long\r\n", b":5000000\r\n");
     }
 }
+
+#[test]
+fn a_version_1_certificate_is_explained() {
+    const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = |name| dir.path().join(name);
+    openssl(dir.path(), &format!("{NEW_KEY} -x509 -subj /CN=old -keyout key -outform DER -out der"));
+    // Which flags make a v1 certificate depends on the version of openssl.
+    let mut der = std::fs::read(file("der")).expect("a certificate");
+    let version = der.windows(5).position(|bytes| bytes == VERSION_3).expect("a version");
+    der[version + 4] = 0;
+    std::fs::write(file("der"), der).expect("written");
+    openssl(dir.path(), "x509 -inform DER -in der -out crt");
+    let text = "tls-port 1\ntls-cert-file crt\ntls-key-file key\ntls-auth-clients no";
+    std::fs::write(file("conf"), text).expect("written");
+    let output = program().current_dir(&dir).args(["config", "check", "conf"]).output().expect("it runs");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(errors.contains("tls-cert-file crt: the certificate is X.509 v1"), "{errors}");
+}

@@ -30,6 +30,10 @@ const NAMES: &[&str] = &[
     "cluster-secret-also",
     "tls-cluster",
     "zone",
+    "daemonize",
+    "supervised",
+    "pidfile",
+    "logfile",
     "loglevel",
     "log-format",
 ];

@@ -1,12 +1,17 @@
 //! Tells systemd about the state of a service with `Type=notify`: see sd_notify(3).
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
+/// Where systemd listens, if it has started this process.
+pub(crate) fn socket() -> Option<OsString> {
+    std::env::var_os("NOTIFY_SOCKET")
+}
+
 /// Sends `state` if this process was started with `NOTIFY_SOCKET`.
 pub(super) fn notify(state: &str) {
-    let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
+    let Some(socket) = socket() else { return };
     let sent = address(&socket)
         .and_then(|address| UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address));
     if let Err(error) = sent {

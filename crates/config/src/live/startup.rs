@@ -1,0 +1,53 @@
+//! Getters for the directives that shape the process when it starts.
+
+use super::Directives;
+use crate::table::index_of;
+use crate::{BindAddress, Value, bind};
+use std::path::PathBuf;
+
+impl Directives {
+    /// How many directives the configuration file and its includes set.
+    pub fn count_in_file(&self) -> usize {
+        self.configured.notes.directives_in_file
+    }
+
+    /// The addresses for Redis clients besides [`Config::bind`](crate::Config::bind).
+    pub fn further_addresses(&self) -> Vec<BindAddress> {
+        bind::addresses(self.configured.value(const { index_of("bind") })).split_off(1)
+    }
+
+    /// Connections that may wait to be accepted.
+    pub fn tcp_backlog(&self) -> i32 {
+        i32::try_from(self.number(const { index_of("tcp-backlog") })).expect("the table's range fits i32")
+    }
+
+    /// The Unix socket for Redis clients, if any.
+    pub fn unixsocket(&self) -> Option<PathBuf> {
+        self.configured.path(const { index_of("unixsocket") })
+    }
+
+    /// Its permission bits; `None` leaves them to the umask.
+    pub fn unixsocketperm(&self) -> Option<u32> {
+        let digits = self.number(const { index_of("unixsocketperm") }).to_string();
+        u32::from_str_radix(&digits, 8).ok().filter(|mode| *mode != 0)
+    }
+
+    /// The file of the log; `None` is standard error.
+    pub fn logfile(&self) -> Option<PathBuf> {
+        self.configured.path(const { index_of("logfile") })
+    }
+
+    /// The file for the process id, if any.
+    pub fn pidfile(&self) -> Option<PathBuf> {
+        self.configured.path(const { index_of("pidfile") })
+    }
+
+    /// Whether the node is to run in the background.
+    pub fn daemonizes(&self, is_under_systemd: bool) -> bool {
+        let is_supervised = match self.configured.value(const { index_of("supervised") }) {
+            Value::Word("auto") => is_under_systemd,
+            word => *word == Value::Word("systemd"),
+        };
+        self.number(const { index_of("daemonize") }) != 0 && !is_supervised
+    }
+}

@@ -1,0 +1,148 @@
+//! Configuration files as people write them: TOML, redis.conf with includes, and ACL files.
+
+use config::{Loaded, acl_file};
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+struct Files(tempfile::TempDir);
+
+impl Files {
+    fn new() -> Files {
+        Files(tempfile::tempdir().expect("a temporary directory"))
+    }
+
+    /// Writes a file, with this directory in place of `^`.
+    fn write(&self, name: &str, text: impl AsRef<[u8]>) -> PathBuf {
+        let path = self.0.path().join(name);
+        let parts: Vec<&[u8]> = text.as_ref().split(|byte| *byte == b'^').collect();
+        std::fs::write(&path, parts.join(self.0.path().as_os_str().as_encoded_bytes())).expect("written");
+        path
+    }
+}
+
+fn load(path: &Path) -> Result<Loaded, String> {
+    config::load(&[("config".to_owned(), path.display().to_string())], &BTreeMap::new())
+        .map_err(|mistakes| mistakes.iter().map(ToString::to_string).collect())
+}
+
+fn value(path: &Path, name: &str) -> String {
+    load(path).expect("valid").config.directives.get([name]).remove(0).1
+}
+
+#[test]
+fn values_are_read_as_they_are_meant() {
+    let home = std::env::home_dir().expect("a home").join("hc").display().to_string();
+    for (text, name, expected) in [
+        (&b"maxmemory = 268435456"[..], "maxmemory", "268435456"),
+        (b"maxmemory = 0\nmaxmemory-clients = 1_000", "maxmemory-clients", "1000"),
+        (b"# f\xfcr\nport=1\nrepl-timeout = 9", "port", "1"),
+        (b"dir = '~/hc'", "dir", &home),
+        (b"tls-auth-clients = false", "tls-auth-clients", "no"),
+        (b"unixsocketperm = 0o770", "unixsocketperm", "770"),
+        (b"bind = ['127.0.0.1', '-::1']", "bind", "127.0.0.1 -::1"),
+        (b"\xef\xbb\xbf# it's f\xfcr\r\n PORT\t1\r\n", "port", "1"),
+        (b"# a\rport 1\r", "port", "1"),
+        (b"\xff\xfeh\0z\0 \x007\0", "hz", "7"),
+        (br#"requirepass "a \x41\"\t#=""#, "requirepass", "a A\"\t#="),
+        (br"requirepass 'a\'\n'", "requirepass", r"a'\n"),
+        (b"appendonly yes\nsave 1 1\nsave ''\nsave 2 2\nsave 3 3", "save", "2 2 3 3"),
+        (b"logfile a.log\ndir /data", "logfile", "/data/a.log"),
+        (b"replicaof no one\ncommandlog-slow-execution-max-len 5", "slowlog-max-len", "5"),
+    ] {
+        assert_eq!(value(&Files::new().write("a.conf", text), name), expected, "{}", text.escape_ascii());
+    }
+}
+
+#[test]
+fn mistakes_name_their_cause_and_no_secret() {
+    for (text, cause) in [
+        (&b"requirepass = 'hush\xfc'"[..], "not UTF-8"),
+        (b"\nrequirepass \"hush", "a.conf:2:1: unbalanced quotes"),
+        (b"requirepass hush # mine", "takes one value"),
+        (b"requirepass", "needs a value"),
+        (b"hz 1\nrequirepass=hush", "without `=`"),
+        (b"user a \">hush nopass\"", "a rule with a space"),
+        (b"prot 1", "did you mean 'port'"),
+        (b"rename-command CONFIG hush", "ACL rule"),
+        (b"replicaof primary 6379", "`join`"),
+        (b"tls-protocols TLSv1.3", "not supported"),
+        (b"databases 32", "fixed at 16"),
+        (b"save 60 1", "needs appendonly yes"),
+        (b"bind 127.0.0.1 -::*", "requirepass is empty"),
+        (b"unixsocketperm 680", "octal"),
+        (b"include ^/a.conf", "includes itself"),
+        (b"include ^/b.conf", "b.conf: No such file"),
+    ] {
+        let error = load(&Files::new().write("a.conf", text)).expect_err(cause);
+        assert!(error.contains(cause) && !error.contains("hush"), "{error}");
+    }
+}
+
+#[test]
+fn surprises_get_a_warning() {
+    let warnings = |text| load(&Files::new().write("a", text)).expect("valid").warnings.join("\n");
+    for text in ["requirepass = '${HUSH}'", "requirepass $HUSH"] {
+        assert!(warnings(text).contains("HYPERCACHE_REQUIREPASS") && !warnings(text).contains("HUSH"));
+    }
+    assert!(warnings("port 1").contains("keeps no data on disk"));
+    assert_eq!(
+        warnings("bind ::1\nsave ''\nrequirepass pa$$\nrepl-timeout 1\nrepl-timeout 2\nrdbchecksum yes"),
+        "these Redis directives have no effect here: repl-timeout"
+    );
+}
+
+#[test]
+fn other_nodes_get_an_address_that_they_can_reach() {
+    for (bind, expected) in [("127.0.0.1 10.0.0.5", "10.0.0.5"), ("::* *", "0.0.0.0"), ("-::* ::1", "::1")] {
+        let config = config::Config::with(&[("bind", bind), ("requirepass", "x")]).expect("valid");
+        assert_eq!(config.bind.to_string(), expected);
+        assert!(config.is_exposed());
+    }
+}
+
+#[test]
+fn an_acl_file_may_have_comments() {
+    let files = Files::new();
+    let path = files.write("a.acl", b"\xef\xbb\xbf# f\xfcr\r\nuser default on >s#\xfc ~* +@all\r\n");
+    let directives = load(&files.write("a", "dir ^\naclfile a.acl")).expect("valid").config.directives;
+    let users = acl_file::first_users(&directives, Some(&path)).expect("valid");
+    assert!(users.authenticate(b"default", b"s#\xfc").is_some());
+}
+
+#[test]
+fn includes_are_converted_in_order() {
+    let files = Files::new();
+    files.write("2.inc", "hz 2\nuser b off");
+    files.write("1.inc", "hz 1\nport 1\nuser a on >x");
+    let (toml, _) =
+        config::convert(&files.write("a", "include ^/*.inc\nport 3\nmaxmemory 75%")).expect("valid");
+    assert_eq!(toml, "port = 3\nuser = [\"a on >x\", \"b off\"]\nmaxmemory = \"75%\"\nhz = 2\n");
+    assert_eq!(value(&files.write("a.toml", toml), "hz"), "2");
+}
+
+#[test]
+fn a_rewrite_keeps_everything_else() {
+    let files = Files::new();
+    let path = files.write("a", b"# f\xfcr\r\nhz 1\r\nHZ 2\r\nrepl-timeout  9\r\n");
+    std::fs::set_permissions(&path, PermissionsExt::from_mode(0o640)).expect("ours");
+    let rewrite = |changes: &[(&str, &str)]| {
+        let directives = load(&path).expect("valid").config.directives;
+        directives.set_all(changes).expect("valid");
+        directives.rewrite_file()
+    };
+    assert_eq!(rewrite(&[("hz", "3")]), Ok(()));
+    assert_eq!(std::fs::read(&path).expect("there"), b"# f\xfcr\r\nhz 3\r\nrepl-timeout  9\r\n");
+    assert_eq!(path.metadata().expect("there").permissions().mode() & 0o777, 0o640);
+
+    files.write("b", "hz 4\nsave 1 1");
+    files.write("a", "appendonly yes\nhz 1\ninclude ^/b");
+    let changes = [("hz", "5"), ("save", "2 2"), ("requirepass", "ü \"'\\\nport 1")];
+    assert_eq!(rewrite(&changes), Ok(()));
+    for (name, expected) in changes {
+        assert_eq!(value(&path, name), expected);
+    }
+
+    files.write("a", "user default on nopass");
+    assert!(rewrite(&[("requirepass", "x")]).expect_err("it would be lost").contains("user default"));
+}

@@ -1,0 +1,79 @@
+//! Files around a running node: its log, its process id, and data that a Redis has left in `dir`.
+
+use super::AnyError;
+use config::Config;
+use process::logging;
+use std::fs::DirBuilder;
+use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+/// A file that is removed when the node stops.
+pub(super) struct RuntimeFile(pub(super) PathBuf);
+
+impl Drop for RuntimeFile {
+    fn drop(&mut self) {
+        if let Err(error) = std::fs::remove_file(&self.0)
+            && error.kind() != ErrorKind::NotFound
+        {
+            tracing::warn!("cannot remove {}: {error}", self.0.display());
+        }
+    }
+}
+
+/// Starts the log; it stays on standard error if `logfile` cannot be opened.
+pub(super) fn start_log(config: &Config) -> Result<(), AnyError> {
+    let opened = config.directives.logfile().map(|path| {
+        let has_dir = match path.parent() == Some(&config.dir) {
+            true => DirBuilder::new().recursive(true).mode(0o700).create(&config.dir),
+            false => Ok(()),
+        };
+        has_dir
+            .and_then(|()| logging::use_file(&path))
+            .map_err(|error| format!("logfile {}: {error}", path.display()))
+    });
+    logging::start(config.directives.loglevel(), config.directives.log_format(), &config.node_id);
+    Ok(opened.unwrap_or(Ok(()))?)
+}
+
+/// The errors for files that the node could not create because their directory is missing.
+pub(super) fn missing_directories(config: &Config) -> impl Iterator<Item = String> {
+    let files = [("logfile", config.directives.logfile()), ("unixsocket", config.directives.unixsocket())];
+    files.into_iter().filter_map(|(name, path)| {
+        let path = path?;
+        let dir = path.parent().filter(|dir| *dir != config.dir && !dir.as_os_str().is_empty())?;
+        dir.metadata().err().map(|error| format!("{name} {}: {error}", path.display()))
+    })
+}
+
+/// Writes `pidfile`. As in Redis a failure is not fatal: stock files name a directory that only root may use.
+pub(super) fn write_pid(config: &Config) -> Option<RuntimeFile> {
+    let path = config.directives.pidfile()?;
+    if let Err(error) = std::fs::write(&path, format!("{}\n", std::process::id())) {
+        tracing::warn!("pidfile {}: {error}", path.display());
+        return None;
+    }
+    // /dev/null must not be removed.
+    path.is_file().then(|| RuntimeFile(path))
+}
+
+/// Warns of RDB and append-only files of Redis, which an operator may expect this node to load.
+pub(super) fn warn_of_redis_data(config: &Config) {
+    if let Some(path) = file_with_extension(&config.dir, "rdb") {
+        let path = path.display();
+        tracing::warn!("{path} is not loaded: to load it, run `hypercache import {path}`");
+    }
+    let dirs = [config.dir.join(&config.appenddirname), config.dir.join("appendonlydir"), config.dir.clone()];
+    if let Some(path) = dirs.iter().find_map(|dir| file_with_extension(dir, "aof")) {
+        tracing::warn!(
+            "{} is Redis's and is not loaded: start Redis on it and run \
+             `hypercache import redis://HOST:PORT`",
+            path.display()
+        );
+    }
+}
+
+fn file_with_extension(dir: &Path, extension: &str) -> Option<PathBuf> {
+    let paths = dir.read_dir().ok()?.flatten().map(|entry| entry.path());
+    paths.filter(|path| path.extension().is_some_and(|it| it == extension)).min()
+}

@@ -1,0 +1,100 @@
+//! A real process in the place of redis-server: its file, flags, sockets, log and process id.
+
+#[allow(dead_code, reason = "a daemon is no child to wait for")]
+mod support;
+
+use rustix::process::{Pid, Signal, kill_process};
+use std::io::{Read, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use support::{Client, Wait, free_ports, program};
+
+/// Kills the process in this pidfile if a test fails.
+struct Daemon(PathBuf);
+
+impl Daemon {
+    fn signal(&self, signal: Signal) -> Option<()> {
+        let pid = std::fs::read_to_string(&self.0).ok()?.trim().parse().ok()?;
+        kill_process(Pid::from_raw(pid)?, signal).ok()
+    }
+}
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        self.signal(Signal::KILL);
+    }
+}
+
+/// The exit code and standard error of the program, with `text` in the file `conf`.
+fn run(dir: &Path, text: &str, arguments: &str, environment: &[(&str, &str)]) -> (Option<i32>, String) {
+    std::fs::write(dir.join("conf"), text).expect("written");
+    let mut command = program();
+    command.current_dir(dir).args(arguments.split(' ')).envs(environment.iter().copied());
+    let output = command.output().expect("it runs");
+    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+fn ping(mut stream: impl Read + Write) {
+    let mut reply = [0; 7];
+    stream.write_all(b"PING\r\n").and_then(|()| stream.read_exact(&mut reply)).expect("served");
+    assert_eq!(&reply, b"+PONG\r\n");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
+fn a_daemon_starts_from_a_redis_conf() {
+    for backend in ["auto", "epoll"] {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let file = |name| dir.path().join(name);
+        let read = |name| std::fs::read_to_string(file(name)).expect(name);
+        std::fs::write(file("dump.rdb"), "REDIS").expect("written");
+        drop(UnixListener::bind(file("sock")).expect("a stale socket"));
+        let [port, http, gossip] = free_ports();
+        let text = "daemonize yes\ndir .\npidfile pid\nlogfile log\nunixsocket sock\nunixsocketperm 660\n";
+        let arguments = format!(
+            "server conf --bind 127.0.0.1 127.0.0.2 -::1 --port {port} --http-port {http} \
+             --gossip-port {gossip} --repl-timeout 5 --tcp-backlog 64 --io-backend {backend}"
+        );
+        let daemon = Daemon(file("pid"));
+        assert_eq!(run(dir.path(), text, &arguments, &[]), (Some(0), String::new()));
+        ping(std::net::TcpStream::connect(("127.0.0.2", port)).expect("it listens"));
+        ping(UnixStream::connect(file("sock")).expect("it listens"));
+        assert_eq!(file("sock").metadata().expect("there").permissions().mode() & 0o777, 0o660);
+        assert!(read("log").contains("hypercache import ./dump.rdb") && read("log").contains("repl-timeout"));
+
+        std::fs::rename(file("log"), file("log.1")).expect("rotated");
+        let mut client = Client::connect(port).expect("it listens");
+        client.check(&[("CONFIG SET repl-timeout 6 list-compress-depth 1", "OK"); 2]);
+        client.check(&[("CONFIG GET list-compress-depth", "list-compress-depth 0"), ("SET a 1", "OK")]);
+        assert!(client.ask(&["CONFIG", "SET", "tls-replication", "yes"]).contains("tls-cluster"));
+        assert_eq!(read("log").matches("no effect here: list-compress-depth\n").count(), 1);
+
+        daemon.signal(Signal::TERM).expect("the pidfile names it");
+        let wait = Wait::begin();
+        while file("pid").exists() || file("sock").exists() {
+            assert!(wait.goes_on(), "its files are not removed");
+        }
+        assert_eq!(read("dump.rdb"), "REDIS");
+    }
+}
+
+#[test]
+fn check_agrees_with_the_server() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let check = |text, environment| run(dir.path(), text, "config check conf", environment);
+    assert_eq!(check("bind = '0.0.0.0'", &[]).0, Some(2));
+    assert_eq!(check("bind = '0.0.0.0'", &[("HYPERCACHE_REQUIREPASS", "x")]).0, Some(0));
+    let tls = "tls-port 1\ntls-cert-file no.crt\ntls-key-file no.key\ntls-auth-clients no";
+    for (text, cause) in [
+        (tls, "no.crt"),
+        (tls, "no.key"),
+        ("bind *\nuser a on", "needs no password"),
+        ("logfile no/log", "logfile no/log"),
+    ] {
+        let (code, errors) = check(text, &[]);
+        assert!(code == Some(2) && errors.contains(cause), "{errors}");
+    }
+    let (code, errors) = run(dir.path(), "logfile no/log\ndaemonize yes", "server conf", &[]);
+    assert!(code == Some(1) && errors.contains("logfile no/log"), "{errors}");
+}
