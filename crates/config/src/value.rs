@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use super::bind::{self, BindAddress};
+use super::bind;
 use super::limits::BufferLimits;
 use super::save_points::SavePoints;
 use commands::events::Events;
@@ -140,14 +140,12 @@ pub enum Value {
     Word(&'static str),
     /// Of `Bool`.
     Bool(bool),
-    /// Of `Name`, and of `Host` if it is no address.
+    /// Of `Name`, of `Host` if it is no address, and of `Address` if there are several or one is optional.
     Name(String),
     /// Of `Path`.
     Path(PathBuf),
     /// Of `Address` and `AddressOrNone`.
     Address(Option<IpAddr>),
-    /// Of `Address`, if there are several or one is optional.
-    Addresses(Vec<BindAddress>),
     /// Of `HostPorts`.
     HostPorts(Vec<HostPort>),
     /// Of `Secret`.
@@ -188,8 +186,7 @@ impl fmt::Display for Value {
             Value::Path(path) => write!(f, "{}", path.display()),
             Value::Address(None) => Ok(()),
             Value::Address(Some(address)) => write!(f, "{address}"),
-            Value::Addresses(list) => write_list(f, list),
-            Value::HostPorts(list) => write_list(f, list),
+            Value::HostPorts(list) => f.write_str(&joined(list)),
             Value::Secret(secret) => f.write_str(secret.expose()),
             Value::BufferLimits(limits) => write!(f, "{limits}"),
             Value::Events(events) => f.write_str(&events.letters()),
@@ -198,8 +195,8 @@ impl fmt::Display for Value {
     }
 }
 
-fn write_list(f: &mut fmt::Formatter<'_>, list: &[impl ToString]) -> fmt::Result {
-    f.write_str(&list.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "))
+pub(super) fn joined(list: &[impl ToString]) -> String {
+    list.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
 /// Why a text is not a value of a kind.
