@@ -148,40 +148,8 @@ fn matching(pattern: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// The words of a line, by Redis's rules for quotes and escapes; `None` if the quotes are unbalanced.
 pub fn split(line: &str) -> Option<Vec<String>> {
-    let (mut words, mut rest) = (Vec::new(), line.as_bytes().trim_ascii());
-    while !rest.is_empty() {
-        let end = rest.iter().position(|byte| byte.is_ascii_whitespace() || b"\"'".contains(byte));
-        let (plain, mut tail) = rest.split_at(end.unwrap_or(rest.len()));
-        let mut word = plain.to_vec();
-        if let [quote @ (b'"' | b'\''), quoted @ ..] = tail {
-            tail = unquote(*quote, quoted, &mut word)?;
-        }
-        words.push(text_file::from_bytes(&word));
-        rest = tail.trim_ascii_start();
-    }
-    Some(words)
-}
-
-/// Appends what precedes the closing `quote` to `word`, and returns what follows it.
-fn unquote<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
-    let hex = |digit: &u8| char::from(*digit).to_digit(16);
-    loop {
-        let (byte, tail) = match (quote, rest) {
-            (b'"', [b'\\', b'x', high, low, tail @ ..]) if hex(high).and(hex(low)).is_some() => {
-                (u8::try_from(hex(high)? * 16 + hex(low)?).ok()?, tail)
-            }
-            (b'"', [b'\\', byte, tail @ ..]) | (_, [b'\\', byte @ b'\'', tail @ ..]) => {
-                (b"nrtba".iter().position(|it| it == byte).map_or(*byte, |at| b"\n\r\t\x08\x07"[at]), tail)
-            }
-            (_, [byte, tail @ ..]) if *byte == quote => {
-                return tail.first().is_none_or(u8::is_ascii_whitespace).then_some(tail);
-            }
-            (_, [byte, tail @ ..]) => (*byte, tail),
-            (_, []) => return None,
-        };
-        word.push(byte);
-        rest = tail;
-    }
+    let words = protocol::split_words(line.as_bytes().trim_ascii()).ok()?;
+    Some(words.iter().map(|word| text_file::from_bytes(word)).collect())
 }
 
 /// `text` with the directive at `index` set to `value`: in place, or at the end if an include follows.
