@@ -53,16 +53,6 @@ const SKIPPED: &str = include_str!("redis_tests/skipped.txt");
 /// Tests of Redis internals: command replication and DEBUG.
 const TAGS: &str = "-needs:repl -needs:debug";
 
-/// The code through which every test sends commands, and its replacement for a server with fixed settings:
-/// tests change the size limits of small collections before they test something else.
-const ASKS: &str = "    [srv $level \"client\"] {*}$args\n}";
-const ASKS_LENIENTLY: &str = r#"    if {[catch {[srv $level "client"] {*}$args} reply options]} {
-        if {[string match "*it is fixed in this server*" $reply]} { return OK }
-        return -options $options $reply
-    }
-    return $reply
-}"#;
-
 /// Runs each unit in a cluster of its own.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let tests = context.root.join(".tools/redis-tests/tests");
@@ -101,12 +91,6 @@ fn prepare(tests: &Path, dir: &Path) -> Result<()> {
         return Err("the tests cannot be copied".into());
     }
     fs::create_dir_all(dir.join("tests/tmp"))?;
-    let helper = dir.join("tests/test_helper.tcl");
-    let text = fs::read_to_string(&helper)?;
-    if !text.contains(ASKS) {
-        return Err("these tests ask the server in another way than those of Redis 7.0".into());
-    }
-    fs::write(&helper, text.replacen(ASKS, ASKS_LENIENTLY, 1))?;
     let names = SKIPPED.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     fs::write(dir.join("skipped"), names.collect::<Vec<_>>().join("\n"))?;
     Ok(())
