@@ -86,9 +86,12 @@ pub fn make_room(config: &Config) -> bool {
     }
 }
 
-/// Whether a directory holds files.
+/// Whether a directory holds files other than Redis's, whose directory has the same default name.
 fn has_files(dir: &Path) -> bool {
-    std::fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some())
+    let is_of_redis = |file: std::fs::DirEntry| {
+        file.path().extension().is_some_and(|it| it == "aof" || it == "rdb" || it == "manifest")
+    };
+    std::fs::read_dir(dir).is_ok_and(|mut files| files.any(|file| !file.is_ok_and(is_of_redis)))
 }
 
 /// The log that this node kept at its last run is not in the configured directory.

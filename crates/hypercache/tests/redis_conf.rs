@@ -49,6 +49,10 @@ fn a_daemon_starts_from_a_redis_conf() {
         let file = |name| dir.path().join(name);
         let read = |name| std::fs::read_to_string(file(name)).expect(name);
         std::fs::write(file("dump.rdb"), "REDIS").expect("written");
+        std::fs::create_dir(file("appendonlydir")).expect("created");
+        for name in ["appendonly.aof.1.base.rdb", "appendonly.aof.1.incr.aof", "appendonly.aof.manifest"] {
+            std::fs::write(file("appendonlydir").join(name), "").expect("written");
+        }
         drop(UnixListener::bind(file("sock")).expect("a stale socket"));
         let [port, http, gossip] = free_ports();
         let text = "daemonize yes\ndir .\npidfile pid\nlogfile log\nunixsocket sock\nunixsocketperm 660\n";
@@ -62,6 +66,7 @@ fn a_daemon_starts_from_a_redis_conf() {
         ping(UnixStream::connect(file("sock")).expect("it listens"));
         assert_eq!(file("sock").metadata().expect("there").permissions().mode() & 0o777, 0o660);
         assert!(read("log").contains("hypercache import ./dump.rdb") && read("log").contains("repl-timeout"));
+        assert!(read("log").contains("incr.aof is Redis's and is not loaded"));
 
         std::fs::rename(file("log"), file("log.1")).expect("rotated");
         let mut client = Client::connect(port).expect("it listens");
