@@ -43,7 +43,7 @@ pub(crate) fn read_users(path: &Path, all_channels: bool) -> Result<Users, AclEr
 
 /// The rules in a file. Comments become empty lines, so that errors name the right line.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let text = text_file::decode(&std::fs::read(path)?)?;
+    let text = text_file::with_line_feeds(text_file::decode(&std::fs::read(path)?)?);
     let lines: Vec<&str> =
         text.lines().map(|line| if text_file::is_comment(line) { "" } else { line }).collect();
     Ok(text_file::to_bytes(&lines.join("\n")))

@@ -342,7 +342,7 @@ impl Settings {
 /// The content of a file without a byte order mark and final line ends. An empty one is refused: it would
 /// leave the node open.
 fn read_secret(path: &Path) -> io::Result<String> {
-    match text_file::read(path)?.trim_end_matches(['\r', '\n']) {
+    match text_file::read_verbatim(path)?.trim_end_matches(['\r', '\n']) {
         "" => Err(io::Error::other("the file is empty")),
         secret => Ok(secret.to_owned()),
     }

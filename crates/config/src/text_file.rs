@@ -11,6 +11,17 @@ const RAW_BYTE_BASE: u32 = 0x10_fe00;
 
 /// The decoded content of a file.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
+    let text = read_verbatim(path)?;
+    Ok(with_line_feeds(text))
+}
+
+/// Otherwise a first comment would swallow a file whose lines end in carriage returns.
+pub(crate) fn with_line_feeds(text: String) -> String {
+    if text.contains('\n') { text } else { text.replace('\r', "\n") }
+}
+
+/// Like [`read`], but line ends stay as they are: in a secret, every character counts.
+pub(crate) fn read_verbatim(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     if File::open(path)?.take(FILE_LEN_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_LEN_MAX {
         return Err(io::Error::other(format!("the file is larger than {FILE_LEN_MAX} bytes")));
@@ -25,13 +36,11 @@ pub(crate) fn decode(bytes: &[u8]) -> io::Result<String> {
         let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
         text.ok().filter(|_| rest.is_empty()).ok_or_else(|| io::Error::other("the file is invalid UTF-16"))
     };
-    let text = match bytes {
+    match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => Ok(from_bytes(rest)),
-    }?;
-    // Otherwise a first comment would swallow a file whose lines end in carriage returns.
-    Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
+    }
 }
 
 /// `bytes` as text; [`to_bytes`] is the inverse.

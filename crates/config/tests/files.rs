@@ -102,6 +102,15 @@ fn other_nodes_get_an_address_that_they_can_reach() {
 }
 
 #[test]
+fn a_secret_from_a_file_keeps_its_carriage_returns() {
+    let files = Files::new();
+    let path = files.write("secret", "a\rb\r").display().to_string();
+    let environment = BTreeMap::from([("HYPERCACHE_REQUIREPASS_FILE".to_owned(), path)]);
+    let config = config::load(&[], &environment).expect("valid").config;
+    assert_eq!(config.directives.requirepass().expose(), "a\rb");
+}
+
+#[test]
 fn an_acl_file_may_have_comments() {
     let files = Files::new();
     let path = files.write("a.acl", b"\xef\xbb\xbf# f\xfcr\r\nuser default on >s#\xfc ~* +@all\r\n");
