@@ -7,8 +7,7 @@ use super::table::{DIRECTIVES, index_of};
 use super::value::Value;
 use crate::acl_file::save;
 use crate::{redis_conf, text_file};
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use toml_edit::{DocumentMut, Item, TomlError};
 
@@ -59,10 +58,11 @@ pub(super) fn rewrite(path: &Path, settings: &Settings) -> Result<(), RewriteErr
     }
     // A symbolic link stays one. The permissions stay too, unless others could read a new password.
     let path = path.canonicalize()?;
-    let mode = path.metadata()?.permissions().mode();
+    let before = path.metadata()?;
     save(&path, &text_file::to_bytes(&text))?;
-    if !has_password {
-        std::fs::set_permissions(&path, Permissions::from_mode(mode))?;
+    // Under another group they would admit other people, so the file then stays private.
+    if !has_password && chown(&path, None, Some(before.gid())).is_ok() {
+        std::fs::set_permissions(&path, before.permissions())?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use config::{Loaded, acl_file};
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 struct Files(tempfile::TempDir);
@@ -135,6 +135,9 @@ fn a_rewrite_keeps_everything_else() {
     let files = Files::new();
     let path = files.write("a", b"# f\xfcr\r\nhz 1\r\nHZ 2\r\nrepl-timeout  9\r\n");
     std::fs::set_permissions(&path, PermissionsExt::from_mode(0o640)).expect("ours");
+    let group = || path.metadata().expect("there").gid();
+    // Only root may give a file to any group.
+    let group_before = chown(&path, None, Some(1)).map_or_else(|_| group(), |()| 1);
     let rewrite = |changes: &[(&str, &str)]| {
         let directives = load(&path).expect("valid").config.directives;
         directives.set_all(changes).expect("valid");
@@ -143,6 +146,7 @@ fn a_rewrite_keeps_everything_else() {
     assert_eq!(rewrite(&[("hz", "3")]), Ok(()));
     assert_eq!(std::fs::read(&path).expect("there"), b"# f\xfcr\r\nhz 3\r\nrepl-timeout  9\r\n");
     assert_eq!(path.metadata().expect("there").permissions().mode() & 0o777, 0o640);
+    assert_eq!(group(), group_before);
 
     files.write("b", "hz 4\nsave 1 1");
     files.write("a", "appendonly yes\nhz 1\ninclude ^/b");
