@@ -85,6 +85,30 @@ fn a_daemon_starts_from_a_redis_conf() {
 }
 
 #[test]
+fn a_node_leaves_the_socket_and_pidfile_of_another_alone() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = |name| dir.path().join(name);
+    let text = "daemonize yes\nport 0\nhttp-port 0\ngossip-port 0";
+    let start = |flags| run(dir.path(), text, &format!("server conf --pidfile pid {flags}"), &[]);
+    let (first, second) = (Daemon(file("first")), Daemon(file("pid")));
+    assert_eq!(start("--dir a --unixsocket a.sock").0, Some(0));
+    std::fs::copy(&second.0, &first.0).expect("copied");
+    let (code, errors) = start("--dir b --unixsocket a.sock");
+    assert!(code == Some(1) && errors.contains("unixsocket a.sock"), "{errors}");
+    ping(UnixStream::connect(file("a.sock")).expect("it still listens"));
+
+    assert_eq!(start("--dir b --unixsocket b.sock").0, Some(0));
+    first.signal(Signal::TERM).expect("it runs");
+    let wait = Wait::begin();
+    // The socket is removed after the pidfile.
+    while file("a.sock").exists() {
+        assert!(wait.goes_on(), "the first node does not stop");
+    }
+    std::fs::remove_file(&first.0).expect("removed");
+    assert!(second.0.exists());
+}
+
+#[test]
 fn check_agrees_with_the_server() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let check = |text, environment| run(dir.path(), text, "config check conf", environment);

@@ -13,11 +13,26 @@ pub(super) struct RuntimeFile(pub(super) PathBuf);
 
 impl Drop for RuntimeFile {
     fn drop(&mut self) {
-        if let Err(error) = std::fs::remove_file(&self.0)
-            && error.kind() != ErrorKind::NotFound
-        {
-            tracing::warn!("cannot remove {}: {error}", self.0.display());
+        remove(&self.0);
+    }
+}
+
+/// Likewise, unless another process has written its id there since.
+pub(super) struct PidFile(PathBuf);
+
+impl Drop for PidFile {
+    fn drop(&mut self) {
+        if std::fs::read_to_string(&self.0).is_ok_and(|text| text.trim().parse() == Ok(std::process::id())) {
+            remove(&self.0);
         }
+    }
+}
+
+fn remove(path: &Path) {
+    if let Err(error) = std::fs::remove_file(path)
+        && error.kind() != ErrorKind::NotFound
+    {
+        tracing::warn!("cannot remove {}: {error}", path.display());
     }
 }
 
@@ -47,14 +62,14 @@ pub(super) fn missing_directories(config: &Config) -> impl Iterator<Item = Strin
 }
 
 /// Writes `pidfile`. As in Redis a failure is not fatal: stock files name a directory that only root may use.
-pub(super) fn write_pid(config: &Config) -> Option<RuntimeFile> {
+pub(super) fn write_pid(config: &Config) -> Option<PidFile> {
     let path = config.directives.pidfile()?;
     if let Err(error) = std::fs::write(&path, format!("{}\n", std::process::id())) {
         tracing::warn!("pidfile {}: {error}", path.display());
         return None;
     }
     // /dev/null must not be removed.
-    path.is_file().then(|| RuntimeFile(path))
+    path.is_file().then(|| PidFile(path))
 }
 
 /// Warns of RDB and append-only files of Redis, which an operator may expect this node to load.
