@@ -44,6 +44,10 @@ impl Host for Nobody {
 
     fn log(&mut self, _level: Level, _text: &[u8]) {}
 
+    fn clock(&mut self) -> Duration {
+        Duration::ZERO
+    }
+
     fn tick(&mut self) -> Tick {
         self.is_over = self.began.elapsed() > RUN_MAX;
         if self.is_over { Tick::Kill } else { Tick::Continue }

@@ -1,7 +1,8 @@
 //! What a script declares about itself: `#!lua flags=...` and the flags of a function.
 
-/// Redis's names, each at the number of its bit; lists show them in this order.
-const NAMES: [&str; 5] = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
+/// The names, each at the number of its bit; lists show them in this order.
+const NAMES: [&str; 6] =
+    ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys", "allow-key-locking"];
 
 /// A set of flags.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -18,6 +19,8 @@ impl Flags {
     pub const NO_CLUSTER: Flags = Flags(1 << 3);
     /// May access keys of several slots.
     pub const ALLOW_CROSS_SLOT: Flags = Flags(1 << 4);
+    /// Asks to lock only the keys that it uses. Accepted for compatibility; it changes nothing.
+    pub const ALLOW_KEY_LOCKING: Flags = Flags(1 << 5);
 
     /// The flag of this exact name.
     pub fn by_name(name: &[u8]) -> Option<Flags> {
@@ -58,6 +61,7 @@ mod tests {
             Flags::ALLOW_STALE,
             Flags::NO_CLUSTER,
             Flags::ALLOW_CROSS_SLOT,
+            Flags::ALLOW_KEY_LOCKING,
         ];
         for (flag, name) in all.into_iter().zip(NAMES) {
             assert_eq!(Flags::by_name(name.as_bytes()), Some(flag));

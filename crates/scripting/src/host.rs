@@ -1,6 +1,7 @@
 //! What a script reaches outside of Lua.
 
 use protocol::Reply;
+use std::time::Duration;
 
 /// The level of a line that a script logs, numbered as `redis.LOG_DEBUG` and its siblings.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -45,6 +46,9 @@ pub trait Host {
 
     /// Writes a line to the node's log (`redis.log`); what is below the log's level is the host's to drop.
     fn log(&mut self, level: Level, text: &[u8]);
+
+    /// A monotonic time since any origin that is fixed for this run (`os.clock`).
+    fn clock(&mut self) -> Duration;
 
     /// Asked every [`crate::TICK_INSTRUCTIONS`] instructions of Lua. The place to look at the clock, to serve
     /// what may be served while a script is busy, and to notice that it is to be killed.

@@ -5,8 +5,9 @@
 //! `setmetatable` and `table.insert` refuse a proxy, `rawget` and `pairs` read the real table, and
 //! `getmetatable` hides the mechanism. One difference remains: `next`, called by name, finds a proxy empty.
 //!
-//! The globals are those that Redis 7.2 leaves: neither `print`, `dofile`, `loadfile`, `require`, `io`, `os`,
+//! The globals are those that Redis 7.2 leaves: neither `print`, `dofile`, `loadfile`, `require`, `io`,
 //! `package` and `debug`, nor, since its security releases of 2025, `getfenv`, `setfenv` and `newproxy`.
+//! Two come from later servers: `os`, with nothing but `clock`, and `server`, Valkey's name for `redis`.
 
 use crate::bridge::{self, native};
 use crate::session::{Guarded, session};
@@ -92,10 +93,12 @@ impl Sandbox {
             ("struct", structs::table(lua)?),
             ("cjson", cjson::table(lua, &json)?),
             ("cmsgpack", cmsgpack::table(lua)?),
+            ("os", os_table(lua)?),
             ("redis", redis::table(lua, settings, kind == Kind::Eval)?),
         ] {
             globals.raw_set(name, guard(lua, library, None)?.0)?;
         }
+        globals.raw_set("server", globals.raw_get::<Table>("redis")?)?;
         if kind == Kind::Eval {
             globals.raw_set("__redis__err__handler", lua.create_function(run::describe_failure)?)?;
         }
@@ -141,6 +144,11 @@ fn install_prelude(lua: &Lua, natives: &Table, string: &Table, coroutine: &Table
     coroutine.raw_set("resume", wrapped.raw_get::<Function>("resume")?)?;
     string.raw_set("gmatch", wrapped.raw_get::<Function>("gmatch")?)?;
     string.raw_set("gfind", wrapped.raw_get::<Function>("gmatch")?)
+}
+
+fn os_table(lua: &Lua) -> Result<Table> {
+    let clock = memory::callback(lua, |lua, ()| bridge::ask(lua, |host| host.clock().as_secs_f64()))?;
+    lua.create_table_from([("clock", clock)])
 }
 
 fn bad_argument(lua: &Lua, (position, text): (usize, String)) -> Result<()> {
@@ -195,6 +203,7 @@ fn loading_globals(lua: &Lua, settings: &Settings) -> Result<Table> {
     refuse_unknown(lua, &library)?;
     let globals = lua.create_table()?;
     globals.raw_set("redis", guard(lua, library, None)?.0)?;
+    globals.raw_set("server", globals.raw_get::<Table>("redis")?)?;
     refuse_unknown(lua, &globals)?;
     Ok(globals)
 }

@@ -49,6 +49,10 @@ impl Host for Watch {
         self.logged.push(text.to_vec());
     }
 
+    fn clock(&mut self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     fn tick(&mut self) -> Tick {
         let left = self.left.get();
         self.left.set(left.saturating_sub(1));
@@ -107,7 +111,7 @@ impl Fixture {
 }
 
 /// Globals of a script, `KEYS` and `ARGV` among them.
-const GLOBALS: i64 = 35;
+const GLOBALS: i64 = 37;
 
 #[test]
 fn endless_scripts_are_killed_whatever_they_catch() {
@@ -362,8 +366,8 @@ fn nothing_can_be_changed() {
 fn what_is_missing_is_missing() {
     let mut fixture = Fixture::new();
     for name in [
-        "print", "dofile", "loadfile", "require", "module", "io", "os", "package", "debug", "getfenv",
-        "setfenv", "newproxy",
+        "print", "dofile", "loadfile", "require", "module", "io", "package", "debug", "getfenv", "setfenv",
+        "newproxy",
     ] {
         let body = format!("return {name}");
         let expect =

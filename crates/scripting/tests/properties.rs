@@ -20,6 +20,10 @@ impl Host for Alone {
 
     fn log(&mut self, _level: Level, _text: &[u8]) {}
 
+    fn clock(&mut self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     fn tick(&mut self) -> Tick {
         Tick::Continue
     }

@@ -128,6 +128,10 @@ impl Host for Loading<'_> {
         super::script_cache::log(level, text);
     }
 
+    fn clock(&mut self) -> Duration {
+        self.clock.mono().since(self.began)
+    }
+
     fn tick(&mut self) -> Tick {
         if self.clock.mono().since(self.began) > LOAD_MAX { Tick::Kill } else { Tick::Continue }
     }

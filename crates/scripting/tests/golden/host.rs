@@ -66,6 +66,10 @@ impl Host for MemoryHost {
         self.logged.push((level, text.to_vec()));
     }
 
+    fn clock(&mut self) -> std::time::Duration {
+        std::time::Duration::from_millis(1_500)
+    }
+
     fn tick(&mut self) -> Tick {
         self.ticks += 1;
         match self.ticks_max {

@@ -62,6 +62,10 @@ impl Host for ScriptHost<'_, '_> {
         crate::shared::script_cache::log(level, text);
     }
 
+    fn clock(&mut self) -> Duration {
+        self.executor.shared.clock.mono().since(Mono::default())
+    }
+
     fn tick(&mut self) -> Tick {
         self.ticked_at = self.executor.shared.clock.mono();
         self.ran.is_given_up |= self.ticked_at.since(self.started) > INLINE_MAX;

@@ -12,7 +12,8 @@ use scripting::{Host, Level, Libraries, Tick};
 use smallvec::SmallVec;
 use std::io;
 use std::sync::Arc;
-use stdx::Mono;
+use std::time::Duration;
+use stdx::{Clock, Mono};
 
 /// Most suspended scripts of one worker; each has a stack and an interpreter.
 const SUSPENDED_MAX: usize = 256;
@@ -104,6 +105,7 @@ impl Suspended {
         libraries: Arc<Libraries>,
         rules: Rules,
         (db, version, began_at): (u8, Version, Mono),
+        clock: Clock,
         interpreters: &mut Interpreters,
     ) -> io::Result<Suspended> {
         let Prepared { code, keys, arguments, is_read_only } = prepared;
@@ -116,7 +118,7 @@ impl Suspended {
             let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
             let (keys, arguments) = argv.split_at(keys);
             let (prepared, mut reply) = (Prepared { code, keys, arguments, is_read_only }, Vec::new());
-            let mut host = Asking { ask, user, is_given_up: false };
+            let mut host = Asking { ask, user, clock, is_given_up: false };
             runner.run(&prepared, libraries, &mut host, &mut Reply::new(&mut reply, version));
             (runner, reply)
         });
@@ -173,6 +175,7 @@ struct Asking<'a> {
     ask: &'a dyn Fn(Question) -> Option<Answer>,
     /// The user that it runs as; `None` if unrestricted.
     user: Option<Arc<User>>,
+    clock: Clock,
     is_given_up: bool,
 }
 
@@ -200,6 +203,10 @@ impl Host for Asking<'_> {
 
     fn log(&mut self, level: Level, text: &[u8]) {
         crate::shared::script_cache::log(level, text);
+    }
+
+    fn clock(&mut self) -> Duration {
+        self.clock.mono().since(Mono::default())
     }
 
     fn tick(&mut self) -> Tick {

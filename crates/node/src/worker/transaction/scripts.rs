@@ -48,7 +48,9 @@ impl TransactionRunner<'_> {
             context.is_full,
         );
         let at = (statement.db, context.operation.version, self.env.now);
-        let begun = Suspended::new(prepared, libraries, rules, at, &mut self.transactions.interpreters);
+        let clock = self.env.shared.clock.clone();
+        let begun =
+            Suspended::new(prepared, libraries, rules, at, clock, &mut self.transactions.interpreters);
         begun.map_err(|error| format!("ERR no memory for the script's stack: {error}"))
     }
 
