@@ -16,8 +16,20 @@ const NOTES: &[(Group, &str)] = &[
     ),
     (
         Group::String,
-        "SET has the option `IFEQ value` of Valkey 8.1, which is compare-and-set: it writes if the key holds this value and \
-        answers with null if not; `DELIFEQ` is that of Valkey 9.",
+        "DELEX, DIGEST, INCREX and the conditions IFEQ, IFNE, IFDEQ and IFDNE of SET are those of Redis 8.8; \
+        DELIFEQ is that of Valkey 9. A SET whose condition is not met answers with null.\n\n\
+        CL.THROTTLE has the interface of the module redis-cell. It grants `count` tokens per `period` \
+        seconds, at most `max-burst` + 1 at once, and takes `quantity` of them (default 1; 0 only looks). \
+        The reply is five integers: 1 if refused and else 0, `max-burst` + 1, the tokens left, the seconds \
+        until a retry (-1 if granted, or if `quantity` can never be), and the seconds until all tokens are \
+        back. Seconds are rounded up. The first `CL.THROTTLE k 15 30 60` gives 0, 16, 15, -1, 2. The key is \
+        a string that expires when all tokens are back.",
+    ),
+    (
+        Group::Stream,
+        "XDELEX, XACKDEL and the options KEEPREF, DELREF and ACKED are those of Redis 8.8. A deleted entry \
+        stays in pending lists with KEEPREF, the default, and leaves them with DELREF. ACKED deletes only \
+        what every group has read and acknowledged.",
     ),
     (
         Group::Connection,
@@ -29,7 +41,9 @@ const NOTES: &[(Group, &str)] = &[
         Group::Hash,
         "Deadlines of fields are those of Redis 7.4, with its replies, events (`hexpire`, `hpersist`, `hexpired`) and payloads of DUMP. \
         A field is gone for readers from the millisecond of its deadline on, HLEN included; EXISTS and TYPE may see a hash that \
-        has lost its last field for another tenth of a second.",
+        has lost its last field for another tenth of a second.\n\n\
+        HGETEX, HSETEX, HGETDEL and NOVALUES are those of Redis 8.8. HSETEX also takes Valkey's NX and XX, \
+        which are conditions on the key.",
     ),
     (
         Group::Server,
@@ -57,6 +71,8 @@ const NOTES: &[(Group, &str)] = &[
         keys that it touches and runs [between the turns of other clients](design/0012-lua.md#scripts-that-take-long), for a minute at most. \
         Clients that need one of these keys wait, and get `BUSY` after `forward-timeout-ms`. SCRIPT KILL and FUNCTION KILL end it from any node, \
         also if it has written, and it leaves no trace.\n\n\
+        The global `server` is another name for `redis`, as in Valkey. `os.clock()` returns the seconds of a \
+        monotonic clock, not CPU time. The flag `allow-key-locking` is accepted and changes nothing.\n\n\
         What a script publishes reaches subscribers on every node; PUBLISH \
         returns how many there are on the node where it runs. Every command is checked against the user who runs the script, \
         wherever it runs; refusals are in the `ACL LOG` of the node that was asked.\n\n\

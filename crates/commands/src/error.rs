@@ -101,6 +101,12 @@ pub(crate) fn answer_integer(outcome: Outcome<i64>, reply: &mut Reply<'_>) {
     }
 }
 
+/// Writes an array of integers.
+pub(crate) fn reply_numbers(reply: &mut Reply<'_>, numbers: &[i64]) {
+    reply.array(numbers.len());
+    numbers.iter().for_each(|number| reply.integer(*number));
+}
+
 /// Parses an argument as a 64-bit integer, by the rules of Redis's `string2ll`.
 #[inline]
 pub(crate) fn integer(arg: &[u8]) -> Outcome<i64> {

@@ -200,7 +200,7 @@ pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Ve
             Effect::Remove { cause: Cause::Evicted, .. } => push("evicted", Events::EVICTED),
             Effect::Remove { .. } => match name_of(command, args, &effect) {
                 Some((name, class)) if command.event.precedes_del => {
-                    if is_first {
+                    if is_first || command.event.repeats {
                         push(name, class);
                     }
                     push("del", Events::GENERIC);
@@ -242,6 +242,7 @@ fn name_of(command: &Command, args: Args<'_>, effect: &Effect<'_>) -> Option<(&'
         Name::Silent => return None,
         Name::Fixed(name) => name,
         Name::Computed(name) => name(args, effect),
+        Name::PerEffect(name) => name(args, effect)?,
         Name::KeyMove(from, _) if matches!(effect, Effect::Remove { .. }) => from,
         Name::KeyMove(_, to) => to,
         Name::ListMove(ends) => name_by_end(ends, args, adds(effect)),
@@ -261,7 +262,7 @@ fn name_by_end(ends: ListEnds, args: Args<'_>, adds: bool) -> &'static str {
 fn name_of_change(command: &Command, change: &StreamChange<'_>) -> Option<&'static str> {
     Some(match change {
         StreamChange::Append { .. } => "xadd",
-        StreamChange::Delete { .. } => "xdel",
+        StreamChange::Delete { .. } => command.event.on_delete_entries,
         StreamChange::Trim { .. } => "xtrim",
         StreamChange::SetId { .. } => "xsetid",
         StreamChange::PutGroup { .. } => command.event.on_put_group?,
@@ -308,6 +309,42 @@ mod tests {
         check("xadd", &[append, StreamChange::Trim { through: last }], &["xadd", "xtrim"]);
         check("xgroup|create", &[put], &["xgroup-create"]);
         check("xreadgroup", &[put, consumer], &[]);
+        let ids = [last];
+        let delete = StreamChange::Delete { ids: effect::Items::new(&ids) };
+        check("xackdel", &[delete], &["xdel"]);
+        check("xtrim", &[delete], &["xtrim"]);
+        check("xadd", &[append, delete], &["xadd", "xtrim"]);
+    }
+
+    #[test]
+    fn commands_with_a_ttl_option_have_an_event_for_each_change() {
+        let check = |line: &str, effects: &[Effect<'_>], expected: &[&str]| {
+            let (mut record, mut events) = (effect::RecordBuilder::new(), Vec::new());
+            for effect in effects {
+                record.push(effect);
+            }
+            let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            let command = crate::table::lookup(argv[0]).expect("a command");
+            events_of(command, Args::new(&argv), record.bytes(), &mut events);
+            assert_eq!(events.iter().map(|event| event.name).collect::<Vec<_>>(), expected, "{line}");
+        };
+        let (db, key, at) = (0, &b"k"[..], Some(stdx::Wall(1)));
+        let fields = effect::Elements::words(&[b"f", b"v"]);
+        let put = Effect::PutElements { db, key, kind: effect::Kind::Hash, elements: fields };
+        let expire = |at| Effect::ExpireFields { db, key, at, fields };
+        let remove = Effect::Remove { db, key, cause: Cause::Deleted };
+        check("hsetex k ex 1 fields 1 f keepttl", &[put, expire(at)], &["hset", "hexpire"]);
+        check("hsetex k fields 1 f v keepttl", &[put, expire(at)], &["hset"]);
+        check("hsetex k ex 0 fields 1 f v", &[put, remove], &["hset", "hdel", "del"]);
+        check("hgetex k persist fields 1 f", &[expire(None)], &["hpersist"]);
+        check("hgetdel k fields 1 f", &[remove], &["hdel", "del"]);
+        let set = Effect::SetString { db, key, value: b"1", expire_at: at };
+        check("increx k ex 1 enx", &[set], &["incrby"]);
+        check(
+            "increx k byfloat 1 ex 1",
+            &[set, Effect::ExpireAt { db, key, at }],
+            &["incrbyfloat", "expire"],
+        );
     }
 
     #[test]

@@ -17,7 +17,7 @@ static LINES: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
 /// The types that arguments can have besides `string`, each with the names that mean it.
 const TYPES: [(&str, &str); 5] = [
     ("key", "key key1 key2 newkey source sourcekey src destination destkey dst"),
-    ("double", "height width radius latitude longitude score timeout error error-rate"),
+    ("double", "height width radius latitude longitude score timeout error error-rate float"),
     ("pattern", "pattern"),
     ("unix-time", "unix-time-seconds unix-time-milliseconds"),
     (
@@ -25,7 +25,7 @@ const TYPES: [(&str, &str); 5] = [
         "bit bits bucketsize capacity client-id cluster-bus-port config-epoch count cursor db decrement destination-db end \
          end-slot entries-added entries-read expansion frequency increment index index1 index2 iterator len limit \
          maxiterations milliseconds ms num-matches numfields numkeys numlocal numreplicas offset port protover rank seconds \
-         slot start start-slot stop ttl version weight",
+         slot start start-slot stop ttl version weight max-burst numids period quantity",
     ),
 ];
 

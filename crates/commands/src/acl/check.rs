@@ -18,6 +18,8 @@ pub enum Permission {
     Keys,
     /// Like `Keys`, but read access only with the option GET (SET).
     ReadsWithGet,
+    /// Like `Keys`; without a condition it only removes its key (DELEX).
+    RemovesOrCompares,
     /// Like `Keys`, but no write access if all its subcommands only read (BITFIELD).
     WritesUnlessGets,
     /// Like `Keys`, and read access to all keys for the patterns of BY and GET (SORT).

@@ -20,6 +20,8 @@ pub struct EventRule {
     pub(crate) trims: bool,
     /// The event when it writes a consumer group's position.
     pub(crate) on_put_group: Option<&'static str>,
+    /// The event when it deletes stream entries by id.
+    pub(crate) on_delete_entries: &'static str,
 }
 
 /// Where the name of an event comes from.
@@ -29,6 +31,7 @@ pub(crate) enum Name {
     Silent,
     Fixed(&'static str),
     Computed(fn(Args<'_>, &Effect<'_>) -> &'static str),
+    PerEffect(fn(Args<'_>, &Effect<'_>) -> Option<&'static str>),
     /// The events of the key that is removed, and of the key that is set.
     KeyMove(&'static str, &'static str),
     ListMove(ListEnds),
@@ -44,6 +47,7 @@ impl EventRule {
         adds_consumer: false,
         trims: false,
         on_put_group: None,
+        on_delete_entries: "xdel",
     };
     /// Like `OWN`, for a command that takes elements.
     pub(crate) const TAKES: EventRule = EventRule { precedes_del: true, ..EventRule::OWN };
@@ -63,6 +67,14 @@ impl EventRule {
     /// This rule with another name for the event.
     pub(crate) const fn named(self, name: &'static str) -> EventRule {
         EventRule { name: Name::Fixed(name), ..self }
+    }
+
+    /// This rule with an event for each effect that `name` gives one.
+    pub(crate) const fn per_effect(
+        self,
+        name: fn(Args<'_>, &Effect<'_>) -> Option<&'static str>,
+    ) -> EventRule {
+        EventRule { name: Name::PerEffect(name), repeats: true, ..self }
     }
 
     /// This rule with a name that depends on the arguments or on the effect.

@@ -46,6 +46,16 @@ pub struct ScanRequest {
     pub count: usize,
     /// TYPE, in lower case. One that no value has yields no keys.
     pub type_name: Option<Vec<u8>>,
+    /// False with HSCAN's NOVALUES.
+    pub with_values: bool,
+}
+
+/// What a scan iterates over, which decides its options.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scanned {
+    Keys,
+    Fields,
+    Members,
 }
 
 /// Reads the arguments; the error is the whole error reply.
@@ -54,15 +64,20 @@ pub fn parse_scan(args: Args<'_>) -> Result<ScanRequest, String> {
 }
 
 fn parse(args: Args<'_>) -> Outcome<ScanRequest> {
-    parse_options(parse_cursor(args.at(1))?, args.tail(2), true)
+    parse_options(parse_cursor(args.at(1))?, args.tail(2), Scanned::Keys)
 }
 
-/// Parses the options after the cursor; TYPE is allowed only when scanning keys.
-pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], over_keys: bool) -> Outcome<ScanRequest> {
-    let mut request = ScanRequest { cursor, pattern: None, count: COUNT_DEFAULT, type_name: None };
-    let mut options = argv.chunks_exact(2);
-    for option in &mut options {
-        let (name, value) = (option[0], option[1]);
+/// Parses the options after the cursor.
+pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], scanned: Scanned) -> Outcome<ScanRequest> {
+    let mut request =
+        ScanRequest { cursor, pattern: None, count: COUNT_DEFAULT, type_name: None, with_values: true };
+    let mut argv = argv.iter().copied();
+    while let Some(name) = argv.next() {
+        if scanned == Scanned::Fields && name.eq_ignore_ascii_case(b"novalues") {
+            request.with_values = false;
+            continue;
+        }
+        let value = argv.next().ok_or(CommandError::Syntax)?;
         if name.eq_ignore_ascii_case(b"count") {
             let count = usize::try_from(integer(value)?).unwrap_or(0);
             if count == 0 {
@@ -71,13 +86,13 @@ pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], over_keys: bool) -> Out
             request.count = count.min(COUNT_MAX);
         } else if name.eq_ignore_ascii_case(b"match") {
             request.pattern = (value != b"*").then(|| value.to_vec());
-        } else if over_keys && name.eq_ignore_ascii_case(b"type") {
+        } else if scanned == Scanned::Keys && name.eq_ignore_ascii_case(b"type") {
             request.type_name = Some(value.to_ascii_lowercase());
         } else {
             return Err(CommandError::Syntax);
         }
     }
-    if options.remainder().is_empty() { Ok(request) } else { Err(CommandError::Syntax) }
+    Ok(request)
 }
 
 /// Parses a cursor like strtoul(3), as Redis does: a sign is allowed, negatives wrap, and empty is 0.
@@ -161,6 +176,7 @@ mod tests {
             pattern: Some(b"a*".to_vec()),
             count: 7,
             type_name: Some(b"string".to_vec()),
+            with_values: true,
         };
         assert_eq!(all, expected);
         assert_eq!(request(&["scan", "0", "match", "*"]).unwrap().pattern, None);

@@ -5,7 +5,8 @@
 use super::ttl::fields_at;
 use super::{ROW, hash_of};
 use crate::distinct::distinct;
-use crate::error::{CommandError, Outcome, answer, integer};
+use crate::error::{CommandError, Outcome, answer, integer, reply_numbers};
+use crate::string::Unit;
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, WriteCtx};
 use effect::Kind;
@@ -39,25 +40,25 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hexpire",
         summary: "Sets the expiration time of fields of a hash in seconds.",
-        run: Run::Write(|ctx, args, reply| expire(ctx, args, reply, (1_000, true), "hexpire")),
+        run: Run::Write(|ctx, args, reply| expire(ctx, args, reply, Unit::Seconds, "hexpire")),
         ..BASE
     },
     Command {
         name: "hpexpire",
         summary: "Sets the expiration time of fields of a hash in milliseconds.",
-        run: Run::Write(|ctx, args, reply| expire(ctx, args, reply, (1, true), "hpexpire")),
+        run: Run::Write(|ctx, args, reply| expire(ctx, args, reply, Unit::Milliseconds, "hpexpire")),
         ..BASE
     },
     Command {
         name: "hexpireat",
         summary: "Sets the expiration time of fields of a hash to a Unix timestamp.",
-        run: Run::Write(|ctx, args, reply| expire(ctx, args, reply, (1_000, false), "hexpireat")),
+        run: Run::Write(|ctx, args, reply| expire(ctx, args, reply, Unit::UnixSeconds, "hexpireat")),
         ..BASE
     },
     Command {
         name: "hpexpireat",
         summary: "Sets the expiration time of fields of a hash to a Unix milliseconds timestamp.",
-        run: Run::Write(|ctx, args, reply| expire(ctx, args, reply, (1, false), "hpexpireat")),
+        run: Run::Write(|ctx, args, reply| expire(ctx, args, reply, Unit::UnixMilliseconds, "hpexpireat")),
         ..BASE
     },
     Command {
@@ -70,9 +71,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         ..BASE
     },
 ];
-
-/// Milliseconds per unit, and whether the time is relative to now.
-type Unit = (i64, bool);
 
 /// NX, XX, GT or LT: a condition on the current expiry time.
 #[derive(Clone, Copy)]
@@ -112,18 +110,13 @@ fn expire(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>, unit: U
     answer(outcome, reply);
 }
 
-pub(super) fn reply_numbers(reply: &mut Reply<'_>, numbers: &[i64]) {
-    reply.array(numbers.len());
-    numbers.iter().for_each(|number| reply.integer(*number));
-}
-
-fn deadline_of(arg: &[u8], (unit, is_relative): Unit, now: Wall, command: &'static str) -> Outcome<Wall> {
+/// The expiry time of a field that `arg` gives in this unit.
+pub(super) fn deadline_of(arg: &[u8], unit: Unit, now: Wall, command: &'static str) -> Outcome<Wall> {
     let amount = integer(arg)?;
     if amount < 0 {
         return Err(CommandError::Other("invalid expire time, must be >= 0"));
     }
-    let from = if is_relative { now.0 as i64 } else { 0 };
-    let at = amount.checked_mul(unit).and_then(|span| span.checked_add(from));
+    let at = unit.unix_milliseconds(amount, now);
     let at = at.filter(|at| *at <= DEADLINE_MAX).ok_or(CommandError::InvalidExpire(command))?;
     Ok(Wall(at.unsigned_abs()))
 }

@@ -1,6 +1,7 @@
 //! The hash family: writing, counting, reading, expiry times of fields, and what its files share.
 
 pub mod expire;
+pub mod extended;
 pub mod number;
 pub mod random;
 pub mod read;

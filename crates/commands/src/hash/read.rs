@@ -2,7 +2,7 @@
 
 use super::{ROW, hash_of};
 use crate::error::{Outcome, answer, answer_integer};
-use crate::generic::scan::{parse_cursor, parse_options, reply_scan};
+use crate::generic::scan::{Scanned, parse_cursor, parse_options, reply_scan};
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
 use protocol::Reply;
@@ -110,7 +110,7 @@ fn hget(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer(outcome, reply);
 }
 
-fn reply_value(reply: &mut Reply<'_>, value: Option<&[u8]>) {
+pub(super) fn reply_value(reply: &mut Reply<'_>, value: Option<&[u8]>) {
     match value {
         Some(value) => reply.bulk(value),
         None => reply.null(),
@@ -187,11 +187,12 @@ fn scan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome
         reply_scan(0, &[], reply);
         return Ok(());
     };
-    let request = parse_options(cursor, args.tail(3), false)?;
+    let request = parse_options(cursor, args.tail(3), Scanned::Fields)?;
     let mut found = Vec::new();
     let next = hash.scan(cursor, request.count, &mut |field, value| {
         if request.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, field)) {
-            found.extend([field.to_vec(), value.to_vec()]);
+            found.push(field.to_vec());
+            found.extend(request.with_values.then(|| value.to_vec()));
         }
     });
     reply_scan(next, &found, reply);

@@ -1,8 +1,8 @@
 //! Commands that read the expiry times of fields.
 
-use super::expire::{NO_DEADLINE, NO_FIELD, reply_numbers};
+use super::expire::{NO_DEADLINE, NO_FIELD};
 use super::{ROW, hash_of};
-use crate::error::{CommandError, Outcome, answer, integer};
+use crate::error::{CommandError, Outcome, answer, integer, reply_numbers};
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::Reply;

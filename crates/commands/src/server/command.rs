@@ -9,6 +9,7 @@ use super::rows::{
 use crate::acl::only_reads;
 use crate::flags::{Categories, Flags, KeyFlags};
 use crate::session::SessionCtx;
+use crate::string::compare::Comparison;
 use crate::table::{self, Find, KeySpec, Keys, Permission, lookup, lookup_subcommand};
 use crate::{Args, Command, Properties, Run, glob, syntax};
 use protocol::Reply;
@@ -340,7 +341,11 @@ fn keys(args: Args<'_>, with_flags: bool, reply: &mut Reply<'_>) {
 /// What a command does to a key where that depends on its options.
 fn flags_of(command: &Command, argv: Args<'_>, spec: &KeySpec) -> KeyFlags {
     let has_get = || (2..argv.len()).any(|at| argv.is(at, "GET"));
+    let compares = |from| argv.tail(from).iter().any(|arg| Comparison::from_option(arg).is_some());
     match command.permission {
+        Permission::RemovesOrCompares if compares(2) => KeyFlags::RW.with(KeyFlags::DELETE),
+        Permission::RemovesOrCompares => KeyFlags::RM.with(KeyFlags::DELETE),
+        Permission::ReadsWithGet if !has_get() && compares(3) => KeyFlags::RW.with(KeyFlags::UPDATE),
         Permission::ReadsWithGet if !has_get() => KeyFlags::OW.with(KeyFlags::UPDATE),
         Permission::WritesUnlessGets if only_reads(argv) => KeyFlags::RO.with(KeyFlags::ACCESS),
         Permission::ReadsWithGet | Permission::WritesUnlessGets => {

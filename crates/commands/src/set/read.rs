@@ -2,7 +2,7 @@
 
 use super::{ROW, set_of};
 use crate::error::{Outcome, answer, answer_integer};
-use crate::generic::scan::{parse_cursor, parse_options, reply_scan};
+use crate::generic::scan::{Scanned, parse_cursor, parse_options, reply_scan};
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
 use protocol::Reply;
@@ -106,7 +106,7 @@ fn scan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome
         reply_scan(0, &[], reply);
         return Ok(());
     };
-    let request = parse_options(cursor, args.tail(3), false)?;
+    let request = parse_options(cursor, args.tail(3), Scanned::Members)?;
     let mut found = Vec::new();
     let next = set.scan(cursor, request.count, &mut |member| {
         if request.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, member)) {

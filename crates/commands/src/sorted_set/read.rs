@@ -3,7 +3,7 @@
 use super::bounds::Selection;
 use super::{ROW, sorted_set_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::generic::scan::{parse_cursor, parse_options, reply_scan};
+use crate::generic::scan::{Scanned, parse_cursor, parse_options, reply_scan};
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
 use protocol::{Reply, format_double, format_long_double};
@@ -174,7 +174,7 @@ fn scan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome
         reply_scan(0, &[], reply);
         return Ok(());
     };
-    let request = parse_options(cursor, args.tail(3), false)?;
+    let request = parse_options(cursor, args.tail(3), Scanned::Members)?;
     // Redis writes the scores of a skip list in another way than anywhere else (`scanCallback`).
     let write = if set.encoding() == "skiplist" { format_long_double } else { format_double };
     let mut found = Vec::new();

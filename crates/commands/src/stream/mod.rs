@@ -10,6 +10,7 @@ pub(crate) mod lag;
 pub mod pending;
 pub mod range;
 pub mod read;
+pub mod references;
 pub mod write;
 
 use crate::error::{CommandError, Outcome};

@@ -1,13 +1,16 @@
 //! Commands that add entries and trim: XADD and XTRIM, which share their options.
 
 use super::ids::{self, NewId};
+use super::references::{References, trim_acked, trim_with_pending};
 use super::{ROW, change, reply_id, stream_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::{Elements, StreamChange, StreamId};
 use protocol::Reply;
 use store::{Stream, Trim};
+
+const BASE: Command = Command { event: EventRule { on_delete_entries: "xtrim", ..EventRule::OWN }, ..ROW };
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
@@ -22,7 +25,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         tips: &["nondeterministic_output"],
         properties: Properties::USUALLY_CONSTANT_TIME.with(Properties::APPENDS_ENTRY),
         run: Run::Write(|ctx, args, reply| answer(add(ctx, args, reply), reply)),
-        ..ROW
+        ..BASE
     },
     Command {
         name: "xtrim",
@@ -36,7 +39,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Deletes messages from the beginning of a stream.",
         tips: &["nondeterministic_output"],
         run: Run::Write(xtrim),
-        ..ROW
+        ..BASE
     },
 ];
 
@@ -52,6 +55,7 @@ struct Options {
     trim: Option<Trim>,
     is_approximate: bool,
     limit: Option<u64>,
+    references: Option<References>,
     /// XADD alone: the id, and where it stands.
     id: Option<(NewId, usize)>,
 }
@@ -67,6 +71,13 @@ impl Options {
             if adds && arg == b"*" {
                 options.id = Some((NewId::Auto, at));
                 break;
+            }
+            if options.references.is_none()
+                && let Some(references) = References::from_option(arg)
+            {
+                options.references = Some(references);
+                at += 1;
+                continue;
             }
             match next {
                 Some(_) if arg.eq_ignore_ascii_case(b"maxlen") || arg.eq_ignore_ascii_case(b"minid") => {
@@ -135,7 +146,13 @@ impl Options {
 
     /// Trims the stream of a key; how many entries are gone.
     fn trim(&self, ctx: &mut WriteCtx<'_>, key: &[u8]) -> Outcome<u64> {
-        let (Some(trim), Some(stream)) = (self.trim, stream_of(ctx.peek(key))?) else { return Ok(0) };
+        let Some(trim) = self.trim else { return Ok(0) };
+        match self.references.unwrap_or_default() {
+            References::Delete => return trim_with_pending(ctx, key, trim, self.limit),
+            References::Acked => return trim_acked(ctx, key, trim, self.limit),
+            References::Keep => {}
+        }
+        let Some(stream) = stream_of(ctx.peek(key))? else { return Ok(0) };
         let Some(trimmed) = stream.trimmed(trim, self.is_approximate, self.limit) else { return Ok(0) };
         change(ctx, key, StreamChange::Trim { through: trimmed.through });
         Ok(trimmed.count)

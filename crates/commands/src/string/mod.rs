@@ -1,11 +1,14 @@
 //! The string family, one file per concern, and what its files share: the type check and the TTL options.
 
+pub mod bounded;
+pub mod compare;
 pub mod get;
 pub mod lcs;
 pub mod many;
 pub mod number;
 pub mod range;
 pub mod set;
+pub mod throttle;
 
 use crate::Command;
 use crate::error::{CommandError, Outcome, integer};
@@ -43,11 +46,6 @@ pub(crate) fn reply_string(reply: &mut Reply<'_>, entry: Option<EntryRef<'_>>) -
     Ok(())
 }
 
-/// Whether an entry holds exactly this string, or WRONGTYPE.
-pub(crate) fn holds(entry: &EntryRef<'_>, expected: &[u8]) -> Outcome<bool> {
-    Ok(string_of(entry)?.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]) == expected)
-}
-
 /// Refuses a string that would become longer than a bulk may be.
 pub(crate) fn check_length(length: u64, more: usize) -> Outcome<()> {
     let fits = length.checked_add(more as u64).is_some_and(|total| total <= limits::BULK_BYTES_MAX as u64);
@@ -79,18 +77,21 @@ impl Unit {
         }
     }
 
+    /// The Unix time that an amount of this unit means; `None` if it overflows.
+    pub(crate) fn unix_milliseconds(self, amount: i64, now: Wall) -> Option<i64> {
+        match self {
+            Unit::Seconds => amount.checked_mul(1_000)?.checked_add(signed(now)),
+            Unit::Milliseconds => amount.checked_add(signed(now)),
+            Unit::UnixSeconds => amount.checked_mul(1_000),
+            Unit::UnixMilliseconds => Some(amount),
+        }
+    }
+
     /// The expiry time that `arg` gives in this unit: positive and within 64 bits, as Redis's
     /// `getExpireMillisecondsOrReply` requires.
     pub(crate) fn deadline(self, arg: &[u8], now: Wall, command: &'static str) -> Outcome<Wall> {
         let amount = integer(arg)?;
-        let milliseconds = match self {
-            Unit::Seconds | Unit::UnixSeconds => amount.checked_mul(1_000),
-            Unit::Milliseconds | Unit::UnixMilliseconds => Some(amount),
-        };
-        let deadline = milliseconds.filter(|_| amount > 0).and_then(|milliseconds| match self {
-            Unit::Seconds | Unit::Milliseconds => milliseconds.checked_add(signed(now)),
-            Unit::UnixSeconds | Unit::UnixMilliseconds => Some(milliseconds),
-        });
+        let deadline = self.unix_milliseconds(amount, now).filter(|_| amount > 0);
         let deadline = deadline.and_then(|at| u64::try_from(at).ok());
         deadline.map(Wall).ok_or(CommandError::InvalidExpire(command))
     }

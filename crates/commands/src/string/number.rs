@@ -5,6 +5,7 @@ use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, WriteCtx};
 use protocol::{FloatError, Reply};
+use store::EntryRef;
 
 /// What the rows of this file share, unless a row says otherwise.
 const BASE: Command = Command {
@@ -82,19 +83,22 @@ fn decrby(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer_integer(outcome, reply);
 }
 
+/// The integer that an entry holds.
+#[inline]
+pub(super) fn integer_of(entry: &EntryRef<'_>) -> Outcome<i64> {
+    let string = string_of(entry)?;
+    match string.as_integer() {
+        Some(value) => Ok(value),
+        // A spliced string may read as a number without being stored as one.
+        None => integer(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX])),
+    }
+}
+
 /// Adds `by` to the integer at `key` (0 if missing); the TTL stays.
 fn add(ctx: &mut WriteCtx<'_>, key: &[u8], by: i64) -> Outcome<i64> {
     let (value, expire_at) = match ctx.get(key) {
         None => (0, None),
-        Some(entry) => {
-            let string = string_of(&entry)?;
-            let value = match string.as_integer() {
-                Some(value) => value,
-                // A spliced string may read as a number without being stored as one.
-                None => integer(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]))?,
-            };
-            (value, entry.expire_at())
-        }
+        Some(entry) => (integer_of(&entry)?, entry.expire_at()),
     };
     let sum = value.checked_add(by).ok_or(CommandError::Other("increment or decrement would overflow"))?;
     ctx.set_string(key, itoa::Buffer::new().format(sum).as_bytes(), expire_at);

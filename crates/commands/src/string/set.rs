@@ -1,6 +1,7 @@
 //! SET and the commands that are a SET with fixed options.
 
-use super::{ROW, Unit, holds, reply_string};
+use super::compare::Comparison;
+use super::{ROW, Unit, reply_string};
 use crate::error::{CommandError, Outcome, answer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys, Permission};
 use crate::{Args, Command, Flags, Run, WriteCtx};
@@ -81,18 +82,17 @@ enum Condition<'a> {
     Absent,
     /// The key must exist (XX).
     Present,
-    /// The key must hold this string (IFEQ, of Valkey 8.1).
-    Equal(&'a [u8]),
+    /// The value must compare with this argument (IFEQ, IFNE, IFDEQ, IFDNE).
+    Compared(Comparison, &'a [u8]),
 }
 
 impl Condition<'_> {
     fn is_met(self, entry: Option<&EntryRef<'_>>) -> Outcome<bool> {
-        match (self, entry) {
-            (Condition::None, _) => Ok(true),
-            (Condition::Absent, entry) => Ok(entry.is_none()),
-            (Condition::Present, entry) => Ok(entry.is_some()),
-            (Condition::Equal(_), None) => Ok(false),
-            (Condition::Equal(expected), Some(entry)) => holds(entry, expected),
+        match self {
+            Condition::None => Ok(true),
+            Condition::Absent => Ok(entry.is_none()),
+            Condition::Present => Ok(entry.is_some()),
+            Condition::Compared(comparison, operand) => comparison.is_met(entry, operand),
         }
     }
 }
@@ -120,8 +120,10 @@ impl<'a> Options<'a> {
                 && matches!(condition, Condition::None | Condition::Present)
             {
                 options.condition = Condition::Present;
-            } else if arg.eq_ignore_ascii_case(b"ifeq") && condition == Condition::None {
-                options.condition = Condition::Equal(argv.next().ok_or(CommandError::Syntax)?);
+            } else if condition == Condition::None
+                && let Some(comparison) = Comparison::from_option(arg)
+            {
+                options.condition = Condition::Compared(comparison, argv.next().ok_or(CommandError::Syntax)?);
             } else if arg.eq_ignore_ascii_case(b"get") {
                 options.get = true;
             } else if arg.eq_ignore_ascii_case(b"keepttl") && options.deadline.is_none() {

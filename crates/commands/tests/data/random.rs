@@ -4,6 +4,7 @@
 //! that no script covers.
 
 use crate::harness::{Cluster, render};
+use protocol::Value;
 use stdx::Random;
 
 const PROGRAMS: u64 = 90;
@@ -20,6 +21,9 @@ const SHAPES: &[&str] = &[
     "SET %k %v PX %n GET",
     "SET %k %v IFEQ %v",
     "DELIFEQ %k %v",
+    "DELEX %k IFNE %v",
+    "INCREX %k BYINT %n UBOUND %n SATURATE PX %n",
+    "CL.THROTTLE %k %n 100 1",
     "SETNX %k %v",
     "SETEX %k %n %v",
     "PSETEX %k %n %v",
@@ -92,6 +96,10 @@ const SHAPES: &[&str] = &[
     "HSET %k %v %v %v %v",
     "HSETNX %k %v %v",
     "HDEL %k %v %v",
+    "HSETEX %k EX %n FIELDS 2 %v %v %v %v",
+    "HSETEX %k KEEPTTL FIELDS 1 %v %v",
+    "HGETEX %k EX %n FIELDS 2 %v %v",
+    "HGETDEL %k FIELDS 2 %v %v",
     "HINCRBY %k %v %n",
     "HGET %k %v",
     "HMGET %k %v %v",
@@ -178,6 +186,10 @@ const SHAPES: &[&str] = &[
     "XREADGROUP GROUP g %v STREAMS %k 0",
     "XACK %k g %n 4000000000000-%n",
     "XPENDING %k g - + 5",
+    "XDELEX %k DELREF IDS 2 %n %n",
+    "XACKDEL %k g ACKED IDS 2 %n %n",
+    "XTRIM %k MAXLEN 1 ACKED",
+    "XADD %k DELREF MAXLEN 2 * %v %v",
     "XCLAIM %k g %v 0 %n 4000000000000-%n FORCE",
     "XAUTOCLAIM %k g %v 0 0 COUNT 2",
     "XINFO STREAM %k FULL",
@@ -201,6 +213,20 @@ fn word(shape: &str, random: &mut Random) -> Vec<u8> {
     .into_bytes()
 }
 
+/// A reply as text. Fields are sorted: in a hash with TTLs, their order depends on the partition.
+fn comparable(shape: &str, reply: &Value) -> String {
+    match (shape, reply) {
+        ("HSCAN %k 0", Value::Array(parts)) => render(&parts[0]) + &comparable("HGETALL %k", &parts[1]),
+        ("HGETALL %k", Value::Array(items)) => {
+            let mut pairs: Vec<String> =
+                items.chunks(2).map(|pair| pair.iter().map(render).collect()).collect();
+            pairs.sort();
+            pairs.join(" ")
+        }
+        _ => render(reply),
+    }
+}
+
 #[test]
 fn spread_does_not_matter() {
     let mut effects_seen = 0;
@@ -222,7 +248,7 @@ fn spread_does_not_matter() {
             let words: Vec<Vec<u8>> = shape.split(' ').map(|part| word(part, &mut random)).collect();
             let ((reply, mut effects), (other, mut others)) = (whole.run(&words), many.run(&words));
             let shown = words.iter().map(|word| String::from_utf8_lossy(word)).collect::<Vec<_>>().join(" ");
-            assert_eq!(render(&reply), render(&other), "seed {seed}: {shown}");
+            assert_eq!(comparable(shape, &reply), comparable(shape, &other), "seed {seed}: {shown}");
             effects.sort();
             others.sort();
             // A flush is one effect in each partition that holds keys.

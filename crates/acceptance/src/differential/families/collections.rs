@@ -22,7 +22,7 @@ pub(super) const HASHES: &[&str] = &[
     "HRANDFIELD %k [ %n ] [ WITHVALUES ]",
     "HRANDFIELD %k %n WITHVALUES|withvalues|%z",
     "HSCAN %k 0 [ MATCH %p ] [ COUNT %n ]",
-    "HSCAN %k %z [ MATCH %p ] [ NOVALUES|%z ]",
+    "HSCAN %k %z [ MATCH %p ] [ WITHVALUES|%z ]",
     "OBJECT ENCODING %k",
 ];
 
