@@ -1,6 +1,8 @@
 //! RDB files written by Redis and Valkey: every type in every encoding, TTLs, two databases, functions.
 
-use commands::generic::payload::{RdbError, RdbReader, Record, Restored, payload_of, rdb_value, restore};
+use commands::generic::payload::{
+    RdbError, RdbReader, Record, Restored, finish, payload_of, rdb_value, restore,
+};
 use effect::Kind;
 use std::collections::BTreeMap;
 use stdx::Random;
@@ -126,7 +128,26 @@ fn damage_is_an_error_with_its_place() {
     }
     let error = |file: &[u8]| read(file).err().expect("it is none").to_string();
     assert_eq!(error(b"*1\r\n$4\r\nPING\r\n"), "at byte 9: this is no RDB file");
-    assert_eq!(error(b"REDIS0014\x1c\x01k"), "at byte 10: 28 is no known type of value (RDB version 14)");
+    assert_eq!(error(b"REDIS0014\x1d\x01k"), "at byte 10: 29 is no known type of value (RDB version 14)");
+}
+
+#[test]
+fn payloads_of_valkey_9_are_restored() {
+    let payload =
+        b"\x16\x01\x01\x66\x01\x76\x00\xa0\x72\x4e\x18\x09\x00\x00\x50\x00\x88\x77\xfc\xbb\xc7\x68\x20\xeb";
+    let expected = format!("ExpiringHash {} f v", DEADLINE.to_le_bytes().escape_ascii());
+    assert_eq!(restore(payload).map(|value| show(&value)), Ok(expected));
+}
+
+#[test]
+fn opcode_243_is_key_metadata_for_redis_and_a_migration_for_valkey() {
+    let metadata = &b"\xf3\x02AAAA\x02\x07\0BBBB\x05\x03abc\0"[..];
+    let body = [b"\xfc", &DEADLINE.to_le_bytes()[..], metadata, b"\0\x01k\x01v\xff", &[0; 8]].concat();
+    let contents = read(&[b"REDIS0014", &body[..]].concat()).expect("it is sound");
+    assert_eq!(contents.keys[&(0, "k".to_owned())], (Some(DEADLINE), "v".to_owned()));
+    assert_eq!(restore(&finish([metadata, b"\0\x01v"].concat())), Ok(Restored::String(b"v".to_vec())));
+    let error = read(&[b"VALKEY080", &body[..]].concat()).err().expect("its slots are incomplete");
+    assert!(error.to_string().contains("during a slot migration"), "{error}");
 }
 
 #[test]

@@ -83,6 +83,23 @@ fn dump_expiring(elements: Elements<'_>) -> Vec<u8> {
     finish(out)
 }
 
+/// The payload of an encoded hash, with `change` applied to the expiry time of each field that has one.
+/// `None` if the value is no hash with field TTLs, or is damaged.
+pub fn with_field_deadlines(code: u8, value: &[u8], change: impl Fn(u64) -> u64) -> Option<Vec<u8>> {
+    if !matches!(code, HASH_OF_VALKEY | HASH_EXPIRING | HASH_EXPIRING_LISTPACK) {
+        return None;
+    }
+    let (_, hash) = restore(code, &mut Reader(value))?;
+    let mut changed = ElementsBuilder::new();
+    for [deadline, field, value] in hash.elements().triples() {
+        let deadline = Some(deadline_of(deadline)).filter(|at| *at > 0).map_or(0, &change);
+        changed.push(&deadline.to_le_bytes());
+        changed.push(field);
+        changed.push(value);
+    }
+    Some(dump_expiring(changed.elements()))
+}
+
 fn deadline_of(bytes: &[u8]) -> u64 {
     bytes.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }

@@ -4,6 +4,10 @@ use super::{Head, Reader, Source, TYPE_FILTER};
 
 /// Type byte of a value of a module.
 pub(super) const MODULE: u8 = 7;
+/// Type byte of an array of Redis 8.8.
+pub(super) const ARRAY: u8 = 28;
+/// Stands before the type byte of a key to which modules of Redis 8 have attached metadata.
+pub(super) const KEY_METADATA: u8 = 243;
 
 /// Special lengths of a score's text that stand for NaN and the infinities.
 const SCORE_WITHOUT_TEXT: u8 = 253;
@@ -32,7 +36,7 @@ impl Passing for Reader<'_> {
 
 /// Whether this type byte belongs to a value that can be skipped.
 pub(super) fn is_value(code: u8) -> bool {
-    matches!(code, 0..=5 | MODULE | 9..=22 | 24..=27 | TYPE_FILTER)
+    matches!(code, 0..=5 | MODULE | 9..=22 | 24..=ARRAY | TYPE_FILTER)
 }
 
 /// Skips the value that follows a type byte; `None` if it is truncated or damaged.
@@ -48,6 +52,7 @@ pub(super) fn pass_value(code: u8, source: &mut impl Passing) -> Option<()> {
             pass_module_value(source)
         }
         15 | 19 | 21 | 26 | 27 => pass_stream(code, source),
+        ARRAY => pass_array(source),
         18 => pass_elements(&[Piece::Length, Piece::String], source),
         22 => pass_elements(&[Piece::String, Piece::String, Piece::Bytes(8)], source),
         24 => {
@@ -93,6 +98,39 @@ fn pass_elements(pieces: &[Piece], source: &mut impl Passing) -> Option<()> {
         }
     }
     Some(())
+}
+
+/// `count | 0, or 1 and the insert position | (index, tag, value) ...`
+fn pass_array(source: &mut impl Passing) -> Option<()> {
+    let count = source.length()?;
+    match source.length()? {
+        0 => {}
+        1 => source.length().map(drop)?,
+        _ => return None,
+    }
+    for _ in 0..count {
+        source.length()?;
+        match source.length()? {
+            0 | 3 => pass_string(source)?,
+            // An integer or a double.
+            1 | 2 => source.pass(8)?,
+            _ => return None,
+        }
+    }
+    Some(())
+}
+
+/// Skips what follows [`KEY_METADATA`]: `count | (class: 4 bytes, a module's data) ...`
+pub(super) fn pass_key_metadata(source: &mut impl Passing) -> Option<()> {
+    (0..source.length()?).try_for_each(|_| source.pass(4).and_then(|()| pass_module_value(source)))
+}
+
+/// The type byte of a payload, after any metadata.
+pub(super) fn type_byte(source: &mut impl Passing) -> Option<u8> {
+    match source.byte()? {
+        KEY_METADATA => pass_key_metadata(source).and_then(|()| source.byte()),
+        code => Some(code),
+    }
 }
 
 /// See [`super::streams`] for what a stream consists of.

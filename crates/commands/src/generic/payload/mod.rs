@@ -22,7 +22,7 @@ mod listpack_writer;
 mod rdb;
 mod streams;
 
-pub use collections::dump_collection;
+pub use collections::{dump_collection, with_field_deadlines};
 pub use functions::{dump_libraries, restore_libraries};
 pub use rdb::{Part, RdbError, RdbReader, Record, payload_of, rdb_value};
 pub use streams::dump_stream;
@@ -37,6 +37,8 @@ use store::Filter;
 const VERSION: u16 = 11;
 /// That of Redis 8.8.
 const VERSION_READ_MAX: u16 = 14;
+/// That of Valkey 9, which numbers its versions and its newer types independently.
+const VERSION_OF_VALKEY: u16 = 80;
 /// Type byte of a string.
 const TYPE_STRING: u8 = 0;
 /// Type byte of a filter: above Redis's types and below its opcodes (`RDB_OPCODE_FUNCTION2`, 245).
@@ -113,7 +115,8 @@ fn open(payload: &[u8]) -> Result<&[u8], PayloadError> {
     let split = payload.len().checked_sub(8).ok_or(PayloadError::VersionOrChecksum)?;
     let (covered, crc) = payload.split_at(split);
     let (body, version) = covered.split_last_chunk::<2>().ok_or(PayloadError::VersionOrChecksum)?;
-    if u16::from_le_bytes(*version) > VERSION_READ_MAX || crc64(covered).to_le_bytes() != *crc {
+    let is_known = matches!(u16::from_le_bytes(*version), 0..=VERSION_READ_MAX | VERSION_OF_VALKEY);
+    if !is_known || crc64(covered).to_le_bytes() != *crc {
         return Err(PayloadError::VersionOrChecksum);
     }
     Ok(body)
@@ -122,7 +125,7 @@ fn open(payload: &[u8]) -> Result<&[u8], PayloadError> {
 /// The value in a payload.
 pub fn restore(payload: &[u8]) -> Result<Restored, PayloadError> {
     let mut reader = Reader(open(payload)?);
-    let value = match reader.byte() {
+    let value = match extent::type_byte(&mut reader) {
         Some(TYPE_STRING) => reader.string().map(Restored::String),
         Some(TYPE_FILTER) => reader.string().filter(|bytes| is_whole(bytes)).map(Restored::Filter),
         Some(code) if streams::is_stream(code) => {

@@ -9,6 +9,7 @@
 //!          248 idle time / 249 u8 frequency      of the next key
 //!          type: u8, key: string, value          a key; types and values as in payloads
 //!          250 string string                     a remark of the server
+//!          243 count, (class, pieces) ...        what modules of Redis have attached to the next key
 //!          244 slot, keys, keys with TTLs        sizes of a slot of a Redis cluster
 //!          245 string                            the code of a library of functions
 //!          247 module, kind, number, pieces      what a module has kept beside its keys
@@ -18,7 +19,7 @@
 //! A value is not decoded, only measured and kept as it is: with its type byte and a checksum it is what
 //! RESTORE takes. So the memory needed is that of the largest value actually read, whatever lengths the file
 //! claims. Not supported: module values written by release candidates of Redis 4.0, and types newer than
-//! Redis 7.4, except streams.
+//! Redis 8.8 and Valkey 9.1.
 
 mod parts;
 
@@ -26,11 +27,15 @@ pub use self::parts::Part;
 use self::parts::Unfinished;
 use super::backup::FILTER_FIELD;
 use super::extent::{self, Passing};
-use super::{FOOTER_BYTES, Reader, Source, TYPE_FILTER, VERSION, VERSION_READ_MAX, crc64_on};
+use super::{
+    FOOTER_BYTES, Reader, Source, TYPE_FILTER, VERSION, VERSION_OF_VALKEY, VERSION_READ_MAX, crc64_on,
+};
 use std::fmt;
 use std::io::{self, BufRead, ErrorKind};
 use stdx::limits::BULK_BYTES_MAX;
 
+/// In Valkey's files only.
+const SLOT_IMPORT: u8 = 243;
 const SLOT_INFO: u8 = 244;
 pub(super) const LIBRARY: u8 = 245;
 const MODULE_AUX: u8 = 247;
@@ -187,6 +192,10 @@ impl<R: BufRead> RdbReader<R> {
                 }),
                 SELECT => self.input.length().map(|db| self.db = db),
                 SIZES => self.lengths(2),
+                SLOT_IMPORT if self.version >= Some(VERSION_OF_VALKEY.into()) => {
+                    return Err(self.damage("it was saved during a slot migration: let that finish first"));
+                }
+                extent::KEY_METADATA => extent::pass_key_metadata(&mut self.input),
                 SLOT_INFO => self.lengths(3),
                 IDLE => self.lengths(1),
                 FREQUENCY => self.input.byte().map(drop),
@@ -262,6 +271,9 @@ impl<R: BufRead> RdbReader<R> {
             return Ok(Record::Unreadable { db, key, why });
         }
         let value = self.input.record.get(start..).unwrap_or_default();
+        if code == extent::ARRAY {
+            return Ok(Record::Unreadable { db, key, why: "it is an array".to_owned() });
+        }
         if code == extent::MODULE {
             let module = Reader(value).length().map(module_name).unwrap_or_default();
             return Ok(Record::Unreadable {
