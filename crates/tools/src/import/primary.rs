@@ -6,13 +6,15 @@
 //! Source: Redis's `replication.c`. The offset counts command bytes; REPLCONF ACK reports those applied.
 
 use super::address::Address;
-use super::link::Link;
+use super::link::{Link, LinkError};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::io::{BufRead, ErrorKind, Read};
 
 /// Longest line before the snapshot.
 const LINE_BYTES_MAX: u64 = 1024;
 const MARK_BYTES: usize = 40;
+/// The newest Valkey whose snapshots we read. It disconnects replicas that seem too old for its data.
+const VALKEY_VERSION: &str = "9.1.0";
 
 const NO_REPLICATION: &str = "if it forbids replication, as most managed services do, try --scan";
 
@@ -36,6 +38,11 @@ impl Primary {
     pub(crate) fn connect(address: &Address) -> Result<Primary> {
         let mut link = Link::connect(address)?;
         link.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"]).map_err(suggest_scan)?;
+        match link.ask(&["REPLCONF", "version", VALKEY_VERSION]) {
+            // Redis does not know this option.
+            Ok(_) | Err(LinkError::Rejected { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
         let mut psync = Vec::new();
         protocol::encode_command(&mut psync, &["PSYNC", "?", "-1"]);
         link.send(&psync)?;
