@@ -14,6 +14,7 @@ const CONNECTIONS_MAX: u64 = 64;
 const EXAMPLES: &str = "\
 Connects to the source as a replica, so the source needs no changes; its user needs PSYNC, REPLCONF, PING, INFO and EXISTS. After
 the snapshot it replicates new writes and reports when it has caught up. On Ctrl-C it applies all writes made until then and exits.
+Any node of a Redis Cluster stands for the whole cluster; the user then also needs CLUSTER SLOTS and CLUSTER NODES.
 If the import fails, run it again with --flush.
 
 Exit codes: 0 if everything was imported, 1 if something was rejected or the import failed, 2 for a usage error.
@@ -37,6 +38,7 @@ pub fn command() -> Command {
         .arg(source)
         .args(node_arguments("to"))
         .args(loading_arguments())
+        .arg(flag("cluster", "With --replace: import the whole Redis Cluster, not only the node named"))
         .arg(flag("once", "End after the snapshot"))
         .arg(flag(
             "scan",
@@ -121,10 +123,14 @@ fn options(matches: &ArgMatches) -> Result<Options> {
             if scan { Source::Scan(address) } else { Source::Primary(address) }
         }
     };
+    if matches.get_flag("cluster") && matches!(source, Source::File(_)) {
+        bail!("--cluster is for a running server: redis://HOST:PORT");
+    }
     Ok(Options {
         source,
         target: node_of(matches, "to")?,
         existing: existing_of(matches),
+        whole_cluster: matches.get_flag("cluster") || !matches.get_flag("replace"),
         once: matches.get_flag("once"),
         connections: connections_of(matches),
     })

@@ -9,15 +9,19 @@
 //! A command with an unknown outcome cannot be retried, so any reply that is neither a result nor a rejection
 //! of that one command ends the import.
 
+use super::Import;
 use super::address::Address;
+use super::cluster::Shard;
 use super::link::{Link, LinkError, SILENCE_MAX, arguments_of};
 use super::primary::{Primary, offset_of};
 use super::progress::{Progress, bytes};
-use super::target::{Failed, Refusals, TargetConnection};
-use super::ttls::{Delay, RestoreScan};
+use super::restore_scan::RestoreScan;
+use super::rewrite;
+use super::shared::Shared;
+use super::target::{Failed, NAMED_MAX, Refusals, TargetConnection, encoded, refusal_line};
+use super::ttls::Delay;
 use anyhow::{Context, Result, bail};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use stdx::{Clock, Mono};
 
@@ -27,13 +31,24 @@ const READ_TIMEOUT: Duration = Duration::from_millis(50);
 const READ_TIMEOUT_BUSY: Duration = Duration::from_millis(1);
 
 /// How far the target has caught up.
-enum Stage {
+enum Stage<'a> {
     /// Lagging: TTLs are suspended.
     Behind(Delay),
     /// The real expiry times are being restored.
-    Restoring(RestoreScan),
+    Restoring(Box<RestoreScan<'a>>),
     /// Less than a second behind.
     CaughtUp,
+}
+
+/// Where commands come from and go to.
+#[derive(Clone, Copy)]
+pub(super) struct Route<'a> {
+    pub(super) source: &'a Address,
+    /// Set if the source is one of several primaries.
+    pub(super) shard: Option<&'a Shard>,
+    pub(super) target: &'a Address,
+    /// The number of the target's databases.
+    pub(super) databases: usize,
 }
 
 /// Applies a source's replication stream to the target.
@@ -42,9 +57,14 @@ pub(super) struct Follower<'a> {
     /// A separate connection for querying the source's offset.
     offset_link: Link,
     connection: TargetConnection,
-    stage: Stage,
-    target: &'a Address,
-    databases: usize,
+    stage: Stage<'a>,
+    route: Route<'a>,
+    shared: &'a Shared,
+    progress: Progress,
+    /// Whether the TTLs of any hash fields were suspended.
+    has_field_ttls: bool,
+    /// The names of the commands that were refused.
+    refused_names: BTreeSet<Vec<u8>>,
     refusals: &'a mut Refusals,
     /// The database of the next command.
     db: usize,
@@ -61,23 +81,26 @@ pub(super) struct Follower<'a> {
 }
 
 impl<'a> Follower<'a> {
-    /// Starts after the snapshot of `primary`, whose address is `source`.
+    /// Starts after the snapshot of `primary`, which `import` has loaded.
     pub(super) fn begin(
         primary: Primary,
-        source: &Address,
-        (target, databases): (&'a Address, usize),
+        route: Route<'a>,
         delay: Delay,
+        import: &'a Import,
         refusals: &'a mut Refusals,
     ) -> Result<Follower<'a>> {
         let clock = Clock::system();
         let offset = primary.offset;
         let mut follower = Follower {
             primary,
-            offset_link: Link::connect(source)?,
-            connection: TargetConnection::connect(target)?,
+            offset_link: Link::connect(route.source)?,
+            connection: TargetConnection::connect(route.target)?,
             stage: Stage::Behind(delay),
-            target,
-            databases,
+            route,
+            shared: &import.shared,
+            progress: route.shard.map_or_else(Progress::begin, |shard| Progress::of(&shard.address)),
+            has_field_ttls: import.has_field_ttls,
+            refused_names: BTreeSet::new(),
             refusals,
             db: 0,
             in_transaction: false,
@@ -95,36 +118,41 @@ impl<'a> Follower<'a> {
         Ok(follower)
     }
 
-    /// Replicates until `stop` is set and all writes made by then are applied.
-    pub(super) fn run(&mut self, stop: &Arc<AtomicBool>, on_caught_up: &mut dyn FnMut()) -> Result<u64> {
-        let mut progress = Progress::begin();
+    /// Replicates until interrupted, and then all writes made until that moment. Returns their number.
+    pub(super) fn run(&mut self) -> Result<u64> {
+        self.shared.listen_for_signals()?;
+        self.refusals.named.iter().for_each(|line| self.progress.warn(&format!("refused: {line}")));
+        self.shared.count_refused(self.refusals.count);
         let mut end = None;
         loop {
+            self.shared.must_not_have_failed()?;
             self.forward()?;
             if let Stage::Restoring(scan) = &mut self.stage
                 && scan.step()?
             {
                 self.stage = Stage::CaughtUp;
                 self.primary.link.set_read_timeout(READ_TIMEOUT)?;
-                progress.end_line();
-                on_caught_up();
+                self.shared.count_caught_up(&self.progress);
             }
-            if end.is_none() && stop.load(Ordering::Relaxed) {
+            if end.is_none() && self.shared.is_interrupted() {
                 if !matches!(self.stage, Stage::CaughtUp) {
-                    progress.end_line();
-                    bail!("interrupted before the target had caught up");
+                    self.shared.must_go_on()?;
                 }
                 end = Some(offset_of(&mut self.offset_link)?);
             }
             if end.is_some_and(|end| self.done >= end) {
                 self.primary.acknowledge(self.done)?;
-                progress.end_line();
                 return Ok(self.commands);
             }
-            if let Some(rate) = progress.is_due(self.commands) {
+            if let Some(rate) = self.progress.is_due(self.commands) {
                 let behind = self.look_at_source()?;
                 let (commands, behind) = (self.commands, bytes(behind));
-                progress.say(&format!("following: {commands} commands, {rate}, {behind} behind"));
+                let refused = match self.refusals.count {
+                    0 => String::new(),
+                    count => format!(", {count} refused"),
+                };
+                self.progress
+                    .say(&format!("following: {commands} commands, {rate}, {behind} behind{refused}"));
             }
         }
     }
@@ -133,9 +161,13 @@ impl<'a> Follower<'a> {
     fn look_at_source(&mut self) -> Result<u64> {
         self.primary.acknowledge(self.done)?;
         let source = offset_of(&mut self.offset_link)?;
+        if let Some(shard) = self.route.shard {
+            shard.must_be_unchanged(&mut self.offset_link)?;
+        }
         let has_caught_up = self.source_before.replace(source).is_some_and(|before| self.done >= before);
         if let (true, Stage::Behind(delay)) = (has_caught_up, &self.stage) {
-            self.stage = Stage::Restoring(RestoreScan::begin(self.target, *delay, self.databases)?);
+            let scan = RestoreScan::begin(self.route, *delay, self.has_field_ttls)?;
+            self.stage = Stage::Restoring(Box::new(scan));
             self.primary.link.set_read_timeout(READ_TIMEOUT_BUSY)?;
         }
         Ok(source.saturating_sub(self.done))
@@ -158,33 +190,42 @@ impl<'a> Follower<'a> {
                     self.must_acknowledge = true;
                     continue;
                 }
-                b"SELECT" => self.db = database(&words, self.databases)?,
+                b"SELECT" => self.db = database(&words, self.route.databases)?,
                 b"MULTI" | b"EXEC" => {
                     self.in_transaction = name == b"MULTI";
                     continue;
                 }
                 _ => {}
             }
+            self.commands += 1;
+            if let Some(shard) = self.route.shard {
+                shard.must_not_migrate(&name, &words)?;
+                if matches!(name.as_slice(), b"FLUSHALL" | b"FLUSHDB") {
+                    let databases =
+                        if name == b"FLUSHDB" { self.db..self.db + 1 } else { 0..self.route.databases };
+                    self.send_batch()?;
+                    let mut keep_alive = || self.primary.acknowledge(self.done);
+                    shard.delete_keys(self.route.target, databases, &mut keep_alive)?;
+                    self.heard = self.clock.mono();
+                    continue;
+                }
+            }
             let delay = match &mut self.stage {
                 Stage::Behind(delay) => *delay,
-                Stage::Restoring(scan) => {
-                    let changes_place =
-                        matches!(name.as_slice(), b"RENAME" | b"RENAMENX" | b"COPY" | b"MOVE");
-                    if let (true, Some(key)) = (changes_place, words.get(1)) {
-                        scan.correct_one(self.db, key)?;
-                    }
-                    if name == b"SWAPDB" {
-                        scan.begin_again();
-                    }
-                    Delay::MARGIN
-                }
+                Stage::Restoring(scan) => scan.prepare_for(self.db, &name, &words).map(|()| Delay::MARGIN)?,
                 Stage::CaughtUp => Delay::MARGIN,
             };
-            match delay.of_command(&words) {
-                Some(changed) => self.connection.push(&changed),
+            let mut push = |words: &[&[u8]], command: &[u8]| match delay.of_command(words) {
+                Some(postponed) => {
+                    self.has_field_ttls |= postponed.has_field_ttls;
+                    self.connection.push(&postponed.command);
+                }
                 None => self.connection.push(command),
+            };
+            match rewrite::replacements(&name, &words) {
+                Some(commands) => commands.iter().for_each(|words| push(words, &encoded(words))),
+                None => push(&words, command),
             }
-            self.commands += 1;
             if self.connection.is_full() {
                 self.execute()?;
             }
@@ -192,12 +233,14 @@ impl<'a> Follower<'a> {
         self.execute()
     }
 
-    /// Executes the batch on the target.
-    fn execute(&mut self) -> Result<()> {
+    fn send_batch(&mut self) -> Result<()> {
         self.connection.send()?;
-        for failed in self.connection.collect()? {
-            self.note(&failed)?;
-        }
+        self.connection.collect()?.iter().try_for_each(|failed| self.note(failed))
+    }
+
+    /// Executes the batch on the target, and advances the offset.
+    fn execute(&mut self) -> Result<()> {
+        self.send_batch()?;
         if !self.in_transaction {
             self.done = self.taken;
         }
@@ -212,7 +255,20 @@ impl<'a> Follower<'a> {
         if failed.is_temporary() {
             bail!("{target} could not execute a command of the source: {}", failed.error);
         }
-        failed.note(target, self.refusals)
+        // Every primary of a cluster sends the same FUNCTION DELETE.
+        if self.route.shard.is_some() && failed.error == "ERR Library not found" {
+            return Ok(());
+        }
+        failed.note(target, self.refusals)?;
+        let words = arguments_of(&failed.command);
+        // A flood of one command must neither fill the screen nor hide another.
+        let is_new = words.first().is_some_and(|name| self.refused_names.insert(name.to_ascii_uppercase()));
+        if is_new || self.refusals.count <= NAMED_MAX as u64 {
+            let line = refusal_line(words.get(..2).unwrap_or(&words), &failed.error);
+            self.progress.warn(&format!("refused: {line}"));
+        }
+        self.shared.count_refused(1);
+        Ok(())
     }
 }
 

@@ -34,6 +34,22 @@ pub(crate) enum LinkError {
     Rejected { server: String, command: String, reply: String },
 }
 
+/// The reply to SCAN or HSCAN.
+pub(crate) struct Page {
+    /// The next cursor, unless this page is the last.
+    pub(crate) next: Option<Vec<u8>>,
+    pub(crate) items: Vec<Vec<u8>>,
+}
+
+impl Page {
+    pub(crate) fn of(reply: Value) -> Option<Page> {
+        let Value::Array(reply) = reply else { return None };
+        let [Value::Bulk(cursor), Value::Array(items)] = reply.as_slice() else { return None };
+        let items = items.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect();
+        Some(Page { next: (cursor != b"0").then(|| cursor.clone()), items })
+    }
+}
+
 /// A connection.
 pub(crate) struct Link {
     name: String,
@@ -114,6 +130,17 @@ impl Link {
             }
             value => Ok(value),
         }
+    }
+
+    /// Sends a command whose reply is a text, such as INFO.
+    pub(crate) fn ask_text(&mut self, words: &[&str]) -> Result<String, LinkError> {
+        Ok(String::from_utf8_lossy(self.ask(words)?.as_bytes().unwrap_or_default()).into_owned())
+    }
+
+    /// One step of SCAN.
+    pub(crate) fn scan(&mut self, cursor: &[u8], count: &str) -> anyhow::Result<Page> {
+        let reply = self.ask(&[&b"SCAN"[..], cursor, b"COUNT", count.as_bytes()])?;
+        Page::of(reply).with_context(|| format!("{} does not answer SCAN as Redis does", self.name))
     }
 
     /// Sends encoded commands, or a part of one.

@@ -5,31 +5,37 @@
 //!  source  ------------------>  --------------------------------->  target
 //!            commands            in their order, over one
 //! ```
-//! This process is a replica of the source and a client of the target. It never decodes a value: RESTORE
-//! takes the RDB encoding as is. It needs as much memory as the largest value. Only the target decodes
-//! values; those that it rejects are listed at the end.
+//! This process is a replica of the source and a client of the target. RESTORE takes the RDB encoding as is,
+//! so only hashes with field TTLs are decoded here, and the largest value bounds the memory needed. Values
+//! that the target rejects are listed at the end. Each primary of a Redis Cluster gets a thread of its own.
 //!
 //! An import keeps no state: after any failure, the next run starts over. So it first checks that the target
 //! is empty. Not supported: partial resynchronisation, and append-only files without a snapshot.
 
 pub(crate) mod address;
+mod cluster;
 pub mod command;
 mod follow;
 pub(crate) mod link;
 pub(crate) mod primary;
 pub(crate) mod progress;
+mod restore_scan;
+mod rewrite;
 mod scan;
+mod shared;
 mod stream;
 pub(crate) mod target;
 mod ttls;
 
 use address::Address;
 use anyhow::{Context, Result, anyhow, bail};
-use commands::generic::payload::{RdbReader, Record};
-use follow::Follower;
+use cluster::Shard;
+use commands::generic::payload::{RdbReader, Record, rdb_value};
+use follow::{Follower, Route};
 use link::Link;
 use primary::Primary;
 use progress::{Progress, bytes};
+use shared::Shared;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -70,6 +76,8 @@ struct Options {
     existing: Existing,
     /// End after the snapshot.
     once: bool,
+    /// Whether a node of a Redis Cluster stands for all its primaries.
+    whole_cluster: bool,
     connections: usize,
 }
 
@@ -92,8 +100,13 @@ fn run(options: &Options) -> Result<Outcome> {
         );
     }
     let mut progress = Progress::begin();
-    let mut import = Import { must_flush: options.existing == Existing::Flush, expired: 0, delay: None };
-    let followed = import.bring(options, &mut target, &mut progress);
+    let shards = inspect_source(options, &mut target, &progress)?;
+    let shared = Arc::new(Shared::new(options, shards.len().max(1)));
+    let mut import = Import::new(&shared);
+    let followed = match shards.is_empty() {
+        true => import.bring(options, None, &mut target, &mut progress),
+        false => import.bring_shards(options, &shards, &mut target),
+    };
     progress.end_line();
     match followed {
         Ok(followed) => Ok(import.outcome(&target, followed, &progress)),
@@ -108,6 +121,26 @@ fn run(options: &Options) -> Result<Outcome> {
     }
 }
 
+/// Checks the source before anything is changed. Returns its shards, if several are to be imported.
+fn inspect_source(options: &Options, target: &mut Target, progress: &Progress) -> Result<Vec<Shard>> {
+    let (Source::Primary(address) | Source::Scan(address)) = &options.source else { return Ok(Vec::new()) };
+    let mut source = Link::connect(address)?;
+    let shards = match (cluster::is_member(&mut source, progress)?, options.whole_cluster) {
+        (true, true) => cluster::shards(&mut source, address)?,
+        (true, false) => {
+            progress.warn(&format!("importing only the keys of {address}: --cluster imports all primaries"));
+            Vec::new()
+        }
+        (false, _) => Vec::new(),
+    };
+    if let Some(shard) = shards.first() {
+        progress.warn(&format!("importing the {} primaries of the cluster of {address}", shards.len()));
+        source = Link::connect(&shard.address)?;
+    }
+    target.must_differ_from(&mut source)?;
+    Ok(shards)
+}
+
 fn open(path: &Path) -> Result<BufReader<File>> {
     let file = File::open(path).with_context(|| format!("{}", path.display()))?;
     Ok(BufReader::with_capacity(READ_BYTES, file))
@@ -116,41 +149,26 @@ fn open(path: &Path) -> Result<BufReader<File>> {
 /// A flag that SIGINT and SIGTERM set.
 pub(crate) fn stop_flag() -> Result<Arc<AtomicBool>> {
     let stop = Arc::new(AtomicBool::new(false));
-    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
-        // The second one ends the process at once.
-        signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(&stop))
-            .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&stop)))
-            .context("cannot listen for signals")?;
-    }
+    stop_on_signals(&stop)?;
     Ok(stop)
 }
 
-/// Replicates the source until interrupted. Returns the number of commands.
-fn follow(
-    primary: Primary,
-    source: &Address,
-    options: &Options,
-    delay: Delay,
-    target: &mut Target,
-) -> Result<u64> {
-    let stop = stop_flag()?;
-    let databases = target.databases;
-    let mut follower =
-        Follower::begin(primary, source, (&options.target, databases), delay, &mut target.refusals)?;
-    follower.run(&stop, &mut || {
-        process::console::print(&format!(
-            "caught up: {} is in sync with {source}. To switch over, stop writes to the source, interrupt \
-             this command (Ctrl-C), and point the application at {} once the command has exited.\n",
-            options.target, options.target
-        ));
-    })
+fn stop_on_signals(stop: &Arc<AtomicBool>) -> Result<()> {
+    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
+        // The second one ends the process at once.
+        signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(stop))
+            .and_then(|_| signal_hook::flag::register(signal, Arc::clone(stop)))
+            .context("cannot listen for signals")?;
+    }
+    Ok(())
 }
 
 /// The state of an import while keys go to the target.
 #[derive(Default)]
 pub(crate) struct Import {
-    /// Whether the target still has to be flushed. That waits until the source has proved readable.
-    must_flush: bool,
+    shared: Arc<Shared>,
+    /// Whether the snapshot had fields whose TTLs were suspended.
+    has_field_ttls: bool,
     /// Keys that were skipped because they had expired.
     expired: u64,
     /// Set if the source's replication stream will follow.
@@ -158,14 +176,49 @@ pub(crate) struct Import {
 }
 
 impl Import {
-    fn flush_once(&mut self, target: &mut Target) -> Result<()> {
-        if std::mem::take(&mut self.must_flush) { target.flush() } else { Ok(()) }
+    fn new(shared: &Arc<Shared>) -> Import {
+        Import { shared: Arc::clone(shared), ..Import::default() }
     }
 
-    /// Imports everything. Returns the number of commands after the snapshot, if they were replicated.
+    /// Imports all shards at once, because a primary drops a replica that keeps it waiting.
+    fn bring_shards(
+        &mut self,
+        options: &Options,
+        shards: &[Shard],
+        total: &mut Target,
+    ) -> Result<Option<u64>> {
+        let connections = options.connections.div_ceil(shards.len());
+        let connect =
+            |_| Ok((Import::new(&self.shared), Target::connect(&options.target, connections)?, None));
+        let mut parts = shards.iter().map(connect).collect::<Result<Vec<_>>>()?;
+        std::thread::scope(|scope| {
+            for (shard, (import, target, followed)) in shards.iter().zip(&mut parts) {
+                scope.spawn(move || {
+                    let brought =
+                        import.bring(options, Some(shard), target, &mut Progress::of(&shard.address));
+                    let checked = brought.and_then(|commands| {
+                        *followed = commands;
+                        shard.must_be_unchanged(&mut Link::connect(&shard.address)?)
+                    });
+                    if let Err(error) = checked {
+                        import.shared.fail(error.context(format!("the import of {}", shard.address)));
+                    }
+                });
+            }
+        });
+        let followed = parts.iter().map(|(_, _, followed)| *followed).sum();
+        for (import, target, _) in parts {
+            self.expired += import.expired;
+            total.absorb(target);
+        }
+        self.shared.take_failure().map_or(Ok(followed), Err)
+    }
+
+    /// Imports one file or server. Returns the number of commands after the snapshot, if it followed them.
     fn bring(
         &mut self,
         options: &Options,
+        shard: Option<&Shard>,
         target: &mut Target,
         progress: &mut Progress,
     ) -> Result<Option<u64>> {
@@ -183,21 +236,23 @@ impl Import {
                 Ok(None)
             }
             Source::Scan(address) => {
-                let mut source = Link::connect(address)?;
-                target.must_differ_from(&mut source)?;
-                self.flush_once(target)?;
-                scan::scan(&mut source, target, progress)?;
+                let mut source = Link::connect(shard.map_or(address, |shard| &shard.address))?;
+                self.shared.flush_once(target)?;
+                scan::scan(&mut source, target, &self.shared, progress)?;
                 Ok(None)
             }
             Source::Primary(address) => {
-                target.must_differ_from(&mut Link::connect(address)?)?;
+                let address = shard.map_or(address, |shard| &shard.address);
                 progress.say("waiting for the snapshot of the source");
                 let mut primary = Primary::connect(address)?;
                 self.delay = (!options.once).then(Delay::new);
                 let length = primary.snapshot_bytes();
                 let read = self.snapshot(RdbReader::new(&mut primary.link), length, target, progress)?;
                 primary.end_snapshot(read)?;
-                self.delay.map(|delay| follow(primary, address, options, delay, target)).transpose()
+                let Some(delay) = self.delay else { return Ok(None) };
+                let route =
+                    Route { source: address, shard, target: &options.target, databases: target.databases };
+                Follower::begin(primary, route, delay, self, &mut target.refusals)?.run().map(Some)
             }
         }
     }
@@ -214,7 +269,8 @@ impl Import {
         loop {
             let record =
                 reader.next_record().map_err(|error| anyhow!("the snapshot cannot be read: {error}"))?;
-            self.flush_once(target)?;
+            self.shared.must_go_on()?;
+            self.shared.flush_once(target)?;
             match record {
                 Record::Key { db, key, expire_at, code, value } => {
                     let deadline = match (expire_at, self.delay) {
@@ -225,7 +281,10 @@ impl Import {
                         }
                         (deadline, _) => deadline.unwrap_or_default(),
                     };
-                    target.restore(db, key, deadline, (code, value))?;
+                    let postponed = self.delay.and_then(|delay| delay.of_value((code, value)));
+                    self.has_field_ttls |= postponed.is_some();
+                    let value = postponed.as_deref().and_then(rdb_value).unwrap_or((code, value));
+                    target.restore(db, key, deadline, value)?;
                 }
                 Record::Part(part) if part.expire_at.is_some_and(|deadline| deadline <= now) => {
                     self.expired += u64::from(part.is_last);

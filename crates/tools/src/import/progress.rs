@@ -16,6 +16,8 @@ pub(crate) struct Progress {
     /// What was counted when the last line was written.
     counted: u64,
     is_terminal: bool,
+    /// Begins each line.
+    label: String,
 }
 
 impl Progress {
@@ -23,7 +25,19 @@ impl Progress {
     pub(crate) fn begin() -> Progress {
         let clock = Clock::system();
         let began = clock.mono();
-        Progress { clock, began, said: began, counted: 0, is_terminal: stderr().is_terminal() }
+        Progress {
+            clock,
+            began,
+            said: began,
+            counted: 0,
+            is_terminal: stderr().is_terminal(),
+            label: String::new(),
+        }
+    }
+
+    /// Begins now, for one of several sources.
+    pub(crate) fn of(source: &impl std::fmt::Display) -> Progress {
+        Progress { label: format!("{source}: "), ..Progress::begin() }
     }
 
     /// Time since the beginning.
@@ -46,7 +60,13 @@ impl Progress {
     /// Writes a line that the next one may replace. Errors on standard error are ignored.
     pub(crate) fn say(&self, text: &str) {
         let (before, after) = if self.is_terminal { (CLEAR, "") } else { ("", "\n") };
-        let _ = write!(stderr(), "{before}{text}{after}");
+        let _ = write!(stderr(), "{before}{}{text}{after}", self.label);
+    }
+
+    /// Writes a line that stays.
+    pub(crate) fn warn(&self, text: &str) {
+        let before = if self.is_terminal { CLEAR } else { "" };
+        let _ = writeln!(stderr(), "{before}{}{text}", self.label);
     }
 
     /// Leaves the last line as it stands.

@@ -4,6 +4,7 @@
 
 use super::link::{Link, LinkError, error_in};
 use super::progress::Progress;
+use super::shared::Shared;
 use super::target::{Target, sizes};
 use anyhow::{Result, anyhow};
 use commands::generic::payload::{finish, rdb_value, restore_libraries};
@@ -14,7 +15,12 @@ use stdx::Clock;
 const SCAN_KEYS: &str = "200";
 
 /// Copies all keys and libraries from `source` to `target`.
-pub(super) fn scan(source: &mut Link, target: &mut Target, progress: &mut Progress) -> Result<()> {
+pub(super) fn scan(
+    source: &mut Link,
+    target: &mut Target,
+    shared: &Shared,
+    progress: &mut Progress,
+) -> Result<()> {
     libraries(source, target)?;
     for (db, size) in sizes(source)?.into_iter().enumerate() {
         if size == 0 {
@@ -23,12 +29,9 @@ pub(super) fn scan(source: &mut Link, target: &mut Target, progress: &mut Progre
         source.ask(&["SELECT", &db.to_string()])?;
         let mut cursor = b"0".to_vec();
         loop {
-            let answer = source.ask(&[&b"SCAN"[..], &cursor, b"COUNT", SCAN_KEYS.as_bytes()])?;
-            let Value::Array(answer) = answer else { return Err(unexpected(source, "SCAN")) };
-            let [Value::Bulk(next), Value::Array(keys)] = answer.as_slice() else {
-                return Err(unexpected(source, "SCAN"));
-            };
-            let keys: Vec<&[u8]> = keys.iter().filter_map(Value::as_bytes).collect();
+            shared.must_go_on()?;
+            let page = source.scan(&cursor, SCAN_KEYS)?;
+            let keys: Vec<&[u8]> = page.items.iter().map(Vec::as_slice).collect();
             copy(source, db, &keys, target)?;
             if let Some(rate) = progress.is_due(target.keys) {
                 progress.say(&format!(
@@ -37,10 +40,8 @@ pub(super) fn scan(source: &mut Link, target: &mut Target, progress: &mut Progre
                     super::progress::bytes(target.bytes)
                 ));
             }
-            if next == b"0" {
-                break;
-            }
-            cursor.clone_from(next);
+            let Some(next) = page.next else { break };
+            cursor = next;
         }
     }
     target.finish()

@@ -17,7 +17,7 @@ use stdx::{Clock, Random};
 
 /// A batch is sent when it reaches this many bytes or commands.
 const BATCH_BYTES: usize = 256 * 1024;
-const BATCH_COMMANDS: usize = 1_000;
+pub(super) const BATCH_COMMANDS: usize = 1_000;
 /// Larger values are sent in place, without being copied into a batch.
 const COPIED_BYTES_MAX: usize = 64 * 1024;
 /// Random keys tried to find one that a node of a Redis Cluster serves: enough for a thousand primaries.
@@ -28,7 +28,7 @@ const KEYS_PROBED: usize = 64;
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Maximum number of rejections that are listed; the others are only counted.
-const NAMED_MAX: usize = 100;
+pub(super) const NAMED_MAX: usize = 100;
 /// Bytes of a key or an error that are shown.
 const SHOWN_BYTES_MAX: usize = 200;
 
@@ -60,11 +60,16 @@ impl Refusals {
     pub(crate) fn add(&mut self, what: &[&[u8]], why: impl Display) {
         self.count += 1;
         if self.named.len() < NAMED_MAX {
-            let shown = |word: &&[u8]| word.get(..SHOWN_BYTES_MAX).unwrap_or(word).escape_ascii().to_string();
-            let what: Vec<_> = what.iter().map(shown).collect();
-            self.named.push(format!("{}: {why:#}", what.join(" ")));
+            self.named.push(refusal_line(what, why));
         }
     }
+}
+
+/// How a rejection is reported.
+pub(super) fn refusal_line(what: &[&[u8]], why: impl Display) -> String {
+    let shown = |word: &&[u8]| word.get(..SHOWN_BYTES_MAX).unwrap_or(word).escape_ascii().to_string();
+    let what: Vec<_> = what.iter().map(shown).collect();
+    format!("{}: {why:#}", what.join(" "))
 }
 
 /// A command that the server has answered with an error.
@@ -233,6 +238,15 @@ impl Target {
         })
     }
 
+    /// Adds the counts and rejections of another source's import.
+    pub(super) fn absorb(&mut self, other: Target) {
+        self.keys += other.keys;
+        self.bytes += other.bytes;
+        self.refusals.count += other.refusals.count;
+        self.refusals.named.extend(other.refusals.named);
+        self.refusals.named.truncate(NAMED_MAX);
+    }
+
     /// Deletes all keys of all databases.
     pub(crate) fn flush(&mut self) -> Result<()> {
         self.ask(&[b"FLUSHALL"]).map(drop)
@@ -389,7 +403,7 @@ impl Target {
     }
 }
 
-fn encoded<A: AsRef<[u8]>>(words: &[A]) -> Vec<u8> {
+pub(super) fn encoded<A: AsRef<[u8]>>(words: &[A]) -> Vec<u8> {
     let mut command = Vec::new();
     protocol::encode_command(&mut command, words);
     command

@@ -8,19 +8,17 @@
 //! restores the real expiry times. Commands still arrive slightly late, so every key lives two seconds longer
 //! than at the source.
 //!
-//! Not covered: TTLs of hash fields. A field that was renewed while the snapshot loaded may be missing.
+//! The TTLs of hash fields are treated likewise.
 
-use super::address::Address;
-use super::link::Link;
-use anyhow::{Result, anyhow};
-use protocol::Value;
+use super::target::encoded;
+use commands::generic::payload::{rdb_value, with_field_deadlines};
 use stdx::Random;
 
 const CENTURY_MS: u64 = 100 * 365 * 24 * 3600 * 1000;
-/// Concurrent imports into one target (one per primary of a cluster) must use different offsets.
+/// Concurrent imports into one target must use different offsets.
 const CENTURIES: u64 = 1000;
-/// Keys per SCAN call.
-const SCAN_KEYS: &str = "1000";
+/// The offset for hash fields: the last whole century below their limit of 2^46 ms.
+const FIELD_OFFSET_MS: u64 = 21 * CENTURY_MS;
 
 /// Added to every expiry time once the target has caught up.
 const MARGIN_MS: u64 = 2_000;
@@ -44,116 +42,78 @@ impl Delay {
     }
 
     /// The real expiry time, if this one has the offset.
-    fn right(self, deadline: u64) -> Option<u64> {
+    pub(super) fn right(self, deadline: u64) -> Option<u64> {
         deadline.checked_sub(self.0).filter(|deadline| *deadline < CENTURY_MS)
     }
 
-    /// The command with the offset added to its expiry time or TTL; `None` if it has neither. Works for
+    /// The corresponding delay for hash fields.
+    pub(super) fn for_fields(self) -> Delay {
+        if self.0 < CENTURY_MS { self } else { Delay(FIELD_OFFSET_MS) }
+    }
+
+    /// The payload of an encoded value with the offset added to its field TTLs; `None` if it has none.
+    pub(super) fn of_value(self, (code, value): (u8, &[u8])) -> Option<Vec<u8>> {
+        with_field_deadlines(code, value, |deadline| self.for_fields().postpone(deadline))
+    }
+
+    /// The command with the offset added to its expiry times or TTLs; `None` if it has neither. Works for
     /// relative and absolute times, in seconds or milliseconds.
-    pub(super) fn of_command(self, words: &[&[u8]]) -> Option<Vec<u8>> {
-        let (at, unit_ms) = expiry_argument(words)?;
-        let number = words.get(at).and_then(|word| protocol::parse_i64(word)).filter(|number| *number > 0)?;
-        let number = self.postpone(number.unsigned_abs().saturating_mul(unit_ms)) / unit_ms;
-        let number = number.to_string();
+    pub(super) fn of_command(self, words: &[&[u8]]) -> Option<Postponed> {
+        let name = words.first()?.to_ascii_uppercase();
+        let (at, unit_ms) = expiry_argument(&name, words)?;
+        let is_for_fields = matches!(name.as_slice(), b"HSETEX" | b"HPEXPIREAT");
+        let delay = if is_for_fields { self.for_fields() } else { self };
+        let number = words.get(at).and_then(|word| protocol::parse_i64(word)).filter(|number| *number > 0);
+        let number =
+            number.map(|number| delay.postpone(number.unsigned_abs().saturating_mul(unit_ms)) / unit_ms);
+        let number = number.map(|number| number.to_string().into_bytes());
+        let payload = words.get(3).filter(|_| name.starts_with(b"RESTORE"));
+        let payload = payload.and_then(|payload| self.of_value(rdb_value(payload)?));
+        if number.is_none() && payload.is_none() {
+            return None;
+        }
         let mut words = words.to_vec();
-        *words.get_mut(at)? = number.as_bytes();
-        let mut command = Vec::new();
-        protocol::encode_command(&mut command, &words);
-        Some(command)
-    }
-}
-
-/// The index of the argument that is an expiry time or a TTL, and its unit.
-fn expiry_argument(words: &[&[u8]]) -> Option<(usize, u64)> {
-    let options_from = match words.first()?.to_ascii_uppercase().as_slice() {
-        b"PEXPIREAT" | b"PEXPIRE" | b"PSETEX" | b"RESTORE" => return Some((2, 1)),
-        b"EXPIREAT" | b"EXPIRE" | b"SETEX" => return Some((2, 1000)),
-        b"SET" => 3,
-        b"GETEX" => 2,
-        _ => return None,
-    };
-    let options = words.iter().enumerate().skip(options_from);
-    let mut units = options.filter_map(|(at, word)| match word.to_ascii_uppercase().as_slice() {
-        b"PXAT" | b"PX" => Some((at + 1, 1)),
-        b"EXAT" | b"EX" => Some((at + 1, 1000)),
-        _ => None,
-    });
-    units.next()
-}
-
-/// The scan of all keys that restores the real expiry times.
-pub(super) struct RestoreScan {
-    link: Link,
-    delay: Delay,
-    databases: usize,
-    db: usize,
-    cursor: Vec<u8>,
-}
-
-impl RestoreScan {
-    /// Starts at the first key.
-    pub(super) fn begin(address: &Address, delay: Delay, databases: usize) -> Result<RestoreScan> {
-        Ok(RestoreScan { link: Link::connect(address)?, delay, databases, db: 0, cursor: b"0".to_vec() })
-    }
-
-    /// Restarts the scan, because databases were swapped.
-    pub(super) fn begin_again(&mut self) {
-        (self.db, self.cursor) = (0, b"0".to_vec());
-    }
-
-    /// Processes the next batch of keys; true when all are done.
-    pub(super) fn step(&mut self) -> Result<bool> {
-        if self.db == self.databases {
-            return Ok(true);
-        }
-        self.link.ask(&["SELECT", &self.db.to_string()])?;
-        let words = [&b"SCAN"[..], &self.cursor, b"COUNT", SCAN_KEYS.as_bytes()];
-        let Value::Array(answer) = self.link.ask(&words)? else { return Err(self.unexpected("SCAN")) };
-        let [Value::Bulk(cursor), Value::Array(keys)] = answer.as_slice() else {
-            return Err(self.unexpected("SCAN"));
-        };
-        let keys: Vec<&[u8]> = keys.iter().filter_map(Value::as_bytes).collect();
-        self.correct(&keys)?;
-        self.cursor.clone_from(cursor);
-        if cursor == b"0" {
-            self.db += 1;
-        }
-        Ok(false)
-    }
-
-    /// Restores the expiry time of a key that is about to be renamed or moved, so the scan might miss it.
-    pub(super) fn correct_one(&mut self, db: usize, key: &[u8]) -> Result<()> {
-        self.link.ask(&["SELECT", &db.to_string()])?;
-        self.correct(&[key])
-    }
-
-    fn correct(&mut self, keys: &[&[u8]]) -> Result<()> {
-        let mut commands = Vec::new();
-        keys.iter().for_each(|key| protocol::encode_command(&mut commands, &[b"PEXPIRETIME", *key]));
-        self.link.send(&commands)?;
-        commands.clear();
-        let mut wrong = 0;
-        for key in keys {
-            let Value::Integer(deadline) = self.link.reply()? else {
-                return Err(self.unexpected("PEXPIRETIME"));
-            };
-            if let Some(right) = u64::try_from(deadline).ok().and_then(|deadline| self.delay.right(deadline))
-            {
-                let right = Delay::MARGIN.postpone(right);
-                protocol::encode_command(&mut commands, &[b"PEXPIREAT", *key, right.to_string().as_bytes()]);
-                wrong += 1;
+        for (at, word) in [(at, &number), (3, &payload)] {
+            if let Some(word) = word {
+                *words.get_mut(at)? = word;
             }
         }
-        self.link.send(&commands)?;
-        for _ in 0..wrong {
-            let Value::Integer(_) = self.link.reply()? else { return Err(self.unexpected("PEXPIREAT")) };
-        }
-        Ok(())
+        Some(Postponed { command: encoded(&words), has_field_ttls: is_for_fields || payload.is_some() })
     }
+}
 
-    fn unexpected(&self, command: &str) -> anyhow::Error {
-        anyhow!("{} does not answer {command} as Redis 7 does", self.link.name())
+/// A command whose expiry times have the offset.
+pub(super) struct Postponed {
+    pub(super) command: Vec<u8>,
+    pub(super) has_field_ttls: bool,
+}
+
+/// The index of the argument that is an expiry time or a TTL, and its unit. Sources send INCREX as SET, and
+/// HGETEX and all forms of HEXPIRE as HPEXPIREAT; [`super::rewrite`] has turned MSETEX into SETs.
+fn expiry_argument(name: &[u8], words: &[&[u8]]) -> Option<(usize, u64)> {
+    let mut at = match name {
+        b"PEXPIREAT" | b"PEXPIRE" | b"PSETEX" | b"HPEXPIREAT" | b"RESTORE" | b"RESTORE-ASKING" => {
+            return Some((2, 1));
+        }
+        b"EXPIREAT" | b"EXPIRE" | b"SETEX" => return Some((2, 1000)),
+        b"SET" => 3,
+        b"GETEX" | b"HSETEX" => 2,
+        _ => return None,
+    };
+    loop {
+        at += match words.get(at)?.to_ascii_uppercase().as_slice() {
+            b"PXAT" | b"PX" => return Some((at + 1, 1)),
+            b"EXAT" | b"EX" => return Some((at + 1, 1000)),
+            // Redis takes options after the fields, too.
+            b"FIELDS" => 2 + 2 * count_at(words, at + 1)?,
+            _ => 1,
+        };
     }
+}
+
+/// The argument that counts other arguments of the command.
+pub(super) fn count_at(words: &[&[u8]], at: usize) -> Option<usize> {
+    usize::try_from(protocol::parse_i64(words.get(at)?)?).ok().filter(|count| *count < words.len())
 }
 
 #[cfg(test)]
@@ -177,7 +137,7 @@ mod tests {
         let check = |command: &str, expected: &str| {
             let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
             let changed = Delay(5_000).of_command(&words).map(|changed| {
-                let words = super::super::link::arguments_of(&changed).join(&b' ');
+                let words = super::super::link::arguments_of(&changed.command).join(&b' ');
                 String::from_utf8(words).expect("it was text")
             });
             assert_eq!(changed.unwrap_or_default(), expected, "{command}");
@@ -192,5 +152,10 @@ mod tests {
         check("RESTORE k 0 v", "");
         check("RESTORE k 1 v ABSTTL", "RESTORE k 5001 v ABSTTL");
         check("INCR k", "");
+        check("HPEXPIREAT h 1000 GT FIELDS 1 f", "HPEXPIREAT h 6000 GT FIELDS 1 f");
+        check("HSETEX h FNX PXAT 1000 FIELDS 1 f v", "HSETEX h FNX PXAT 6000 FIELDS 1 f v");
+        check("HSETEX h FIELDS 1 px 1 PXAT 1000", "HSETEX h FIELDS 1 px 1 PXAT 6000");
+        check("HSETEX h KEEPTTL FIELDS 1 px 1", "");
+        check("HSETEX h FIELDS 9223372036854775807 px 1", "");
     }
 }
