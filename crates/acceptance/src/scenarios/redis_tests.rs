@@ -81,7 +81,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     Ok(report)
 }
 
-/// Copies the tests, so that they can be changed and may leave things behind.
+/// Copies the tests, so that they may leave things behind.
 fn prepare(tests: &Path, dir: &Path) -> Result<()> {
     if dir.exists() {
         fs::remove_dir_all(dir)?;
