@@ -148,7 +148,7 @@ fn wait_of(args: Args<'_>, of_group: bool) -> Result<Wait, String> {
         request
             .ids
             .iter()
-            .try_for_each(|id| start_of(None, id).map(drop))
+            .try_for_each(|id| first_to_read(None, id).map(drop))
             .map_err(|error| error.to_string())?;
     }
     Ok(request.block.map_or(Wait::No, wait))
@@ -197,21 +197,27 @@ impl Streams {
 
 fn read(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let request = Request::parse(args, false)?;
-    let after: Outcome<Vec<StreamId>> =
-        request.streams().map(|(key, id)| start_of(stream_of(ctx.peek(key))?, id)).collect();
-    let after = after?;
+    let starts = request.streams().map(|(key, id)| first_to_read(stream_of(ctx.peek(key))?, id));
+    let starts = starts.collect::<Outcome<Vec<_>>>()?;
     let mut streams = Streams::begin(reply);
-    for (key, after) in request.keys.iter().zip(after) {
-        let Some(stream) = stream_of(ctx.get(key))? else { continue };
-        if let (Some(newest), Some(start)) = (stream.newest_id(), after.next())
-            && newest >= start
-        {
+    for (key, start) in request.keys.iter().zip(starts) {
+        if let (Some(stream), Some(start)) = (stream_of(ctx.get(key))?, start) {
             streams.next(reply, key);
             reply_entries(reply, stream.range(start, StreamId::MAX), request.count);
         }
     }
     streams.end(reply);
     Ok(())
+}
+
+/// The least id that XREAD returns; `None` if the stream has no entry for it.
+fn first_to_read(stream: Option<&Stream>, id: &[u8]) -> Outcome<Option<StreamId>> {
+    let newest = stream.and_then(Stream::newest_id);
+    // Unlike `$`, `+` is resolved by every attempt: a blocked client gets the last of several new entries.
+    if id == b"+" {
+        return Ok(newest);
+    }
+    Ok(start_of(stream, id)?.next().filter(|start| newest.is_some_and(|newest| newest >= *start)))
 }
 
 /// The id after which XREAD is to read.
@@ -240,8 +246,7 @@ fn xread_ready(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> bool {
     request.streams().any(|(key, id)| {
         // The key changed type while the client was blocked: it stays blocked.
         let Ok(stream) = stream_of(ctx.peek(key)) else { return false };
-        let newest = stream.and_then(Stream::newest_id);
-        start_of(stream, id).map_or(true, |after| newest.is_some_and(|newest| newest > after))
+        !matches!(first_to_read(stream, id), Ok(None))
     })
 }
 
@@ -268,11 +273,12 @@ impl From {
     fn parse(id: &[u8]) -> Outcome<From> {
         match id {
             b">" => Ok(From::New),
-            b"$" => Err(CommandError::Other(
-                "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this \
-                consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just \
-                return an empty result set.",
-            )),
+            [symbol @ (b'$' | b'+')] => Err(CommandError::Echo(format!(
+                "The {0} ID is meaningless in the context of XREADGROUP: you want to read the history of \
+                this consumer by specifying a proper ID, or use the > ID to get new messages. The {0} ID \
+                would just return an empty result set.",
+                char::from(*symbol)
+            ))),
             // The greatest id is what stands for new entries in Redis.
             id => ids::exact(id).map(|id| if id == StreamId::MAX { From::New } else { From::Pending(id) }),
         }

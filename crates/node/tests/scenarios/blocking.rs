@@ -549,3 +549,23 @@ fn rule_5_a_time_out_does_not_show_an_unconfirmed_write() {
         assert_eq!([writer, waiting].map(|client| text(&cluster.wait(client))), ["(1)", "nil"], "{wait}");
     }
 }
+
+#[test]
+fn a_plus_reads_the_last_entry_or_waits_for_one() {
+    let mut cluster = settled(0);
+    let (a, b) = (cluster.key_on(0, "stream"), cluster.key_on(1, "stream"));
+    let (pushing, read) = (cluster.connect(1), format!("XREAD BLOCK 0 STREAMS {a} {b} + +"));
+    let last = |key: &str| format!("[\"{key}\" [[\"2-0\" [\"f\" \"v\"]]]]");
+    for asked in 0..3 {
+        let waiting = cluster.connect(asked);
+        cluster.send(waiting, &read);
+        check_waiting(&mut cluster, &[waiting]);
+        for line in ["MULTI", "XADD KEY 1 f v", "XADD KEY 2 f v", "EXEC"] {
+            cluster.call(pushing, &line.replace("KEY", &b));
+        }
+        assert_eq!(text(&cluster.wait(waiting)), format!("[{}]", last(&b)));
+        cluster.call(pushing, &format!("XADD {a} 2 f v"));
+        cluster.check(waiting, &read, &format!("[{} {}]", last(&a), last(&b)));
+        cluster.check(pushing, &format!("DEL {a} {b}"), "(2)");
+    }
+}
