@@ -280,6 +280,8 @@ pub struct ClientFlags {
     pub tracking: bool,
     /// `x`
     pub transaction: bool,
+    /// `U`
+    pub unix_socket: bool,
 }
 
 /// One line of `CLIENT LIST`.

@@ -167,6 +167,12 @@ impl Session {
         }
     }
 
+    /// Whether the client came through the Unix socket, both ends of which are named `PATH:0`.
+    pub fn is_on_unix_socket(&self) -> bool {
+        // `?:0` is an address that the system did not tell, such as a TCP peer's after a reset.
+        self.laddr.strip_suffix(":0").is_some_and(|path| path != "?") && self.addr == self.laddr
+    }
+
     /// Whether only subscription commands may run: the client is subscribed and speaks RESP2.
     pub fn restricted_by_subscription(&self) -> bool {
         self.version == Version::Resp2 && self.subscriptions.total() > 0
@@ -209,6 +215,7 @@ impl Session {
                 redirect_broken: tracking.is_some_and(|tracking| tracking.is_redirect_broken),
                 tracking: tracking.is_some(),
                 transaction: self.in_multi,
+                unix_socket: self.is_on_unix_socket(),
             },
             redirect: self.redirect(),
             db: self.db,

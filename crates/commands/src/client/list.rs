@@ -224,6 +224,7 @@ fn flag_letters(flags: ClientFlags) -> String {
         (flags.redirect_broken, 'R'),
         (flags.broadcast, 'B'),
         (flags.closing, 'c'),
+        (flags.unix_socket, 'U'),
         (flags.readonly, 'r'),
         (flags.no_evict, 'e'),
         (flags.no_touch, 'T'),

@@ -31,7 +31,10 @@ pub enum DebugAccess {
 
 /// Whether a client may send this command as far as DEBUG is concerned.
 pub fn is_allowed(command: &Command, access: DebugAccess, session: &Session) -> bool {
-    let is_local = || session.addr.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback());
+    let is_local = || {
+        session.is_on_unix_socket()
+            || session.addr.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback())
+    };
     !command.has(Properties::DEBUG)
         || access == DebugAccess::Everybody
         || access == DebugAccess::Local && is_local()

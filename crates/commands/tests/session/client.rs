@@ -2,6 +2,7 @@
 
 use crate::double::Client;
 use commands::host::{Pause, Unblock};
+use commands::server::debug::{DebugAccess, is_allowed};
 use commands::session::ReplyMode;
 use std::time::Duration;
 
@@ -165,4 +166,22 @@ fn switches() {
     client.check("CLIENT REPLY x", SYNTAX);
     client.check("CLIENT nosuch", "-ERR unknown subcommand 'nosuch'. Try CLIENT HELP.\r\n");
     client.check("CLIENT", "-ERR wrong number of arguments for 'client' command\r\n");
+}
+
+#[test]
+fn clients_of_the_unix_socket_are_local() {
+    let debug = commands::table::lookup(b"debug").expect("a row");
+    for (addr, laddr, is_unix) in [
+        ("/run/cache.sock:0", "/run/cache.sock:0", true),
+        ("cache.sock:0", "cache.sock:0", true),
+        ("192.0.2.1:0", "192.0.2.2:6379", false),
+        ("?:0", "192.0.2.2:6379", false),
+        ("?:0", "?:0", false),
+    ] {
+        let mut client = Client::new();
+        (client.session.addr, client.session.laddr) = (addr.to_owned(), laddr.to_owned());
+        assert_eq!(client.text("CLIENT INFO").contains(" flags=U "), is_unix, "{addr}");
+        assert_eq!(is_allowed(debug, DebugAccess::Local, &client.session), is_unix, "{addr}");
+        assert!(!is_allowed(debug, DebugAccess::Nobody, &client.session));
+    }
 }
