@@ -88,6 +88,8 @@ pub trait Host {
     fn script_load(&mut self, body: &[u8]) -> Result<String, String>;
     /// Whether a script with this digest is cached.
     fn script_exists(&self, digest: &[u8]) -> bool;
+    /// The text of the cached script with this digest.
+    fn script_body(&self, digest: &[u8]) -> Option<Vec<u8>>;
     /// Empties the script cache.
     fn script_flush(&mut self);
     /// Kills the running script or function; the error reply if there is none or it cannot be killed.

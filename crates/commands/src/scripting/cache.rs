@@ -78,7 +78,24 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Nodes { local: kill, merge: Merge::AnyOne },
         ..ROW
     },
+    Command {
+        name: "script|show",
+        arity: 3,
+        flags: Flags::NOSCRIPT.with(Flags::STALE),
+        since: "8.0.0",
+        complexity: "O(N) with N being the length in bytes of the script body.",
+        summary: "Returns the text of a script in the script cache, as in Valkey.",
+        run: Run::Session(show),
+        ..ROW
+    },
 ];
+
+fn show(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    match ctx.host.script_body(args.at(2)) {
+        Some(body) => reply.bulk(&body),
+        None => reply.error("NOSCRIPT No matching script."),
+    }
+}
 
 fn load(host: &mut dyn Host, args: Args<'_>, reply: &mut Reply<'_>) {
     match host.script_load(args.at(2)) {
@@ -136,6 +153,8 @@ const HELP: &[&str] = &[
     "    Kill the currently executing Lua script.",
     "LOAD <script>",
     "    Load a script into the scripts cache without executing it.",
+    "SHOW <sha1>",
+    "    Return the text of a cached script.",
 ];
 
 fn help(_: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {

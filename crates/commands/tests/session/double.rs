@@ -432,6 +432,10 @@ impl Host for TestHost {
         self.scripts.iter().any(|script| script == digest)
     }
 
+    fn script_body(&self, digest: &[u8]) -> Option<Vec<u8>> {
+        self.scripts.iter().find(|script| *script == digest).cloned()
+    }
+
     fn script_flush(&mut self) {
         self.scripts.clear();
     }

@@ -317,6 +317,10 @@ impl Host for NodeHost<'_> {
         self.shared.scripts.lock().get(digest).is_some()
     }
 
+    fn script_body(&self, digest: &[u8]) -> Option<Vec<u8>> {
+        self.shared.scripts.lock().get(digest).map(|script| script.body().to_vec())
+    }
+
     fn script_flush(&mut self) {
         self.shared.scripts.lock().flush();
     }

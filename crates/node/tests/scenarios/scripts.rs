@@ -57,6 +57,9 @@ fn digests_are_known_by_every_node_that_was_told() {
     let digest = text(&cluster.wait(clients[0])).replace('"', "");
     for (number, client) in clients.iter().enumerate() {
         cluster.check(*client, &format!("SCRIPT EXISTS {digest} none"), "[(1) (0)]");
+        let shown = cluster.call(*client, &format!("SCRIPT SHOW {}", digest.to_uppercase()));
+        assert_eq!(shown, protocol::Value::Bulk(b"return redis.call('incr', KEYS[1])".to_vec()));
+        cluster.check(*client, "SCRIPT SHOW none", "-NOSCRIPT No matching script.");
         cluster.check(*client, &format!("EVALSHA {digest} 1 {key}"), &format!("({})", number + 1));
         cluster.check(
             *client,
