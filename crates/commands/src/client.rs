@@ -2,6 +2,7 @@
 //!
 //! LIST, INFO and KILL are in [`list`]; client-side caching is in [`tracking`].
 
+mod filter;
 pub mod list;
 pub mod tracking;
 
@@ -12,7 +13,7 @@ use crate::server::rows::{
 };
 use crate::session::{ReplyMode, SessionCtx};
 use crate::table::{Categories, Group};
-use crate::{Args, Command, Properties, Run};
+use crate::{Args, Command, Flags, Properties, Run};
 use protocol::Reply;
 use std::time::Duration;
 
@@ -48,6 +49,15 @@ const SUBCOMMANDS: &[Command] = &[
         summary: "Instructs the server whether to track the keys in the next request.",
         properties: BASE.properties.with(Properties::CHANGES_TRACKING),
         run: Run::Session(tracking::caching),
+        ..BASE
+    },
+    Command {
+        name: "client|capa",
+        arity: -3,
+        flags: SESSION.with(Flags::ALLOW_BUSY),
+        since: "8.0.0",
+        summary: "Declares capabilities of the client, as in Valkey.",
+        run: Run::Session(capa),
         ..BASE
     },
     Command {
@@ -201,6 +211,8 @@ const SUBCOMMANDS: &[Command] = &[
 const HELP: &[&str] = &[
     "CACHING (YES|NO)",
     "    Enable/disable tracking of the keys for next command in OPTIN/OPTOUT modes.",
+    "CAPA <capability> [<capability> ...]",
+    "    Declare capabilities of this client. All but REDIRECT are ignored.",
     "GETREDIR",
     "    Return the client ID we are redirecting to when tracking is enabled.",
     "GETNAME",
@@ -223,14 +235,20 @@ const HELP: &[&str] = &[
     "      Kill connections authenticated by <username>.",
     "    * SKIPME (YES|NO)",
     "      Skip killing current connection (default: yes).",
-    "    * ID <client-id>",
+    "    * ID <client-id> [<client-id> ...]",
     "      Kill connections by client id.",
     "    * MAXAGE <maxage>",
     "      Kill connections older than the specified age.",
+    "    * IDLE <seconds>",
+    "      Kill connections that have been idle for at least that long.",
+    "    * NAME <name>, LIB-NAME <name>, LIB-VER <version>, DB <db>, IP <ip>",
+    "      Kill connections that have this value.",
+    "    * FLAGS <letters>, CAPA <letters>",
+    "      Kill connections that have all of these flags or capabilities.",
+    "    The prefix NOT- negates any option but SKIPME, MAXAGE and IDLE.",
     "LIST [options ...]",
-    "    Return information about client connections. Options:",
-    "    * TYPE (NORMAL|MASTER|REPLICA|PUBSUB)",
-    "      Return clients of specified type.",
+    "    Return information about client connections. Takes the options of KILL;",
+    "    SKIPME defaults to no.",
     "UNPAUSE",
     "    Stop the current client pause, resuming traffic.",
     "PAUSE <timeout> [WRITE|ALL]",
@@ -259,6 +277,12 @@ const HELP: &[&str] = &[
 /// Whether a name can appear in `CLIENT LIST`, where blanks separate fields.
 pub(crate) fn valid_name(name: &[u8]) -> bool {
     name.iter().all(|byte| (b'!'..=b'~').contains(byte))
+}
+
+/// `CLIENT CAPA capability ...`. Unknown ones are ignored, so that newer clients can connect.
+fn capa(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    ctx.session.follows_redirects |= args.tail(2).iter().any(|arg| arg.eq_ignore_ascii_case(b"redirect"));
+    reply.ok();
 }
 
 fn getname(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {

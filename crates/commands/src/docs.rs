@@ -35,7 +35,10 @@ const NOTES: &[(Group, &str)] = &[
         Group::Connection,
         "CLIENT TRACKING works through any node for every key: a client is told of changes that others make through other nodes, \
         and to drop what it may not have been told of ([how](design/0013-tracking.md)). REDIRECT names a connection of the same \
-        node.",
+        node.\n\n\
+        CLIENT LIST and CLIENT KILL take the filters of Valkey 9.1 and choose the connections of the asked \
+        node that match all of them. MAXAGE and IDLE are minimums in seconds. `CAPA r` matches clients that \
+        sent `CLIENT CAPA redirect`, which has no other effect.",
     ),
     (
         Group::Hash,

@@ -333,6 +333,8 @@ pub struct ClientInfo {
     pub lib_name: Vec<u8>,
     /// `CLIENT SETINFO LIB-VER`.
     pub lib_ver: Vec<u8>,
+    /// `CLIENT CAPA redirect`.
+    pub follows_redirects: bool,
 }
 
 /// One command that took longer than `slowlog-log-slower-than`.

@@ -29,6 +29,8 @@ pub struct Session {
     pub lib_name: Vec<u8>,
     /// `CLIENT SETINFO LIB-VER`.
     pub lib_ver: Vec<u8>,
+    /// `CLIENT CAPA redirect`; only the filters of `CLIENT LIST` and `CLIENT KILL` read it.
+    pub follows_redirects: bool,
     /// May run commands other than those without authentication (HELLO, AUTH, QUIT, RESET).
     pub authenticated: bool,
     /// The user as it was when the node last looked.
@@ -140,6 +142,7 @@ impl Session {
             name: Vec::new(),
             lib_name: Vec::new(),
             lib_ver: Vec::new(),
+            follows_redirects: false,
             authenticated: default_user.is_open(),
             user: default_user,
             users_seen: 0,
@@ -230,6 +233,7 @@ impl Session {
             version: self.version,
             lib_name: self.lib_name.clone(),
             lib_ver: self.lib_ver.clone(),
+            follows_redirects: self.follows_redirects,
         }
     }
 }

@@ -185,3 +185,67 @@ fn clients_of_the_unix_socket_are_local() {
         assert!(!is_allowed(debug, DebugAccess::Nobody, &client.session));
     }
 }
+
+/// The caller, 7, with a plain client 1 and a client 2 that differs in all that a filter can ask for.
+fn three_clients() -> Client {
+    let mut client = Client::new();
+    client.host.connect(1);
+    client.host.clock.advance(Duration::from_secs(60));
+    let other = client.host.connect(2);
+    (other.name, other.lib_name, other.lib_ver) = (b"n".to_vec(), b"lib".to_vec(), b"5".to_vec());
+    (other.db, other.no_evict, other.blocked) = (3, true, true);
+    other.addr = "[::1]:9".to_owned();
+    client.check("CLIENT CAPA future REDIRECT", "+OK\r\n");
+    client
+}
+
+#[track_caller]
+fn check_chosen(filter: &str, expected: &[u64]) {
+    let mut client = three_clients();
+    let text = client.text(&format!("CLIENT LIST {filter}"));
+    let listed: Vec<u64> = text.lines().map(|line| line[3..4].parse().expect("an id")).collect();
+    assert_eq!(listed, expected, "{filter}");
+    client.send(&format!("CLIENT KILL {filter}"));
+    for id in [1, 2] {
+        assert_ne!(client.host.others.contains_key(&id), expected.contains(&id), "{filter}: {id}");
+    }
+    assert!(!client.session.close_after_reply, "{filter}");
+}
+
+#[test]
+fn list_and_kill_choose_alike() {
+    for filter in
+        ["ID 2 9", "name n", "LIB-NAME lib", "LIB-VER 5", "DB 3", "FLAGS eb", "IP ::1", "ADDR [::1]:9"]
+    {
+        check_chosen(filter, &[2]);
+        check_chosen(&format!("not-{filter}"), &[1, 7]);
+    }
+    for filter in ["NAME \"\"", "FLAGS ex", "IP 10.0.0", "TYPE primary", "IDLE 61", "NOT-USER default"] {
+        check_chosen(filter, &[]);
+    }
+    for filter in ["IDLE 60", "MAXAGE 60 SKIPME yes", "ID 1 2 FLAGS N", "NOT-ID 2 NOT-ID 7"] {
+        check_chosen(filter, &[1]);
+    }
+    check_chosen("CAPA r", &[7]);
+    check_chosen("DB 0 DB 3", &[2]);
+}
+
+#[test]
+fn a_wrong_filter_kills_nobody() {
+    let mut client = three_clients();
+    for (filter, error) in [
+        ("NOT-ID 1 0", "client-id should be greater than 0"),
+        ("NOT-ID x", "syntax error"),
+        ("NOT-IDLE 1", "syntax error"),
+        ("IDLE 0", "idle should be greater than 0"),
+        ("DB x", "DB is not an integer or out of range"),
+        ("not-db 16", "NOT-DB number should be between 0 and 15"),
+        ("FLAGS Q", "Unknown flags found in the provided filter: Q"),
+        ("NOT-CAPA x", "Unknown capa found in the NOT-CAPA filter: x"),
+    ] {
+        for command in ["LIST", "KILL"] {
+            client.check(&format!("CLIENT {command} {filter}"), &format!("-ERR {error}\r\n"));
+        }
+    }
+    assert_eq!(client.host.others.len(), 2);
+}
