@@ -30,6 +30,14 @@ enum Operation {
     Or,
     Xor,
     Not,
+    /// Bits of the first source that no other has.
+    Diff,
+    /// Bits of any other source that the first lacks.
+    Diff1,
+    /// Bits of the first source that some other has.
+    AndOr,
+    /// Bits that exactly one source has.
+    One,
 }
 
 impl Operation {
@@ -39,6 +47,10 @@ impl Operation {
             ("or", Operation::Or),
             ("xor", Operation::Xor),
             ("not", Operation::Not),
+            ("diff", Operation::Diff),
+            ("diff1", Operation::Diff1),
+            ("andor", Operation::AndOr),
+            ("one", Operation::One),
         ];
         let found = names.iter().find(|(name, _)| arg.eq_ignore_ascii_case(name.as_bytes()));
         found.map(|(_, operation)| *operation).ok_or(CommandError::Syntax)
@@ -52,13 +64,18 @@ impl Operation {
         let (both, alone) = result.split_at_mut(next.len());
         let pairs = both.iter_mut().zip(next);
         match self {
-            Operation::And => {
+            Operation::And | Operation::AndOr => {
                 pairs.for_each(|(byte, other)| *byte &= other);
                 alone.fill(0);
             }
             Operation::Or => pairs.for_each(|(byte, other)| *byte |= other),
-            Operation::Xor => pairs.for_each(|(byte, other)| *byte ^= other),
+            Operation::Xor | Operation::One => pairs.for_each(|(byte, other)| *byte ^= other),
             Operation::Not => pairs.for_each(|(byte, other)| *byte = !other),
+            Operation::Diff => pairs.for_each(|(byte, other)| *byte &= !other),
+            Operation::Diff1 => {
+                pairs.for_each(|(byte, other)| *byte = !*byte & other);
+                alone.fill(0);
+            }
         }
     }
 }
@@ -69,7 +86,14 @@ fn store_combined(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     if operation == Operation::Not && sources.len() != 1 {
         return Err(ONE_SOURCE);
     }
-    let mut result = Vec::new();
+    if matches!(operation, Operation::Diff | Operation::Diff1 | Operation::AndOr) && sources.len() < 2 {
+        let name = String::from_utf8_lossy(args.at(1)).to_ascii_uppercase();
+        return Err(CommandError::Echo(format!(
+            "BITOP {name} must be called with at least two source keys."
+        )));
+    }
+    // The mask is applied last: the union of the later sources or, for ONE, the bits seen more than once.
+    let (mut result, mut mask) = (Vec::new(), Vec::new());
     for (index, key) in sources.iter().enumerate() {
         let mut text = [0; INTEGER_TEXT_BYTES_MAX];
         let entry = ctx.get(key);
@@ -77,11 +101,23 @@ fn store_combined(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
             Some(entry) => string_of(entry)?.as_bytes(&mut text),
             None => &[],
         };
-        if index == 0 && operation != Operation::Not {
-            result.extend_from_slice(bytes);
-        } else {
-            operation.combine(&mut result, bytes);
+        match operation {
+            _ if index == 0 && operation != Operation::Not => result.extend_from_slice(bytes),
+            Operation::Diff1 | Operation::AndOr => Operation::Or.combine(&mut mask, bytes),
+            Operation::One => {
+                mask.resize(result.len(), 0);
+                for ((repeated, seen), byte) in mask.iter_mut().zip(&result).zip(bytes) {
+                    *repeated |= seen & byte;
+                }
+                operation.combine(&mut result, bytes);
+            }
+            _ => operation.combine(&mut result, bytes),
         }
+    }
+    match operation {
+        Operation::Diff1 | Operation::AndOr => operation.combine(&mut result, &mask),
+        Operation::One => Operation::Diff.combine(&mut result, &mask),
+        _ => {}
     }
     let destination = args.at(2);
     if !result.is_empty() {

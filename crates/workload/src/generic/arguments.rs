@@ -84,7 +84,7 @@ impl<'a> Arguments<'a> {
             // A blocked client gives up soon: it has no other operation meanwhile.
             ("timeout", _) => &["0.01", "0.05"],
             ("milliseconds", _) => &["10", "50"],
-            ("operation", _) => &["AND", "OR", "XOR", "NOT"],
+            ("operation", _) => &["AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"],
             ("group", _) => &["group"],
             ("consumer", _) => &["first", "second"],
             ("longitude", _) => &["10.2"],
