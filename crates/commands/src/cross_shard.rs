@@ -17,6 +17,8 @@ pub enum CrossShard {
     Copies,
     /// On copies; the function gives the destination's database, if the arguments name one.
     CopiesToDb(fn(Args<'_>) -> Option<u8>),
+    /// On copies; the function says whether it keeps the TTLs of the keys that it overwrites.
+    CopiesKeepingTtl(fn(Args<'_>) -> bool),
     /// As this blocking command, key by key: see [`waiting_form`].
     AsBlocking(&'static str),
     /// Pops from the first list and pushes to the second.
@@ -74,6 +76,7 @@ pub struct Transfer {
 /// The distinct keys that a command names.
 pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a>> {
     let other_db = if let CrossShard::CopiesToDb(db_of) = command.cross_shard { db_of(args) } else { None };
+    let reads_ttl = matches!(command.cross_shard, CrossShard::CopiesKeepingTtl(keeps) if keeps(args));
     let mut all: BTreeMap<(u8, &[u8]), Operand<'a>> = BTreeMap::new();
     for (at, flags) in command.keys_with_flags(args) {
         let Some(key) = args.get(at) else { continue };
@@ -81,7 +84,7 @@ pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a
         let is_overwritten = flags.has(KeyFlags::OW) || flags == KeyFlags::RW.with(KeyFlags::UPDATE);
         let db = other_db.filter(|_| is_overwritten).unwrap_or(db);
         let operand = all.entry((db, key)).or_insert(Operand { db, key, is_overwritten, is_source: false });
-        operand.is_overwritten &= is_overwritten;
+        operand.is_overwritten &= is_overwritten && !reads_ttl;
         operand.is_source |= flags.has(KeyFlags::RO);
     }
     all.into_values().collect()

@@ -27,7 +27,10 @@ pub enum Find {
         step: u32,
     },
     /// As many keys as the preceding argument says (ZUNION).
-    Counted,
+    Counted {
+        /// Arguments from one key to the next.
+        step: u32,
+    },
     /// The argument after a keyword.
     Keyword {
         /// The keyword, in upper case.
@@ -74,7 +77,12 @@ impl KeySpec {
 
     /// A key count at index `count`, followed by that many keys.
     pub const fn counted(count: u32, flags: KeyFlags) -> KeySpec {
-        KeySpec { first: count, find: Find::Counted, flags, notes: "" }
+        KeySpec { first: count, find: Find::Counted { step: 1 }, flags, notes: "" }
+    }
+
+    /// A count at index `count`, followed by that many pairs of key and value.
+    pub const fn counted_pairs(count: u32, flags: KeyFlags) -> KeySpec {
+        KeySpec { first: count, find: Find::Counted { step: 2 }, flags, notes: "" }
     }
 
     /// The key after a keyword that is at `from` or later.
@@ -108,11 +116,12 @@ impl KeySpec {
             |at, name: &str| arg(at).is_some_and(|it: &[u8]| it.eq_ignore_ascii_case(name.as_bytes()));
         match self.find {
             Find::Range { last, step } => (first, range_end(last, argc), step as usize),
-            Find::Counted => {
-                let count = arg(first).and_then(leading_number);
-                // If keys are missing, the handler reports the error.
-                let end = count.and_then(|count| count.checked_add(first + 1)).filter(|end| *end <= argc);
-                (first + 1, end.unwrap_or(0), 1)
+            Find::Counted { step } => {
+                let (count, step) = (arg(first).and_then(leading_number), step as usize);
+                // The range ends with its last key. If keys are missing, the handler reports the error.
+                let span = count.and_then(|count| count.checked_mul(step));
+                let end = span.and_then(|span| span.saturating_sub(step - 1).checked_add(first + 1));
+                (first + 1, end.filter(|end| *end <= argc).unwrap_or(0), step)
             }
             // If the option is repeated, the last one counts.
             Find::Keyword { word: keyword } => match (first..argc).rev().find(|at| is_arg(*at, keyword)) {

@@ -185,7 +185,9 @@ fn write_key_spec(reply: &mut Reply<'_>, spec: &KeySpec) {
             let last = if last < 0 { last } else { last - first };
             ("index", "range", [("lastkey", last), ("keystep", i64::from(step)), ("limit", 0)])
         }
-        Find::Counted => ("index", "keynum", [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]),
+        Find::Counted { step } => {
+            ("index", "keynum", [("keynumidx", 0), ("firstkey", 1), ("keystep", i64::from(step))])
+        }
         Find::Keyword { .. } => ("keyword", "range", [("lastkey", 0), ("keystep", 1), ("limit", 0)]),
         Find::Halved { .. } => ("keyword", "range", [("lastkey", -1), ("keystep", 1), ("limit", 2)]),
         Find::Closing { .. } => ("keyword", "range", [("lastkey", -1), ("keystep", 1), ("limit", 0)]),
@@ -319,7 +321,7 @@ fn keys(args: Args<'_>, with_flags: bool, reply: &mut Reply<'_>) {
     }
     let is_complete = |spec: &KeySpec| found.iter().any(|(_, other)| std::ptr::eq(*other, spec));
     // Checks for a key count that is invalid or exceeds the arguments.
-    let counted = command.keys.specs().iter().filter(|spec| matches!(spec.find, Find::Counted));
+    let counted = command.keys.specs().iter().filter(|spec| matches!(spec.find, Find::Counted { .. }));
     if found.is_empty() && command.flags.has(Flags::NO_MANDATORY_KEYS) {
         return reply.array(0);
     }

@@ -1,10 +1,11 @@
-//! SET and the commands that are a SET with fixed options.
+//! SET, the commands that are a SET with fixed options, and MSETEX, which shares its options.
 
 use super::compare::Comparison;
 use super::{ROW, Unit, reply_string};
-use crate::error::{CommandError, Outcome, answer};
-use crate::table::{EventRule, KeyFlags, KeySpec, Keys, Permission};
+use crate::error::{CommandError, Outcome, answer, answer_integer};
+use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, Permission};
 use crate::{Args, Command, Flags, Run, WriteCtx};
+use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;
 use store::EntryRef;
@@ -70,6 +71,22 @@ pub(crate) const COMMANDS: &[Command] = &[
         run: Run::Write(getset),
         ..BASE
     },
+    Command {
+        name: "msetex",
+        arity: -4,
+        flags: BASE.flags.with(Flags::MOVABLE_KEYS),
+        keys: Keys(&[KeySpec::counted_pairs(1, KeyFlags::OW.with(KeyFlags::UPDATE))]),
+        since: "8.4.0",
+        complexity: "O(N) where N is the number of keys to set.",
+        summary: "Sets several strings with one expiration time: all of them, or none if NX or XX fails.",
+        tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
+        event: EventRule { repeats: true, ..EventRule::OWN.named("set") },
+        cross_shard: CrossShard::CopiesKeepingTtl(|args| {
+            parse_msetex(args).is_ok_and(|(_, options)| options.keep_deadline)
+        }),
+        run: Run::Write(|ctx, args, reply| answer_integer(msetex(ctx, args), reply)),
+        ..BASE
+    },
 ];
 
 /// The condition that SET checks before it writes.
@@ -109,9 +126,9 @@ struct Options<'a> {
 impl<'a> Options<'a> {
     /// Reads the arguments after the value. An option may be repeated, the last counts; one that contradicts
     /// an earlier one is a syntax error (Redis's `parseExtendedStringArgumentsOrReply`).
-    fn parse(args: Args<'a>) -> Outcome<Options<'a>> {
+    fn parse(args: &[&'a [u8]]) -> Outcome<Options<'a>> {
         let mut options = Options::default();
-        let mut argv = args.tail(3).iter();
+        let mut argv = args.iter();
         while let Some(arg) = argv.next() {
             let condition = options.condition;
             if arg.eq_ignore_ascii_case(b"nx") && matches!(condition, Condition::None | Condition::Absent) {
@@ -148,7 +165,7 @@ pub(crate) fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>)
         reply.ok();
         return;
     }
-    let outcome = Options::parse(args).and_then(|options| set_with(ctx, args, &options, reply));
+    let outcome = Options::parse(args.tail(3)).and_then(|options| set_with(ctx, args, &options, reply));
     answer(outcome, reply);
 }
 
@@ -217,4 +234,39 @@ fn getset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         ctx.set_string(args.at(1), args.at(2), None);
     }
     answer(outcome, reply);
+}
+
+/// The keys and values of MSETEX, and its options.
+fn parse_msetex(args: Args<'_>) -> Outcome<(&[&[u8]], Options<'_>)> {
+    let count = protocol::parse_i64(args.at(1)).filter(|count| (1..=i64::from(i32::MAX)).contains(count));
+    let count = count.ok_or(CommandError::Other("invalid numkeys value"))? as usize;
+    let parts = args.tail(2).split_at_checked(2 * count);
+    let (pairs, options) = parts.ok_or(CommandError::Other("wrong number of key-value pairs"))?;
+    let options = Options::parse(options)?;
+    if options.get || matches!(options.condition, Condition::Compared(..)) {
+        return Err(CommandError::Syntax);
+    }
+    Ok((pairs, options))
+}
+
+fn msetex(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
+    let (pairs, options) = parse_msetex(args)?;
+    let at = options.deadline.map(|(unit, amount)| unit.deadline(amount, ctx.now, "msetex")).transpose()?;
+    if options.condition != Condition::None {
+        for key in pairs.iter().step_by(2) {
+            if !options.condition.is_met(ctx.get(key).as_ref())? {
+                return Ok(0);
+            }
+        }
+    }
+    for pair in pairs.chunks_exact(2) {
+        let (key, value) = (pair[0], pair[1]);
+        let kept = if options.keep_deadline { ctx.peek(key).and_then(|it| it.expire_at()) } else { None };
+        ctx.set_string(key, value, kept);
+        // A separate effect: another primary gets only the effects, and must tell a new TTL from a kept one.
+        if at.is_some() {
+            ctx.emit(Effect::ExpireAt { db: ctx.db, key, at });
+        }
+    }
+    Ok(1)
 }

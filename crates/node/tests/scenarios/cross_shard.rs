@@ -179,6 +179,25 @@ fn several_keys_are_set_together_or_not_at_all() {
 }
 
 #[test]
+fn several_keys_get_one_ttl_or_keep_their_own() {
+    through_every_node(&[
+        ("MSETEX 3 $a 1 $b 2", "-ERR wrong number of key-value pairs"),
+        ("MSETEX 2 $a 1 $b 2 NX EXAT 4102444800", "(1)"),
+        ("MSETEX 2 $a 3 $c 3 XX", "(0)"),
+        // Values too large to be copied in the first round.
+        ("SETRANGE $a 20000 x", "(20001)"),
+        ("SETRANGE $b 20000 x", "(20001)"),
+        ("MSETEX 3 $a 4 $b 5 $c 6 KEEPTTL", "(1)"),
+        ("MGET $a $b $c", "[\"4\" \"5\" \"6\"]"),
+        ("EXPIRETIME $a", "(4102444800)"),
+        ("EXPIRETIME $b", "(4102444800)"),
+        ("EXPIRETIME $c", "(-1)"),
+        ("MSETEX 3 $a 1 $b 2 $c 3 PXAT 1", "(1)"),
+        ("EXISTS $a $b $c", "(0)"),
+    ]);
+}
+
+#[test]
 fn the_first_of_several_keys_that_has_something_gives_it() {
     through_every_node(&[
         ("LMPOP 3 $a $b $c LEFT", "nil"),

@@ -13,6 +13,8 @@ use stdx::Random;
 const OPTIONS_SHARE: f64 = 0.4;
 /// Share of keys that are drawn without regard to those that the command has already.
 const ANY_KEY_SHARE: f64 = 0.15;
+/// Options that are never drawn, because time stands still in the model.
+const EXPIRY_OPTIONS: [&str; 4] = ["EX", "PX", "EXAT", "PXAT"];
 
 pub(super) struct Arguments<'a> {
     command: &'static Command,
@@ -56,7 +58,10 @@ impl<'a> Arguments<'a> {
                 "pure-token" => {}
                 "block" => argument.parts.iter().for_each(|part| self.add(part)),
                 "oneof" => {
-                    let choice = pick(self.random, &argument.parts);
+                    let is_timeless =
+                        |part: &&Argument| part.token.is_none_or(|it| !EXPIRY_OPTIONS.contains(&it));
+                    let choices: Vec<&Argument> = argument.parts.iter().filter(is_timeless).collect();
+                    let choice = *pick(self.random, &choices);
                     self.add(choice);
                 }
                 _ => {
