@@ -34,7 +34,7 @@ pub const BUGS: &[Bug] = &[
         what: "a lost replica is not waited for before the map drops it",
         seed: None,
     },
-    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(157) },
+    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(9) },
     Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(12) },
     Bug { name: "vote-for-two-founders", what: "two nodes each create a cluster", seed: Some(77) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
@@ -45,7 +45,11 @@ pub const BUGS: &[Bug] = &[
         seed: Some(4),
     },
     Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(20) },
-    Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(5) },
+    Bug {
+        name: "keep-the-old-membership",
+        what: "a node without its memory keeps its roles",
+        seed: Some(11),
+    },
     Bug {
         name: "delete-the-source-early",
         what: "a partition is emptied before its hand-over is agreed",
@@ -147,17 +151,17 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "release-before-commit",
         what: "a participant unlocks its keys when it prepares",
-        seed: Some(1),
+        seed: Some(2),
     },
     Bug {
         name: "forget-a-prepare-at-failover",
         what: "a new primary does not take over prepared transactions",
-        seed: Some(5),
+        seed: Some(11),
     },
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: Some(25),
+        seed: Some(29),
     },
     Bug {
         name: "skip-the-watch",
@@ -172,13 +176,13 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(14),
+        seed: Some(39),
     },
     Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(1) },
     Bug {
         name: "run-a-command-through-locks",
         what: "a command outside of transactions ignores locks",
-        seed: Some(2),
+        seed: Some(4),
     },
     Bug {
         name: "share-an-exclusive-lock",
@@ -198,12 +202,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-a-prepare-alone",
         what: "a participant aborts a prepared transaction without asking the others",
-        seed: Some(19),
+        seed: Some(21),
     },
     Bug {
         name: "commit-without-all-votes",
         what: "a participant commits although others have not answered",
-        seed: Some(5),
+        seed: Some(14),
     },
     Bug {
         name: "commit-without-prepare",
@@ -213,7 +217,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",
         what: "a prepare counts before the replicas have it",
-        seed: Some(6),
+        seed: Some(18),
     },
     Bug {
         name: "forget-the-outcome-at-once",
@@ -228,7 +232,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: Some(68),
+        seed: Some(71),
     },
     Bug {
         name: "drop-the-slow-replica",
@@ -243,6 +247,6 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "stop-the-clock-in-suspend",
         what: "a lease does not run out while its machine is suspended",
-        seed: Some(50),
+        seed: Some(74),
     },
 ];
