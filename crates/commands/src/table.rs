@@ -67,6 +67,8 @@ pub struct Command {
     pub event: EventRule,
     /// How it runs when its keys have several primaries.
     pub cross_shard: CrossShard,
+    /// The cluster's feature level that a call with these arguments needs. Below it, the call is refused.
+    pub feature_level: fn(Args<'_>) -> u32,
     /// First version of Redis that has it.
     pub since: &'static str,
     /// Cost in COMMAND DOCS.
@@ -268,6 +270,7 @@ impl Command {
         is_secret: |_, _| false,
         event: EventRule::OWN,
         cross_shard: CrossShard::Copies,
+        feature_level: |_| 1,
     };
 
     /// The row of a container's HELP, with the group and categories of this row.

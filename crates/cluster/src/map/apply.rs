@@ -46,22 +46,27 @@ impl ClusterMap {
     fn dispatch(&mut self, command: &MapCommand, effects: &mut Effects) -> Result<(), Refusal> {
         match command {
             &MapCommand::Bootstrap { cluster_id, partitions, replication_factor } => {
-                self.bootstrap(cluster_id, partitions, replication_factor, effects)?;
-                self.feature_level = FeatureLevel::OPERATIONS;
-                Ok(())
+                self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::REDIS_8, effects)
             }
-            &MapCommand::BootstrapAtLevel3 { cluster_id, partitions, replication_factor } => {
-                self.bootstrap(cluster_id, partitions, replication_factor, effects)?;
-                self.feature_level = FeatureLevel::FLOW_CONTROL;
-                Ok(())
+            &MapCommand::BootstrapAtLevel4 { cluster_id, partitions, replication_factor } => {
+                self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::OPERATIONS, effects)
             }
-            &MapCommand::BootstrapAtLevel2 { cluster_id, partitions, replication_factor } => {
-                self.bootstrap(cluster_id, partitions, replication_factor, effects)?;
-                self.feature_level = FeatureLevel::TRANSACTIONS;
-                Ok(())
-            }
+            &MapCommand::BootstrapAtLevel3 { cluster_id, partitions, replication_factor } => self.bootstrap(
+                cluster_id,
+                partitions,
+                replication_factor,
+                FeatureLevel::FLOW_CONTROL,
+                effects,
+            ),
+            &MapCommand::BootstrapAtLevel2 { cluster_id, partitions, replication_factor } => self.bootstrap(
+                cluster_id,
+                partitions,
+                replication_factor,
+                FeatureLevel::TRANSACTIONS,
+                effects,
+            ),
             &MapCommand::BootstrapBase { cluster_id, partitions, replication_factor } => {
-                self.bootstrap(cluster_id, partitions, replication_factor, effects)
+                self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::BASE, effects)
             }
             _ if !self.is_bootstrapped() => Err(Refusal::NotBootstrapped),
             MapCommand::RaiseFeatureLevel { level, members } => {
@@ -116,6 +121,7 @@ impl ClusterMap {
         id: u64,
         partitions: u16,
         copies: u8,
+        level: FeatureLevel,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         if self.is_bootstrapped() {
@@ -129,6 +135,7 @@ impl ClusterMap {
         self.replication_factor = copies;
         self.assignments = vec![Assignment::unowned(); usize::from(partitions)];
         self.desired = DesiredCache::default();
+        self.feature_level = level;
         effects.changed = true;
         Ok(())
     }

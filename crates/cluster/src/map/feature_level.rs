@@ -25,8 +25,10 @@ impl FeatureLevel {
     pub const FLOW_CONTROL: FeatureLevel = FeatureLevel(3);
     /// Cluster-wide settings, advertised host names, backups, and correlation ids on links.
     pub const OPERATIONS: FeatureLevel = FeatureLevel(4);
+    /// The commands of Redis 8, JSON, more than 16 databases, and `CLIENT` commands over all nodes.
+    pub const REDIS_8: FeatureLevel = FeatureLevel(5);
     /// The highest level that this build supports.
-    pub const LATEST: FeatureLevel = FeatureLevel::OPERATIONS;
+    pub const LATEST: FeatureLevel = FeatureLevel::REDIS_8;
 
     pub(super) fn is_base(&self) -> bool {
         *self == FeatureLevel::BASE

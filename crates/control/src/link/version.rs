@@ -11,6 +11,7 @@
 //! | 8 | feature level 3: pieces and their credit, throttling, missed-message notices, older-copy requests |
 //! | 9 | the votes of `bootstrap-expect` |
 //! | 10 | feature level 4: cluster-wide settings, backups, correlation ids |
+//! | 11 | feature level 5: the commands of Redis 8, JSON, more databases, `CLIENT` over all nodes |
 
 use cluster::FeatureLevel;
 use std::fmt;
@@ -33,12 +34,16 @@ impl Version {
     pub(in super::super) const BOOTSTRAP: Version = Version(9);
     /// The first whose nodes support [`FeatureLevel::OPERATIONS`].
     pub(in super::super) const OPERATIONS: Version = Version(10);
+    /// The first whose nodes support [`FeatureLevel::REDIS_8`].
+    pub(in super::super) const REDIS_8: Version = Version(11);
     /// The newest that this build speaks.
-    pub(in super::super) const LATEST: Version = Version::OPERATIONS;
+    pub(in super::super) const LATEST: Version = Version::REDIS_8;
 
     /// The highest feature level that both ends of such a link support.
     pub(in super::super) fn feature_level(self) -> FeatureLevel {
-        if self >= Version::OPERATIONS {
+        if self >= Version::REDIS_8 {
+            FeatureLevel::REDIS_8
+        } else if self >= Version::OPERATIONS {
             FeatureLevel::OPERATIONS
         } else if self >= Version::FLOW_CONTROL {
             FeatureLevel::FLOW_CONTROL
