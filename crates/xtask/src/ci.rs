@@ -6,7 +6,7 @@ use crate::summary::Summary;
 use crate::{Result, dist, frameworks, released, runner, tidy, tools};
 use std::path::Path;
 
-/// The scenarios of the quick tier. They need no root, and no program but Redis.
+/// The scenarios of the quick tier. They need no root, and no program but Redis and Valkey.
 const CORE_SCENARIOS: &[&str] =
     &["form", "cross-node", "kill", "restart", "transactions", "differential", "command-table"];
 
@@ -81,8 +81,9 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     summary.step("format", || cargo(root, &["fmt", "--all", "--check"]));
     summary.step("tidy", || tidy::tidy(root));
     summary.step("eslint", || run(root, &tools::eslint(root)?, ESLINT));
-    // Without Redis, `test` skips the comparison with it, which must not count as a pass.
+    // Without these, `test` skips the comparison with them, which must not count as a pass.
     summary.step("Redis is installed", || tools::install_from_conda(root, &tools::REDIS));
+    summary.step("Valkey is installed", || tools::install_from_conda(root, &tools::VALKEY));
     let goes_on = |summary: &Summary| options.full || summary.failed().is_empty();
     if goes_on(&summary) {
         let clippy = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
@@ -157,11 +158,12 @@ fn install(root: &Path, full: bool, summary: &mut Summary) {
         summary.step("frameworks and other servers", || frameworks::install(root));
         summary.step("the previous release", || released::install(root));
     } else {
-        summary.step("tools", || frameworks::install_redis(root));
+        summary.step("tools", || frameworks::install_references(root));
     }
     match tools::missing(root) {
         Ok(missing) => {
-            for (name, reason) in missing.iter().filter(|(name, _)| full || name == frameworks::REDIS_NAME) {
+            let is_needed = |name: &str| full || frameworks::REFERENCES.contains(&name);
+            for (name, reason) in missing.iter().filter(|(name, _)| is_needed(name)) {
                 summary.skip(&format!("what needs {name}"), reason);
             }
         }

@@ -20,8 +20,8 @@ enum Source {
     Conda(&'static CondaServer),
 }
 
-/// The name that the scenarios know the reference server by.
-pub(crate) const REDIS_NAME: &str = "Redis";
+/// The servers that replies are compared with. Every tier of tests installs them.
+pub(crate) const REFERENCES: [&str; 2] = ["Redis", "Valkey"];
 
 /// By the names that the scenarios know them by.
 const FRAMEWORKS: &[(&str, Source)] = &[
@@ -39,7 +39,7 @@ const FRAMEWORKS: &[(&str, Source)] = &[
     ("node-redis", Source::Node(&["redis@6.4.0"])),
     ("redis-rb", Source::Debian("/usr/share/doc/ruby-redis", "ruby-redis")),
     ("phpredis", Source::Debian("/usr/share/doc/php-redis", "php-redis")),
-    (REDIS_NAME, Source::Conda(&REDIS)),
+    ("Redis", Source::Conda(&REDIS)),
     ("Valkey", Source::Conda(&VALKEY)),
     ("hiredis", Source::Debian("/usr/include/hiredis/hiredis.h", "libhiredis-dev")),
     ("Helm", Source::Conda(&HELM)),
@@ -56,9 +56,12 @@ pub(crate) fn install(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Installs only Redis, which takes no root.
-pub(crate) fn install_redis(root: &Path) -> Result<()> {
-    note_missing(root, REDIS_NAME, install_from_conda(root, &REDIS).err().as_deref())
+/// Installs only the [`REFERENCES`], which takes no root.
+pub(crate) fn install_references(root: &Path) -> Result<()> {
+    for (name, source) in FRAMEWORKS.iter().filter(|(name, _)| REFERENCES.contains(name)) {
+        note_missing(root, name, install_one(root, name, source).err().as_deref())?;
+    }
+    Ok(())
 }
 
 fn install_one(root: &Path, name: &str, source: &Source) -> Result<()> {

@@ -34,10 +34,10 @@ pub(crate) struct CondaServer {
     package: &'static str,
 }
 
-/// What `bench peers` compares with.
+/// The reference for its own commands, and what `bench peers` compares with.
 pub(crate) const VALKEY: CondaServer = CondaServer { dir: "valkey", package: "valkey-server=9.1.0" };
 /// What every reply is compared with.
-pub(crate) const REDIS: CondaServer = CondaServer { dir: "redis", package: "redis-server=7.2.11" };
+pub(crate) const REDIS: CondaServer = CondaServer { dir: "redis-8", package: "redis-server=8.8.0" };
 /// Renders the chart.
 pub(crate) const HELM: CondaServer = CondaServer { dir: "helm", package: "kubernetes-helm=4.2.0" };
 /// Reads the Compose file.

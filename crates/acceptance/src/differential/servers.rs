@@ -152,7 +152,7 @@ impl Drop for RedisProcess {
     }
 }
 
-/// The Redis 7.2 that every reply is compared with; or why it could not be installed.
+/// The Redis 8.8 that every reply is compared with; or why it could not be installed.
 pub(crate) fn reference(context: &Context) -> std::result::Result<PathBuf, String> {
     installed(context, REDIS)
 }
@@ -160,7 +160,8 @@ pub(crate) fn reference(context: &Context) -> std::result::Result<PathBuf, Strin
 /// The program of a server that `cargo xtask setup` installs from conda-forge; or why it could not.
 pub(crate) fn installed(context: &Context, name: &str) -> std::result::Result<PathBuf, String> {
     let (tools, lower) = (context.root.join(".tools"), name.to_lowercase());
-    let program = tools.join(&lower).join(format!("bin/{lower}-server"));
+    let dir = if name == REDIS { "redis-8" } else { &lower };
+    let program = tools.join(dir).join(format!("bin/{lower}-server"));
     if program.exists() {
         return Ok(program);
     }
