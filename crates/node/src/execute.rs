@@ -327,6 +327,9 @@ impl<'a> Executor<'a> {
             Run::Write(_) if accesses.iter().any(|a| a.record.bytes().len() > COPIED_BYTES_MAX) => {
                 reply.error(TOO_MUCH);
             }
+            Run::Write(_) if self.shared.is_too_new(command, args) => {
+                reply.error(crate::base::errors::TOO_NEW)
+            }
             Run::Write(write) => {
                 let mut context = WriteCtx::new(self.db, self.wall, self.cells.len(), accesses);
                 context.touch = self.touch;

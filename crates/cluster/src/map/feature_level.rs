@@ -30,6 +30,11 @@ impl FeatureLevel {
     /// The highest level that this build supports.
     pub const LATEST: FeatureLevel = FeatureLevel::REDIS_8;
 
+    /// Its number.
+    pub const fn number(self) -> u32 {
+        self.0
+    }
+
     pub(super) fn is_base(&self) -> bool {
         *self == FeatureLevel::BASE
     }

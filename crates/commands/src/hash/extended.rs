@@ -27,6 +27,7 @@ const BASE: Command = Command {
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hgetex",
+        feature_level: |_| 5,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))
             .noted("RW and UPDATE because it changes the TTL")]),
         summary: "Returns the values of fields of a hash, and sets or removes their expiration time.",
@@ -35,6 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hsetex",
+        feature_level: |_| 5,
         arity: -6,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
@@ -45,6 +47,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hgetdel",
+        feature_level: |_| 5,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::DELETE))]),
         summary: "Returns the values of fields of a hash and deletes them.",
         run: Run::Write(|ctx, args, reply| answer(hgetdel(ctx, args, reply), reply)),

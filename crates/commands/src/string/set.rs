@@ -73,6 +73,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "msetex",
+        feature_level: |_| 5,
         arity: -4,
         flags: BASE.flags.with(Flags::MOVABLE_KEYS),
         keys: Keys(&[KeySpec::counted_pairs(1, KeyFlags::OW.with(KeyFlags::UPDATE))]),

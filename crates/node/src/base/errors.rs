@@ -28,6 +28,10 @@ pub(crate) const BUSY: &[u8] =
 pub(crate) const UPGRADING: &[u8] =
     b"-TRYAGAIN Commands with keys on several nodes are refused until all nodes of the cluster are upgraded\r\n";
 
+/// The error for a call that needs a higher feature level than the cluster's.
+pub(crate) const TOO_NEW: &str =
+    "TRYAGAIN This command or option is refused until all nodes of the cluster are upgraded";
+
 /// The error for a command that needs memory when `maxmemory` is reached.
 pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 

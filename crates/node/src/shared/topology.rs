@@ -4,9 +4,10 @@ use crate::base::{Counter, Delivery, ReplyTo};
 use crate::partition::{Kept, PartitionLocks, RoleChange};
 use crate::shared::{Mail, NodeConfig, Routing, Shared};
 use cluster::{Assignment, ClusterMap, FeatureLevel, MemberState};
+use commands::{Args, Command};
 use parking_lot::RwLock;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use stdx::{Epoch, NodeId, PartitionId, Seq};
 
 /// Deliveries for the clients of each worker.
@@ -19,10 +20,8 @@ pub(crate) struct Topology {
     cells_of: AtomicU64,
     routing: RwLock<Arc<Routing>>,
     routing_version: AtomicU64,
-    /// All members support transactions.
-    has_transactions: AtomicBool,
-    /// All members have flow control on links, and replace slow replicas.
-    has_flow_control: AtomicBool,
+    /// The number of the feature level; 0 until this node knows its cluster.
+    feature_level: AtomicU32,
 }
 
 impl Topology {
@@ -32,8 +31,7 @@ impl Topology {
             cells_of: AtomicU64::new(0),
             routing: RwLock::new(Arc::new(Routing::new(Arc::default(), config.node))),
             routing_version: AtomicU64::new(0),
-            has_transactions: AtomicBool::new(false),
-            has_flow_control: AtomicBool::new(false),
+            feature_level: AtomicU32::new(0),
         }
     }
 }
@@ -58,12 +56,8 @@ impl Shared {
         if !is_sole {
             self.serving.is_sole_member.store(false, Ordering::Release);
         }
-        self.topology
-            .has_transactions
-            .store(map.feature_level() >= FeatureLevel::TRANSACTIONS, Ordering::Relaxed);
-        self.topology
-            .has_flow_control
-            .store(map.feature_level() >= FeatureLevel::FLOW_CONTROL, Ordering::Relaxed);
+        let level = if map.is_bootstrapped() { map.feature_level().number() } else { 0 };
+        self.topology.feature_level.store(level, Ordering::Relaxed);
         self.count(self.config.workers, Counter::LastCopiesLost, map.lost_since(&before) as u64);
         self.take_roles(&before, &map, is_sole, &mut mail);
         *self.topology.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
@@ -219,13 +213,21 @@ impl Shared {
     /// Whether every member is at [`cluster::FeatureLevel::FLOW_CONTROL`].
     #[inline]
     pub(crate) fn has_flow_control(&self) -> bool {
-        self.topology.has_flow_control.load(Ordering::Relaxed)
+        self.topology.feature_level.load(Ordering::Relaxed) >= FeatureLevel::FLOW_CONTROL.number()
     }
 
     /// Whether every member understands the messages and records of transactions.
     #[inline]
     pub(crate) fn has_transactions(&self) -> bool {
-        self.topology.has_transactions.load(Ordering::Relaxed)
+        self.topology.feature_level.load(Ordering::Relaxed) >= FeatureLevel::TRANSACTIONS.number()
+    }
+
+    /// Whether some member may not understand this call. A node that does not know its cluster yet lets the
+    /// call pass, so the primary checks writes again.
+    #[inline]
+    pub(crate) fn is_too_new(&self, command: &Command, args: Args<'_>) -> bool {
+        let level = self.topology.feature_level.load(Ordering::Relaxed);
+        (1..FeatureLevel::LATEST.number()).contains(&level) && (command.feature_level)(args) > level
     }
 }
 

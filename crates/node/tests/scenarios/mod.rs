@@ -10,6 +10,7 @@ mod contention;
 mod coordinator;
 mod cross_shard;
 mod events;
+mod feature_level;
 mod filters;
 mod flow;
 mod functions;

@@ -101,7 +101,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         if self.ran.is_given_up {
             return Err(GIVEN_UP.to_owned());
         }
-        let command = self.rules.find(args, self.executor.refused)?;
+        let command = self.rules.find(self.executor.shared, args, self.executor.refused)?;
         let (started, before) = (self.executor.shared.clock.mono(), reply.len());
         if !command.run.is_keyed() {
             self.ask_node(command, args, reply);

@@ -3,6 +3,7 @@
 use crate::base::Published;
 use crate::base::script_caller::Caller;
 use crate::execute::{NodeHost, Prepared};
+use crate::shared::Shared;
 use commands::acl::{LogContext, Refused, User, check_command};
 use commands::session::{Session, SessionCtx};
 use commands::{Args, Command, ConnectionOp, FindError, Flags, Properties, Run};
@@ -32,6 +33,7 @@ impl Rules {
     /// Looks up the command and checks it (Redis's `scriptCall`). ACL denials are added to `refused`.
     pub(crate) fn find(
         &self,
+        shared: &Shared,
         args: Args<'_>,
         refused: &mut Vec<Refused>,
     ) -> Result<&'static Command, String> {
@@ -48,6 +50,8 @@ impl Rules {
             Err(denial.error_in_script(user))
         } else if self.is_read_only && command.flags.has_any(Flags::WRITE.with(Flags::MAY_REPLICATE)) {
             Err(Refusal::ReadOnlyScript.text().to_owned())
+        } else if shared.is_too_new(command, args) {
+            Err(crate::base::errors::TOO_NEW.to_owned())
         } else if self.is_full && self.needs_room(command) {
             Err(crate::base::errors::OUT_OF_MEMORY.to_owned())
         } else {

@@ -51,6 +51,7 @@ pub(crate) struct CommandResult {
 
 /// State shared by the commands of a batch.
 pub(crate) struct BatchRunner<'w> {
+    shared: &'w Shared,
     pub(crate) cells: &'w PartitionLocks,
     pub(crate) lock: CachedGuard<'w>,
     pub(crate) client: Client,
@@ -183,7 +184,7 @@ impl FastPath<'_> {
                 break;
             }
         }
-        let (lookups, woken) = runner.finish(&self.env.shared);
+        let (lookups, woken) = runner.finish();
         self.queues.has_woken |= !woken.is_empty();
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
         if forwarder.sent > 0 {
@@ -261,6 +262,7 @@ impl<'w> BatchRunner<'w> {
         (reply_to, to_come): (ReplyTo, RepliesToCome),
     ) -> BatchRunner<'w> {
         BatchRunner {
+            shared: &env.shared,
             cells: &env.cells,
             lock: CachedGuard::default(),
             client: Client { db, touch, now: env.wall },
@@ -282,9 +284,9 @@ impl<'w> BatchRunner<'w> {
 
     /// Unlocks, and frees what was removed. Returns hits and misses, and the blocked clients to wake.
     #[inline(always)]
-    pub(super) fn finish(self, shared: &Shared) -> ((u64, u64), Vec<ReplyTo>) {
+    pub(super) fn finish(self) -> ((u64, u64), Vec<ReplyTo>) {
         drop(self.lock);
-        self.commit.garbage.into_iter().for_each(|garbage| shared.free(garbage));
+        self.commit.garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
         (self.lookups, self.commit.woken)
     }
 
@@ -355,7 +357,9 @@ impl<'w> BatchRunner<'w> {
         let state =
             self.lock.go(self.cells, location.partition).filter(|state| state.serves(primary_epoch))?;
         let (partitions, Client { db, touch, now }) = (self.cells.len(), self.client);
-        if self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now) {
+        if self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now)
+            || self.shared.is_too_new(command, args)
+        {
             return None;
         }
         let mut access = [access(location.partition, state, false)];
@@ -396,6 +400,9 @@ impl<'w> BatchRunner<'w> {
     ) -> Option<CommandResult> {
         let mut room = [&[][..]; FEW_ARGS];
         let argv = batch.few_args(step, input, &mut room)?;
+        if self.shared.is_too_new(step.command?, Args::new(argv)) {
+            return None;
+        }
         let reply_to = ReplyTo { slot: self.commit.to_come.gated(), ..self.commit.reply_to };
         forwarder.send(
             (self.client.db, self.version, self.client.touch),

@@ -132,7 +132,7 @@ impl FastPath<'_> {
                 break;
             }
         }
-        let (lookups, woken) = runner.finish(&self.env.shared);
+        let (lookups, woken) = runner.finish();
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
         if !replies.is_empty() {
             let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());

@@ -154,6 +154,8 @@ impl Cron {
             Some(monitor::NO_KEYS.to_owned())
         } else if env.shared.is_loading() && !command.flags.has(Flags::LOADING) {
             Some("LOADING Redis is loading the dataset in memory".to_owned())
+        } else if env.shared.is_too_new(command, args) {
+            Some(crate::base::errors::TOO_NEW.to_owned())
         } else if connection.needs_room(command) && self.is_out_of_memory(env, queues) {
             Some(OUT_OF_MEMORY.to_owned())
         } else if env.is_short_of_replicas(command, args) {

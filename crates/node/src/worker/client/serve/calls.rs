@@ -124,6 +124,9 @@ impl Env {
         if let Some(user) = &call.user {
             self.check_call(user, command, args)?;
         }
+        if self.shared.is_too_new(command, args) {
+            return Err(crate::base::errors::TOO_NEW.to_owned());
+        }
         let is_limited = call.user.as_ref().is_some_and(|user| !user.is_unrestricted());
         if matches!(command.run, Run::Session(_) | Run::Connection(_) | Run::Container)
             || is_limited && matches!(command.run, Run::Script(_))
