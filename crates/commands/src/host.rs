@@ -105,12 +105,12 @@ pub trait Host {
     /// Like [`Host::load_library`], for several libraries at once.
     fn restore_libraries(&self, codes: &[Vec<u8>], policy: Restore) -> Result<Vec<LibraryText>, String>;
 
-    /// The newest `count` slow commands, newest first.
-    fn slowlog(&self, count: usize) -> Vec<SlowlogEntry>;
-    /// Entries in the slow log.
-    fn slowlog_len(&self) -> usize;
-    /// Empties the slow log.
-    fn slowlog_reset(&mut self);
+    /// The newest `count` entries of a log, newest first.
+    fn command_log(&self, log: CommandLog, count: usize) -> Vec<SlowlogEntry>;
+    /// Entries in a log.
+    fn command_log_len(&self, log: CommandLog) -> usize;
+    /// Empties a log.
+    fn command_log_reset(&mut self, log: CommandLog);
     /// The `count` keys that this node's clients request most, each with its requests per second.
     fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)>;
     /// The keys of this node that take most memory, at most `count`, each with its bytes.
@@ -337,15 +337,26 @@ pub struct ClientInfo {
     pub follows_redirects: bool,
 }
 
-/// One command that took longer than `slowlog-log-slower-than`.
+/// One of the logs of `COMMANDLOG`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CommandLog {
+    /// Commands that took long; also `SLOWLOG`.
+    Slow,
+    /// Large requests.
+    LargeRequest,
+    /// Commands with a large reply.
+    LargeReply,
+}
+
+/// An entry of the slow log, or of another [`CommandLog`].
 #[derive(Clone, Debug)]
 pub struct SlowlogEntry {
     /// Running number.
     pub id: u64,
     /// When it ran.
     pub at: Wall,
-    /// How long, in microseconds.
-    pub duration_us: u64,
+    /// Its microseconds, or the bytes of its request or reply.
+    pub amount: u64,
     /// Its arguments. The node truncates long or numerous ones, with Redis's markers.
     pub arguments: Vec<Vec<u8>>,
     /// Address of the client.

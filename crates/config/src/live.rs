@@ -159,6 +159,14 @@ impl Directives {
         tcp_keepalive: "tcp-keepalive",
         /// Most entries of the slow log.
         slowlog_max_len: "slowlog-max-len",
+        /// Bytes from which a request is logged; `u64::MAX` is never.
+        commandlog_request_larger_than: "commandlog-request-larger-than",
+        /// Most entries in the log of large requests.
+        commandlog_large_request_max_len: "commandlog-large-request-max-len",
+        /// Bytes from which a reply is logged; `u64::MAX` is never.
+        commandlog_reply_larger_than: "commandlog-reply-larger-than",
+        /// Most entries in the log of large replies.
+        commandlog_large_reply_max_len: "commandlog-large-reply-max-len",
         /// Milliseconds from which an event is kept for LATENCY; 0 is never.
         latency_monitor_threshold: "latency-monitor-threshold",
         /// Largest argument of a command, in bytes.

@@ -16,8 +16,7 @@ pub(crate) const IGNORED: &str = "
     cluster-preferred-endpoint-type cluster-replica-no-failover cluster-replica-validity-factor
     cluster-require-full-coverage cluster-slave-no-failover cluster-slave-validity-factor
     cluster-slot-migration-handoff-max-lag-bytes cluster-slot-migration-log-max-len
-    cluster-slot-migration-write-pause-timeout cluster-slot-stats-enabled commandlog-large-reply-max-len
-    commandlog-large-request-max-len commandlog-reply-larger-than commandlog-request-larger-than
+    cluster-slot-migration-write-pause-timeout cluster-slot-stats-enabled
     crash-log-enabled crash-memcheck-enabled dbfilename dual-channel-replication-enabled dynamic-hz
     enable-module-command enable-protected-configs events-per-io-thread extended-redis-compatibility
     hash-max-listpack-entries hash-max-listpack-value hash-max-ziplist-entries hash-max-ziplist-value

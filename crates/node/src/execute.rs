@@ -17,11 +17,13 @@ use crate::base::transaction_id::Mode;
 use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats};
 use crate::partition::{ALL_KEYS, Locked, LockedState, PartitionLocks, Refusal, State};
 use crate::shared::Shared;
+use crate::shared::telemetry::logged_arguments;
 use crate::wire::{Route, Scope};
 use commands::acl::Refused;
 use commands::error::TOO_MUCH;
 use commands::events::Event;
 use commands::generic::scan;
+use commands::host::CommandLog;
 use commands::{Access, Args, Command, Flags, Gather, Placed, ReadCtx, Run, WriteCtx};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -269,7 +271,8 @@ impl<'a> Executor<'a> {
         let (limits, micros) = (self.limits, nanos / 1_000);
         let threshold = limits.slowlog_slower_than_us;
         if threshold >= 0 && micros >= threshold.unsigned_abs() && !command.flags.has(Flags::SKIP_SLOWLOG) {
-            self.shared.log_slow((command, args), (self.wall, micros), ("", b""), limits.slowlog_len_max);
+            let log = (CommandLog::Slow, limits.slowlog_len_max);
+            self.shared.log_command(log, &logged_arguments(command, args), (self.wall, micros), ("", b""));
         }
     }
 

@@ -464,15 +464,15 @@ impl Host for TestHost {
         codes.iter().map(|code| self.load_library(code, policy != Restore::Append)).collect()
     }
 
-    fn slowlog(&self, count: usize) -> Vec<SlowlogEntry> {
+    fn command_log(&self, _: CommandLog, count: usize) -> Vec<SlowlogEntry> {
         self.slow.iter().rev().take(count).cloned().collect()
     }
 
-    fn slowlog_len(&self) -> usize {
+    fn command_log_len(&self, _: CommandLog) -> usize {
         self.slow.len()
     }
 
-    fn slowlog_reset(&mut self) {
+    fn command_log_reset(&mut self, _: CommandLog) {
         self.slow.clear();
     }
 

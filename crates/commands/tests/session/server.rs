@@ -258,7 +258,7 @@ fn slowlog() {
         client.host.slow.push(SlowlogEntry {
             id,
             at: Wall(1_700_000_000_999),
-            duration_us: 20,
+            amount: 20,
             arguments: vec![b"GET".to_vec(), b"a".to_vec()],
             addr: "127.0.0.1:5".into(),
             name: b"me".to_vec(),

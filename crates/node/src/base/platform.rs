@@ -149,6 +149,14 @@ pub struct Limits {
     pub slowlog_slower_than_us: i64,
     /// Entries of the slow log.
     pub slowlog_len_max: usize,
+    /// Requests of at least this many bytes are logged; `usize::MAX`: none.
+    pub large_request_bytes: usize,
+    /// Entries of the log of large requests.
+    pub large_requests_len_max: usize,
+    /// Commands with a reply of at least this many bytes are logged; `usize::MAX`: none.
+    pub large_reply_bytes: usize,
+    /// Entries of the log of large replies.
+    pub large_replies_len_max: usize,
     /// Commands slower than this many milliseconds are latency events; 0: none.
     pub latency_threshold_ms: u64,
     /// Longest bulk string of a request, in bytes.
@@ -212,6 +220,10 @@ impl Default for Limits {
             protected: true,
             slowlog_slower_than_us: 10_000,
             slowlog_len_max: 128,
+            large_request_bytes: 1024 * 1024,
+            large_requests_len_max: 128,
+            large_reply_bytes: 1024 * 1024,
+            large_replies_len_max: 128,
             latency_threshold_ms: 0,
             bulk_bytes_max: stdx::limits::BULK_BYTES_MAX,
             query_bytes_max: 1024 * 1024 * 1024,

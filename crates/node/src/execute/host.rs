@@ -9,8 +9,8 @@ use crate::shared::{ClientRecord, Mail, Shared, libraries};
 use cluster::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
 use commands::host::{
-    ClientInfo, ClusterView, ConfigError, Host, LatencyEvent, LibraryInfo, LibraryText, Pause, Restore,
-    RunningScript, SaveError, ShutdownMode, SlowlogEntry, Unblock,
+    ClientInfo, ClusterView, CommandLog, ConfigError, Host, LatencyEvent, LibraryInfo, LibraryText, Pause,
+    Restore, RunningScript, SaveError, ShutdownMode, SlowlogEntry, Unblock,
 };
 use commands::info::{CommandStats, InfoData, ReplicationInfo};
 use commands::session::ChannelKind;
@@ -349,8 +349,8 @@ impl Host for NodeHost<'_> {
         self.shared.script_turn.kill(is_function).map_err(|refusal| refusal.text().to_owned())
     }
 
-    fn slowlog(&self, count: usize) -> Vec<SlowlogEntry> {
-        self.shared.telemetry.slowlog.lock().entries.iter().rev().take(count).cloned().collect()
+    fn command_log(&self, log: CommandLog, count: usize) -> Vec<SlowlogEntry> {
+        self.shared.telemetry.logs[log as usize].lock().entries.iter().rev().take(count).cloned().collect()
     }
 
     fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {
@@ -365,12 +365,12 @@ impl Host for NodeHost<'_> {
         self.shared.big_prefixes(count)
     }
 
-    fn slowlog_len(&self) -> usize {
-        self.shared.telemetry.slowlog.lock().entries.len()
+    fn command_log_len(&self, log: CommandLog) -> usize {
+        self.shared.telemetry.logs[log as usize].lock().entries.len()
     }
 
-    fn slowlog_reset(&mut self) {
-        self.shared.telemetry.slowlog.lock().entries.clear();
+    fn command_log_reset(&mut self, log: CommandLog) {
+        self.shared.telemetry.logs[log as usize].lock().entries.clear();
     }
 
     fn latency_events(&self) -> Vec<LatencyEvent> {

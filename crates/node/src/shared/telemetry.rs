@@ -1,24 +1,25 @@
-//! The slow log, latency events, and the counters of hot and big keys.
+//! The command logs, latency events, and the counters of hot and big keys.
 
+use crate::base::argv::Argv;
 use crate::shared::Shared;
 use crate::shared::big_keys::BigKeys;
 use crate::shared::hot_keys::HotKeys;
-use commands::host::{LatencyEvent, SlowlogEntry};
+use commands::host::{CommandLog, LatencyEvent, SlowlogEntry};
 use commands::{Args, Command};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::AtomicU64;
 use stdx::Wall;
 
-/// As Redis's slow log: arguments beyond this are summed up in the last one.
-const SLOWLOG_ARGUMENTS_MAX: usize = 32;
+/// As in Redis's slow log: arguments beyond this are summed up in the last one.
+const LOGGED_ARGUMENTS_MAX: usize = 32;
 
-/// As Redis's slow log: longer arguments are cut.
-const SLOWLOG_ARGUMENT_BYTES_MAX: usize = 128;
+/// As in Redis's slow log: longer arguments are cut.
+const LOGGED_ARGUMENT_BYTES_MAX: usize = 128;
 
-/// The slow log.
+/// The entries of one [`CommandLog`].
 #[derive(Debug, Default)]
-pub(crate) struct Slowlog {
+pub(crate) struct Log {
     pub(crate) next_id: u64,
     pub(crate) entries: VecDeque<SlowlogEntry>,
 }
@@ -26,7 +27,8 @@ pub(crate) struct Slowlog {
 /// What is recorded of slow commands, and of hot and big keys.
 #[derive(Default)]
 pub(crate) struct Telemetry {
-    pub(crate) slowlog: Mutex<Slowlog>,
+    /// By [`CommandLog`].
+    pub(crate) logs: [Mutex<Log>; 3],
     pub(crate) latency_events: Mutex<BTreeMap<String, LatencyEvent>>,
     /// By worker; the last entry is for reads outside the workers, which `reads_outside` counts.
     pub(crate) hot_keys: Vec<Mutex<HotKeys>>,
@@ -40,38 +42,39 @@ impl Telemetry {
     }
 }
 
-impl Shared {
-    /// Adds a command, with its time, duration and client, to the slow log of at most `len_max` entries.
-    pub(crate) fn log_slow(
-        &self,
-        (command, args): (&Command, Args<'_>),
-        (at, duration_us): (Wall, u64),
-        (addr, name): (&str, &[u8]),
-        len_max: usize,
-    ) {
-        let mut arguments: Vec<Vec<u8>> = Vec::new();
-        for (index, arg) in args.iter().enumerate() {
-            if index + 1 == SLOWLOG_ARGUMENTS_MAX && args.len() > SLOWLOG_ARGUMENTS_MAX {
-                let more = args.len() - SLOWLOG_ARGUMENTS_MAX + 1;
-                arguments.push(format!("... ({more} more arguments)").into_bytes());
-                break;
-            }
-            if commands::acl::is_secret(command, args, index) {
-                arguments.push(b"(redacted)".to_vec());
-                continue;
-            }
-            let cut = arg.get(..SLOWLOG_ARGUMENT_BYTES_MAX).unwrap_or(arg);
-            let mut argument = cut.to_vec();
-            if arg.len() > cut.len() {
-                argument.extend_from_slice(format!("... ({} more bytes)", arg.len() - cut.len()).as_bytes());
-            }
-            arguments.push(argument);
+/// The arguments as a log shows them: shortened, and without secrets.
+pub(crate) fn logged_arguments(command: &Command, args: Args<'_>) -> Argv {
+    let mut logged = Argv::default();
+    for (index, arg) in args.iter().enumerate().take(LOGGED_ARGUMENTS_MAX) {
+        if index + 1 == LOGGED_ARGUMENTS_MAX && args.len() > LOGGED_ARGUMENTS_MAX {
+            logged.push(format!("... ({} more arguments)", args.len() - index).as_bytes());
+        } else if commands::acl::is_secret(command, args, index) {
+            logged.push(b"(redacted)");
+        } else if arg.len() > LOGGED_ARGUMENT_BYTES_MAX {
+            let (kept, rest) = arg.split_at(LOGGED_ARGUMENT_BYTES_MAX);
+            logged.push(&[kept, format!("... ({} more bytes)", rest.len()).as_bytes()].concat());
+        } else {
+            logged.push(arg);
         }
-        let mut log = self.telemetry.slowlog.lock();
+    }
+    logged
+}
+
+impl Shared {
+    /// Adds [`logged_arguments`], with their time, amount and client, to a log of at most `len_max` entries.
+    pub(crate) fn log_command(
+        &self,
+        (log, len_max): (CommandLog, usize),
+        logged: &Argv,
+        (at, amount): (Wall, u64),
+        (addr, name): (&str, &[u8]),
+    ) {
+        let arguments = logged.iter().map(<[u8]>::to_vec).collect();
+        let mut log = self.telemetry.logs[log as usize].lock();
         let entry = SlowlogEntry {
             id: log.next_id,
             at,
-            duration_us,
+            amount,
             arguments,
             addr: addr.to_owned(),
             name: name.to_vec(),

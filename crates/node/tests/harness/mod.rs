@@ -336,6 +336,8 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         stale_reads,
         redirects,
         slowlog_slower_than_us,
+        large_request_bytes: 20_000,
+        large_reply_bytes: 20_000,
         copy_delay: COPY_DELAY,
         has_strict_pipelines: setup.has_strict_pipelines,
         output_bytes_max_normal: setup.output_bytes_max,

@@ -117,6 +117,8 @@ pub(crate) struct Connection {
     pub(crate) parsed: ParsedArgs,
     slots: VecDeque<Slot>,
     first_slot: u64,
+    /// The logged arguments of commands in slots, by slot, for the log of large replies.
+    pub(crate) unanswered: VecDeque<(u64, Argv)>,
     /// Size of the replies in the slots.
     slot_bytes: usize,
     /// Size of the requests accepted since the slots were last empty.
@@ -173,6 +175,7 @@ impl Connection {
             parsed: ParsedArgs::new(),
             slots: VecDeque::new(),
             first_slot: 0,
+            unanswered: VecDeque::new(),
             slot_bytes: 0,
             request_bytes: 0,
             reply_bytes: FIRST_REPLY_BYTES,
@@ -207,6 +210,7 @@ impl Connection {
         }
         if self.slots.is_empty() {
             self.slots.shrink_to(QUEUE_KEPT_MAX);
+            self.unanswered.shrink_to(QUEUE_KEPT_MAX / 4);
         }
     }
 
@@ -450,6 +454,7 @@ impl Connection {
             self.slots.pop_front();
             self.first_slot += 1;
         }
+        while self.unanswered.pop_front_if(|(slot, _)| *slot < self.first_slot).is_some() {}
         if self.slots.is_empty() {
             debug_assert_eq!(self.slot_bytes, 0);
             self.request_bytes = 0;

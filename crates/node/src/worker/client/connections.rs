@@ -7,7 +7,7 @@ pub(crate) use self::limits::limit_output;
 use super::connection::Connection;
 use crate::base::{Counter, Delivery, Outgoing, SlabId, Subscriber, unconfirmed};
 use crate::shared::ClientRecord;
-use crate::worker::{Clients, Env, Flush, Outcome, PendingReply, Queues, Worker};
+use crate::worker::{Clients, Env, Flush, Forward, Outcome, PendingReply, Queues, Worker};
 use commands::pubsub;
 use commands::session::{Buffers, ChannelKind, ReplyMode, Session};
 use protocol::{Reply, Version};
@@ -358,7 +358,10 @@ impl Clients {
         }
         let Some(connection) = self.get_mut(conn_id) else { return };
         match delivery {
-            Delivery::Bytes(bytes) => connection.fill(slot, PendingReply::from_vec(bytes), 0),
+            Delivery::Bytes(bytes) => {
+                env.note_late_reply(connection, slot, bytes.len(), None);
+                connection.fill(slot, PendingReply::from_vec(bytes), 0);
+            }
             Delivery::Released => connection.release(slot),
             Delivery::Unconfirmed { wrote } => connection.fail(slot, unconfirmed(wrote)),
         }
@@ -371,12 +374,13 @@ impl Clients {
         env: &Env,
         queues: &mut Queues,
         conn_id: SlabId,
-        slot: u64,
+        forward: &Forward,
         reply: &[u8],
     ) {
         env.note_late_error(reply);
         let Some(connection) = self.get_mut(conn_id) else { return };
-        connection.fill_from(slot, reply);
+        env.note_late_reply(connection, forward.reply_to.slot, reply.len(), Some(forward));
+        connection.fill_from(forward.reply_to.slot, reply);
         self.after_late_reply(env, queues, conn_id);
     }
 

@@ -125,8 +125,19 @@ impl Worker {
             let mut argv = parsed_batch::Argv::new();
             batch.argv(next, input, &mut argv);
             let locations = self.env.prefetched_locations(batch, step);
-            match self.handle(conn_id, connection, Args::new(&argv), step.command, &locations) {
+            let args = Args::new(&argv);
+            let (unsent, awaited) = (connection.unsent_bytes(), connection.in_flight + connection.deferred);
+            match self.handle(conn_id, connection, args, step.command, &locations) {
                 Next::Continue => {
+                    if let Some(command) = step.command {
+                        self.env.note_request(connection, command, args, step.span.len());
+                        if connection.in_flight + connection.deferred > awaited {
+                            self.env.expect_reply(connection, command, args);
+                        } else {
+                            let bytes = connection.unsent_bytes().saturating_sub(unsent);
+                            self.env.note_reply(connection, command, args, bytes);
+                        }
+                    }
                     (*at, next) = (step.span.end, next + 1);
                     let is_over = || self.queues.is_woken_before(batch, next) || self.env.is_turn_over();
                     if next < steps.end && is_over() && self.queues.yields(&self.env, conn_id, connection) {

@@ -36,7 +36,7 @@ use std::ops::Range;
 use stdx::{Epoch, Mono, PartitionId, Wall};
 use store::Garbage;
 
-/// A longer command or reply ends its batch, so that its duration is measured.
+/// A longer command or reply ends its batch, so that its duration and size are measured.
 pub(crate) const BATCHED_BYTES_MAX: usize = 16 * 1024;
 
 /// The outcome of a command.
@@ -107,6 +107,9 @@ impl FastPath<'_> {
         if ran > 0 && !self.env.shared.may_still_serve(self.env.now) {
             self.withhold(conn_id, to_come, base, &mut out, &mut replies);
         }
+        if std::mem::take(&mut replies.ends_large) {
+            self.env.note_large_step(connection, (batch, input), steps.start + ran - 1, &out[base..]);
+        }
         publish(connection, direct, out, &replies, self.peers.hop_version(self.env));
         self.buffers.replies = replies;
         if ran > 0 {
@@ -153,6 +156,7 @@ impl FastPath<'_> {
                     tally.add_several(step.command, ran as u64);
                     steps = steps.get(ran..).unwrap_or_default();
                     if out.len() - start > BATCHED_BYTES_MAX {
+                        replies.ends_large = true;
                         break;
                     }
                     continue;
@@ -179,8 +183,12 @@ impl FastPath<'_> {
                 stats.error(out.get(start + 1..).unwrap_or_default());
             }
             tally.add(step.command, failed);
+            if step.span.len().max(out.len() - start) > BATCHED_BYTES_MAX {
+                replies.ends_large = true;
+                break;
+            }
             // A woken client is served first.
-            if step.span.len().max(out.len() - start) > BATCHED_BYTES_MAX || !runner.commit.woken.is_empty() {
+            if !runner.commit.woken.is_empty() {
                 break;
             }
         }
@@ -220,6 +228,28 @@ impl Env {
         stats.add(Counter::Commands, ran as u64);
         self.account_run(connection, batch, input, steps.start + ran - 1, started);
         ran
+    }
+
+    /// Offers the last step of a batch, whose known replies are `replies`, to the logs of large commands.
+    #[cold]
+    fn note_large_step(
+        &self,
+        connection: &Connection,
+        (batch, input): (&ParsedBatch, &[u8]),
+        last: usize,
+        mut replies: &[u8],
+    ) {
+        let Some(Step { command: Some(command), span, .. }) = batch.step(last) else { return };
+        let mut argv = Argv::new();
+        batch.argv(last, input, &mut argv);
+        self.note_request(connection, command, Args::new(&argv), span.len());
+        while replies.len() >= self.limits.large_reply_bytes
+            && let Ok(Some(earlier)) = protocol::frame_len(replies)
+            && earlier < replies.len()
+        {
+            replies = &replies[earlier..];
+        }
+        self.note_reply(connection, command, Args::new(&argv), replies.len());
     }
 
     /// Updates session, slow log and latency events for a batch that ended with step `last`.

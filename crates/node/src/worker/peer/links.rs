@@ -335,13 +335,7 @@ impl Worker {
         match self.peers.forwards.get(forward).map(|forward| forward.reply_to.owner) {
             Some(Owner::Connection(connection)) if status == Status::Done => {
                 if let Some(forward) = self.peers.take_forward(forward) {
-                    self.clients.show_reply(
-                        &self.env,
-                        &mut self.queues,
-                        connection,
-                        forward.reply_to.slot,
-                        reply,
-                    );
+                    self.clients.show_reply(&self.env, &mut self.queues, connection, &forward, reply);
                 }
             }
             _ => self.forwarded(id, status, reply),

@@ -57,6 +57,7 @@ impl Worker {
         match reply_to.owner {
             Owner::Connection(key) => {
                 if let Some(connection) = self.clients.get_mut(key) {
+                    self.env.note_late_reply(connection, reply_to.slot, reply.len(), None);
                     connection.fill(reply_to.slot, PendingReply::from_vec(reply), gates);
                 }
             }

@@ -1,10 +1,11 @@
 //! The slow log and latency events.
 
 use crate::base::SlabId;
+use crate::shared::telemetry::logged_arguments;
 use crate::wire::frame::Argv;
 use crate::worker::client::connection::Connection;
 use crate::worker::{Clients, Env};
-use commands::host::LatencyEvent;
+use commands::host::{CommandLog, LatencyEvent};
 use commands::{Args, Command, Flags};
 use smallvec::SmallVec;
 
@@ -27,7 +28,8 @@ impl Env {
         let threshold = self.limits.slowlog_slower_than_us;
         if threshold >= 0 && micros >= threshold.unsigned_abs() && !command.flags.has(Flags::SKIP_SLOWLOG) {
             let client = (connection.session.addr.as_str(), connection.session.name.as_slice());
-            self.shared.log_slow((command, args), (self.wall, micros), client, self.limits.slowlog_len_max);
+            let log = (CommandLog::Slow, self.limits.slowlog_len_max);
+            self.shared.log_command(log, &logged_arguments(command, args), (self.wall, micros), client);
         }
         let latency_ms = self.limits.latency_threshold_ms;
         if latency_ms > 0 && micros / 1_000 >= latency_ms {

@@ -45,6 +45,8 @@ impl FastPath<'_> {
             && matches!(session.reply_mode, ReplyMode::On)
             && !session.restricted_by_subscription()
             && !(0..TIMED_RUN_US).contains(&slow_us)
+            && self.env.limits.large_request_bytes.min(self.env.limits.large_reply_bytes)
+                > super::BATCHED_BYTES_MAX
             && !self.env.shared.is_paused()
             && !self.env.shared.is_loading()
             && !self.env.shared.is_monitored()

@@ -9,6 +9,8 @@ use crate::worker::{FastPath, RepliesToCome};
 /// The replies of a batch; most need only be counted.
 #[derive(Default)]
 pub(crate) struct Replies {
+    /// The batch ended because of the size of its last request or of its replies.
+    pub(super) ends_large: bool,
     pub(super) len: usize,
     /// Bitmap of the commands that wrote.
     wrote: u64,
