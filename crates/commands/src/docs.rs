@@ -50,7 +50,7 @@ const NOTES: &[(Group, &str)] = &[
     ),
     (
         Group::Server,
-        "HOTKEYS is ours: `HOTKEYS [COUNT count]` answers with the keys that clients of all nodes ask for most, each followed by its requests per \
+        "Without a subcommand, `HOTKEYS [COUNT count]` answers with the keys that clients of all nodes ask for most, each followed by its requests per \
         second, from samples of a few thousand commands in a second. `hypercache top` shows them as long as you look. \
         `BIGKEYS [PREFIXES] [COUNT count]` answers in the same way with the keys that take most memory and their bytes, or with what \
         keys begin with, up to their first colon, and the bytes of all such keys together; no name stands for keys without a colon. Each \

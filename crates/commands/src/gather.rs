@@ -61,7 +61,12 @@ impl Gather {
                 Some(item) => reply.bulk(item),
                 None => reply.null(),
             },
-            Merge::PerKey | Merge::Concat | Merge::Union | Merge::SumPairs | Merge::Greatest(_) => {
+            Merge::PerKey
+            | Merge::Concat
+            | Merge::Union
+            | Merge::SumPairs
+            | Merge::Greatest(_)
+            | Merge::HotKeys => {
                 reply.array(self.items.len());
                 for item in &self.items {
                     reply.bulk(item);

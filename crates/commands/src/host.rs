@@ -7,6 +7,7 @@
 use crate::acl::{AclLog, Refused, Users};
 use crate::info::{CommandStats, InfoData, ReplicationInfo};
 use crate::session::{Buffers, ChannelKind};
+use crate::top_keys::tracking;
 use protocol::Version;
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,6 +114,12 @@ pub trait Host {
     fn command_log_reset(&mut self, log: CommandLog);
     /// The `count` keys that this node's clients request most, each with its requests per second.
     fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)>;
+    /// Discards the results of `HOTKEYS START`, and starts again if given options; false while it is active.
+    fn replace_hot_key_tracking(&mut self, options: Option<tracking::Options>) -> bool;
+    /// Stops it; false if it was not active.
+    fn stop_hot_key_tracking(&mut self) -> bool;
+    /// What it has measured on this node.
+    fn hot_key_report(&self) -> Option<tracking::Report>;
     /// The keys of this node that take most memory, at most `count`, each with its bytes.
     fn big_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)>;
     /// Like [`Host::big_keys`], summed by prefix: the key up to its first colon.

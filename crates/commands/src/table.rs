@@ -246,6 +246,8 @@ pub enum Merge {
     SumPairs,
     /// Like `SumPairs` for any names, sorted by descending number and cut to this many pairs.
     Greatest(usize),
+    /// The reports of `HOTKEYS GET` become one.
+    HotKeys,
     /// One of the parts that are not null, at random.
     AnyOne,
 }

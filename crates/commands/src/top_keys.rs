@@ -1,9 +1,11 @@
-//! HOTKEYS and BIGKEYS, which Redis lacks: the cluster's most requested keys, and its largest.
+//! HOTKEYS and BIGKEYS: the cluster's most requested keys, and its largest.
+
+pub mod tracking;
 
 use crate::error::CommandError;
 use crate::host::Host;
 use crate::server::rows::{EMPTY, LOADING_STALE};
-use crate::{Args, Command, Flags, Merge, Run};
+use crate::{Args, Command, Flags, Merge, Properties, Run};
 use protocol::Reply;
 
 /// Keys that are returned when no count is given.
@@ -19,6 +21,8 @@ pub const COMMANDS: &[Command] = &[
         since: "7.2.0",
         complexity: "O(N) with N being the number of keys that are counted, some hundred on each node",
         summary: "Returns the keys that clients ask for most, each with its requests per second.",
+        subcommands: tracking::SUBCOMMANDS,
+        properties: Properties::PARSES_SUBCOMMANDS,
         run: Run::Nodes { local: hot_keys, merge: Merge::Greatest(COUNT_DEFAULT) },
         ..EMPTY
     },

@@ -318,7 +318,9 @@ impl<'a> Executor<'a> {
                 context.touch = self.touch;
                 context.policy = self.policy;
                 context.place(placed);
+                let mark = self.mark(reply);
                 read(&mut context, args, reply);
+                self.track((command, args), mark, reply);
                 let (hits, misses) = if self.counts_lookups { context.lookups() } else { (0, 0) };
                 if misses > 0 && self.notes_events {
                     self.note_misses(command, &context, args);
@@ -340,11 +342,13 @@ impl<'a> Executor<'a> {
                 if self.counts_lookups {
                     self.look_up_sources(command, &context, args);
                 }
+                let mark = self.mark(reply);
                 if self.notes_events {
                     self.write_noting((command, *write), &mut context, args, reply);
                 } else {
                     write(&mut context, args, reply);
                 }
+                self.track((command, args), mark, reply);
             }
             Run::Fanout { local, .. } => self.run((command, local), accesses, placed, args, reply),
             Run::Blocking(blocking) => {
@@ -360,16 +364,10 @@ impl<'a> Executor<'a> {
                     (blocking.nothing)(reply, false);
                 }
             }
-            Run::Partitions { local, merge, validate } => {
-                if let Err(text) = validate(args) {
-                    return reply.error(&text);
-                }
-                let mut gather = Gather::new(Random::system());
-                for one in accesses.chunks_mut(1) {
-                    local(&mut WriteCtx::new(self.db, self.wall, self.cells.len(), one), args, &mut gather);
-                }
-                gather.finish(*merge, reply);
-            }
+            Run::Partitions { local, merge, validate } => match validate(args) {
+                Ok(()) => self.gather(*local, accesses, args).finish(*merge, reply),
+                Err(text) => reply.error(&text),
+            },
             Run::Scan => self.scan(accesses, args, reply),
             _ => unreachable!("the dispatcher sends only keyed commands here"),
         }
@@ -396,6 +394,32 @@ impl<'a> Executor<'a> {
             false => reached.some(&ids),
         };
         self.run_on((command, &command.run), &mut states, &[], args, reply);
+    }
+
+    /// Runs `local` on each of the locked partitions.
+    fn gather<'g>(
+        &self,
+        local: commands::table::PartitionFn,
+        accesses: &'g mut [Access<'g>],
+        args: Args<'_>,
+    ) -> Gather {
+        let mut gather = Gather::new(Random::system());
+        for one in accesses.chunks_mut(1) {
+            local(&mut WriteCtx::new(self.db, self.wall, self.cells.len(), one), args, &mut gather);
+        }
+        gather
+    }
+
+    /// The time and the length of the reply before a command, while hot keys are tracked.
+    fn mark(&self, reply: &Reply<'_>) -> Option<(Mono, usize)> {
+        self.shared.is_tracking_hot_keys().then(|| (self.shared.clock.mono(), reply.len()))
+    }
+
+    /// Charges the command's keys with the time and bytes since `mark`.
+    fn track(&self, (command, args): (&Command, Args<'_>), mark: Option<(Mono, usize)>, reply: &Reply<'_>) {
+        if let Some((started, before)) = mark {
+            self.shared.track_hot_keys(command, args, started, reply.len() - before);
+        }
     }
 
     /// SCAN with every partition locked.

@@ -7,6 +7,7 @@ pub(crate) mod coordinator;
 pub(crate) mod defrag;
 mod durability;
 pub(crate) mod eviction;
+mod hot_key_tracking;
 mod hot_keys;
 mod info;
 mod inspect;
@@ -238,7 +239,7 @@ impl Shared {
         let started = self.clock.mono();
         let (routing, cells) = (self.routing(), self.cells());
         let count = routing.partitions();
-        if count == 0 || self.is_paused() {
+        if count == 0 || self.is_paused() || self.is_tracking_hot_keys() {
             return None;
         }
         let partition = PartitionId::of_key(key, count);

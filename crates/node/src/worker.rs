@@ -265,6 +265,7 @@ impl Worker {
             self.survey_buffers();
             if self.env.index == 0 {
                 self.env.shared.limit_backups(self.env.limits.memory_bytes_max, self.env.now);
+                self.env.shared.time_out_hot_key_tracking(self.env.now);
             }
             if self.env.index == 0 && (self.env.limits.has_budget() || self.env.now >= self.timers.idle_at) {
                 self.env.shared.survey_memory(self.env.now);

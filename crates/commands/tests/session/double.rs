@@ -9,6 +9,7 @@ use commands::args::Args;
 use commands::host::*;
 use commands::info::{CommandStats, InfoData};
 use commands::session::{ChannelKind, Session, SessionCtx};
+use commands::top_keys::tracking;
 use commands::{Run, find, pubsub};
 use protocol::{Reply, Version};
 use std::collections::BTreeMap;
@@ -474,6 +475,18 @@ impl Host for TestHost {
 
     fn command_log_reset(&mut self, _: CommandLog) {
         self.slow.clear();
+    }
+
+    fn replace_hot_key_tracking(&mut self, _: Option<tracking::Options>) -> bool {
+        true
+    }
+
+    fn stop_hot_key_tracking(&mut self) -> bool {
+        false
+    }
+
+    fn hot_key_report(&self) -> Option<tracking::Report> {
+        None
     }
 
     fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {

@@ -2,6 +2,7 @@
 
 use commands::Merge;
 use commands::generic::scan;
+use commands::top_keys::tracking;
 use protocol::{Reply, Value};
 use std::collections::BTreeMap;
 use stdx::PartitionId;
@@ -86,6 +87,7 @@ pub(crate) fn merge_parts(
         }
         Merge::SumPairs => sum_pairs(values).encode(reply),
         Merge::Greatest(most) => greatest(values, most).encode(reply),
+        Merge::HotKeys => hot_keys(values).encode(reply),
         Merge::AnyOne => {
             // The order of parts is the order of node ids; the caller's random choice is enough for a cache.
             let mut found: Vec<Value> =
@@ -147,6 +149,29 @@ fn greatest(values: Vec<Value>, most: usize) -> Value {
     pairs.sort_by_key(|(_, sum)| std::cmp::Reverse(*sum));
     pairs.truncate(most);
     Value::Array(pairs.into_iter().flat_map(|(name, sum)| [Value::bulk(name), Value::Integer(sum)]).collect())
+}
+
+/// Merges the reports of `HOTKEYS GET`. A node that joined after START has none.
+fn hot_keys(values: Vec<Value>) -> Value {
+    let reports: Vec<Vec<Value>> = values.into_iter().flat_map(elements).map(elements).collect();
+    let Some(first) = reports.first() else { return Value::Null };
+    let all = |name: &[u8]| -> Vec<Value> {
+        let fields = reports.iter().flat_map(|report| report.chunks_exact(2));
+        fields.filter(|field| field[0].as_bytes() == Some(name)).map(|field| field[1].clone()).collect()
+    };
+    let numbers = |name: &[u8]| all(name).into_iter().filter_map(|value| value.as_integer());
+    let count = numbers(b"count").max().unwrap_or(0) as usize;
+    let merged = first.chunks_exact(2).map(|field| {
+        let name = field[0].as_bytes().unwrap_or_default();
+        let value = match &field[1] {
+            Value::Integer(_) if tracking::is_summed(name) => Value::Integer(numbers(name).sum()),
+            Value::Integer(own) => Value::Integer(numbers(name).fold(*own, i64::max)),
+            _ if name.starts_with(b"by-") => greatest(all(name), count),
+            other => other.clone(),
+        };
+        (field[0].clone(), value)
+    });
+    Value::Array(vec![Value::Map(merged.collect())])
 }
 
 /// Every part has the same names in the same order.

@@ -14,6 +14,7 @@ use commands::host::{
 };
 use commands::info::{CommandStats, InfoData, ReplicationInfo};
 use commands::session::ChannelKind;
+use commands::top_keys::tracking;
 use protocol::{Reply, Version};
 use scripting::{Engine, Script, ScriptError, Settings};
 use std::cell::RefCell;
@@ -351,6 +352,18 @@ impl Host for NodeHost<'_> {
 
     fn command_log(&self, log: CommandLog, count: usize) -> Vec<SlowlogEntry> {
         self.shared.telemetry.logs[log as usize].lock().entries.iter().rev().take(count).cloned().collect()
+    }
+
+    fn replace_hot_key_tracking(&mut self, options: Option<tracking::Options>) -> bool {
+        self.shared.replace_hot_key_tracking(options)
+    }
+
+    fn stop_hot_key_tracking(&mut self) -> bool {
+        self.shared.stop_hot_key_tracking()
+    }
+
+    fn hot_key_report(&self) -> Option<tracking::Report> {
+        self.shared.hot_key_report()
     }
 
     fn hot_keys(&self, count: usize) -> Vec<(Vec<u8>, u64)> {

@@ -37,23 +37,28 @@ pub(crate) struct HotKeys {
 impl HotKeys {
     /// Counts a sampled access to `key` that stands for `commands` commands.
     pub(crate) fn add(&mut self, key: &[u8], commands: f64, now: Mono) {
+        self.fade(now);
+        self.count(key, commands);
+    }
+
+    /// Adds `weight` to the count of `key`, without decay.
+    pub(super) fn count(&mut self, key: &[u8], weight: f64) {
         if key.len() > KEY_BYTES_MAX {
             return;
         }
-        self.fade(now);
         let hash = hash64(0, key);
         let mut counters = self.counters.iter_mut();
         if let Some(counter) = counters.find(|counter| counter.hash == hash && *counter.key == *key) {
-            counter.count += commands;
+            counter.count += weight;
             return;
         }
-        let mut counter = Counter { hash, key: key.into(), count: commands, error: 0.0 };
+        let mut counter = Counter { hash, key: key.into(), count: weight, error: 0.0 };
         if self.counters.len() < COUNTERS {
             return self.counters.push(counter);
         }
         let least = self.counters.iter_mut().min_by(|a, b| a.count.total_cmp(&b.count));
         let least = least.expect("all counters are in use");
-        (counter.count, counter.error) = (least.count + commands, least.count);
+        (counter.count, counter.error) = (least.count + weight, least.count);
         *least = counter;
     }
 
@@ -63,6 +68,15 @@ impl HotKeys {
         self.counters
             .iter()
             .map(|counter| (&*counter.key, (counter.count - counter.error) / FADING.as_secs_f64()))
+    }
+
+    /// The `most` keys with the greatest counts, each with a lower bound on its count.
+    pub(super) fn greatest(&self, most: usize) -> Vec<(Vec<u8>, u64)> {
+        let mut keys: Vec<_> =
+            self.counters.iter().map(|it| (it.key.to_vec(), (it.count - it.error).round() as u64)).collect();
+        keys.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        keys.truncate(most);
+        keys
     }
 
     fn fade(&mut self, now: Mono) {

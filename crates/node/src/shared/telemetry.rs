@@ -3,12 +3,13 @@
 use crate::base::argv::Argv;
 use crate::shared::Shared;
 use crate::shared::big_keys::BigKeys;
+use crate::shared::hot_key_tracking::Tracking;
 use crate::shared::hot_keys::HotKeys;
 use commands::host::{CommandLog, LatencyEvent, SlowlogEntry};
 use commands::{Args, Command};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use stdx::Wall;
 
 /// As in Redis's slow log: arguments beyond this are summed up in the last one.
@@ -33,6 +34,9 @@ pub(crate) struct Telemetry {
     /// By worker; the last entry is for reads outside the workers, which `reads_outside` counts.
     pub(crate) hot_keys: Vec<Mutex<HotKeys>>,
     pub(super) reads_outside: AtomicU64,
+    pub(super) tracking: Mutex<Option<Tracking>>,
+    /// Whether `tracking` is active.
+    pub(super) is_tracking: AtomicBool,
     pub(super) big_keys: Mutex<BigKeys>,
 }
 

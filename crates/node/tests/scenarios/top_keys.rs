@@ -52,3 +52,54 @@ fn every_node_knows_what_takes_memory_on_all() {
         "-ERR value is not an integer or out of range"
     );
 }
+
+#[test]
+fn tracking_ranks_the_keys_of_all_nodes_until_its_time_is_over() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, other) = (cluster.connect(0), cluster.connect(2));
+    let keys = [0, 1, 2].map(|node| cluster.key_on(node, "k"));
+    let none = cluster.call(client, "GET missing");
+    assert_eq!(cluster.call(client, "HOTKEYS GET"), none);
+    cluster.check(client, "HOTKEYS START METRICS 2 CPU NET COUNT 2 DURATION 1", "OK");
+    cluster.check(other, "HOTKEYS START METRICS 1 NET", "-ERR hotkey tracking session already in progress");
+    assert!(cluster.call(other, "HOTKEYS RESET").is_error());
+    for (key, bytes) in keys.iter().zip([300, 400, 200]) {
+        // With 32 bytes of framing and reply around the key and value.
+        cluster.call(client, &format!("SET {key} {}", "v".repeat(bytes - 32 - key.len())));
+    }
+    cluster.run(Duration::from_millis(1_200));
+    cluster.call(client, &format!("GET {}", keys[0]));
+    let report = text(&cluster.call(other, "HOTKEYS GET"));
+    let ranking = format!(r#""by-net-bytes" ["{}" (400) "{}" (300)]"#, keys[1], keys[0]);
+    for part in [r#"[["tracking-active" (0) "sample-ratio" (1)"#, r#""total-net-bytes" (900)"#, &ranking] {
+        assert!(report.contains(part), "{part}: {report}");
+    }
+    assert_eq!(cluster.call(client, "HOTKEYS STOP"), none);
+    cluster.check(other, "HOTKEYS RESET", "OK");
+    assert_eq!(cluster.call(client, "HOTKEYS GET"), none);
+}
+
+#[test]
+fn tracking_counts_only_the_selected_slots() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    for wrong in [
+        "",
+        "3 CPU",
+        "2 CPU",
+        "2 NET NET",
+        "1 X",
+        "1 NET COUNT 65",
+        "1 NET SAMPLE",
+        "1 NET SLOTS 2 1",
+        "1 NET SLOTS 1 16384",
+    ] {
+        assert!(cluster.call(client, format!("HOTKEYS START METRICS {wrong}").trim()).is_error(), "{wrong}");
+    }
+    cluster.check(client, "HOTKEYS START METRICS 1 NET SLOTS 3 1 2 12182", "OK");
+    cluster.call(client, "GET foo");
+    cluster.call(client, "GET bar");
+    cluster.check(client, "HOTKEYS STOP", "OK");
+    let report = text(&cluster.call(client, "HOTKEYS GET"));
+    assert!(report.ends_with(r#"[[(1) (2)] [(12182)]] "by-net-bytes" ["foo" (27)]]]"#), "{report}");
+}

@@ -172,6 +172,7 @@ impl FastPath<'_> {
         let may_serve = may_serve
             && !self.env.wanted_events().tells_commands()
             && !self.env.may_lack_replicas
+            && !self.env.shared.is_tracking_hot_keys()
             && self.cron.has_room(self.env, self.queues);
         let link = self.peers.link_mut(link_id).filter(|link| {
             may_serve && link.refused.is_empty() && link.refused_clients.is_empty() && !link.is_congested()

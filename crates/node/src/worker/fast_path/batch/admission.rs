@@ -53,6 +53,7 @@ impl FastPath<'_> {
             && !self.env.wanted_events().tells_misses()
             && session.tracking.is_none()
             && !self.env.may_lack_replicas
+            && !self.env.shared.is_tracking_hot_keys()
             && self.cron.has_room(self.env, self.queues)
             && self.env.shared.may_serve(self.env.now)
     }
