@@ -11,7 +11,7 @@ pub(super) enum Check {
     Unordered,
     /// The same pairs of elements in any order.
     UnorderedPairs,
-    /// The same number, give or take the time that has passed: in seconds or milliseconds.
+    /// The same numbers, give or take the time that has passed: in seconds or milliseconds.
     Time {
         /// Milliseconds of one unit.
         unit_ms: u64,
@@ -66,11 +66,12 @@ pub(super) enum Probe {
 pub(super) fn check_of(words: &[Vec<u8>]) -> Check {
     let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
     let second = words.get(1).map(|word| word.to_ascii_uppercase()).unwrap_or_default();
+    let has = |option: &str| words.iter().any(|word| word.eq_ignore_ascii_case(option.as_bytes()));
     match name.as_slice() {
         b"KEYS" | b"SMEMBERS" | b"SINTER" | b"SUNION" | b"SDIFF" | b"HKEYS" | b"HVALS" => Check::Unordered,
         b"HGETALL" => Check::UnorderedPairs,
-        b"TTL" | b"EXPIRETIME" => Check::Time { unit_ms: 1_000 },
-        b"PTTL" | b"PEXPIRETIME" => Check::Time { unit_ms: 1 },
+        b"TTL" | b"EXPIRETIME" | b"HTTL" | b"HEXPIRETIME" => Check::Time { unit_ms: 1_000 },
+        b"PTTL" | b"PEXPIRETIME" | b"HPTTL" | b"HPEXPIRETIME" => Check::Time { unit_ms: 1 },
         b"SRANDMEMBER" => Check::Random { probe: Probe::Members },
         b"HRANDFIELD" => Check::Random { probe: Probe::Fields },
         b"ZRANDMEMBER" => Check::Random { probe: Probe::Scores },
@@ -78,6 +79,7 @@ pub(super) fn check_of(words: &[Vec<u8>]) -> Check {
         b"SPOP" => Check::Pop,
         b"SCAN" => Check::Walk { cursor: 1, group: 1 },
         b"SSCAN" => Check::Walk { cursor: 2, group: 1 },
+        b"HSCAN" | b"ZSCAN" if has("NOVALUES") || has("NOSCORES") => Check::Walk { cursor: 2, group: 1 },
         b"HSCAN" | b"ZSCAN" => Check::Walk { cursor: 2, group: 2 },
         b"DUMP" => Check::Dump,
         b"GEOSEARCHSTORE" | b"GEORADIUS" | b"GEORADIUSBYMEMBER" => nearest(&name, words),

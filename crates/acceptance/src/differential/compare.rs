@@ -162,6 +162,10 @@ pub(super) fn sorted(value: &Value, group: usize) -> Vec<Vec<Value>> {
 }
 
 fn is_near(theirs: &Value, ours: &Value, unit_ms: u64, tolerance_ms: u64) -> bool {
+    if let (Value::Array(theirs), Value::Array(ours)) = (theirs, ours) {
+        let matches = |(theirs, ours)| theirs == ours || is_near(theirs, ours, unit_ms, tolerance_ms);
+        return theirs.len() == ours.len() && theirs.iter().zip(ours).all(matches);
+    }
     let (Value::Integer(theirs), Value::Integer(ours)) = (theirs, ours) else { return false };
     // -1 and -2 say that there is no time to live or no key; seconds are rounded.
     *theirs >= 0 && *ours >= 0 && theirs.abs_diff(*ours) <= tolerance_ms / unit_ms + 1

@@ -4,14 +4,15 @@
 
 use super::checks::check_of;
 use super::link::Link;
-use super::program::Line;
+use super::program::{Line, Program};
 use super::value::{Value, shown};
 use harness::Result;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// `notify-keyspace-events` while they are compared.
-const LETTERS: &str = "Kg$lshztn";
+/// `notify-keyspace-events` while they are compared with Redis.
+const LETTERS: &str = "Kg$lshztnocS";
+const LETTERS_OF_VALKEY: &str = "Kg$lshztn";
 /// Marker keys whose events show that all earlier ones have arrived; enough that every node has some.
 const MARKS: usize = 48;
 const MARK: &str = "~mark:";
@@ -21,7 +22,15 @@ const MARK: &str = "~mark:";
 /// string that `BITFIELD ... OVERFLOW FAIL` has only lengthened.
 pub(super) fn are_comparable(line: &Line) -> bool {
     let may_fail = line.words.iter().any(|word| word.eq_ignore_ascii_case(b"FAIL"));
-    !check_of(&line.words).is_conversation() && line.pause_ms == 0 && !may_fail
+    !line.sets_expired() && !check_of(&line.words).is_conversation() && line.pause_ms == 0 && !may_fail
+}
+
+/// An event whose fields, if it has any (`hset|1:b,1:a`), are sorted and named once.
+fn with_sorted_fields(event: &[u8]) -> Value {
+    let mut parts: Vec<&[u8]> = event.split(|byte| b"|,".contains(byte)).collect();
+    parts[1..].sort_unstable();
+    parts.dedup();
+    Value::Bulk(parts.join(&b' '))
 }
 
 /// A subscriber of one server or cluster.
@@ -35,12 +44,12 @@ pub(super) struct Listener {
 
 impl Listener {
     /// Turns events on at these nodes, and subscribes at the first.
-    pub(super) fn start(addresses: &[SocketAddr]) -> Result<Listener> {
+    pub(super) fn start(addresses: &[SocketAddr], program: &Program) -> Result<Listener> {
         let nodes = addresses.iter().map(|address| Link::connect(*address)).collect::<Result<_>>()?;
         let mut listener =
             Listener { subscriber: Link::connect(addresses[0])?, nodes, heard: BTreeMap::new() };
-        listener.configure(LETTERS)?;
-        listener.subscriber.ask(&["PSUBSCRIBE", "__keyspace@*"])?;
+        listener.configure(if program.is_for_valkey { LETTERS_OF_VALKEY } else { LETTERS })?;
+        listener.subscriber.ask(&["PSUBSCRIBE", "__*keyspace@*"])?;
         Ok(listener)
     }
 
@@ -58,13 +67,13 @@ impl Listener {
         let (mark, mut marks) = (format!("__keyspace@0__:{MARK}"), 0);
         while marks < MARKS {
             let message = self.subscriber.receive()?;
-            let Some([_, _, Value::Bulk(channel), event]) = message.elements() else {
+            let Some([_, _, Value::Bulk(channel), Value::Bulk(event)]) = message.elements() else {
                 return Err(format!("no event: {message}").into());
             };
             if channel.starts_with(mark.as_bytes()) {
-                marks += usize::from(event.bytes() == Some(b"set"));
+                marks += usize::from(event == b"set");
             } else {
-                self.heard.entry(channel.clone()).or_default().push(event.clone());
+                self.heard.entry(channel.clone()).or_default().push(with_sorted_fields(event));
             }
         }
         Ok(())

@@ -6,9 +6,9 @@
 //! equal: exactly, or as [`checks`] specifies for unordered replies; [`conversation`] verifies random
 //! replies, scans and payloads. After each program [`state`] compares all data, and for some programs the
 //! keyspace [`events`]. A difference passes only if one of the [`rules`] explains it; [`shrink`] minimises a
-//! program that shows any other.
+//! program that shows any other. Programs of Valkey's own commands run in Valkey instead of Redis.
 //!
-//! Not compared: expiry to the millisecond, behaviour under failures, and commands that the reference lacks.
+//! Not compared: expiry to the millisecond, behaviour under failures, and commands that both references lack.
 
 mod checks;
 mod compare;
@@ -33,7 +33,7 @@ use harness::report::Report;
 use program::{Program, generate};
 use rules::Rules;
 use runner::{Counts, Difference, Runner, command_text};
-use servers::{Servers, reference};
+use servers::{Servers, references};
 use std::collections::BTreeMap;
 
 const COMMANDS: u64 = 5_000_000;
@@ -55,12 +55,12 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         let names: Vec<&str> = families::FAMILIES.iter().map(|family| family.name).collect();
         return Err(format!("no family named {unknown:?}; there are {}", names.join(", ")).into());
     }
-    let reference = match reference(context) {
-        Ok(reference) => reference,
+    let references = match references(context) {
+        Ok(references) => references,
         Err(reason) => return Ok(Report::skipped(reason)),
     };
     let mut run = Differential {
-        servers: Servers::start(context, &reference)?,
+        servers: Servers::start(context, &references)?,
         families: context.families.clone(),
         rules: Rules::default(),
         counts: Counts::default(),
@@ -92,9 +92,8 @@ impl Differential {
     fn next(&mut self, seed: u64) -> Result<()> {
         let program = generate(seed, &self.families);
         self.programs += 1;
-        let ours = self.servers.ours.iter_mut().collect();
-        let runner =
-            Runner { redis: &mut self.servers.redis, ours, rules: &mut self.rules, counts: &mut self.counts };
+        let (redis, ours) = self.servers.parties(&program);
+        let runner = Runner { redis, ours, rules: &mut self.rules, counts: &mut self.counts };
         let found = runner.run(&program).map_err(|error| format!("--seed {seed} --commands 1: {error}"))?;
         if let Some(difference) = found {
             self.different += 1;
@@ -112,8 +111,8 @@ impl Differential {
         // Commands run while shrinking do not count in the results.
         let (mut rules, mut counts) = (Rules::default(), Counts::default());
         let (shorter, difference) = shrink::shrink(program, found, |candidate| {
-            let ours = self.servers.ours.iter_mut().filter(|party| party.name == found.party).collect();
-            let redis = &mut self.servers.redis;
+            let (redis, mut ours) = self.servers.parties(candidate);
+            ours.retain(|party| party.name == found.party);
             Runner { redis, ours, rules: &mut rules, counts: &mut counts }.run(candidate)
         })?;
         let names = self.families.iter().map(|name| format!(" --family {name}")).collect::<String>();
@@ -127,7 +126,7 @@ impl Differential {
             println!("     > {}{other}", command_text(&line.words));
         }
         println!("     {}: {}", difference.why, difference.command);
-        println!("     redis:      {}", difference.theirs);
+        println!("     reference:  {}", difference.theirs);
         println!("     hypercache: {}", difference.ours);
         Ok(())
     }

@@ -5,7 +5,7 @@
 //! letter case. They are mixed with transactions, other databases, and expired keys.
 
 use super::events;
-use super::families::{APART, EVERYWHERE, FAMILIES, Family, WAITING};
+use super::families::{APART, EVERYWHERE, FAMILIES, Family, OF_VALKEY, WAITING};
 use super::grammar::expand;
 use super::link::Words;
 use super::vocabulary::{DATABASES, Vocabulary, odd};
@@ -31,11 +31,24 @@ pub(super) struct Line {
     pub(super) is_edge: bool,
 }
 
+impl Line {
+    /// Whether it sets a string that has expired already. Redis deletes the key instead.
+    pub(super) fn sets_expired(&self) -> bool {
+        let is_past = |pair: &[Vec<u8>]| {
+            [b"EXAT", b"PXAT"].iter().any(|option| pair[0].eq_ignore_ascii_case(*option))
+                && pair[1].starts_with(b"1")
+        };
+        self.words[0].eq_ignore_ascii_case(b"SET") && self.words.windows(2).any(is_past)
+    }
+}
+
 /// A whole program.
 #[derive(Clone, Debug)]
 pub(super) struct Program {
     /// What it was made from.
     pub(super) seed: u64,
+    /// Whether Valkey is the reference, instead of Redis.
+    pub(super) is_for_valkey: bool,
     /// 2 or 3.
     pub(super) protocol: u8,
     /// Whether keyspace events are on, and compared.
@@ -54,8 +67,10 @@ pub(super) fn generate(seed: u64, names: &[String]) -> Program {
     let mut families: Vec<&Family> = (0..1 + random.below(FAMILIES_MAX))
         .map(|_| wanted[random.below(wanted.len() as u64) as usize])
         .collect();
+    let is_for_valkey = families[0].name == OF_VALKEY;
+    families.retain(|family| (family.name == OF_VALKEY) == is_for_valkey);
     let own = families.len();
-    families.extend(FAMILIES.iter().filter(|family| family.name == EVERYWHERE));
+    families.extend(FAMILIES.iter().filter(|family| family.name == EVERYWHERE && !is_for_valkey));
     let is_tagged = random.chance(0.75);
     let tag = if is_tagged { format!("{{p{}}}", random.below(1_000_000)) } else { String::new() };
     let vocabulary = Vocabulary {
@@ -67,11 +82,12 @@ pub(super) fn generate(seed: u64, names: &[String]) -> Program {
     let length = LENGTH_MIN + random.below(LENGTH_MAX - LENGTH_MIN);
     let mut maker = Maker { random, vocabulary, families, own, lines: Vec::new() };
     while (maker.lines.len() as u64) < length {
-        maker.add_next();
+        // Valkey answers mistakes in transactions otherwise than Redis.
+        if is_for_valkey { maker.add_command(0) } else { maker.add_next() }
     }
     let has_events = maker.random.chance(0.25);
     maker.lines.retain(|line| !has_events || events::are_comparable(line));
-    Program { seed, protocol, has_events, lines: maker.lines }
+    Program { seed, is_for_valkey, protocol, has_events, lines: maker.lines }
 }
 
 struct Maker {
@@ -129,7 +145,7 @@ impl Maker {
             let waits = WAITING.iter().any(|name| name.as_bytes() == words[0]);
             // The lexical order of members with different scores is unspecified.
             let is_lexical = words[0] == b"ZADD" && family.name == "lexical";
-            if self.random.chance(0.04) && !waits && !is_lexical {
+            if self.random.chance(0.04) && !waits && !is_lexical && family.name != OF_VALKEY {
                 self.slip(&mut words);
             }
             return words;
@@ -175,7 +191,7 @@ impl Maker {
                 let is_other = |line: &Line| {
                     [&b"FLUSHDB"[..], b"LTRIM"].iter().any(|name| line.words[0].eq_ignore_ascii_case(name))
                 };
-                if self.lines.last().is_some_and(is_other) {
+                if self.lines.last().is_some_and(|line| is_other(line) || line.sets_expired()) {
                     self.lines.pop();
                 }
             }

@@ -3,6 +3,7 @@
 //! HyperCache is a cluster, which Redis alone is not, and it does not copy Redis's mistakes.
 //! Every rule stands in `docs/compatibility.md` with its reason; what no rule explains fails the run.
 
+use super::checks::{Check, check_of};
 use super::compare::{Verdict, sorted};
 use super::link::Words;
 use super::value::Value;
@@ -36,6 +37,10 @@ impl Call<'_> {
             && self.words.get(1).is_some_and(|word| word.eq_ignore_ascii_case(second.as_bytes()))
     }
 
+    fn has(&self, option: &str) -> bool {
+        self.words.iter().any(|word| word.eq_ignore_ascii_case(option.as_bytes()))
+    }
+
     fn ours_is_error(&self, texts: &[&str]) -> bool {
         self.ours.error().is_some_and(|error| texts.iter().any(|text| error.starts_with(text.as_bytes())))
     }
@@ -55,11 +60,17 @@ impl Call<'_> {
     }
 }
 
+/// The relative error in the last digits of a double.
+const DOUBLE_PRECISION: f64 = 1e-15;
+/// Coordinates have 17 decimals here.
+const COORDINATE_PRECISION: f64 = 1e-17;
+
 const ENCODINGS: &[&str] = &[
     "int",
     "embstr",
     "raw",
     "listpack",
+    "listpackex",
     "hashtable",
     "quicklist",
     "intset",
@@ -133,7 +144,7 @@ pub(super) const RULES: &[Rule] = &[
         parts: false,
         explains: |call| {
             (call.name.starts_with(b"Z") || call.name.starts_with(b"BZ"))
-                && is_same_in_numbers(call.theirs, call.ours)
+                && is_same_in_numbers(call.theirs, call.ours, 0.0)
         },
     },
     Rule {
@@ -204,21 +215,87 @@ pub(super) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        name: "long-double",
-        parts: true,
+        name: "coordinate-digits",
+        parts: false,
         explains: |call| {
-            let beyond = ["ERR value is not a valid float", "ERR hash value is not a float"];
-            let is_huge = call.words.iter().any(|word| word.ends_with(b"400"))
-                || call.theirs.bytes().is_some_and(|sum| sum.len() > 300)
-                || call.theirs_is_error("ERR increment would produce NaN or Infinity");
-            // The old value is negligible compared with the increment.
-            let is_tiny =
-                call.words.last().is_some_and(|by| is_nearly(call.theirs, &Value::Bulk(by.clone())));
-            call.is_one_of(&["INCRBYFLOAT", "HINCRBYFLOAT"])
-                && ((is_huge || is_tiny) && call.ours_is_error(&beyond) || is_nearly(call.theirs, call.ours))
+            (call.is_one_of(&["GEOPOS"]) || call.name.starts_with(b"GEO") && call.has("WITHCOORD"))
+                && is_same_in_numbers(call.theirs, call.ours, COORDINATE_PRECISION)
         },
     },
+    Rule {
+        name: "bit-range",
+        parts: false,
+        explains: |call| {
+            let is_open = call.is_one_of(&["BITCOUNT"]) && call.words.len() == 3;
+            let is_unread = matches!(call.ours, Value::Integer(-1 | 0)) || call.ours_is_error(&["WRONGTYPE"]);
+            call.is_one_of(&["BITCOUNT", "BITPOS"])
+                && (call.theirs_is_error("ERR syntax error")
+                    || call.theirs_is_error("ERR value is not an int"))
+                && (is_open || is_unread)
+        },
+    },
+    Rule {
+        name: "scan-cursor",
+        parts: false,
+        explains: |call| {
+            let Check::Walk { cursor, .. } = check_of(call.words) else { return false };
+            match call.words.get(cursor).map(Vec::as_slice) {
+                Some([] | [b'-' | 0, ..]) => call.theirs_is_error("ERR invalid cursor"),
+                Some([b' ', ..]) => call.ours_is_error(&["ERR invalid cursor"]),
+                _ => false,
+            }
+        },
+    },
+    Rule {
+        name: "unknown-command",
+        parts: false,
+        explains: |call| {
+            let ours = call.ours.error().and_then(|text| text.strip_suffix(b", with args beginning with: "));
+            ours.is_some() && ours == call.theirs.error()
+        },
+    },
+    Rule {
+        name: "hash-encoding",
+        parts: false,
+        explains: |call| {
+            matches!(
+                call.encodings(),
+                Some(("listpackex", "listpack") | ("listpack" | "hashtable", "listpackex"))
+            )
+        },
+    },
+    Rule { name: "long-double", parts: true, explains: is_beyond_doubles },
 ];
+
+/// Whether an increment differs only because a number has more range or digits than a double.
+fn is_beyond_doubles(call: &Call<'_>) -> bool {
+    if !(call.is_one_of(&["INCRBYFLOAT", "HINCRBYFLOAT"])
+        || call.is_one_of(&["INCREX"]) && call.has("BYFLOAT"))
+    {
+        return false;
+    }
+    if let (Some([theirs, their_step]), Some([ours, our_step])) =
+        (call.theirs.elements(), call.ours.elements())
+    {
+        // INCREX also returns the difference of the two values, which is only as precise as they are.
+        let size = [theirs, their_step].into_iter().filter_map(number).map(f64::abs).sum::<f64>();
+        let precision = size.max(1.0) * DOUBLE_PRECISION;
+        return is_same_in_numbers(theirs, ours, precision)
+            && is_same_in_numbers(their_step, our_step, precision);
+    }
+    let sum = call.theirs.elements().and_then(<[Value]>::first).unwrap_or(call.theirs);
+    let is_huge = call.words.iter().any(|word| word.ends_with(b"400"))
+        || sum.bytes().is_some_and(|sum| sum.len() > 300)
+        || call.theirs_is_error("ERR increment would produce NaN or Infinity");
+    // The old value is negligible compared with the increment.
+    let is_tiny = call.words.last().is_some_and(|by| is_nearly(sum, &Value::Bulk(by.clone())));
+    let is_refused = call.ours.error().is_some_and(|text| text.ends_with(b" float"));
+    (is_huge || is_tiny) && is_refused || is_nearly(sum, call.ours)
+}
+
+fn number(value: &Value) -> Option<f64> {
+    std::str::from_utf8(value.bytes()?).ok()?.parse().ok()
+}
 
 /// A text whose quoted words end at their first NUL.
 fn up_to_nul(text: &[u8]) -> Vec<u8> {
@@ -231,33 +308,37 @@ fn up_to_nul(text: &[u8]) -> Vec<u8> {
 }
 
 /// Whether both are the same but for how numbers are written.
-fn is_same_in_numbers(theirs: &Value, ours: &Value) -> bool {
-    let number = |value: &Value| std::str::from_utf8(value.bytes()?).ok()?.parse::<f64>().ok();
+fn is_same_in_numbers(theirs: &Value, ours: &Value, precision: f64) -> bool {
     if std::mem::discriminant(theirs) != std::mem::discriminant(ours) {
         return false;
     }
     match (theirs.elements(), ours.elements()) {
         (Some(left), Some(right)) => {
             left.len() == right.len()
-                && left.iter().zip(right).all(|(left, right)| is_same_in_numbers(left, right))
+                && left.iter().zip(right).all(|(left, right)| is_same_in_numbers(left, right, precision))
         }
-        _ => theirs == ours || number(theirs).is_some_and(|left| Some(left) == number(ours)),
+        _ => {
+            let is_near = |(left, right): (f64, f64)| left == right || (left - right).abs() <= precision;
+            theirs == ours || number(theirs).zip(number(ours)).is_some_and(is_near)
+        }
     }
 }
 
 /// Whether two replies have as many members, at the same distances if there are any.
 fn are_as_far(theirs: &Value, ours: &Value) -> bool {
     let (Some(theirs), Some(ours)) = (theirs.elements(), ours.elements()) else { return false };
-    let distance = |member: &Value| member.elements().and_then(|parts| parts.get(1).cloned());
+    let distance =
+        |member: &Value| member.elements().and_then(|it| it.get(1).cloned()).unwrap_or(Value::Null);
     theirs.len() == ours.len()
-        && theirs.iter().zip(ours).all(|(theirs, ours)| distance(theirs) == distance(ours))
+        && theirs.iter().zip(ours).all(|(theirs, ours)| {
+            is_same_in_numbers(&distance(theirs), &distance(ours), COORDINATE_PRECISION)
+        })
 }
 
 /// Whether both are the same number but for the last digits of a double.
 fn is_nearly(theirs: &Value, ours: &Value) -> bool {
-    let number = |value: &Value| std::str::from_utf8(value.bytes()?).ok()?.parse::<f64>().ok();
     match (number(theirs), number(ours)) {
-        (Some(theirs), Some(ours)) => (theirs - ours).abs() <= theirs.abs() * 1e-15,
+        (Some(theirs), Some(ours)) => (theirs - ours).abs() <= theirs.abs() * DOUBLE_PRECISION,
         _ => false,
     }
 }

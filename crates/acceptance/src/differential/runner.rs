@@ -119,16 +119,17 @@ fn prepare(party: &mut Party, program: &Program) -> Result<()> {
         if connection == 0 {
             link.push(&["FLUSHALL"]);
             link.push(&["FUNCTION", "FLUSH"]);
+            link.push(&["SCRIPT", "FLUSH"]);
         }
         link.flush()?;
-        for _ in 0..2 + 2 * usize::from(connection == 0) {
+        for _ in 0..2 + 3 * usize::from(connection == 0) {
             let reply = link.receive()?;
             if let Some(error) = reply.error() {
                 return Err(format!("{}: {}", party.name, error.escape_ascii()).into());
             }
         }
     }
-    party.listen(program.has_events)
+    party.listen(program)
 }
 
 struct Run<'a> {

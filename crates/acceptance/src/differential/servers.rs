@@ -1,7 +1,8 @@
-//! The servers of a comparison: redis-server as the reference, one HyperCache node, and a cluster of three.
+//! The servers of a comparison: Redis and Valkey as references, one HyperCache node, and a cluster of three.
 
 use super::events::Listener;
 use super::link::Link;
+use super::program::Program;
 use harness::Result;
 use harness::cluster::{Cluster, Options, launcher};
 use harness::context::Context;
@@ -13,10 +14,13 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// The reference, by its name among the tools.
+/// The references, by their names among the tools.
 const REDIS: &str = "Redis";
-const START_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(10);
+const VALKEY: &str = "Valkey";
+/// How long a reference may take until it serves.
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often it is asked meanwhile.
+pub(crate) const POLL: Duration = Duration::from_millis(10);
 const NODES: usize = 3;
 
 /// Connections that a program has to each server.
@@ -52,9 +56,9 @@ impl Party {
     }
 
     /// Turns keyspace events on, with a subscriber that has received nothing yet, or off.
-    pub(super) fn listen(&mut self, has_events: bool) -> Result<()> {
+    pub(super) fn listen(&mut self, program: &Program) -> Result<()> {
         self.listener.take().map_or(Ok(()), Listener::stop)?;
-        self.listener = has_events.then(|| Listener::start(&self.addresses)).transpose()?;
+        self.listener = program.has_events.then(|| Listener::start(&self.addresses, program)).transpose()?;
         Ok(())
     }
 
@@ -72,20 +76,20 @@ impl Party {
 
 /// All processes; they are killed on drop.
 pub(super) struct Servers {
-    /// The reference.
-    pub(super) redis: Party,
-    /// What is compared with it.
-    pub(super) ours: Vec<Party>,
-    /// What the reference says of its version.
+    redis: Party,
+    valkey: Party,
+    /// What is compared with them.
+    ours: Vec<Party>,
+    /// What the references say of their versions.
     pub(super) version: String,
-    _process: RedisProcess,
+    _processes: [RedisProcess; 2],
     _clusters: Vec<Cluster>,
 }
 
 impl Servers {
     /// Starts all of them and connects.
-    pub(super) fn start(context: &Context, reference: &Path) -> Result<Servers> {
-        let process = RedisProcess::start(reference, &[])?;
+    pub(super) fn start(context: &Context, [redis, valkey]: &[PathBuf; 2]) -> Result<Servers> {
+        let processes = [RedisProcess::start(redis, &[])?, RedisProcess::start(valkey, &[])?];
         let single = Options::nodes(1).flag("--replication-factor", "1");
         let clusters = [single, Options::nodes(NODES)]
             .iter()
@@ -96,8 +100,20 @@ impl Servers {
             let addresses: Vec<SocketAddr> = cluster.addresses().iter().map(|node| node.resp).collect();
             ours.push(Party::new(name, addresses)?);
         }
-        let redis = Party::new(REDIS, vec![process.address])?;
-        Ok(Servers { redis, ours, version: version(reference)?, _process: process, _clusters: clusters })
+        Ok(Servers {
+            redis: Party::new(REDIS, vec![processes[0].address])?,
+            valkey: Party::new(VALKEY, vec![processes[1].address])?,
+            ours,
+            version: format!("{} and {}", version(redis)?, version(valkey)?),
+            _processes: processes,
+            _clusters: clusters,
+        })
+    }
+
+    /// The reference of a program, and what is compared with it.
+    pub(super) fn parties(&mut self, program: &Program) -> (&mut Party, Vec<&mut Party>) {
+        let reference = if program.is_for_valkey { &mut self.valkey } else { &mut self.redis };
+        (reference, self.ours.iter_mut().collect())
     }
 }
 
@@ -152,9 +168,9 @@ impl Drop for RedisProcess {
     }
 }
 
-/// The Redis 8.8 that every reply is compared with; or why it could not be installed.
-pub(crate) fn reference(context: &Context) -> std::result::Result<PathBuf, String> {
-    installed(context, REDIS)
+/// The Redis and the Valkey that replies are compared with; or why one could not be installed.
+pub(crate) fn references(context: &Context) -> std::result::Result<[PathBuf; 2], String> {
+    Ok([installed(context, REDIS)?, installed(context, VALKEY)?])
 }
 
 /// The program of a server that `cargo xtask setup` installs from conda-forge; or why it could not.

@@ -31,6 +31,15 @@ pub(super) fn reading(type_name: &[u8], key: &[u8]) -> Words {
     }
 }
 
+/// The command that reads the TTLs of all fields, if `read` has found a hash.
+fn reading_field_ttls(read: &Words, value: &Value) -> Option<Words> {
+    let pairs = value.elements().filter(|_| read[0] == b"HGETALL")?;
+    let mut words = one("HPTTL", &read[1]);
+    words.extend(one("FIELDS", (pairs.len() / 2).to_string().as_bytes()));
+    words.extend(pairs.iter().step_by(2).filter_map(Value::bytes).map(<[u8]>::to_vec));
+    Some(words)
+}
+
 fn one(name: &str, word: &[u8]) -> Words {
     vec![name.as_bytes().to_vec(), word.to_vec()]
 }
@@ -82,6 +91,12 @@ pub(super) fn compare_all(
         };
         let kinds = kinds.iter().skip(1).step_by(2).map(|kind| kind.bytes().unwrap_or_default());
         let asked: Vec<Words> = kinds.zip(keys).map(|(kind, key)| reading(kind, key)).collect();
+        let values = match both(redis, ours, &asked, judge, rules)? {
+            Ok(replies) => replies,
+            Err(unequal) => return Ok(Some(unequal)),
+        };
+        let asked: Vec<Words> =
+            asked.iter().zip(&values).filter_map(|(read, value)| reading_field_ttls(read, value)).collect();
         if let Err(unequal) = both(redis, ours, &asked, judge, rules)? {
             return Ok(Some(unequal));
         }

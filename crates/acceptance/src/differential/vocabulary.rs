@@ -203,6 +203,8 @@ const AT_MILLISECONDS: &[&str] =
     &["4102444800123", "4102444801999", "1", "0", "-1", "1000000000000", "9223372036854775807"];
 const BIT_TYPES: &[&str] =
     &["u1", "u8", "i8", "i16", "u63", "i64", "u64", "i65", "u0", "i5", "U8", "8", "x3"];
+/// Of `a`, of `1`, of `a` in upper case, and of no value.
+const DIGESTS: &[&str] = &["e6c632b61e964e1f", "65cd25028f98f158", "E6C632B61E964E1F", "000000000000000z"];
 const DATABASE_WORDS: &[&str] = &["0", "1", "2", "15", "0", "1", "16", "-1", "x", ""];
 
 /// Makes the arguments of one program.
@@ -219,12 +221,8 @@ impl Vocabulary {
     /// The arguments that a placeholder such as `%g` stands for: most stand for one.
     pub(super) fn words(&self, placeholder: &str, family: &str, random: &mut Random) -> Vec<Vec<u8>> {
         let pair = match placeholder {
-            "%g" if random.chance(0.5) => {
-                let degrees = |random: &mut Random, range: u64| {
-                    format!("{:.6}", random.below(range * 2_000_000) as f64 / 1e6 - range as f64)
-                };
-                return [180, 85].map(|range| degrees(random, range).into_bytes()).to_vec();
-            }
+            "%g" if random.chance(0.5) => return position([180, 85], random),
+            "%G" => return position([3, 3], random),
             "%g" => pick(PLACES, random),
             "%r" => pick(RADII, random),
             _ => return vec![self.word(placeholder, family, random)],
@@ -243,6 +241,9 @@ impl Vocabulary {
             }
             "%v" => self.value(random),
             "%f" => member(random),
+            "%F" if random.chance(0.1) => member(random),
+            "%F" => pick(&["a", "b", "c", "1"], random),
+            "%h" => pick(DIGESTS, random),
             "%n" => number(random, -3, 12),
             "%c" => number(random, 0, 6),
             "%i" => number(random, -40, 140),
@@ -292,6 +293,12 @@ impl Vocabulary {
             _ => member(random),
         }
     }
+}
+
+/// A longitude and a latitude of at most these degrees.
+fn position(ranges: [u64; 2], random: &mut Random) -> Vec<Vec<u8>> {
+    let degrees = |range: u64| random.below(range * 2_000_000) as f64 / 1e6 - range as f64;
+    ranges.map(degrees).map(|degrees| format!("{degrees:.6}").into_bytes()).to_vec()
 }
 
 /// One of the edge-case arguments.

@@ -130,12 +130,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "differential",
-        what: "random programs, every reply compared with redis-server",
+        what: "random programs, every reply compared with Redis or Valkey",
         run: differential::run,
     },
     Scenario {
         name: "command-table",
-        what: "every command of redis-server has the same row and answers",
+        what: "every command of Redis and Valkey has its row and options, and answers",
         run: crate::command_table::run,
     },
     Scenario {

@@ -22,8 +22,28 @@ pub(super) const HASHES: &[&str] = &[
     "HRANDFIELD %k [ %n ] [ WITHVALUES ]",
     "HRANDFIELD %k %n WITHVALUES|withvalues|%z",
     "HSCAN %k 0 [ MATCH %p ] [ COUNT %n ]",
+    "HSCAN %k 0 [ MATCH %p ] NOVALUES [ COUNT %n ]",
     "HSCAN %k %z [ MATCH %p ] [ WITHVALUES|%z ]",
     "OBJECT ENCODING %k",
+];
+
+pub(super) const HASH_TTLS: &[&str] = &[
+    "HSET %k { %F %v }",
+    "HSET %k a 1 b 2 c 3",
+    "HSETNX %k %F %v",
+    "HDEL %k { %F }",
+    "HINCRBY|HINCRBYFLOAT %k %F %n",
+    "HGETALL|HLEN|DUMP %k",
+    "HEXPIRE~%k~%t|HPEXPIRE~%k~%T [ NX|XX ] FIELDS 2 %F %F",
+    "HEXPIREAT~%k~%a|HPEXPIREAT~%k~%A [ NX|XX|GT|LT ] FIELDS 2 %F %F",
+    "HPEXPIREAT %k %A { NX|GT|FIELDS~1~%F|FIELDS~%n~%F|%z }",
+    "HPERSIST|HGETDEL %k FIELDS 2 %F %F",
+    "HTTL|HPTTL|HEXPIRETIME|HPEXPIRETIME %k FIELDS 3 %F %F %F",
+    "HTTL|HPERSIST|HGETDEL %k FIELDS|%z %n { %F }",
+    "HGETEX %k [ EX~%t|PX~%T|EXAT~%a|PXAT~%A|PERSIST ] FIELDS 2 %F %F",
+    "HGETEX %k { EX~%t|PERSIST|KEEPTTL|FNX|FIELDS~1~%F|FIELDS~%n~%F|%z }",
+    "HSETEX %k [ FNX|FXX ] [ EX~%t|PX~%T|EXAT~%a|PXAT~%A|KEEPTTL ] FIELDS 2 %F %v %F %v",
+    "HSETEX %k { EX~%t|PERSIST|KEEPTTL|FNX|FXX|FIELDS~1~%F~%v|FIELDS~%n~%F~%v|%z }",
 ];
 
 pub(super) const SETS: &[&str] = &[
@@ -50,7 +70,7 @@ pub(super) const SETS: &[&str] = &[
     "SINTERCARD 2 %k %k [ LIMIT %n ]",
     "SINTERCARD %n { %k } [ LIMIT|%z %n ]",
     "SSCAN %k 0 [ MATCH %p ] [ COUNT %n ]",
-    "SSCAN %k %z",
+    "SSCAN %k 0|%z [ NOVALUES ]",
     "OBJECT ENCODING %k",
 ];
 

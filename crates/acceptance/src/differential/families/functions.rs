@@ -28,7 +28,7 @@ pub(super) const FUNCTIONS: &[&str] = &[
     "FCALL len 1 %k",
     "FCALL sly 1 %k",
     "FCALL words 2 %k %k { %v }",
-    // No line ends: Redis 7.2 writes them into the line of the error.
+    // No line ends: Redis writes them into the line of the error.
     "FCALL fail 0 oops|ERR~x|1.5",
     "FCALL_RO get 1 %k",
     "FCALL_RO len 1 %k",

@@ -1,6 +1,6 @@
 //! The table of families: which commands programs are made of, in the notation of [`super::grammar`].
 //!
-//! A shape that is listed twice occurs twice as often. Commands that other servers lack (filters, `SET IFEQ`)
+//! A shape that is listed twice occurs twice as often. Commands that both references lack (filters, JSON)
 //! are not compared here. Blocking commands have very short timeouts, because no other client unblocks them.
 
 mod collections;
@@ -8,6 +8,7 @@ mod functions;
 mod scripts;
 mod sorted;
 mod streams;
+mod valkey;
 
 /// Commands that belong together.
 pub(super) struct Family {
@@ -17,7 +18,7 @@ pub(super) struct Family {
     pub(super) shapes: &'static [&'static str],
 }
 
-/// All families. `keys` takes part in every program.
+/// All families. `keys` takes part in every program for Redis.
 pub(super) const FAMILIES: &[Family] = &[
     Family { name: "keys", shapes: KEYS },
     Family { name: "connection", shapes: CONNECTION },
@@ -25,6 +26,7 @@ pub(super) const FAMILIES: &[Family] = &[
     Family { name: "bitmaps", shapes: BITMAPS },
     Family { name: "hyperloglog", shapes: HYPERLOGLOG },
     Family { name: "hashes", shapes: collections::HASHES },
+    Family { name: "hash-ttls", shapes: collections::HASH_TTLS },
     Family { name: "sets", shapes: collections::SETS },
     Family { name: "lists", shapes: collections::LISTS },
     Family { name: "sorted-sets", shapes: sorted::SORTED_SETS },
@@ -33,6 +35,7 @@ pub(super) const FAMILIES: &[Family] = &[
     Family { name: "streams", shapes: streams::STREAMS },
     Family { name: "scripts", shapes: scripts::SCRIPTS },
     Family { name: "functions", shapes: functions::FUNCTIONS },
+    Family { name: OF_VALKEY, shapes: valkey::VALKEY },
 ];
 
 /// Blocking commands: a mutated argument could make them block for ever.
@@ -53,7 +56,10 @@ pub(super) const WAITING: &[&str] = &[
 /// different scores, are unspecified.
 pub(super) const APART: &[&str] = &["hyperloglog", "lexical"];
 
-/// The family that takes part in every program.
+/// The family that is compared with Valkey, in programs of its own.
+pub(super) const OF_VALKEY: &str = "valkey";
+
+/// The family that takes part in every other program.
 pub(super) const EVERYWHERE: &str = "keys";
 
 const KEYS: &[&str] = &[
@@ -82,7 +88,7 @@ const KEYS: &[&str] = &[
     "KEYS %p",
     "KEYS *",
     "SCAN 0 [ MATCH %p ] [ COUNT %n ] [ TYPE string|hash|set|list|zset|stream|STRING ]",
-    "SCAN %n",
+    "SCAN %n [ NOVALUES ]",
     "DBSIZE",
     "RANDOMKEY",
     "DUMP %j",
@@ -123,7 +129,7 @@ const CONNECTION: &[&str] = &[
     "PUBSUB CHANNELS %p",
     "PUBSUB NUMPAT",
     "ACL WHOAMI",
-    // No AUTH: Redis 7.2 forgets the reply to one that fails while others wait to be sent.
+    // No AUTH: Redis forgets the reply to one that fails while others wait to be sent.
     "HELLO 4|%z|2~SETNAME|3~SETNAME",
     "CONFIG GET nosuch",
     "CONFIG SET nosuch %v",
@@ -131,6 +137,8 @@ const CONNECTION: &[&str] = &[
     "LASTSAVE",
     "COMMAND GETKEYS SET %k %v",
     "COMMAND GETKEYS MSET { %k %v }",
+    "COMMAND GETKEYS MSETEX 0|1|2|abc { %k %v }",
+    "COMMAND GETKEYSANDFLAGS DELEX|SET~%k %k [ IFEQ|IFDNE a ]",
     "COMMAND GETKEYS DEL { %k }",
     "COMMAND GETKEYS ZUNIONSTORE %k 0|1|2|7|-1|abc { %k }",
     "COMMAND GETKEYS LMPOP 0|1|2|7|-1|abc { %k } LEFT",
@@ -149,6 +157,16 @@ const STRINGS: &[&str] = &[
     "SET %k %v",
     "SET %k %v [ NX|XX ] [ GET ] [ EX~%t|PX~%T|EXAT~%a|PXAT~%A|KEEPTTL ]",
     "SET %k %v [ EX~%t|PX~%T|KEEPTTL ] [ NX|XX|GET|get|Px~%T|ZZ ]",
+    "SET %k a|1",
+    "SET %k a|1|%v IFEQ~a|IFNE~1|IFEQ~%v|IFDEQ~%h|IFDNE~%h [ GET ] [ EX~%t|PXAT~%A|KEEPTTL ]",
+    "SET %k a|1 { NX|XX|IFEQ~a|IFNE~a|IFDEQ~%h|IFDNE~%h|IFDEQ~%z }",
+    "DELEX %k [ IFEQ~a|IFNE~1|IFEQ~%v|IFDEQ~%h|IFDNE~%h|IFDEQ~%z|%z~a ]",
+    "DIGEST %k",
+    "MSETEX 2 %k %v %k %v [ NX|XX ] [ EX~%t|PX~%T|EXAT~%a|PXAT~%A|KEEPTTL ]",
+    "MSETEX 1|%n %k %v { NX|XX|EX~%t|KEEPTTL|%z }",
+    "INCREX %k [ BYINT %n ] [ SATURATE ] [ LBOUND %n ] [ UBOUND %i ] [ EX~%t|PX~%T|EXAT~%a|PXAT~%A|PERSIST [ ENX ] ]",
+    "INCREX %k BYFLOAT %x [ SATURATE ] [ LBOUND %n ] [ UBOUND %i ] [ EX~%t ]",
+    "INCREX %k { BYINT~%z|BYFLOAT~1|SATURATE|LBOUND~%n|UBOUND~%n|EX~%t|PERSIST|ENX|%z }",
     "SETNX %k %v",
     "SETEX %k %t %v",
     "PSETEX %k %T %v",
@@ -192,6 +210,7 @@ const BITMAPS: &[&str] = &[
     "BITCOUNT %k %i",
     "BITPOS %k 0|1|%n [ %i ] [ %i ] [ BYTE|BIT|%z ]",
     "BITOP AND|OR|XOR|or|%z %k { %k }",
+    "BITOP DIFF|DIFF1|ANDOR|ONE|one %k { %k }",
     "BITOP NOT %k %k [ %k ]",
     "BITFIELD %k { GET~%b~%o|SET~%b~%o~%n|INCRBY~%b~%o~%n|OVERFLOW~WRAP|OVERFLOW~SAT|OVERFLOW~FAIL|OVERFLOW~%z }",
     "BITFIELD %k { GET~%b~#1|SET~%b~#%c~%i|INCRBY~u2~#2~1|INCRBY~i63~%n~%z }",

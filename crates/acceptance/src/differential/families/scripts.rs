@@ -61,6 +61,8 @@ pub(super) const SCRIPTS: &[&str] = &[
     "SCRIPT %z",
     "EVAL redis.setresp(3);return(type(redis.call('HGETALL',KEYS[1])['map'])) 1 %k",
     "EVAL redis.setresp(3);return(redis.call('ZSCORE',KEYS[1],ARGV[1])) 1 %k %f",
+    "EVAL return(type(os.clock())) 0",
+    "EVAL return(redis.call('WAITAOF',ARGV[1],0,0)) 0 0|1|%z",
     "EVAL return{double=3.5} 0",
     "EVAL return{map={a=1}} 0",
     "GET %k",
