@@ -26,17 +26,24 @@ pub(super) enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the inputs that have the member.
+    Count,
 }
 
 impl Aggregate {
     pub(super) fn parse(arg: &[u8]) -> Option<Aggregate> {
-        let all = [("sum", Aggregate::Sum), ("min", Aggregate::Min), ("max", Aggregate::Max)];
+        let all = [
+            ("sum", Aggregate::Sum),
+            ("min", Aggregate::Min),
+            ("max", Aggregate::Max),
+            ("count", Aggregate::Count),
+        ];
         all.into_iter().find(|(name, _)| arg.eq_ignore_ascii_case(name.as_bytes())).map(|(_, how)| how)
     }
 
     fn of(self, score: f64, other: f64) -> f64 {
         match self {
-            Aggregate::Sum => number(score + other),
+            Aggregate::Sum | Aggregate::Count => number(score + other),
             Aggregate::Min if other < score => other,
             Aggregate::Max if other > score => other,
             Aggregate::Min | Aggregate::Max => score,
@@ -54,6 +61,8 @@ fn number(score: f64) -> f64 {
 pub(super) struct Input<'e> {
     members: Members<'e>,
     weight: f64,
+    /// Whether every score counts as 1.
+    ignores_scores: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +81,7 @@ impl<'e> Input<'e> {
             Some(ValueRef::SortedSet(set)) => Members::Sorted(set),
             Some(_) => return Err(CommandError::WrongType),
         };
-        Ok(Input { members, weight })
+        Ok(Input { members, weight, ignores_scores: false })
     }
 
     fn len(&self) -> usize {
@@ -83,6 +92,10 @@ impl<'e> Input<'e> {
         }
     }
 
+    fn weighted(&self, score: f64) -> f64 {
+        if self.ignores_scores { self.weight } else { score * self.weight }
+    }
+
     /// The weighted score of a member; it may be NaN.
     fn score(&self, member: &[u8]) -> Option<f64> {
         let score = match self.members {
@@ -90,7 +103,7 @@ impl<'e> Input<'e> {
             Members::Set(set) => set.contains(member).then_some(SET_SCORE),
             Members::Sorted(set) => set.score(member),
         };
-        score.map(|score| score * self.weight)
+        score.map(|score| self.weighted(score))
     }
 
     /// Visits members with their weighted scores until `visit` says that it has enough.
@@ -101,7 +114,7 @@ impl<'e> Input<'e> {
                 set.try_for_each(&mut |member| visit(number(SET_SCORE * self.weight), member));
             }
             Members::Sorted(set) => {
-                set.iter().all(|(score, member)| visit(number(score * self.weight), member));
+                set.iter().all(|(score, member)| visit(number(self.weighted(score)), member));
             }
         }
     }
@@ -113,6 +126,7 @@ pub(super) fn combine(
     operation: Operation,
     aggregate: Aggregate,
 ) -> Vec<(f64, Vec<u8>)> {
+    inputs.iter_mut().for_each(|input| input.ignores_scores = aggregate == Aggregate::Count);
     if operation != Operation::Difference {
         inputs.sort_by_key(Input::len);
     }
