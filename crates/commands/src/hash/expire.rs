@@ -2,7 +2,8 @@
 //!
 //! The reply has a number for each field. An expiry time in the past deletes the field at once.
 
-use super::ttl::fields_at;
+use super::extended::counted;
+use super::ttl::fields_of;
 use super::{ROW, hash_of};
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, integer, reply_numbers};
@@ -28,7 +29,7 @@ const DEADLINE_MAX: i64 = (1 << 46) - 1;
 const COST: &str = "O(N) where N is the number of specified fields";
 const BASE: Command = Command {
     arity: -6,
-    flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
+    flags: Flags::WRITE.with(Flags::FAST),
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
     since: "7.4.0",
     complexity: COST,
@@ -64,7 +65,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hpersist",
         arity: -5,
-        flags: Flags::WRITE.with(Flags::FAST),
         summary: "Removes the expiration time of fields of a hash.",
         event: EventRule::OWN,
         run: Run::Write(hpersist),
@@ -73,7 +73,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 /// NX, XX, GT or LT: a condition on the current expiry time.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Condition {
     Always,
     NoneYet,
@@ -121,6 +121,31 @@ pub(super) fn deadline_of(arg: &[u8], unit: Unit, now: Wall, command: &'static s
     Ok(Wall(at.unsigned_abs()))
 }
 
+/// The condition and `FIELDS count field ...`, in any order.
+fn parse_options<'a>(mut argv: &'a [&'a [u8]]) -> Outcome<(Condition, &'a [&'a [u8]])> {
+    let (mut condition, mut fields, mut is_ambiguous) = (None, None, false);
+    while let Some((arg, rest)) = argv.split_first() {
+        argv = rest;
+        if let Some(next) = Condition::parse(arg) {
+            is_ambiguous |= condition.replace(next).is_some_and(|former| former != next);
+        } else if !arg.eq_ignore_ascii_case(b"FIELDS") {
+            return Err(CommandError::Echo(format!("unknown argument: {}", String::from_utf8_lossy(arg))));
+        } else if fields.is_some() {
+            return Err(CommandError::Other("FIELDS keyword specified multiple times"));
+        } else if rest.len() < 2 {
+            return Err(CommandError::Other("FIELDS requires at least numfields and one field argument"));
+        } else {
+            let named = counted(rest[0], 1, &rest[1..], "Parameter `numFields` should be greater than 0")?;
+            (fields, argv) = (Some(named), &rest[1 + named.len()..]);
+        }
+    }
+    let fields = fields.ok_or(CommandError::Other("missing FIELDS argument"))?;
+    if is_ambiguous {
+        return Err(CommandError::Other("Multiple condition flags specified"));
+    }
+    Ok((condition.unwrap_or(Condition::Always), fields))
+}
+
 /// `HEXPIRE key time [NX|XX|GT|LT] FIELDS count field ...`: what became of each field.
 fn set_deadlines(
     ctx: &mut WriteCtx<'_>,
@@ -131,8 +156,7 @@ fn set_deadlines(
     let (now, key) = (ctx.now, args.at(1));
     let hash = hash_of(ctx.get(key))?;
     let at = deadline_of(args.at(2), unit, now, command)?;
-    let (condition, place) = Condition::parse(args.at(3)).map_or((Condition::Always, 3), |it| (it, 4));
-    let fields = fields_at(args, place, "Parameter `numFields` should be greater than 0")?;
+    let (condition, fields) = parse_options(args.tail(3))?;
     let is_past = at <= now;
     let (mut changed, mut outcomes) = (HashSet::new(), Vec::with_capacity(fields.len()));
     for field in fields {
@@ -173,7 +197,7 @@ fn hpersist(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 fn persist(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<Vec<i64>> {
     let key = args.at(1);
     let hash = hash_of(ctx.get(key))?;
-    let fields = fields_at(args, 2, "Number of fields must be a positive integer")?;
+    let fields = fields_of(args)?;
     let mut changed = HashSet::new();
     let outcomes = fields.iter().map(|field| match hash.filter(|hash| hash.get(field).is_some()) {
         None => NO_FIELD,

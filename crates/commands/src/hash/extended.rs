@@ -2,7 +2,7 @@
 
 use super::expire::deadline_of;
 use super::read::reply_value;
-use super::ttl::fields_at;
+use super::ttl::fields_of;
 use super::{ROW, hash_of};
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
@@ -89,7 +89,8 @@ impl<'a> Request<'a> {
                     return Err(CommandError::Other("FIELDS keyword specified multiple times"));
                 }
                 let count = args.get(at).ok_or(CommandError::Arity(command))?;
-                request.fields = counted(count, 1 + usize::from(sets), args.tail(at + 1))?;
+                request.fields =
+                    counted(count, 1 + usize::from(sets), args.tail(at + 1), "invalid number of fields")?;
                 at += 1 + request.fields.len();
             } else if request.ttl.is_some() && (unit.is_some() || is(ttl_flag)) {
                 return Err(CommandError::Echo(format!(
@@ -124,9 +125,14 @@ impl<'a> Request<'a> {
 }
 
 /// The first `count` groups of `width` arguments.
-fn counted<'a>(count: &[u8], width: usize, rest: &'a [&'a [u8]]) -> Outcome<&'a [&'a [u8]]> {
+pub(super) fn counted<'a>(
+    count: &[u8],
+    width: usize,
+    rest: &'a [&'a [u8]],
+    bad_count: &'static str,
+) -> Outcome<&'a [&'a [u8]]> {
     let count = protocol::parse_i64(count).filter(|count| (1..=i64::from(i32::MAX)).contains(count));
-    let count = count.ok_or(CommandError::Other("invalid number of fields"))?;
+    let count = count.ok_or(CommandError::Other(bad_count))?;
     rest.get(..count as usize * width).ok_or(CommandError::Other("wrong number of arguments"))
 }
 
@@ -152,7 +158,7 @@ fn hgetex(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
 
 fn hgetdel(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     hash_of(ctx.get(args.at(1)))?;
-    take_fields(ctx, args.at(1), fields_at(args, 2, "Number of fields must be a positive integer")?, reply)
+    take_fields(ctx, args.at(1), fields_of(args)?, reply)
 }
 
 /// Replies with the values of fields and deletes them. A field that is named again is gone by then.

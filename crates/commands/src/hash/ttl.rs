@@ -19,12 +19,14 @@ const BASE: Command = Command {
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "httl",
+        tips: &["nondeterministic_output"],
         summary: "Returns the expiration time in seconds of fields of a hash.",
         run: Run::Read(|ctx, args, reply| ttl(ctx, args, reply, (1_000, true))),
         ..BASE
     },
     Command {
         name: "hpttl",
+        tips: &["nondeterministic_output"],
         summary: "Returns the expiration time in milliseconds of fields of a hash.",
         run: Run::Read(|ctx, args, reply| ttl(ctx, args, reply, (1, true))),
         ..BASE
@@ -43,18 +45,16 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-/// The fields of `FIELDS count field ...`, which stands at `place` and ends the command.
-pub(super) fn fields_at<'a>(
-    args: Args<'a>,
-    place: usize,
-    not_positive: &'static str,
-) -> Outcome<&'a [&'a [u8]]> {
-    if !args.is(place, "FIELDS") {
+/// The fields of `FIELDS count field ...`, which follows the key and ends the command.
+pub(super) fn fields_of<'a>(args: Args<'a>) -> Outcome<&'a [&'a [u8]]> {
+    if !args.is(2, "FIELDS") {
         return Err(CommandError::Other("Mandatory argument FIELDS is missing or not at the right position"));
     }
-    let count = integer(args.at(place + 1)).ok().and_then(|count| usize::try_from(count).ok());
-    let count = count.filter(|count| *count > 0).ok_or(CommandError::Other(not_positive))?;
-    let fields = args.tail(place + 2);
+    let count = integer(args.at(3)).ok().and_then(|count| usize::try_from(count).ok());
+    let count = count
+        .filter(|count| *count > 0)
+        .ok_or(CommandError::Other("Number of fields must be a positive integer"))?;
+    let fields = args.tail(4);
     if fields.len() != count {
         return Err(CommandError::Other("The `numfields` parameter must match the number of arguments"));
     }
@@ -70,7 +70,7 @@ fn ttl(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>, (unit, is_r
 fn times(ctx: &mut ReadCtx<'_>, args: Args<'_>, unit: u64, is_relative: bool) -> Outcome<Vec<i64>> {
     let from = if is_relative { ctx.now.0 } else { 0 };
     let hash = hash_of(ctx.get(args.at(1)))?;
-    let fields = fields_at(args, 2, "Number of fields must be a positive integer")?;
+    let fields = fields_of(args)?;
     let time = |field: &&[u8]| match hash.filter(|hash| hash.get(field).is_some()) {
         None => NO_FIELD,
         Some(hash) => match hash.deadline(field) {
