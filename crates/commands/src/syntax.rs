@@ -25,7 +25,7 @@ const TYPES: [(&str, &str); 5] = [
         "bit bits bucketsize capacity client-id cluster-bus-port config-epoch count cursor db decrement destination-db end \
          end-slot entries-added entries-read expansion frequency increment index index1 index2 iterator len limit \
          maxiterations milliseconds ms num-matches numfields numkeys numlocal numreplicas offset port protover rank seconds \
-         slot start start-slot stop ttl version weight max-burst numids period quantity",
+         numvertices slot start start-slot stop ttl version weight max-burst numids period quantity",
     ),
 ];
 

@@ -74,6 +74,20 @@ impl Cell {
         Cell::in_range(position, step, LATITUDES)
     }
 
+    /// Up to four cells that cover a box: those of its corners, at a step where a cell is larger than the box.
+    pub(super) fn covering(south_west: Position, north_east: Position) -> Vec<Cell> {
+        let width = (north_east.longitude - south_west.longitude) / (LONGITUDES.max - LONGITUDES.min);
+        let height = (north_east.latitude - south_west.latitude) / (LATITUDES.max - LATITUDES.min);
+        let step = (1..=STEP_MAX).rev().find(|step| width.max(height) * parts(*step) < 1.0).unwrap_or(0);
+        let north_west = Position { longitude: south_west.longitude, ..north_east };
+        let south_east = Position { longitude: north_east.longitude, ..south_west };
+        let mut cells =
+            [south_west, north_west, south_east, north_east].map(|it| Cell::at(it, step)).to_vec();
+        cells.sort_unstable_by_key(|cell| cell.bits);
+        cells.dedup();
+        cells
+    }
+
     fn in_range(position: Position, step: u32, latitudes: Range) -> Cell {
         let latitude = spread(latitudes.part(position.latitude, step));
         let longitude = spread(LONGITUDES.part(position.longitude, step));

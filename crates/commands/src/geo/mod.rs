@@ -7,6 +7,7 @@
 mod area;
 mod cell;
 pub mod points;
+mod polygon;
 pub mod search;
 
 use crate::Command;

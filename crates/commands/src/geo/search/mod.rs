@@ -1,4 +1,4 @@
-//! Members within a circle or a box, shown or stored: GEOSEARCH and its older and storing forms.
+//! Members within a circle, box or polygon, shown or stored: GEOSEARCH and its older and storing forms.
 
 mod request;
 mod rows;
@@ -96,15 +96,27 @@ fn search<'a>(
 
 /// The members that are asked for, in the order that is asked for.
 fn find<'e>(set: SortedSetRef<'e>, request: &Request<'_>) -> Vec<Point<'e>> {
-    let Some(area) = request.area() else { return Vec::new() };
+    match (&request.polygon, request.area()) {
+        (Some(polygon), _) => find_in(set, request, &polygon.cells(), |it| polygon.distance_inside(it)),
+        (None, Some(area)) => find_in(set, request, &area.cells(), |it| area.distance_inside(it)),
+        (None, None) => Vec::new(),
+    }
+}
+
+fn find_in<'e>(
+    set: SortedSetRef<'e>,
+    request: &Request<'_>,
+    cells: &[cell::Cell],
+    distance_inside: impl Fn(Position) -> Option<f64>,
+) -> Vec<Point<'e>> {
     let enough = if request.any { request.count } else { usize::MAX };
     let mut points = Vec::new();
-    'cells: for cell in area.cells() {
+    'cells: for cell in cells {
         let (min, max) = cell.scores();
         let ranks = set.first_by_score(Bound::Included(min))..set.first_by_score(Bound::Included(max));
         for (score, member) in set.range(ranks) {
             let position = cell::position_of_score(score);
-            if let Some(distance) = area.distance_inside(position) {
+            if let Some(distance) = distance_inside(position) {
                 points.push(Point { member, score, position, distance });
                 if points.len() >= enough {
                     break 'cells;

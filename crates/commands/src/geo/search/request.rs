@@ -3,6 +3,7 @@
 use crate::Args;
 use crate::error::{CommandError, Outcome, integer};
 use crate::geo::area::{Area, Shape};
+use crate::geo::polygon::Polygon;
 use crate::geo::{Position, unit};
 use store::SortedSetRef;
 
@@ -43,11 +44,13 @@ pub(super) enum Sort {
 }
 
 /// What is asked for.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct Request<'a> {
     center: Option<Position>,
     /// The shape, with lengths in the request's unit.
     shape: Option<Shape>,
+    /// Instead of a centre and a shape.
+    pub(super) polygon: Option<Polygon>,
     /// Metres of a unit.
     pub(super) unit: f64,
     pub(super) sort: Sort,
@@ -70,6 +73,7 @@ impl<'a> Request<'a> {
         let mut request = Request {
             center: None,
             shape: None,
+            polygon: None,
             unit: 1.0,
             sort: Sort::None,
             count: 0,
@@ -114,7 +118,7 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    /// The area in metres; there is one whenever there is a set to be searched.
+    /// The circle or box in metres; without a polygon there is one whenever there is a set to be searched.
     pub(super) fn area(&self) -> Option<Area> {
         let unit = self.unit;
         let shape = match self.shape? {
@@ -173,7 +177,14 @@ impl<'a> Request<'a> {
     ) -> Outcome<&'w [&'a [u8]]> {
         let Some((option, rest)) = argv.split_first() else { return Ok(argv) };
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
+        let has_center = self.is_from_member || self.is_from_position;
         match rest {
+            [count, _, ..] if is("bypolygon") && !has_center && self.shape.is_none() => {
+                let (polygon, rest) = Polygon::parse(count, &rest[1..])?;
+                self.polygon = Some(polygon);
+                Ok(rest)
+            }
+            _ if self.polygon.is_some() => Err(CommandError::Syntax),
             [member, rest @ ..] if is("frommember") && !self.is_from_position => {
                 if let Some(set) = set {
                     self.set_center(set, member)?;
@@ -238,10 +249,11 @@ impl<'a> Request<'a> {
             let name = String::from_utf8_lossy(name);
             Err(CommandError::Echo(format!("exactly one of {what} can be specified for {name}")))
         };
-        if form.is_search() && !self.is_from_member && !self.is_from_position {
+        let needs_area = form.is_search() && self.polygon.is_none();
+        if needs_area && !self.is_from_member && !self.is_from_position {
             return one_of("FROMMEMBER or FROMLONLAT");
         }
-        if form.is_search() && self.shape.is_none() {
+        if needs_area && self.shape.is_none() {
             return one_of("BYRADIUS and BYBOX");
         }
         if self.any && self.count == 0 {

@@ -67,7 +67,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         keys: Keys(&[KeySpec::at(1, READ)]),
         since: "6.2.0",
         complexity: SEARCH_COST,
-        summary: "Queries a geospatial index for members inside an area of a box or a circle.",
+        summary: "Queries a geospatial index for members inside a box, circle or polygon.",
         run: Run::Read(geosearch),
         ..ROW
     },
@@ -78,7 +78,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         keys: Keys(&[KeySpec::at(1, OVERWRITE), KeySpec::at(2, READ)]),
         since: "6.2.0",
         complexity: SEARCH_COST,
-        summary: "Queries a geospatial index for members inside an area of a box or a circle, optionally stores the result.",
+        summary: "Queries a geospatial index for members inside a box, circle or polygon, optionally stores the result.",
         run: Run::Write(geosearchstore),
         ..ROW
     },
