@@ -84,6 +84,7 @@ fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let string = string_of(&entry)?;
     let part = match args.len() {
         2 => Part::ALL,
+        3 => Part { start: integer(args.at(2))?, ..Part::ALL },
         4 | 5 => {
             let (start, end) = (integer(args.at(2))?, integer(args.at(3))?);
             // Otherwise both indexes could be clamped to position 0.

@@ -46,7 +46,7 @@ pub struct ScanRequest {
     pub count: usize,
     /// TYPE, in lower case. One that no value has yields no keys.
     pub type_name: Option<Vec<u8>>,
-    /// False with HSCAN's NOVALUES.
+    /// False with HSCAN's NOVALUES and ZSCAN's NOSCORES.
     pub with_values: bool,
 }
 
@@ -56,6 +56,7 @@ pub(crate) enum Scanned {
     Keys,
     Fields,
     Members,
+    Scores,
 }
 
 /// Reads the arguments; the error is the whole error reply.
@@ -74,6 +75,10 @@ pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], scanned: Scanned) -> Ou
     let mut argv = argv.iter().copied();
     while let Some(name) = argv.next() {
         if scanned == Scanned::Fields && name.eq_ignore_ascii_case(b"novalues") {
+            request.with_values = false;
+            continue;
+        }
+        if scanned == Scanned::Scores && name.eq_ignore_ascii_case(b"noscores") {
             request.with_values = false;
             continue;
         }

@@ -174,15 +174,18 @@ fn scan(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome
         reply_scan(0, &[], reply);
         return Ok(());
     };
-    let request = parse_options(cursor, args.tail(3), Scanned::Members)?;
+    let request = parse_options(cursor, args.tail(3), Scanned::Scores)?;
     // Redis writes the scores of a skip list in another way than anywhere else (`scanCallback`).
     let write = if set.encoding() == "skiplist" { format_long_double } else { format_double };
     let mut found = Vec::new();
     let next = set.scan(cursor, request.count, &mut |score, member| {
         if request.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, member)) {
-            let mut text = Vec::new();
-            write(score, &mut text);
-            found.extend([member.to_vec(), text]);
+            found.push(member.to_vec());
+            if request.with_values {
+                let mut text = Vec::new();
+                write(score, &mut text);
+                found.push(text);
+            }
         }
     });
     reply_scan(next, &found, reply);
