@@ -5,6 +5,7 @@
 //! whatever the command: setting a TTL, expiry, eviction, new keys.
 
 mod before;
+mod fields;
 mod rule;
 
 pub use before::Before;
@@ -33,8 +34,18 @@ const LETTERS: &[(u8, u32)] = &[
     (b't', Events::STREAM),
     (b'd', Events::MODULE),
 ];
-const REST: &[(u8, u32)] =
-    &[(b'K', Events::KEYSPACE), (b'E', Events::KEYEVENT), (b'm', Events::KEY_MISS), (b'n', Events::NEW)];
+const REST: &[(u8, u32)] = &[
+    (b'K', Events::KEYSPACE),
+    (b'E', Events::KEYEVENT),
+    (b'm', Events::KEY_MISS),
+    (b'n', Events::NEW),
+    (b'o', Events::OVERWRITTEN),
+    (b'c', Events::TYPE_CHANGED),
+    (b'S', Events::SUBKEYSPACE),
+    (b'T', Events::SUBKEYEVENT),
+    (b'I', Events::SUBKEYSPACE_ITEM),
+    (b'V', Events::SUBKEYSPACE_EVENT),
+];
 
 impl Events {
     const KEYSPACE: u32 = 1;
@@ -51,6 +62,17 @@ impl Events {
     pub(crate) const MODULE: u32 = 1 << 11;
     const KEY_MISS: u32 = 1 << 12;
     const NEW: u32 = 1 << 13;
+    const OVERWRITTEN: u32 = 1 << 14;
+    const TYPE_CHANGED: u32 = 1 << 15;
+    const SUBKEYSPACE: u32 = 1 << 16;
+    const SUBKEYEVENT: u32 = 1 << 17;
+    const SUBKEYSPACE_ITEM: u32 = 1 << 18;
+    const SUBKEYSPACE_EVENT: u32 = 1 << 19;
+    /// The channels that name the fields of a hash.
+    const FIELD_CHANNELS: u32 =
+        Events::SUBKEYSPACE | Events::SUBKEYEVENT | Events::SUBKEYSPACE_ITEM | Events::SUBKEYSPACE_EVENT;
+    /// The bits that choose channels. All others choose events.
+    const CHANNELS: u32 = Events::KEYSPACE | Events::KEYEVENT | Events::FIELD_CHANNELS;
     /// The letter `A`.
     const ALL: u32 = Events::GENERIC
         | Events::STRING
@@ -71,6 +93,8 @@ impl Events {
         letters.bytes().try_fold(Events::NONE, |events, letter| {
             let bit = match letter {
                 b'A' => Events::ALL,
+                // Arrays do not exist here, so they have no events.
+                b'a' => 0,
                 _ => LETTERS.iter().chain(REST).find(|(other, _)| *other == letter)?.1,
             };
             Some(Events(events.0 | bit))
@@ -92,10 +116,9 @@ impl Events {
         letters
     }
 
-    /// Whether anything is published: some events, by key or by event.
+    /// Whether anything is published: some events, on some channels.
     pub fn is_on(self) -> bool {
-        self.0 & (Events::KEYSPACE | Events::KEYEVENT) != 0
-            && self.0 & !(Events::KEYSPACE | Events::KEYEVENT) != 0
+        self.0 & Events::CHANNELS != 0 && self.0 & !Events::CHANNELS != 0
     }
 
     /// Whether key-miss events are enabled.
@@ -108,9 +131,8 @@ impl Events {
         Events(self.0 & !(Events::EXPIRED | Events::EVICTED)).is_on()
     }
 
-    /// Whether new-key events are enabled.
-    pub fn tells_new(self) -> bool {
-        self.0 & Events::NEW != 0
+    fn has_any(self, bits: u32) -> bool {
+        self.0 & bits != 0
     }
 
     /// As a number, to be kept in an atomic.
@@ -134,30 +156,36 @@ pub struct Event {
     /// What happened.
     pub name: &'static str,
     class: u32,
+    /// The fields of a hash to which it happened.
+    fields: Vec<Vec<u8>>,
 }
 
 impl Event {
+    fn new(db: u8, key: &[u8], name: &'static str, class: u32) -> Event {
+        Event { db, key: key.to_vec(), name, class, fields: Vec::new() }
+    }
+
     /// A key expired.
     pub fn expired(db: u8, key: &[u8]) -> Event {
-        Event { db, key: key.to_vec(), name: "expired", class: Events::EXPIRED }
+        Event::new(db, key, "expired", Events::EXPIRED)
     }
 
     /// Fields of a hash expired; with `is_all`, none is left and the key is deleted too.
-    pub fn fields_expired(db: u8, key: &[u8], is_all: bool, out: &mut Vec<Event>) {
-        out.push(Event { db, key: key.to_vec(), name: "hexpired", class: Events::HASH });
+    pub fn fields_expired(db: u8, key: &[u8], fields: &[Vec<u8>], is_all: bool, out: &mut Vec<Event>) {
+        out.push(Event { fields: fields.to_vec(), ..Event::new(db, key, "hexpired", Events::HASH) });
         if is_all {
-            out.push(Event { db, key: key.to_vec(), name: "del", class: Events::GENERIC });
+            out.push(Event::new(db, key, "del", Events::GENERIC));
         }
     }
 
     /// A key was evicted.
     pub fn evicted(db: u8, key: &[u8]) -> Event {
-        Event { db, key: key.to_vec(), name: "evicted", class: Events::EVICTED }
+        Event::new(db, key, "evicted", Events::EVICTED)
     }
 
     /// A read has not found a key.
     pub fn missed(db: u8, key: &[u8]) -> Event {
-        Event { db, key: key.to_vec(), name: "keymiss", class: Events::KEY_MISS }
+        Event::new(db, key, "keymiss", Events::KEY_MISS)
     }
 
     /// Visits the messages that are published for it, as channel and message.
@@ -172,16 +200,26 @@ impl Event {
         if events.0 & Events::KEYEVENT != 0 {
             visit(format!("__keyevent@{}__:{}", self.db, self.name).as_bytes(), &self.key);
         }
+        fields::messages(self, events, visit);
     }
 }
 
 /// The events of a command that has had these effects, encoded.
 pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Vec<Event>) {
+    derive(command, args, effects, false, out);
+}
+
+/// As [`events_of`]; `with_fields` also copies the names of the fields that changed.
+fn derive(command: &Command, args: Args<'_>, effects: &[u8], with_fields: bool, out: &mut Vec<Event>) {
     let mut last: Option<(u8, &[u8])> = None;
     for effect in effect::decode(effects).flatten() {
         let (db, Some(key)) = (effect.db(), effect.key()) else { continue };
         let is_first = last.replace((db, key)) != Some((db, key));
-        let mut push = |name, class| out.push(Event { db, key: key.to_vec(), name, class });
+        let mut push = |name, class| {
+            let has_fields = with_fields && class == Events::HASH;
+            let fields = if has_fields { fields::changed_by(&effect) } else { Vec::new() };
+            out.push(Event { fields, ..Event::new(db, key, name, class) });
+        };
         match effect {
             // However it is done, an element that moves within one list is pushed and popped.
             Effect::SpliceList { .. }
@@ -278,14 +316,21 @@ mod tests {
 
     #[test]
     fn letters_are_those_of_redis() {
-        for (letters, canonical) in
-            [("", ""), ("KEA", "AKE"), ("Ex", "xE"), ("gxE", "gxE"), ("Kg$lshzxetd", "AK"), ("mnK", "Kmn")]
-        {
+        for (letters, canonical) in [
+            ("", ""),
+            ("KEA", "AKE"),
+            ("Ex", "xE"),
+            ("gxE", "gxE"),
+            ("Kg$lshzxetd", "AK"),
+            ("mnK", "Kmn"),
+            ("VITScoa", "ocSTIV"),
+        ] {
             assert_eq!(Events::parse(letters).map(Events::letters).as_deref(), Some(canonical), "{letters}");
         }
         assert_eq!(Events::parse("KEq"), None);
         let is_on = |letters| Events::parse(letters).is_some_and(Events::is_on);
         assert!(is_on("Ex") && is_on("KA") && !is_on("K") && !is_on("gx") && !is_on(""));
+        assert!(is_on("Sh") && is_on("Ko") && !is_on("STIV"));
     }
 
     /// As in Redis's t_stream.c: a trim by XADD has its own event, and a delivery has none.

@@ -259,8 +259,8 @@ impl Kind {
             Kind::Events => match Events::parse(text) {
                 Some(events) => Ok(Value::Events(events)),
                 None => Err(Refusal::new(
-                    "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
-                    format!("expects letters out of Ag$lshzxeKEtmdn, got {text:?}"),
+                    "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.",
+                    format!("expects letters out of Ag$lshzxeKEtmdnocaSTIV, got {text:?}"),
                 )),
             },
             Kind::Name => name(text),
@@ -299,7 +299,7 @@ impl Kind {
                 format!("only {}", accepted.first().filter(|word| !word.is_empty()).unwrap_or(&"empty"))
             }
             Kind::Bool => "yes or no".into(),
-            Kind::Events => "letters out of Ag$lshzxeKEtmdn".into(),
+            Kind::Events => "letters out of Ag$lshzxeKEtmdnocaSTIV".into(),
             Kind::Name => "name".into(),
             Kind::Path => "path".into(),
             Kind::Address => "IP addresses".into(),

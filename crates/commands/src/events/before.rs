@@ -1,17 +1,24 @@
-//! Events that cannot be derived from effects, which record only the new state: new keys, new stream
-//! consumers, and an LTRIM that removes nothing.
+//! Events that cannot be derived from effects, which record only the new state: new and overwritten keys, new
+//! stream consumers, the last fields of a hash, and an LTRIM that removes nothing.
 
-use super::{Event, Events};
+use super::{Event, Events, derive};
+use crate::cross_shard::operands;
+use crate::distinct::distinct;
 use crate::{Args, Command, WriteCtx};
 use smallvec::SmallVec;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet};
 use store::ValueRef;
+
+/// Names of types by database and key.
+type Types<'a> = BTreeMap<(u8, &'a [u8]), &'static str>;
 
 /// The state of a command's keys before it runs.
 #[derive(Debug, Default)]
 pub struct Before<'a> {
-    /// The keys that existed, sorted; `None` if new-key events are off.
-    present: Option<SmallVec<[&'a [u8]; 2]>>,
+    /// The types of the keys that existed; `None` if no wanted event depends on them.
+    types: Option<Types<'a>>,
+    /// The fields of its hash, if it may remove them all; `None` if no wanted channel names fields.
+    last_fields: Option<Vec<&'a [u8]>>,
     /// Its streams, with the number of their consumers, if it may add one.
     consumers: SmallVec<[(&'a [u8], usize); 1]>,
     /// The list that it trims.
@@ -25,14 +32,24 @@ impl<'a> Before<'a> {
             command.key_positions(args).filter_map(|at| args.get(at)).collect();
         keys.sort_unstable();
         keys.dedup();
-        let present = keys.iter().filter(|key| ctx.peek(key).is_some()).copied();
-        let mut before =
-            Before { present: wanted.tells_new().then(|| present.collect()), ..Before::default() };
+        let mut before = Before::default();
+        if wanted.has_any(Events::NEW | Events::OVERWRITTEN | Events::TYPE_CHANGED) {
+            let keys = operands(command, args, ctx.db).into_iter().map(|it| (it.db, it.key));
+            before.types = Some(keys.filter_map(|key| Some((key, type_of(ctx, key)?))).collect());
+        }
+        if wanted.has_any(Events::FIELD_CHANNELS) {
+            before.last_fields = Some(keys.first().map_or(Vec::new(), |key| last_fields(ctx, key, args)));
+        }
         if command.event.adds_consumer {
             before.consumers = keys.iter().map(|key| (*key, consumers_len(ctx, key))).collect();
         }
         before.trimmed = keys.first().copied().filter(|key| command.event.trims && ctx.peek(key).is_some());
         before
+    }
+
+    /// The events of the command's encoded effects.
+    pub fn events_of(&self, command: &Command, args: Args<'_>, effects: &[u8], out: &mut Vec<Event>) {
+        derive(command, args, effects, self.last_fields.is_some(), out);
     }
 
     /// After the command succeeds, adds these events to those of its effects, in Redis's order.
@@ -42,29 +59,66 @@ impl<'a> Before<'a> {
             !matches!(event.name, "expired" | "rename_from" | "move_from" | "srem" | "lpush" | "rpush")
         });
         for (key, _) in self.consumers.iter().filter(|(key, len)| consumers_len(ctx, key) > *len) {
-            events.push(Event {
-                db: ctx.db,
-                key: key.to_vec(),
-                name: "xgroup-createconsumer",
-                class: Events::STREAM,
-            });
+            events.push(Event::new(ctx.db, key, "xgroup-createconsumer", Events::STREAM));
         }
         if let Some(key) = self.trimmed.filter(|_| events.is_empty()) {
-            events.push(Event { db: ctx.db, key: key.to_vec(), name: "ltrim", class: Events::LIST });
+            events.push(Event::new(ctx.db, key, "ltrim", Events::LIST));
         }
-        let Some(present) = self.present else { return };
-        let mut made = HashSet::new();
-        for event in std::mem::take(events) {
-            // These remove the existing value before they set the key.
-            let replaces = matches!(event.name, "rename_to" | "copy_to" | "restore");
-            let was_there = event.db == ctx.db && present.binary_search(&&event.key[..]).is_ok();
-            let is_new = !matches!(event.name, "expired" | "del") && (replaces || !was_there);
-            if is_new && made.insert((event.db, event.key.clone())) {
-                events.push(Event { name: "new", class: Events::NEW, ..event.clone() });
-            }
-            events.push(event);
+        if let Some(last_fields) = self.last_fields {
+            name_last_fields(&last_fields, events);
+        }
+        if let Some(types) = self.types {
+            *events = with_key_events(events, &types, ctx);
         }
     }
+}
+
+fn type_of(ctx: &WriteCtx<'_>, (db, key): (u8, &[u8])) -> Option<&'static str> {
+    ctx.peek_in(db, key).map(|entry| entry.value().type_name())
+}
+
+/// Adds `new`, `overwritten` and `type_changed`.
+fn with_key_events(events: &[Event], types: &Types<'_>, ctx: &WriteCtx<'_>) -> Vec<Event> {
+    let (mut all, mut written) = (Vec::new(), BTreeSet::new());
+    for event in events {
+        let key = (event.db, &event.key[..]);
+        let named = |name, class| Event::new(event.db, &event.key, name, class);
+        // These remove the existing value before they set the key.
+        let replaces = matches!(event.name, "rename_to" | "copy_to" | "restore");
+        let is_first = !matches!(event.name, "expired" | "del" | "expire") && written.insert(key);
+        let former = if is_first { types.get(&key).copied() } else { type_of(ctx, key) };
+        if is_first && (replaces || former.is_none()) {
+            all.push(named("new", Events::NEW));
+        }
+        let start = all.len();
+        if former.is_some() && (replaces || event.name == "set" || event.name.ends_with("store")) {
+            all.push(named("overwritten", Events::OVERWRITTEN));
+            if former != type_of(ctx, key) {
+                all.push(named("type_changed", Events::TYPE_CHANGED));
+            }
+        }
+        all.insert(if replaces { start } else { all.len() }, event.clone());
+    }
+    all
+}
+
+/// The arguments that are fields of the hash, if they may be all that it has.
+fn last_fields<'a>(ctx: &WriteCtx<'_>, key: &[u8], args: Args<'a>) -> Vec<&'a [u8]> {
+    match ctx.peek(key).map(|entry| entry.value()) {
+        Some(ValueRef::Hash(hash)) if hash.len() < args.len() => {
+            distinct(args.tail(2).iter().copied().filter(|arg| hash.get(arg).is_some())).to_vec()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The effect that removes a whole hash names no fields. They are those that it had, or has just been given.
+fn name_last_fields(last_fields: &[&[u8]], events: &mut [Event]) {
+    let Some(at) = events.iter().position(|it| it.name == "hdel" && it.fields.is_empty()) else { return };
+    events[at].fields = match events.iter().find(|event| event.name == "hset") {
+        Some(set) => set.fields.clone(),
+        None => last_fields.iter().map(|field| field.to_vec()).collect(),
+    };
 }
 
 /// Consumers in all groups of a stream.

@@ -49,7 +49,7 @@ impl Executor<'_> {
         let (mut events, start) = (Vec::new(), reply.len());
         context.noting_effects(
             |context| write(context, args, reply),
-            |effects| events_of(origin, args, effects, &mut events),
+            |effects| before.events_of(origin, args, effects, &mut events),
         );
         if reply.buffer().get(start) != Some(&b'-') {
             before.complete(context, &mut events);

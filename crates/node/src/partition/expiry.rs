@@ -65,7 +65,8 @@ impl State {
         }
         self.conclude(now);
         if let Some(events) = events {
-            due.iter().for_each(|due| Event::fields_expired(due.db, &due.key, due.is_all, events));
+            due.iter()
+                .for_each(|due| Event::fields_expired(due.db, &due.key, &due.fields, due.is_all, events));
         }
         due.iter().map(|due| due.fields.len()).sum()
     }

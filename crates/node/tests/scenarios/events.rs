@@ -68,6 +68,30 @@ fn a_subscriber_of_any_node_hears_of_every_key() {
 }
 
 #[test]
+fn overwritten_keys_and_changed_fields_are_told() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, listener) = (cluster.connect(0), cluster.connect(1));
+    let (key, other) = (cluster.key_on(2, "key"), cluster.key_on(1, "other"));
+    cluster.check(client, "CONFIG SET notify-keyspace-events Eoc", "OK");
+    cluster.call(listener, "PSUBSCRIBE *");
+    for (command, events) in [
+        (format!("SET {key} 1"), &[][..]),
+        (format!("INCR {key}"), &[]),
+        (format!("SET {key} 3"), &["overwritten"]),
+        (format!("HSET {other} a 1 bb 2"), &[]),
+        (format!("RENAME {other} {key}"), &["overwritten", "type_changed"]),
+    ] {
+        cluster.call(client, &command);
+        let expected: Vec<String> = events.iter().map(|event| message(event, &key)).collect();
+        assert_eq!(heard(&mut cluster, listener), expected, "{command}");
+    }
+    cluster.check(client, "CONFIG SET notify-keyspace-events Sh", "OK");
+    cluster.check(client, &format!("HDEL {key} bb x a"), "2");
+    let heard = heard(&mut cluster, listener);
+    assert!(matches!(&heard[..], [message] if message.contains("hdel|2:bb,1:a")), "{heard:?}");
+}
+
+#[test]
 fn misses_and_new_keys_are_told_to_whoever_asks() {
     let mut cluster = Cluster::settled(Setup::default());
     let (client, listener) = (cluster.connect(0), cluster.connect(1));
