@@ -6,6 +6,7 @@
 //! of NODES cannot, so it shows every node as a master with the slots it is primary of.
 
 mod rows;
+mod slot_stats;
 
 use crate::Args;
 use crate::host::{ClusterNode, ClusterView, NodeHealth, SlotRange};
@@ -287,7 +288,7 @@ fn slot(number: i64) -> Option<Slot> {
 fn count_keys_in_slot(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let Some(number) = protocol::parse_i64(args.at(2)) else { return reply.error(NOT_AN_INTEGER) };
     match slot(number) {
-        Some(slot) => reply.integer(ctx.host.count_keys_in_slot(slot) as i64),
+        Some(slot) => reply.integer(ctx.host.count_keys_in_slots(&[slot])[0] as i64),
         None => reply.error("ERR Invalid slot"),
     }
 }

@@ -80,8 +80,7 @@ pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a
     let mut all: BTreeMap<(u8, &[u8]), Operand<'a>> = BTreeMap::new();
     for (at, flags) in command.keys_with_flags(args) {
         let Some(key) = args.get(at) else { continue };
-        // Redis marks the destination of SINTERSTORE in the second way.
-        let is_overwritten = flags.has(KeyFlags::OW) || flags == KeyFlags::RW.with(KeyFlags::UPDATE);
+        let is_overwritten = flags.has(KeyFlags::OW);
         let db = other_db.filter(|_| is_overwritten).unwrap_or(db);
         let operand = all.entry((db, key)).or_insert(Operand { db, key, is_overwritten, is_source: false });
         operand.is_overwritten &= is_overwritten && !reads_ttl;

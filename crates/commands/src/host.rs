@@ -133,9 +133,9 @@ pub trait Host {
     fn cluster_enabled(&self) -> bool;
     /// The cluster as this node knows it.
     fn cluster_view(&self) -> ClusterView;
-    /// Keys of database 0 that this node holds in a slot.
-    fn count_keys_in_slot(&self, slot: Slot) -> u64;
-    /// At most `count` of those keys.
+    /// How many keys of database 0 this node holds in each of these slots, which ascend.
+    fn count_keys_in_slots(&self, slots: &[Slot]) -> Vec<u64>;
+    /// At most `count` of those keys in one slot.
     fn keys_in_slot(&self, slot: Slot, count: usize) -> Vec<Vec<u8>>;
 
     /// Saves this node's data to disk: `SAVE` waits for it, `BGSAVE` and `BGREWRITEAOF` do not. The host may

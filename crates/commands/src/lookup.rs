@@ -5,6 +5,7 @@
 //! index under their full name (`client|kill`), so that one hash over the arguments finds either.
 
 use crate::families::FAMILIES;
+use crate::server::refused::absent_type;
 use crate::transaction::EXEC_REFUSED;
 use crate::{Args, Command, Properties, Run};
 use std::fmt;
@@ -253,6 +254,9 @@ fn unknown_command(args: Args<'_>) -> FindError {
         bytes += echoed(arg, ECHO_BYTES_MAX - bytes).len() + "'' ".len();
     }
     let name = echo(args.name(), ECHO_BYTES_MAX);
+    if let Some(kind) = absent_type(&name) {
+        return FindError::UnknownCommand(format!("ERR unknown command '{name}': {kind} are not supported"));
+    }
     FindError::UnknownCommand(format!("ERR unknown command '{name}', with args beginning with: {listed}"))
 }
 

@@ -53,7 +53,7 @@ fn flags_agree_with_what_runs() {
             Run::Scan | Run::Partitions { .. } => assert!(write != read, "{name}"),
             Run::Agree(_) => {}
             // Refused, whatever its keys.
-            _ => assert!(!write || name == "migrate", "{name}"),
+            _ => assert!(!write || ["migrate", "trimslots", "cluster|flushslot"].contains(&name), "{name}"),
         }
         if let Run::Fanout { group, .. } = row.run {
             assert_eq!(row.keys.legacy().2, i32::from(group), "{name}: words per key");
@@ -117,6 +117,8 @@ fn look_up_and_its_errors() {
         (&["object"], "ERR wrong number of arguments for 'object' command"),
         (&["OBJECT", "freq"], "ERR wrong number of arguments for 'object|freq' command"),
         (&["Object", "Foo", "k"], "ERR unknown subcommand 'Foo'. Try OBJECT HELP."),
+        (&["ARNEXT", "k"], "ERR unknown command 'ARNEXT': arrays are not supported"),
+        (&["vadd", "k"], "ERR unknown command 'vadd': vector sets are not supported"),
         (&["foo"], "ERR unknown command 'foo', with args beginning with: "),
         (&["Foo", "b\0ar", "\0"], "ERR unknown command 'Foo', with args beginning with: 'b' '' "),
         (

@@ -1,7 +1,8 @@
 //! The rows of CLUSTER. Redis's manual map edits are refused: here membership changes drive the map.
 
+use crate::server::refused::NO_MIGRATION;
 use crate::server::rows::{EMPTY, LOADING_STALE, NONDETERMINISTIC, reply_help};
-use crate::table::Group;
+use crate::table::{Categories, Group};
 use crate::{Command, Flags, Run};
 use stdx::crc16::slot_of;
 
@@ -20,10 +21,17 @@ const NO_EPOCH: &str = "ERR epochs are not set by hand: they rise with every cha
     see 'hypercache cluster status'.";
 
 const CHANGES: Flags = Flags::ADMIN.with(Flags::STALE).with(Flags::NO_ASYNC_LOADING);
-const ASKS: Flags = Flags::ADMIN.with(Flags::STALE);
+const ASKS: Flags = Flags::ADMIN.with(LOADING_STALE);
 
 const BASE: Command =
     Command { arity: 2, flags: Flags::STALE, group: Group::Cluster, since: "3.0.0", ..EMPTY };
+
+const MIGRATES: Command = Command {
+    flags: CHANGES,
+    since: "9.0.0",
+    run: Run::Session(|_, _, reply| reply.error(NO_MIGRATION)),
+    ..BASE
+};
 
 /// The rows of this family.
 pub const COMMANDS: &[Command] = &[Command {
@@ -65,6 +73,7 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(|_, _, reply| reply.error(NO_EPOCH)),
         ..BASE
     },
+    Command { name: "cluster|cancelslotmigrations", summary: "Cancels all slot migrations.", ..MIGRATES },
     Command {
         name: "cluster|count-failure-reports",
         arity: 3,
@@ -110,6 +119,14 @@ const SUBCOMMANDS: &[Command] = &[
         ..BASE
     },
     Command {
+        name: "cluster|flushslot",
+        arity: -3,
+        flags: Flags::WRITE.with(Flags::ADMIN).with(Flags::NO_ASYNC_LOADING),
+        categories: Categories::KEYSPACE,
+        summary: "Deletes the keys of a slot.",
+        ..MIGRATES
+    },
+    Command {
         name: "cluster|flushslots",
         arity: 2,
         flags: CHANGES,
@@ -134,9 +151,11 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(super::get_keys_in_slot),
         ..BASE
     },
+    Command { name: "cluster|getslotmigrations", summary: "Lists slot migrations.", ..MIGRATES },
     BASE.help("cluster|help", "5.0.0", |_, _, reply| reply_help(reply, "CLUSTER", HELP)),
     Command {
         name: "cluster|info",
+        flags: LOADING_STALE,
         summary: "Returns information about the state of a node.",
         tips: NONDETERMINISTIC,
         run: Run::Session(super::info),
@@ -145,6 +164,7 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "cluster|keyslot",
         arity: 3,
+        flags: LOADING_STALE,
         complexity: "O(N) where N is the number of bytes in the key",
         summary: "Returns the hash slot for a key.",
         run: Run::Session(|_, args, reply| reply.integer(i64::from(slot_of(args.at(2)).0))),
@@ -153,6 +173,7 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "cluster|links",
         arity: 2,
+        flags: LOADING_STALE,
         since: "7.0.0",
         complexity: "O(N) where N is the total number of Cluster nodes",
         summary: "Returns a list of all TCP links to and from peer nodes.",
@@ -168,14 +189,24 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Session(|_, _, reply| reply.error(NO_MEET)),
         ..BASE
     },
+    Command { name: "cluster|migrateslots", arity: -4, summary: "Moves slots to other nodes.", ..MIGRATES },
+    Command {
+        name: "cluster|migration",
+        arity: -4,
+        since: "8.4.0",
+        summary: "Starts, lists or cancels slot migrations.",
+        ..MIGRATES
+    },
     Command {
         name: "cluster|myid",
+        flags: LOADING_STALE,
         summary: "Returns the ID of a node.",
         run: Run::Session(super::my_id),
         ..BASE
     },
     Command {
         name: "cluster|myshardid",
+        flags: LOADING_STALE,
         since: "7.2.0",
         summary: "Returns the shard ID of a node.",
         tips: NONDETERMINISTIC,
@@ -185,6 +216,7 @@ const SUBCOMMANDS: &[Command] = &[
     },
     Command {
         name: "cluster|nodes",
+        flags: LOADING_STALE,
         complexity: "O(N) where N is the total number of Cluster nodes",
         summary: "Returns the cluster configuration for a node.",
         tips: NONDETERMINISTIC,
@@ -265,6 +297,17 @@ const SUBCOMMANDS: &[Command] = &[
         ..BASE
     },
     Command {
+        name: "cluster|slot-stats",
+        arity: -4,
+        flags: LOADING_STALE,
+        since: "8.2.0",
+        complexity: "O(N) where N is the number of keys in the partitions of the slots",
+        summary: "Returns the number of keys in each slot of which the node is primary.",
+        tips: &["nondeterministic_output", "request_policy:all_shards"],
+        run: Run::Session(super::slot_stats::slot_stats),
+        ..BASE
+    },
+    Command {
         name: "cluster|slots",
         flags: LOADING_STALE,
         complexity: "O(N) where N is the total number of Cluster nodes",
@@ -272,6 +315,14 @@ const SUBCOMMANDS: &[Command] = &[
         tips: NONDETERMINISTIC,
         run: Run::Session(super::slots),
         ..BASE
+    },
+    Command {
+        name: "cluster|syncslots",
+        arity: -3,
+        since: "8.4.0",
+        summary: "An internal command used in slot migration.",
+        tips: NONDETERMINISTIC,
+        ..MIGRATES
     },
 ];
 
@@ -298,6 +349,8 @@ const HELP: &[&str] = &[
     "    <id> <ip:port@bus-port[,hostname]> <flags> <master> <pings> <pongs> <epoch> <link> <slot> ...",
     "REPLICAS <node-id>",
     "    Return <node-id> replicas.",
+    "SLOT-STATS (SLOTSRANGE <first> <last> | ORDERBY KEY-COUNT [LIMIT <count>] [ASC|DESC])",
+    "    Return the number of keys in the slots of which this node is primary.",
     "SLOTS",
     "    Return information about slots range mappings. Each range is made of:",
     "    start, end, master and replicas IP addresses, ports and ids",

@@ -5,6 +5,7 @@
 
 use super::rows::{EMPTY, reply_help};
 use super::sync::NO_SYNC;
+use crate::table::Categories;
 use crate::{Command, Flags, Run};
 
 const CONFIGURES: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE);
@@ -18,6 +19,29 @@ const NO_REPLICAOF: &str = "ERR REPLICAOF is not supported: nodes that join the 
     partitions, see the directives 'join' and 'replication-factor'.";
 const NO_MODULES: &str = "ERR MODULE command not allowed. This server loads no modules; see COMMAND LIST for what it has \
     built in.";
+
+pub(crate) const NO_MIGRATION: &str = "ERR slots are not migrated or emptied by hand: they move when nodes join or \
+    leave, see 'hypercache cluster status'.";
+
+/// The types of Redis that do not exist here, with their commands. These have no rows, so that a client which
+/// asks COMMAND does not take them for supported.
+const ABSENT_TYPES: [(&str, &str); 2] = [
+    (
+        "arrays",
+        "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset \
+         arnext arop arring arscan arseek arset",
+    ),
+    (
+        "vector sets",
+        "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
+    ),
+];
+
+/// The type that an unknown command belongs to, if Redis has it.
+pub(crate) fn absent_type(command: &str) -> Option<&'static str> {
+    let has = |names: &str| names.split(' ').any(|name| name.eq_ignore_ascii_case(command));
+    ABSENT_TYPES.iter().find(|(_, names)| has(names)).map(|(kind, _)| *kind)
+}
 
 /// The rows.
 pub(crate) const COMMANDS: &[Command] = &[
@@ -55,6 +79,16 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Sets a Redis server as a replica of another, or promotes it to being a master.",
         run: Run::Session(|_, _, reply| reply.error(NO_REPLICAOF)),
+        ..EMPTY
+    },
+    Command {
+        name: "trimslots",
+        arity: -5,
+        flags: Flags::WRITE,
+        categories: Categories::KEYSPACE.with(Categories::DANGEROUS),
+        since: "8.4.0",
+        summary: "Deletes the keys of slots that have moved to another node.",
+        run: Run::Session(|_, _, reply| reply.error(NO_MIGRATION)),
         ..EMPTY
     },
     Command {

@@ -64,7 +64,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         arity: -3,
         flags: Flags::WRITE.with(Flags::DENYOOM),
         keys: Keys(&[
-            KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE)),
+            KeySpec::at(1, KeyFlags::OW.with(KeyFlags::UPDATE)),
             KeySpec::range(2, -1, KeyFlags::RO.with(KeyFlags::ACCESS)),
         ]),
         since: "1.0.0",

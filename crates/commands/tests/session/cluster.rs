@@ -51,6 +51,30 @@ fn client(resp3: bool) -> Client {
 }
 
 #[test]
+fn slot_stats_count_the_keys_of_own_slots() {
+    let mut client = client(true);
+    (client.host.view.myself, client.host.view.ranges) = (0, vec![range(0, 2, 0, &[]), range(3, 9, 1, &[0])]);
+    client.host.keys.extend([1, 3].map(|slot| (slot, vec![b"k".to_vec()])));
+    let row = |slot: u16| format!("*2\r\n:{slot}\r\n%1\r\n$9\r\nkey-count\r\n:{}\r\n", u8::from(slot == 1));
+    for (options, slots) in [
+        ("SLOTSRANGE 1 5", [1, 2]),
+        ("ORDERBY key-count LIMIT 2", [1, 0]),
+        ("ORDERBY KEY-COUNT ASC LIMIT 2", [0, 2]),
+    ] {
+        client.check(&format!("CLUSTER SLOT-STATS {options}"), &format!("*2\r\n{}", slots.map(row).concat()));
+    }
+    for (options, error) in [
+        ("SLOTSRANGE 2 1", "-ERR Start slot number 2 is greater"),
+        ("SLOTSRANGE 0 16384", "-ERR Invalid or out of range slot"),
+        ("ORDERBY cpu-usec", "-ERR Unrecognized sort metric"),
+        ("ORDERBY key-count LIMIT 0", "-ERR Limit has to lie"),
+        ("ORDERBY key-count ASC DESC", "-ERR Multiple filters"),
+    ] {
+        assert!(client.send(&format!("CLUSTER SLOT-STATS {options}")).starts_with(error), "{options}");
+    }
+}
+
+#[test]
 fn slots_in_both_versions() {
     let a = format!("*4\r\n$8\r\n10.0.0.1\r\n:6379\r\n$40\r\n{}\r\n*0\r\n", id('a'));
     let b = format!("*4\r\n$15\r\ncache-b.example\r\n:6379\r\n$40\r\n{}\r\n*0\r\n", id('b'));

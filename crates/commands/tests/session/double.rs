@@ -519,8 +519,8 @@ impl Host for TestHost {
         self.view.clone()
     }
 
-    fn count_keys_in_slot(&self, slot: Slot) -> u64 {
-        self.keys.get(&slot.0).map_or(0, |keys| keys.len() as u64)
+    fn count_keys_in_slots(&self, slots: &[Slot]) -> Vec<u64> {
+        slots.iter().map(|slot| self.keys.get(&slot.0).map_or(0, |keys| keys.len() as u64)).collect()
     }
 
     fn keys_in_slot(&self, slot: Slot, count: usize) -> Vec<Vec<u8>> {

@@ -100,8 +100,8 @@ impl NodeHost<'_> {
         figures
     }
 
-    /// Visits the keys of database 0 in `slot` that this node holds, until `visit` returns false.
-    fn scan_slot(&self, slot: Slot, visit: &mut dyn FnMut(&[u8]) -> bool) {
+    /// Visits the keys of database 0 in a slot's partition, with their slots, until `visit` returns false.
+    fn scan_partition_of(&self, slot: Slot, visit: &mut dyn FnMut(Slot, &[u8]) -> bool) {
         const SCAN_STEP: usize = 256;
         let partitions = self.shared.cells().len();
         if partitions == 0 {
@@ -118,9 +118,7 @@ impl NodeHost<'_> {
                 }
                 more = true;
                 cursor = state.store.scan(0, cursor, SCAN_STEP, now, &mut |key, _| {
-                    if more && stdx::crc16::slot_of(key) == slot {
-                        more = visit(key);
-                    }
+                    more = more && visit(stdx::crc16::slot_of(key), key);
                 });
                 more &= cursor != 0;
             });
@@ -404,19 +402,24 @@ impl Host for NodeHost<'_> {
         self.shared.cluster_view(self.figures().offset)
     }
 
-    fn count_keys_in_slot(&self, slot: Slot) -> u64 {
-        let mut count = 0;
-        self.scan_slot(slot, &mut |_| {
-            count += 1;
-            true
-        });
-        count
+    fn count_keys_in_slots(&self, slots: &[Slot]) -> Vec<u64> {
+        let (mut counts, partitions) = (vec![0; slots.len()], self.shared.cells().len().max(1));
+        let partition_of = |slot: &Slot| PartitionId::of_slot(*slot, partitions);
+        for together in slots.chunk_by(|a, b| partition_of(a) == partition_of(b)) {
+            self.scan_partition_of(together[0], &mut |slot, _| {
+                if let Ok(at) = slots.binary_search_by_key(&slot.0, |slot| slot.0) {
+                    counts[at] += 1;
+                }
+                true
+            });
+        }
+        counts
     }
 
     fn keys_in_slot(&self, slot: Slot, count: usize) -> Vec<Vec<u8>> {
         let mut keys = Vec::new();
-        self.scan_slot(slot, &mut |key| {
-            if keys.len() < count {
+        self.scan_partition_of(slot, &mut |found, key| {
+            if found == slot && keys.len() < count {
                 keys.push(key.to_vec());
             }
             keys.len() < count
