@@ -141,6 +141,8 @@ pub trait Host {
     /// Saves this node's data to disk: `SAVE` waits for it, `BGSAVE` and `BGREWRITEAOF` do not. The host may
     /// answer the client later, in which case the handler's own reply is discarded.
     fn save(&mut self, wait: bool) -> Result<(), SaveError>;
+    /// Abandons the save in progress; false if there is none, or if somebody waits for it.
+    fn cancel_save(&mut self) -> bool;
     /// Starts a shutdown. The host answers the client only if the shutdown is aborted or fails.
     fn shutdown(&mut self, mode: ShutdownMode);
     /// Aborts a pending shutdown; false if there is none.

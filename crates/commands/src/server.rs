@@ -11,7 +11,7 @@ pub(crate) mod refused;
 pub(crate) mod rows;
 pub mod sync;
 
-use crate::host::ShutdownMode;
+use crate::host::{ClusterView, NodeHealth, ShutdownMode};
 use crate::info::REDIS_VERSION;
 use crate::session::SessionCtx;
 use crate::table::Categories;
@@ -107,11 +107,11 @@ fn role(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     }
 }
 
-/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]` or `SHUTDOWN ABORT`. A shutdown that begins has no reply: the
-/// connection ends.
+/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [SAFE] [FAILOVER]` or `SHUTDOWN ABORT`. A shutdown that begins has
+/// no reply: the connection ends.
 fn shutdown(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let (mut mode, mut abort) = (ShutdownMode::default(), false);
-    let (mut save, mut nosave) = (false, false);
+    let (mut save, mut nosave, mut safe, mut failover) = (false, false, false, false);
     for at in 1..args.len() {
         if args.is(at, "nosave") {
             nosave = true;
@@ -121,13 +121,18 @@ fn shutdown(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             mode.now = true;
         } else if args.is(at, "force") {
             mode.force = true;
+        } else if args.is(at, "safe") {
+            safe = true;
+        } else if args.is(at, "failover") {
+            // A stopping node hands its partitions over anyway.
+            failover = true;
         } else if args.is(at, "abort") {
             abort = true;
         } else {
             return reply.error(SYNTAX_ERROR);
         }
     }
-    if (save && nosave) || (abort && (save || nosave || mode.now || mode.force)) {
+    if (save && nosave) || (abort && (save || nosave || mode.now || mode.force || safe || failover)) {
         return reply.error(SYNTAX_ERROR);
     }
     if abort {
@@ -137,8 +142,19 @@ fn shutdown(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             reply.error("ERR No shutdown in progress.");
         };
     }
+    if safe && !mode.force && holds_only_copy(&ctx.host.cluster_view()) {
+        return reply
+            .error("ERR SHUTDOWN SAFE refused: this node is primary of slots without a live replica");
+    }
     mode.save = (save || nosave).then_some(save);
     ctx.host.shutdown(mode);
+}
+
+/// Whether this node is one of several, and none of the others could take over some of its slots at once.
+fn holds_only_copy(view: &ClusterView) -> bool {
+    let is_up = |index: &usize| view.nodes.get(*index).is_some_and(|node| node.health == NodeHealth::Up);
+    let mut own = view.ranges.iter().filter(|range| range.primary == view.myself);
+    view.nodes.len() > 1 && own.any(|range| !range.replicas.iter().any(is_up))
 }
 
 /// Characters that stand for a slot range's primary in [`lolwut`].
@@ -163,7 +179,7 @@ fn lolwut(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     reply.verbatim("txt", text.as_bytes());
 }
 
-fn ring_cell(view: &crate::host::ClusterView, column: usize, row: usize) -> char {
+fn ring_cell(view: &ClusterView, column: usize, row: usize) -> char {
     let (columns, rows) = RING_SIZE;
     // Distances from the centre, in rows: a character is about twice as high as it is wide.
     let x = (column as f64 - (columns / 2) as f64) / 2.0;

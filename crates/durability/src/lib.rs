@@ -303,6 +303,11 @@ impl Persistence {
         }
     }
 
+    /// Abandons the save in progress; false if there is none, or if somebody waits for it.
+    pub fn cancel_save(&self) -> bool {
+        self.running.get().is_some_and(|running| running.saver.cancel())
+    }
+
     /// Writes and syncs everything and ends the threads. Nothing may change any more.
     pub fn stop(&self) {
         let Some(running) = self.running.get() else { return };

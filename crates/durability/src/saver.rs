@@ -40,6 +40,8 @@ enum SaveFailure {
     Syncing(PartitionId),
     #[error("given up, because the server stops")]
     Stopping,
+    #[error("cancelled")]
+    Cancelled,
     #[error("the disk is nearly full: what is left is for the log")]
     DiskFull,
 }
@@ -60,6 +62,7 @@ pub(crate) struct Saver {
 #[derive(Default)]
 struct SaverState {
     requested: bool,
+    cancelled: bool,
     stopping: bool,
     /// When the save in progress began.
     running: Option<Mono>,
@@ -116,6 +119,14 @@ impl Saver {
         (desk.requested, desk.tell) = (true, ended);
         self.changed.notify_all();
         Ok(())
+    }
+
+    /// Abandons the save in progress; false if there is none, or if somebody waits for it.
+    pub(crate) fn cancel(&self) -> bool {
+        let mut desk = self.desk.lock();
+        desk.cancelled = desk.requested && desk.tell.is_none();
+        self.changed.notify_all();
+        desk.cancelled
     }
 
     /// Ends [`Saver::run`]; a save in progress is abandoned.
@@ -205,7 +216,7 @@ impl Saver {
     fn ended(&self, outcome: Result<SnapshotSummary, SaveFailure>, records: u64, bytes: u64) {
         let mut desk = self.desk.lock();
         let took = desk.running.take().map(|began| self.now().since(began));
-        desk.requested = false;
+        (desk.requested, desk.cancelled) = (false, false);
         desk.took = took;
         match outcome {
             Ok(summary) => {
@@ -221,6 +232,7 @@ impl Saver {
                     "saved"
                 );
             }
+            Err(SaveFailure::Cancelled) => return tracing::info!("saving cancelled"),
             Err(failure) => {
                 if desk.stopping {
                     tracing::info!(%failure, "saving ended");
@@ -252,6 +264,7 @@ impl Saver {
             self.save_partition(partition, &mut writer, &mut pace)?;
             self.partitions_done.fetch_add(1, Ordering::Relaxed);
         }
+        self.may_go_on()?;
         // The marks have to be on the disk before the manifest relies on them.
         self.sync()?;
         loop {
@@ -281,10 +294,10 @@ impl Saver {
         Ok(self.flusher.lock().synced(synced)?)
     }
 
-    /// Waits until then, or until the server stops.
+    /// Waits until then, or until the save is cancelled or the server stops.
     fn pause(&self, until: Mono) {
         let mut desk = self.desk.lock();
-        while !desk.stopping && self.now() < until {
+        while !desk.stopping && !desk.cancelled && self.now() < until {
             self.changed.wait_for(&mut desk, until.since(self.now()));
         }
     }
@@ -344,6 +357,9 @@ impl Saver {
     fn may_go_on(&self) -> Result<(), SaveFailure> {
         if self.desk.lock().stopping {
             return Err(SaveFailure::Stopping);
+        }
+        if self.desk.lock().cancelled {
+            return Err(SaveFailure::Cancelled);
         }
         if self.disk_is_nearly_full() {
             return Err(SaveFailure::DiskFull);

@@ -384,6 +384,10 @@ impl Platform for ServerPlatform {
         }
     }
 
+    fn cancel_save(&self) -> bool {
+        self.persistence.get().is_some_and(|persistence| persistence.cancel_save())
+    }
+
     fn shutdown(&self, mode: ShutdownMode, asker: Option<Ended>) {
         if mode.save != Some(true) {
             return self.shutdown.ask(mode.now, asker);

@@ -73,8 +73,14 @@ fn bgrewriteaof(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     }
 }
 
-/// `BGSAVE [SCHEDULE]`: with SCHEDULE, a save already in progress is not an error.
+/// `BGSAVE [SCHEDULE|CANCEL]`: with SCHEDULE, a save already in progress is not an error.
 fn bgsave(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    if args.len() == 2 && args.is(1, "cancel") {
+        return match ctx.host.cancel_save() {
+            true => reply.simple("Background saving cancelled"),
+            false => reply.error("ERR Background saving is currently not in progress or scheduled"),
+        };
+    }
     let schedule = args.len() == 2 && args.is(1, "schedule");
     if args.len() > 1 && !schedule {
         return reply.error(SYNTAX_ERROR);

@@ -51,6 +51,18 @@ fn client(resp3: bool) -> Client {
 }
 
 #[test]
+fn a_safe_shutdown_needs_live_replicas() {
+    for (replica, line, stops) in
+        [(1, "SHUTDOWN SAFE FAILOVER", true), (2, "SHUTDOWN SAFE", false), (2, "SHUTDOWN SAFE FORCE", true)]
+    {
+        let mut client = client(false);
+        (client.host.view.myself, client.host.view.ranges) = (0, vec![range(0, 16_383, 0, &[replica])]);
+        assert_eq!(client.send(line).contains("without a live replica"), !stops, "{line}");
+        assert_eq!(client.host.stopping.is_some(), stops, "{line}");
+    }
+}
+
+#[test]
 fn slot_stats_count_the_keys_of_own_slots() {
     let mut client = client(true);
     (client.host.view.myself, client.host.view.ranges) = (0, vec![range(0, 2, 0, &[]), range(3, 9, 1, &[0])]);

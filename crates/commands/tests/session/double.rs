@@ -532,6 +532,10 @@ impl Host for TestHost {
         self.save_outcome.clone()
     }
 
+    fn cancel_save(&mut self) -> bool {
+        self.saves.pop().is_some()
+    }
+
     fn shutdown(&mut self, mode: ShutdownMode) {
         self.stopping = Some(mode);
     }

@@ -139,6 +139,25 @@ fn large_values_do_not_hold_the_log_up() {
 }
 
 #[test]
+fn a_cancelled_save_loses_nothing_and_is_no_failure() {
+    let mut node = Node::start("always");
+    node.client().check(&[
+        ("BGSAVE CANCEL", "-ERR Background saving is currently not in progress or scheduled"),
+        // At this rate the save would take half a minute.
+        ("CONFIG SET save-bytes-per-second 1mb", "OK"),
+        ("SETRANGE large 30000000 x", "30000001"),
+        ("BGSAVE", "Background saving started"),
+    ]);
+    node.wait_for("rdb_bgsave_in_progress", "1");
+    node.client().check(&[("BGSAVE CANCEL", "Background saving cancelled")]);
+    node.wait_for("rdb_bgsave_in_progress", "0");
+    assert_eq!([node.info("rdb_saves"), node.info("rdb_last_bgsave_status")], ["0", "ok"]);
+    node.kill();
+    node.restart();
+    node.client().check(&[("STRLEN large", "30000001")]);
+}
+
+#[test]
 fn what_was_acknowledged_before_a_kill_is_there() {
     let mut node = Node::start("always");
     for round in 0..2 {

@@ -75,6 +75,10 @@ pub trait Platform: Send + Sync {
     fn health(&self, node: NodeId) -> NodeHealth;
     /// Starts saving all data to disk. Another thread calls `ended` when the save has finished.
     fn save(&self, ended: Option<Ended>) -> Result<(), SaveError>;
+    /// Abandons the save in progress; false if there is none, or if somebody waits for it.
+    fn cancel_save(&self) -> bool {
+        false
+    }
     /// Starts a shutdown, perhaps after a save; `asker` is called if the process does not stop after all.
     fn shutdown(&self, mode: ShutdownMode, asker: Option<Ended>);
     /// Aborts a shutdown; false if none is in progress.

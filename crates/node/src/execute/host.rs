@@ -435,6 +435,10 @@ impl Host for NodeHost<'_> {
         Ok(())
     }
 
+    fn cancel_save(&mut self) -> bool {
+        self.shared.platform.cancel_save()
+    }
+
     fn shutdown(&mut self, mode: ShutdownMode) {
         let asker = self.answer_later();
         self.is_late = asker.is_some();
