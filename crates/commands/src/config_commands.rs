@@ -76,6 +76,8 @@ const HELP: &[&str] = &[
     "    Return parameters matching the glob-like <pattern> and their values.",
     "SET <directive> <value>",
     "    Set the configuration <directive> to <value>.",
+    "UNSET <directive> [<directive> ...]",
+    "    Undo CONFIG SET: each node returns to the value that it was started with.",
     "RESETSTAT",
     "    Reset statistics reported by the INFO command.",
     "REWRITE",

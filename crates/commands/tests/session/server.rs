@@ -377,6 +377,14 @@ fn saving() {
 }
 
 #[test]
+fn config_help_names_every_subcommand() {
+    let help = Client::new().send("CONFIG HELP");
+    for row in commands::table::lookup(b"config").expect("a row").subcommands {
+        assert!(help.contains(&format!("\n+{}", row.short_name().to_uppercase())), "{}", row.name);
+    }
+}
+
+#[test]
 fn shutdown() {
     let mut client = Client::new();
     for line in ["SHUTDOWN foo", "SHUTDOWN save nosave", "SHUTDOWN NOW ABORT"] {
