@@ -8,6 +8,7 @@ import sys
 import time
 
 import redis
+from redis.cache import CacheConfig
 from redis.cluster import RedisCluster
 
 from redis_py_types import all_types
@@ -29,6 +30,25 @@ def prefix(mode, port):
 def set_right(results, expected):
     """In a transaction the cluster client leaves a SET's `OK` as it is; the plain one makes it True."""
     return [True if result == "OK" else result for result in results] == expected
+
+
+def client_side_cache(port, other_port):
+    """redis-py turns its cache on only if HELLO reports Redis 7.4 or later."""
+    client = redis.Redis(HOST, port, protocol=3, cache_config=CacheConfig())
+    other = redis.Redis(HOST, other_port)
+    keys = [f"{prefix('cached', port)}:{index}" for index in range(30)]
+
+    def values():
+        return {client.get(key) for key in keys}
+
+    other.mset(dict.fromkeys(keys, "old"))
+    check("cache: is filled", values() == {b"old"} and client.get_cache().size == len(keys))
+    other.mset(dict.fromkeys(keys, "new"))
+    deadline = time.monotonic() + PUBSUB_SECONDS_MAX
+    while values() != {b"new"} and time.monotonic() < deadline:
+        time.sleep(0.01)
+    check("cache: is invalidated through another node", values() == {b"new"})
+    client.close()
 
 
 def pipelines(client, keys, mode):
@@ -189,6 +209,7 @@ def cluster(port, other_port):
 
 if __name__ == "__main__":
     through, beside = int(sys.argv[1]), int(sys.argv[2])
+    client_side_cache(through, beside)
     plain(through, beside, 2)
     plain(through, beside, 3)
     cluster(through, beside)

@@ -56,7 +56,7 @@ failures = {name: value for name, value in metrics.items() if "scrape_error" in 
 check("the server is up", metrics.get("redis_up") == 1, failures)
 check("no part of the scrape failed", metrics.get("redis_exporter_last_scrape_error{err=\"\"}") == 0, failures)
 about = next((name for name in metrics if name.startswith("redis_instance_info")), "")
-check("which version", re.search(r'redis_version="7\.2\.\d+"', about), about)
+check("which version", re.search(r'redis_version="8\.6\.\d+"', about), about)
 check("keys by database", metrics.get('redis_db_keys{db="db0"}', 0) >= 1, sorted(metrics)[:20])
 check("calls by command", metrics.get('redis_commands_total{cmd="ping"}', 0) >= 1)
 check("the length of a list", metrics.get('redis_key_size{db="db0",key="exported:list"}') == 3)

@@ -118,7 +118,7 @@ const NOTES: &[(Group, &str)] = &[
 ];
 
 const HEADER: &str = "# Commands\n\n\
-    Generated from the command table; do not edit. Behaviour, replies and error texts are those of Redis 7.2 unless a \
+    Generated from the command table; do not edit. Behaviour, replies and error texts are those of Redis 8.8 unless a \
     note says otherwise, those of the filters RedisBloom 2.6. *Since* is the version of Redis, or of RedisBloom, that \
     introduced the command. What is in `[ ]` may be left out, `< | >` is a choice, and `...` repeats what is before it, a group in `{ }` as a \
     whole. *Runs* says where:\n\n\

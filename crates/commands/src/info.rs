@@ -6,8 +6,8 @@
 use std::time::Duration;
 use stdx::Wall;
 
-/// Redis version whose behaviour is reported.
-pub const REDIS_VERSION: &str = "7.2.4";
+pub use protocol::REDIS_VERSION;
+
 /// HyperCache's own version.
 pub const HYPERCACHE_VERSION: &str = env!("CARGO_PKG_VERSION");
 

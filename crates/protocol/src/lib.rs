@@ -48,3 +48,6 @@ pub use parser::{Parsed, Parser};
 pub use reply::{Mark, Reply, Version};
 pub use shape::{SHAPE_WORDS_MAX, Shape, ShapedArgs};
 pub use value::{Value, encode_command};
+
+/// The version that INFO, HELLO and scripts report: the latest Redis whose core commands all exist here.
+pub const REDIS_VERSION: &str = "8.6.2";

@@ -18,7 +18,7 @@ pub struct Settings {
 
 impl Default for Settings {
     fn default() -> Settings {
-        Settings { memory_bytes_max: MEMORY_BYTES_MAX, version: "7.2.4" }
+        Settings { memory_bytes_max: MEMORY_BYTES_MAX, version: protocol::REDIS_VERSION }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Lua scripts and functions as Redis 7.2 runs them: EVAL and FCALL without a server around them.
+//! Lua scripts and functions as Redis runs them: EVAL and FCALL without a server around them.
 //!
 //! The crate turns a script, its keys and arguments into a reply, and calls a [`Host`] whenever the script
 //! calls a command. It must not know connections, the command table, the store or the disk: everything a

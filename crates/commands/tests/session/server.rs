@@ -25,7 +25,7 @@ fn info_has_what_clients_read() {
     let text = client.text("INFO");
     let found = lines(&text);
     for line in [
-        "redis_version:7.2.4",
+        "redis_version:8.6.2",
         "redis_mode:standalone",
         "tcp_port:6379",
         "uptime_in_seconds:3",
@@ -345,7 +345,7 @@ fn time_role_lastsave_lolwut() {
             .text("INFO replication")
             .contains("slave0:ip=10.0.0.2,port=6380,state=online,offset=9,lag=1\r\n")
     );
-    assert!(client.text("LOLWUT").ends_with("\nRedis ver. 7.2.4\n"));
+    assert!(client.text("LOLWUT").ends_with("\nRedis ver. 8.6.2\n"));
     client.check("PFSELFTEST", "+OK\r\n");
     client.check("LOLWUT VERSION x", "-ERR value is not an integer or out of range\r\n");
 }
