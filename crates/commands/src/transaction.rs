@@ -3,9 +3,10 @@
 //! The connection executes these, since it owns the command queue, the versions of watched keys and the wait
 //! for replicas. The reply texts are kept here, next to the rows.
 
+use crate::blocking::milliseconds;
 use crate::server::rows::{EMPTY, SESSION};
 use crate::table::{Categories, Group, KeyFlags, KeySpec, Keys};
-use crate::{Command, ConnectionOp, Flags, Properties, Run};
+use crate::{Args, Command, ConnectionOp, Flags, Properties, Run};
 
 /// Reply to a command that is queued for EXEC.
 pub const QUEUED: &str = "QUEUED";
@@ -27,11 +28,11 @@ pub const NOT_IN_TRANSACTION: &str = "ERR Command not allowed inside a transacti
 /// An argument is not an integer.
 pub const NOT_AN_INTEGER: &str = crate::server::rows::NOT_AN_INTEGER;
 /// Redis's error for WAITAOF's first number.
-pub const NOT_ZERO_OR_ONE: &str = "ERR value is out of range, value must between 0 and 1";
+const NOT_ZERO_OR_ONE: &str = "ERR value is out of range, value must between 0 and 1";
 /// WAITAOF's second number.
-pub const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
+const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
 /// WAITAOF for the log of a node that has none.
-pub const NO_LOG: &str = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
+const NO_LOG: &str = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 
 const TRANSACTION: Flags = SESSION.with(Flags::FAST).with(Flags::ALLOW_BUSY);
 const BASE: Command =
@@ -100,7 +101,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "waitaof",
         arity: 4,
-        flags: Flags::NOSCRIPT,
+        flags: Flags::NONE,
         group: Group::Generic,
         categories: Categories::CONNECTION,
         since: "7.2.0",
@@ -111,3 +112,15 @@ pub const COMMANDS: &[Command] = &[
         ..BASE
     },
 ];
+
+/// Parses WAITAOF: whether the local log is waited for, for how many replicas, and the timeout in
+/// milliseconds. The error is the whole reply.
+pub fn parse_waitaof(args: Args<'_>, has_log: bool) -> Result<(bool, i64, u64), String> {
+    let own = match protocol::parse_i64(args.at(1)).ok_or(NOT_AN_INTEGER)? {
+        own @ (0 | 1) => own == 1,
+        _ => return Err(NOT_ZERO_OR_ONE.to_owned()),
+    };
+    let replicas = protocol::parse_i64(args.at(2)).filter(|replicas| *replicas >= 0).ok_or(NOT_POSITIVE)?;
+    let timeout = milliseconds(args.at(3)).map_err(|error| error.to_string())?;
+    if own && !has_log { Err(NO_LOG.to_owned()) } else { Ok((own, replicas, timeout)) }
+}

@@ -97,6 +97,16 @@ impl Rules {
                     false => reply.error(commands::transaction::NOT_AN_INTEGER),
                 }
             }
+            // Nothing that a script writes is in any log before it ends.
+            Run::Connection(ConnectionOp::WaitAof) => {
+                let has_log = host.shared.durability.journal.read().is_some();
+                if let Err(error) = commands::transaction::parse_waitaof(args, has_log) {
+                    return reply.error(&error);
+                }
+                reply.array(2);
+                reply.integer(0);
+                reply.integer(0);
+            }
             _ => reply.error(Refusal::NotFromScript.text()),
         }
     }

@@ -37,16 +37,8 @@ impl Env {
         if is_wait {
             return Ok((Wanted::Replicas(number(1)?), timeout(2)?));
         }
-        let own = match number(1)? {
-            own @ (0 | 1) => own == 1,
-            _ => return Err(texts::NOT_ZERO_OR_ONE.to_owned()),
-        };
-        let replicas = number(2).ok().filter(|replicas| *replicas >= 0).ok_or(texts::NOT_POSITIVE)?;
-        let timeout = timeout(3)?;
         let position = self.shared.durability.journal.read().as_ref().map(|journal| journal.position());
-        if own && position.is_none() {
-            return Err(texts::NO_LOG.to_owned());
-        }
+        let (own, replicas, timeout) = texts::parse_waitaof(args, position.is_some())?;
         Ok((Wanted::Logs { own, position: position.unwrap_or(u64::MAX), replicas }, timeout))
     }
 
