@@ -206,6 +206,10 @@ pub struct MemoryInfo {
     pub lazyfree_pending: u64,
     /// Scripts that are known by their digests.
     pub scripts: u64,
+    /// Bytes of their texts.
+    pub script_bytes: u64,
+    /// By database: bytes of the tables of keys, and of the indexes of expiry times; replicas included.
+    pub index_bytes: std::collections::BTreeMap<u8, (u64, u64)>,
     /// Functions of all libraries.
     pub functions: u64,
     /// Libraries of functions.

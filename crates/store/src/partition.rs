@@ -340,6 +340,11 @@ impl Partition {
         used.map(|(db, database)| (db, database.table().len(), database.deadlines().len()))
     }
 
+    /// Bytes of a database's table of keys, and of its index of expiry times.
+    pub fn index_bytes(&self, db: u8) -> (u64, u64) {
+        self.database(db).map_or((0, 0), |it| (it.table().bytes() as u64, it.deadlines().bytes() as u64))
+    }
+
     /// Whether no database has a key.
     pub fn is_empty(&self) -> bool {
         (0..DATABASES).all(|db| self.len(db) == 0)

@@ -4,7 +4,7 @@ use super::info::ratio;
 use super::rows::{ALL_SHARDS_SPECIAL, EMPTY, reply_help};
 use crate::session::SessionCtx;
 use crate::{Args, Command, Run};
-use protocol::Reply;
+use protocol::{Reply, Value};
 
 /// Below this much memory in use Redis's doctor refuses to diagnose.
 const DOCTOR_BYTES_MIN: u64 = 5 * 1_024 * 1_024;
@@ -123,53 +123,59 @@ fn purge(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     reply.ok();
 }
 
-/// `MEMORY STATS`: integers, and ratios as doubles, in Redis's order. Redis's map per database and the ratios
-/// between its allocator's layers are left out: there is nothing here that they could measure.
+/// `MEMORY STATS`: every field of Redis 8.8, in its order, because clients expect them. Those of mechanisms
+/// that do not exist here have the values of `INFO memory`: no bytes, and a ratio of 1.
 fn stats(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     let data = ctx.host.info();
     let memory = &data.memory;
     let keys: u64 = data.keyspace.iter().map(|db| db.keys).sum();
     let peak = memory.peak.max(memory.used);
-    let overhead = memory.used.saturating_sub(memory.dataset);
     let grown = memory.used.saturating_sub(memory.startup);
-    let integers = [
-        ("peak.allocated", peak),
-        ("total.allocated", memory.used),
-        ("startup.allocated", memory.startup),
-        ("replication.backlog", memory.replication_log),
-        ("clients.slaves", 0),
-        ("clients.normal", memory.clients),
-        ("cluster.links", 0),
-        ("aof.buffer", memory.aof_buffer),
-        ("lua.caches", 0),
-        ("functions.caches", 0),
-        ("overhead.total", overhead),
-        ("keys.count", keys),
-        ("keys.bytes-per-key", grown.checked_div(keys).unwrap_or(0)),
-        ("dataset.bytes", memory.dataset),
+    let integer = |name: &str, value: u64| (Value::bulk(name), Value::Integer(value as i64));
+    let double = |name: &str, value: f64| (Value::bulk(name), Value::Double(value));
+    let mut fields = vec![
+        integer("peak.allocated", peak),
+        integer("total.allocated", memory.used),
+        integer("startup.allocated", memory.startup),
+        integer("replication.backlog", memory.replication_log),
+        integer("replica.fullsync.buffer", 0),
+        integer("clients.slaves", 0),
+        integer("clients.normal", memory.clients),
+        integer("clients.normal.shared", 0),
+        integer("clients.normal.unshared", 0),
+        integer("cluster.links", 0),
+        integer("aof.buffer", memory.aof_buffer),
+        integer("lua.caches", memory.script_bytes),
+        integer("functions.caches", ctx.host.libraries().iter().map(|it| it.code.len() as u64).sum()),
+        integer("script.VMs", 0),
     ];
-    let percents = [
-        ("dataset.percentage", ratio(memory.dataset, grown).min(1.0) * 100.0),
-        ("peak.percentage", ratio(memory.used, peak) * 100.0),
-    ];
-    let allocator = [
-        ("allocator.allocated", memory.used),
-        ("allocator.active", memory.rss),
-        ("allocator.resident", memory.rss),
-    ];
-    reply.map(integers.len() + percents.len() + allocator.len() + 2);
-    let integer = |reply: &mut Reply<'_>, (name, value): (&str, u64)| {
-        reply.bulk(name.as_bytes());
-        reply.integer(value as i64);
-    };
-    integers.into_iter().for_each(|pair| integer(reply, pair));
-    for (name, value) in percents {
-        reply.bulk(name.as_bytes());
-        reply.double(value);
-    }
-    allocator.into_iter().for_each(|pair| integer(reply, pair));
-    reply.bulk(b"fragmentation");
-    reply.double(ratio(memory.rss, memory.used));
-    reply.bulk(b"fragmentation.bytes");
-    reply.integer(memory.rss as i64 - memory.used as i64);
+    fields.extend(memory.index_bytes.iter().map(|(db, &(main, expires))| {
+        let sizes =
+            vec![integer("overhead.hashtable.main", main), integer("overhead.hashtable.expires", expires)];
+        (Value::bulk(format!("db.{db}")), Value::Map(sizes))
+    }));
+    fields.extend([
+        integer("overhead.db.hashtable.lut", memory.index_bytes.values().map(|it| it.0 + it.1).sum()),
+        integer("overhead.db.hashtable.rehashing", 0),
+        integer("overhead.total", memory.used.saturating_sub(memory.dataset)),
+        integer("db.dict.rehashing.count", 0),
+        integer("keys.count", keys),
+        integer("keys.bytes-per-key", grown.checked_div(keys).unwrap_or(0)),
+        integer("dataset.bytes", memory.dataset),
+        double("dataset.percentage", ratio(memory.dataset, grown).min(1.0) * 100.0),
+        double("peak.percentage", ratio(memory.used, peak) * 100.0),
+        integer("allocator.allocated", memory.used),
+        integer("allocator.active", memory.rss),
+        integer("allocator.resident", memory.rss),
+        integer("allocator.muzzy", 0),
+        double("allocator-fragmentation.ratio", 1.0),
+        integer("allocator-fragmentation.bytes", 0),
+        double("allocator-rss.ratio", 1.0),
+        integer("allocator-rss.bytes", 0),
+        double("rss-overhead.ratio", 1.0),
+        integer("rss-overhead.bytes", 0),
+        double("fragmentation", ratio(memory.rss, memory.used)),
+        (Value::bulk("fragmentation.bytes"), Value::Integer(memory.rss as i64 - memory.used as i64)),
+    ]);
+    Value::Map(fields).encode(reply);
 }

@@ -318,7 +318,7 @@ fn memory() {
     assert!(client.text("MEMORY DOCTOR").contains(" * Peak memory: "));
     let stats = client.send("MEMORY STATS");
     assert!(stats.starts_with(
-        "%21\r\n$14\r\npeak.allocated\r\n:104857600\r\n$15\r\ntotal.allocated\r\n:10485760\r\n"
+        "%35\r\n$14\r\npeak.allocated\r\n:104857600\r\n$15\r\ntotal.allocated\r\n:10485760\r\n"
     ));
     assert!(stats.contains("$15\r\npeak.percentage\r\n,10\r\n"));
     client.check("MEMORY MALLOC-STATS", "$45\r\nStats not supported for the current allocator\r\n");

@@ -30,6 +30,8 @@ impl Shared {
         info.memory.in_transit = self.transit_bytes_beside(figures.data_bytes);
         info.memory.is_defragmenting = self.defrag.lock().is_under_way();
         info.memory.scripts = self.scripts.lock().len() as u64;
+        info.memory.script_bytes = self.scripts.lock().bytes;
+        info.memory.index_bytes.clone_from(&figures.index_bytes);
         let (libraries, functions) = self.libraries.current().counts();
         (info.memory.libraries, info.memory.functions) = (libraries as u64, functions as u64);
         self.fill_clients(&mut info);

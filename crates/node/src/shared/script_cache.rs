@@ -23,6 +23,8 @@ pub(crate) struct Scripts {
     loaded: HashSet<Sha>,
     /// Fast hashes of the scripts and function names whose last run needed a transaction.
     transactional: HashSet<u64>,
+    /// Bytes of all texts.
+    pub(crate) bytes: u64,
 }
 
 /// Seed of that hash.
@@ -37,6 +39,7 @@ impl Scripts {
             self.flush();
         }
         if self.by_digest.insert(*script.sha(), script.clone()).is_none() {
+            self.bytes += body.len() as u64;
             self.by_address.insert(script.body().as_ptr().addr(), script.clone());
         }
         self.by_text.insert(hash64(TEXT_SEED, body), *script.sha());

@@ -83,6 +83,8 @@ pub(crate) struct Totals {
     pub(crate) keys: [(u64, u64); stdx::limits::DATABASES as usize],
     /// Bytes of keys, values and tables, whatever the role.
     pub(crate) data_bytes: u64,
+    /// By database with keys: the bytes of its tables and of its expiry indexes, whatever the role.
+    pub(crate) index_bytes: BTreeMap<u8, (u64, u64)>,
     /// Records written (as primary) or applied (as follower).
     pub(crate) offset: u64,
     pub(crate) lags: Lags,
@@ -95,6 +97,11 @@ pub(crate) struct Totals {
 impl Totals {
     pub(crate) fn add(&mut self, state: &mut State) {
         self.data_bytes += state.store.memory_bytes();
+        for (db, ..) in state.store.lens().filter(|(_, keys, _)| *keys > 0) {
+            let (total, (main, expires)) =
+                (self.index_bytes.entry(db).or_default(), state.store.index_bytes(db));
+            *total = (total.0 + main, total.1 + expires);
+        }
         add_lag(&mut self.lags, state);
         self.transactions.locks += state.branches.locks.len() as u64;
         self.transactions.prepared +=
