@@ -328,6 +328,7 @@ impl Worker {
                 Mail::Resume(key) => self.queues.ready.push(key),
                 Mail::Admit(key) => self.peers.admit_request(&self.env, &mut self.queues, key),
                 Mail::RetryDeferred => self.queues.should_retry = true,
+                Mail::PurgeMemory => self.env.shared.platform.purge_memory(),
                 Mail::Kill(key) => self.clients.kill(&self.env, &mut self.queues, key),
                 Mail::Unblock(key, how) => self.unblock(key, how),
                 Mail::WantEvents => self.sender().tell_wanted_events(),

@@ -451,6 +451,9 @@ impl Host for NodeHost<'_> {
 
     fn purge_memory(&mut self) {
         self.shared.platform.purge_memory();
+        // A thread cannot reach the free pages of another.
+        let others = (0..self.shared.config.workers).filter(|worker| *worker != usize::from(self.worker));
+        others.for_each(|worker| self.shared.post(worker, Mail::PurgeMemory));
     }
 
     fn memory_report(&self) -> Option<String> {

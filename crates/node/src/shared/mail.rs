@@ -29,6 +29,8 @@ pub(crate) enum Mail {
     RetryDeferred,
     /// The memory reservation of a long request on a link was granted.
     Admit(SlabId),
+    /// Return the free memory of this thread to the system (`MEMORY PURGE`).
+    PurgeMemory,
     /// Close a connection.
     Kill(SlabId),
     /// Send the other nodes the keyspace events that are enabled.

@@ -89,6 +89,8 @@ pub(crate) struct Node {
     pub(crate) workers: Vec<Worker>,
     /// What its allocator is said to hold; 0 if it does not count.
     pub(crate) allocated: Arc<AtomicU64>,
+    /// How often its workers have purged their memory.
+    pub(crate) purges: Arc<AtomicU64>,
     coordinator: Coordinator,
 
     lease: control::LeaseState,
@@ -360,6 +362,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         allocated: Arc::clone(&allocated),
         ..platform::TestPlatform::default()
     };
+    let purges = Arc::clone(&platform.purges);
     let shared = Shared::new(config, clock.clone(), Arc::new(platform), 7);
     if let Some(book) = &book {
         book.restore(&shared, setup.partitions);
@@ -370,6 +373,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         workers: (0..setup.workers).map(|worker| Worker::new(worker, Arc::clone(&shared))).collect(),
         proposals,
         allocated,
+        purges,
         coordinator: Coordinator::new(Arc::clone(&shared)),
         lease: control::LeaseState::default(),
         maps: control::Inbox::default(),

@@ -18,6 +18,8 @@ pub(crate) struct TestPlatform {
     pub(crate) events: AtomicU32,
     /// What the allocator is said to hold; 0 if it does not count.
     pub(crate) allocated: Arc<AtomicU64>,
+    /// How often a worker has purged its memory.
+    pub(crate) purges: Arc<AtomicU64>,
 }
 
 impl Platform for TestPlatform {
@@ -68,5 +70,7 @@ impl Platform for TestPlatform {
         false
     }
 
-    fn purge_memory(&self) {}
+    fn purge_memory(&self) {
+        self.purges.fetch_add(1, Ordering::Relaxed);
+    }
 }

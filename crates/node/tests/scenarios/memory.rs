@@ -3,7 +3,8 @@
 use crate::harness::{COPY_DELAY, Cluster, Setup, fails_with, id};
 use cluster::map::MapCommand;
 use cluster::planner::{self, PlanLimits};
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering;
+use Ordering::Relaxed;
 use std::time::Duration;
 use store::eviction::Policy;
 
@@ -182,4 +183,12 @@ fn nothing_is_evicted_for_a_large_value_that_replaces_one() {
         cluster.check(client, &format!("SET large {}", "v".repeat(LIMIT as usize)), "OK");
         assert_eq!(keys(&cluster, 1), 1_001);
     }
+}
+
+#[test]
+fn every_worker_of_the_node_purges_its_memory() {
+    let mut cluster = Cluster::settled(Setup { workers: 3, ..Setup::default() });
+    let client = cluster.connect(0);
+    cluster.check(client, "MEMORY PURGE", "OK");
+    cluster.until("all have purged", |cluster| cluster.nodes[0].purges.load(Ordering::Relaxed) == 3);
 }
