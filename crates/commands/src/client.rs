@@ -86,6 +86,14 @@ const SUBCOMMANDS: &[Command] = &[
         ..BASE
     },
     Command {
+        name: "client|import-source",
+        arity: 3,
+        since: "8.1.0",
+        summary: "Answers as Valkey does outside its import mode, which does not exist here.",
+        run: Run::Session(import_source),
+        ..BASE
+    },
+    Command {
         name: "client|info",
         arity: 2,
         since: "6.2.0",
@@ -219,6 +227,8 @@ const HELP: &[&str] = &[
     "    Return the name of the current connection.",
     "ID",
     "    Return the ID of the current connection.",
+    "IMPORT-SOURCE (ON|OFF)",
+    "    Only OFF is accepted, since there is no import mode: use `hypercache import`.",
     "INFO",
     "    Return information about the current client connection.",
     "KILL <ip:port>",
@@ -325,6 +335,10 @@ fn on_off(args: Args<'_>, index: usize) -> Option<bool> {
     }
 }
 
+fn import_source(_: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    if args.is(2, "off") { reply.ok() } else { reply.error("ERR Server is not in import mode") }
+}
+
 fn no_evict(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let Some(on) = on_off(args, 2) else { return reply.error(SYNTAX_ERROR) };
     ctx.session.no_evict = on;
@@ -363,6 +377,9 @@ fn pause(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         _ => return reply.error(&subcommand_syntax_error("CLIENT", args.at(1))),
     };
     let timeout = match protocol::parse_i64(args.at(2)).map(u64::try_from) {
+        Some(Ok(milliseconds)) if i64::try_from(milliseconds + ctx.host.wall().0).is_err() => {
+            return reply.error("ERR timeout is out of range");
+        }
         Some(Ok(milliseconds)) => Duration::from_millis(milliseconds),
         Some(Err(_)) => return reply.error("ERR timeout is negative"),
         None => return reply.error("ERR timeout is not an integer or out of range"),

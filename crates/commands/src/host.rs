@@ -6,7 +6,7 @@
 
 use crate::acl::{AclLog, Refused, Users};
 use crate::info::{CommandStats, InfoData, ReplicationInfo};
-use crate::session::{Buffers, ChannelKind};
+use crate::session::{Buffers, ChannelKind, Traffic};
 use crate::top_keys::tracking;
 use protocol::Version;
 use std::sync::Arc;
@@ -332,6 +332,10 @@ pub struct ClientInfo {
     pub watching: usize,
     /// Its buffers.
     pub buffers: Buffers,
+    /// What it has sent and received.
+    pub traffic: Traffic,
+    /// The worker that serves it.
+    pub worker: u16,
     /// Full name of the last command; empty if none.
     pub command: &'static str,
     /// Its user.

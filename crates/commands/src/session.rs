@@ -29,7 +29,7 @@ pub struct Session {
     pub lib_name: Vec<u8>,
     /// `CLIENT SETINFO LIB-VER`.
     pub lib_ver: Vec<u8>,
-    /// `CLIENT CAPA redirect`; only the filters of `CLIENT LIST` and `CLIENT KILL` read it.
+    /// `CLIENT CAPA redirect`; only `CLIENT LIST` and `CLIENT KILL` read it.
     pub follows_redirects: bool,
     /// May run commands other than those without authentication (HELLO, AUTH, QUIT, RESET).
     pub authenticated: bool,
@@ -79,6 +79,10 @@ pub struct Session {
     pub close_after_reply: bool,
     /// Sizes of the connection's buffers, kept up to date by the connection.
     pub buffers: Buffers,
+    /// What it has sent and received.
+    pub traffic: Traffic,
+    /// The worker that serves it.
+    pub worker: u16,
 }
 
 /// Whether replies are sent (`CLIENT REPLY`).
@@ -119,6 +123,21 @@ pub struct Buffers {
     pub reply: usize,
     /// Bytes of queued commands of a transaction.
     pub multi: usize,
+}
+
+/// A connection's totals, as `CLIENT LIST` prints them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Traffic {
+    /// Bytes read from the client.
+    pub input_bytes: u64,
+    /// Bytes written to it.
+    pub output_bytes: u64,
+    /// Reads from its socket.
+    pub reads: u64,
+    /// Commands taken from its input.
+    pub commands: u64,
+    /// The pipelines that they came in.
+    pub pipelines: u64,
 }
 
 /// The sort of thing subscribed to or published on.
@@ -167,6 +186,8 @@ impl Session {
             sync: SyncOptions::default(),
             close_after_reply: false,
             buffers: Buffers::default(),
+            traffic: Traffic::default(),
+            worker: 0,
         }
     }
 
@@ -228,6 +249,8 @@ impl Session {
             multi_len: self.in_multi.then_some(self.multi_len),
             watching: self.watching,
             buffers: self.buffers,
+            traffic: self.traffic,
+            worker: self.worker,
             command: self.last_command,
             user: String::from_utf8_lossy(self.user.name()).into_owned(),
             version: self.version,

@@ -5,7 +5,7 @@
 
 use super::filter::{Filter, Purpose};
 use crate::host::{ClientFlags, ClientInfo};
-use crate::session::SessionCtx;
+use crate::session::{SessionCtx, Traffic};
 use crate::{Args, table};
 use protocol::Reply;
 
@@ -75,15 +75,21 @@ fn clients(ctx: &SessionCtx<'_>, args: Args<'_>) -> Vec<ClientInfo> {
 /// Redis's static reply buffer (`PROTO_REPLY_CHUNK_BYTES`); output beyond it is reported as `oll` and `omem`.
 const REPLY_CHUNK_BYTES: usize = 16 * 1024;
 
-/// One line of `CLIENT LIST`, its newline included; fields as Redis 7.2's `catClientInfoString`.
+/// One line of `CLIENT LIST`, its newline included; the fields are those of Redis 8.8.
 pub fn line(client: &ClientInfo) -> String {
     let buffers = &client.buffers;
     let total = buffers.query + buffers.query_free + buffers.reply_capacity + buffers.reply + buffers.multi;
     let beyond = buffers.reply.saturating_sub(REPLY_CHUNK_BYTES);
+    let Traffic { input_bytes, output_bytes, reads, commands, pipelines } = client.traffic;
+    // Valkey's field, only for a client that has used CAPA: go-redis refuses fields that Redis lacks.
+    let capa = if client.follows_redirects { " capa=r" } else { "" };
     format!(
-        "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} multi={} \
-         qbuf={} qbuf-free={} argv-mem=0 multi-mem={} rbs={} rbp={} obl={} oll={} omem={} tot-mem={total} events={} \
-         cmd={} user={} redir={} resp={} lib-name={} lib-ver={}\n",
+        "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={}{capa} db={} sub={} psub={} ssub={} \
+         multi={} watch={} qbuf={} qbuf-free={} argv-mem=0 multi-mem={} rbs={} rbp={} obl={} oll={} omem={} \
+         omem-shared=0 omem-unshared=0 tot-mem={total} events={} cmd={} user={} redir={} resp={} \
+         lib-name={} lib-ver={} io-thread={} tot-net-in={input_bytes} tot-net-out={output_bytes} \
+         tot-cmds={commands} read-events={reads} avg-pipeline-len-sum={commands} \
+         avg-pipeline-len-cnt={pipelines}\n",
         client.id,
         client.addr,
         client.laddr,
@@ -97,6 +103,7 @@ pub fn line(client: &ClientInfo) -> String {
         client.patterns,
         client.shard_channels,
         client.multi_len.map_or(-1, |queued| queued as i64),
+        client.watching,
         buffers.query,
         buffers.query_free,
         buffers.multi,
@@ -112,6 +119,7 @@ pub fn line(client: &ClientInfo) -> String {
         client.version.number(),
         String::from_utf8_lossy(&client.lib_name),
         String::from_utf8_lossy(&client.lib_ver),
+        client.worker,
     )
 }
 

@@ -49,12 +49,23 @@ fn a_line_has_every_field() {
     client.send("CLIENT SETNAME me");
     client.send("CLIENT SETINFO LIB-NAME lib");
     let line = "id=7 addr=127.0.0.1:50000 laddr=127.0.0.1:6379 fd=-1 name=me age=61 idle=0 flags=N db=0 sub=0 psub=0 \
-                ssub=0 multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 \
-                events=r cmd=client|info user=default redir=-1 resp=3 lib-name=lib lib-ver=\n";
+                ssub=0 multi=-1 watch=0 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 \
+                omem=0 omem-shared=0 omem-unshared=0 tot-mem=0 events=r cmd=client|info user=default \
+                redir=-1 resp=3 lib-name=lib lib-ver= io-thread=0 tot-net-in=0 tot-net-out=0 tot-cmds=0 \
+                read-events=0 avg-pipeline-len-sum=0 avg-pipeline-len-cnt=0\n";
     client.check("CLIENT INFO", &format!("={}\r\ntxt:{line}\r\n", line.len() + 4));
     client.session.version = protocol::Version::Resp2;
     let line = line.replace("resp=3", "resp=2");
     client.check("CLIENT INFO", &format!("${}\r\n{line}\r\n", line.len()));
+}
+
+#[test]
+fn options_of_valkey() {
+    let mut client = Client::resp3();
+    client.check("CLIENT IMPORT-SOURCE OFF", "+OK\r\n");
+    client.check("CLIENT IMPORT-SOURCE ON", "-ERR Server is not in import mode\r\n");
+    client.check("CLIENT CAPA redirect", "+OK\r\n");
+    assert!(client.text("CLIENT INFO").contains(" flags=N capa=r db=0 "));
 }
 
 #[test]

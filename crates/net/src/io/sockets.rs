@@ -284,7 +284,7 @@ impl Core {
     pub(super) fn run(&mut self, place: Place, received: usize) {
         match place {
             Place::Client(key) if received > 0 => {
-                self.worker.count_io(received as u64, 0);
+                self.worker.count_io(key, received as u64, 0);
                 self.prepare(key);
                 self.worker.process(key);
             }
@@ -309,7 +309,7 @@ impl Core {
     pub(super) fn sent(&mut self, place: Place, sent: usize, empty: bool, ended: bool) -> bool {
         match place {
             Place::Client(key) => {
-                self.worker.count_io(0, sent as u64);
+                self.worker.count_io(key, 0, sent as u64);
                 if !empty {
                     if sent > 0 {
                         self.worker.has_sent(key);

@@ -43,6 +43,7 @@ impl Worker {
         let mut session = Session::new(id, addr, laddr, self.env.now, user);
         session.users_seen = generation;
         session.fd = fd;
+        session.worker = self.env.worker();
         let (info, is_authenticated) = (session.describe(self.env.now), session.authenticated);
         let connection = self.clients.connections.insert(Some(Box::new(Connection::new(session))));
         let worker = self.env.worker();
@@ -100,8 +101,14 @@ impl Worker {
             || (!connection.stalled && connection.is_direct())
     }
 
-    /// Counts the bytes that the driver has received from and sent to clients.
-    pub fn count_io(&mut self, received: u64, sent: u64) {
+    /// Counts the bytes that the driver has received from and sent to a client.
+    pub fn count_io(&mut self, conn_id: SlabId, received: u64, sent: u64) {
+        if let Some(connection) = self.clients.get_mut(conn_id) {
+            let traffic = &mut connection.session.traffic;
+            traffic.input_bytes += received;
+            traffic.output_bytes += sent;
+            traffic.reads += u64::from(received > 0);
+        }
         if received > 0 {
             self.env.stat(Counter::InputBytes, received);
             self.env.stat(Counter::Reads, 1);

@@ -113,6 +113,7 @@ impl Worker {
             let ran = self.fast_path().run_fast_path(conn_id, connection, batch, input, next..steps.end);
             if ran > 0 {
                 next += ran;
+                connection.session.traffic.commands += ran as u64;
                 *at = batch.step(next - 1).map_or(*at, |step| step.span.end);
                 if next < steps.end
                     && self.queues.is_woken_before(batch, next)
@@ -139,6 +140,7 @@ impl Worker {
                         }
                     }
                     (*at, next) = (step.span.end, next + 1);
+                    connection.session.traffic.commands += 1;
                     let is_over = || self.queues.is_woken_before(batch, next) || self.env.is_turn_over();
                     if next < steps.end && is_over() && self.queues.yields(&self.env, conn_id, connection) {
                         return false;
@@ -381,6 +383,7 @@ impl Worker {
         mut missing: usize,
     ) {
         if taken > 0 {
+            connection.session.traffic.pipelines += 1;
             connection.spend_room();
         } else if connection.stalled {
             // Nothing was parsed.
