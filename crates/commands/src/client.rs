@@ -1,4 +1,4 @@
-//! CLIENT: commands that inspect or configure a connection, and that manage this node's other connections.
+//! CLIENT: commands that inspect or configure a connection, and that manage the cluster's other connections.
 //!
 //! LIST, INFO and KILL are in [`list`]; client-side caching is in [`tracking`].
 
@@ -6,7 +6,8 @@ mod filter;
 pub mod list;
 pub mod tracking;
 
-use crate::host::{Pause, Unblock};
+use crate::host::{Host, Pause, Unblock};
+use crate::other_nodes::{Asked, Question};
 use crate::server::rows::{
     ADMIN, EMPTY, NONDETERMINISTIC, NOT_AN_INTEGER, SESSION, SYNTAX_ERROR, reply_help,
     subcommand_syntax_error,
@@ -289,6 +290,29 @@ pub(crate) fn valid_name(name: &[u8]) -> bool {
     name.iter().all(|byte| (b'!'..=b'~').contains(byte))
 }
 
+/// Asks the other nodes about their clients, unless the caller is a cluster client, which does so itself.
+fn ask_nodes(ctx: &mut SessionCtx<'_>, question: Question<'_>) -> Asked {
+    if ctx.host.cluster_enabled() { Asked::Nobody } else { ctx.host.ask_nodes(question) }
+}
+
+/// Makes a change here at once, and replies when the other nodes have run the command too.
+fn change_everywhere(
+    ctx: &mut SessionCtx<'_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+    change: impl FnOnce(&mut dyn Host),
+) {
+    let asked = ask_nodes(ctx, Question::ChangeClients(args.tail(1)));
+    if !matches!(asked, Asked::Answered(_)) {
+        change(ctx.host);
+    }
+    let Some(answers) = asked.answers() else { return };
+    match answers.error() {
+        Some(error) => reply.error(&error),
+        None => reply.ok(),
+    }
+}
+
 /// `CLIENT CAPA capability ...`. Unknown ones are ignored, so that newer clients can connect.
 fn capa(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     ctx.session.follows_redirects |= args.tail(2).iter().any(|arg| arg.eq_ignore_ascii_case(b"redirect"));
@@ -384,14 +408,11 @@ fn pause(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         Some(Err(_)) => return reply.error("ERR timeout is negative"),
         None => return reply.error("ERR timeout is not an integer or out of range"),
     };
-    let until = ctx.host.mono() + timeout;
-    ctx.host.pause_clients(until, what);
-    reply.ok();
+    change_everywhere(ctx, args, reply, |host| host.pause_clients(host.mono() + timeout, what));
 }
 
-fn unpause(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
-    ctx.host.unpause_clients();
-    reply.ok();
+fn unpause(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    change_everywhere(ctx, args, reply, |host| host.unpause_clients());
 }
 
 /// `CLIENT UNBLOCK id [TIMEOUT|ERROR]`.
@@ -404,6 +425,18 @@ fn unblock(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         _ => return reply.error(&subcommand_syntax_error("CLIENT", args.at(1))),
     };
     let Some(id) = protocol::parse_i64(args.at(2)) else { return reply.error(NOT_AN_INTEGER) };
-    let unblocked = u64::try_from(id).is_ok_and(|id| ctx.host.unblock_client(id, how));
-    reply.integer(i64::from(unblocked));
+    let Ok(id) = u64::try_from(id) else { return reply.integer(0) };
+    if is_local(ctx, id) {
+        return reply.integer(i64::from(ctx.host.unblock_client(id, how)));
+    }
+    let Some(answers) = ask_nodes(ctx, Question::ChangeClients(args.tail(1))).answers() else { return };
+    match answers.error() {
+        Some(error) if answers.sum() == 0 => reply.error(&error),
+        _ => reply.integer(answers.sum()),
+    }
+}
+
+/// Whether this node has a connection with this id.
+fn is_local(ctx: &SessionCtx<'_>, id: u64) -> bool {
+    id == ctx.session.id || ctx.host.has_client(id)
 }

@@ -140,6 +140,8 @@ bit_set! {
         PUBLISHES_TO_SHARD,
         /// A subcommand of PUBSUB. A node that redirects clients answers it for itself only.
         PUBSUB_SUBCOMMAND,
+        /// Counts subscribed names. A sum over the nodes would count a name once for each that has it.
+        COUNTS_DISTINCT_NAMES,
         /// A subcommand of CLIENT. It sees an up-to-date client list, and does not use up CLIENT CACHING.
         CLIENT_SUBCOMMAND,
         /// May change what CLIENT LIST shows of its connection.

@@ -6,6 +6,7 @@
 
 use crate::acl::{AclLog, Refused, Users};
 use crate::info::{CommandStats, InfoData, ReplicationInfo};
+use crate::other_nodes::{Asked, Question};
 use crate::session::{Buffers, ChannelKind, Traffic};
 use crate::top_keys::tracking;
 use protocol::Version;
@@ -61,8 +62,16 @@ pub trait Host {
     /// Number of error replies by prefix (`ERR`, `WRONGTYPE`), sorted by prefix.
     fn error_stats(&self) -> Vec<(String, u64)>;
 
+    /// Asks the other nodes, at most once in a command: see [`crate::other_nodes`].
+    fn ask_nodes(&mut self, _question: Question<'_>) -> Asked {
+        Asked::Nobody
+    }
     /// This node's connections. The caller's own may be missing or stale: handlers use its session instead.
     fn clients(&self) -> Vec<ClientInfo>;
+    /// Whether one of them has this id.
+    fn has_client(&self, id: u64) -> bool {
+        self.clients().iter().any(|client| client.id == id)
+    }
     /// Closes a connection other than the caller's; false if there is none of this id.
     fn kill_client(&mut self, id: u64) -> bool;
     /// Pauses all clients until `until` or [`Host::unpause_clients`]. An active pause can only become longer

@@ -28,7 +28,7 @@ pub struct InfoData {
     pub replication: ReplicationInfo,
     /// `# CPU`
     pub cpu: CpuInfo,
-    /// `# Keyspace`: databases with at least one key.
+    /// `# Keyspace`: databases with at least one key in the cluster.
     pub keyspace: Vec<KeyspaceInfo>,
     /// `# HyperCache`
     pub hypercache: HyperCacheInfo,
@@ -362,6 +362,8 @@ pub struct KeyspaceInfo {
     pub expires: u64,
     /// Mean time to live of those, in milliseconds; 0 if unknown.
     pub avg_ttl_ms: u64,
+    /// Keys in the whole cluster, if that is known.
+    pub cluster_keys: Option<u64>,
 }
 
 /// What only HyperCache has.

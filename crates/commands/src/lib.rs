@@ -37,6 +37,7 @@ pub mod key_specs;
 pub mod latency;
 pub mod list;
 pub mod lookup;
+pub mod other_nodes;
 pub mod pubsub;
 mod sample;
 pub mod scripting;

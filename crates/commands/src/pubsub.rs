@@ -146,6 +146,7 @@ const SUBCOMMANDS: &[Command] = &[
         name: "pubsub|numpat",
         arity: 2,
         summary: "Returns a count of unique pattern subscriptions.",
+        properties: QUESTION.properties.with(Properties::COUNTS_DISTINCT_NAMES),
         run: Run::Nodes { local: numpat, merge: Merge::Sum },
         ..QUESTION
     },
@@ -316,7 +317,6 @@ fn names(host: &dyn Host, kind: ChannelKind, args: Args<'_>, reply: &mut Reply<'
     }
 }
 
-/// Patterns by node; one that two nodes have is counted twice, as Redis Cluster leaves it to the client.
 fn numpat(host: &mut dyn Host, _: Args<'_>, reply: &mut Reply<'_>) {
     reply.integer(host.subscribed_names(ChannelKind::Pattern).len() as i64);
 }

@@ -17,7 +17,7 @@ use stdx::Mono;
 /// The state of one connection that commands may read and change.
 #[derive(Clone, Debug)]
 pub struct Session {
-    /// Number of the connection on this node, from 1, never reused.
+    /// Id of the connection in the cluster; 0 in a script, and in a command of another node.
     pub id: u64,
     /// Selected database, 0 to 15.
     pub db: u8,

@@ -18,6 +18,7 @@ use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats};
 use crate::partition::{ALL_KEYS, Locked, LockedState, PartitionLocks, Refusal, State};
 use crate::shared::Shared;
 use crate::shared::telemetry::logged_arguments;
+use crate::wire::calls::Calls;
 use crate::wire::{Route, Scope};
 use commands::acl::Refused;
 use commands::error::TOO_MUCH;
@@ -87,7 +88,9 @@ pub(crate) struct Executor<'a> {
     pub(crate) counts_lookups: bool,
     /// Hits and misses of reads.
     pub(crate) lookups: &'a mut (u64, u64),
-    /// Where commands are counted.
+    /// The commands that a script or MULTI has run.
+    pub(crate) calls: &'a mut Calls,
+    /// Where errors are counted.
     pub(crate) stats: &'a Stats,
     /// The limits in force, such as the slow log threshold.
     pub(crate) limits: &'a Limits,
@@ -277,9 +280,9 @@ impl<'a> Executor<'a> {
     }
 
     /// Counts a command of a script or transaction in the statistics; returns the nanoseconds it took.
-    pub(crate) fn count(&self, command: &Command, started: Mono, reply: &[u8]) -> u64 {
+    pub(crate) fn count(&mut self, command: &'static Command, started: Mono, reply: &[u8]) -> u64 {
         let nanos = self.shared.clock.mono().0 - started.0;
-        self.stats.ran(command.index(), 1, nanos, u64::from(reply.starts_with(b"-")));
+        self.calls.count(command, nanos, reply);
         nanos
     }
 

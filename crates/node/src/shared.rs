@@ -11,6 +11,7 @@ mod hot_key_tracking;
 mod hot_keys;
 mod info;
 mod inspect;
+mod key_counts;
 mod lease;
 pub(crate) mod libraries;
 pub(crate) mod listeners;
@@ -19,6 +20,7 @@ pub(crate) mod memory;
 pub(crate) mod memory_budget;
 
 mod notifications;
+pub(crate) mod remote_subscriptions;
 pub(crate) mod routing;
 pub(crate) mod running_scripts;
 pub(crate) mod script_cache;
@@ -103,6 +105,8 @@ pub struct Shared {
     pub(crate) platform: Arc<dyn Platform>,
     pub(crate) lease: Lease,
     pub(crate) registry: Registry,
+    pub(crate) remote_subscriptions: RwLock<remote_subscriptions::RemoteSubscriptions>,
+    key_counts: Mutex<key_counts::KeyCounts>,
     pub(crate) users: UserState,
     pub(crate) libraries: LibraryState,
     pub(crate) stats: AllStats,
@@ -168,13 +172,15 @@ impl Shared {
             backups: BackupState::default(),
             durability: Durability::default(),
             events: KeyspaceEvents::default(),
-            clients: ClientRegistry::default(),
+            clients: ClientRegistry::new(config.node, clock.wall_us()),
             serving: Serving::default(),
             topology: Topology::new(&config),
             stats: AllStats::new(config.workers),
             mailboxes: (0..config.workers).map(|_| mailbox()).collect(),
             lease: Lease::default(),
             registry: Registry::default(),
+            remote_subscriptions: RwLock::default(),
+            key_counts: Mutex::default(),
             users: UserState::new(platform.first_users()),
             libraries: LibraryState::default(),
             limits_version: AtomicU64::new(0),

@@ -23,6 +23,7 @@ mod multi;
 mod multi_node;
 mod notify;
 mod peer;
+mod poll;
 mod queues;
 mod route;
 mod stats;
@@ -45,6 +46,7 @@ use self::notify::{Notifications, Notifier};
 use self::peer::relay::NextHop;
 use self::peer::requests::DeferredRoutes;
 use self::peer::{PeerLinks, Sender};
+use self::poll::Polls;
 use self::queues::Queues;
 use self::route::dispatch::{Invocation, Meta, Outcome, Routes, refuse};
 use self::route::scripts::{ScriptRuns, may_write};
@@ -135,6 +137,7 @@ pub struct Worker {
     peers: PeerLinks,
     deferred: DeferredCommands,
     multi_node_ops: MultiNodeOps,
+    polls: Polls,
     transactions: Transactions,
     blocking: BlockedCommands,
     scripts: ScriptRuns,
@@ -157,6 +160,7 @@ impl Worker {
             peers: PeerLinks::default(),
             deferred: DeferredCommands::default(),
             multi_node_ops: MultiNodeOps::default(),
+            polls: Polls::default(),
             transactions: Transactions::new(&shared, index),
             blocking: BlockedCommands::default(),
             scripts: ScriptRuns::default(),
@@ -203,6 +207,8 @@ impl Worker {
         self.settle();
         self.peers.replicate(&self.env, &mut self.queues, &mut self.notify, false);
         self.notifier().spread_changes();
+        self.start_polls();
+        self.sender().tell_subscription_changes();
         self.clients.uncork(&mut self.env, &mut self.queues);
         self.close_departed();
     }
@@ -232,7 +238,7 @@ impl Worker {
     pub fn next_tick(&self) -> Mono {
         let Timers { retry_at, timeout_at, attach_at, .. } = self.timers;
         let waits = self.deferred.iter().len() > 0 || self.clients.has_waits() || self.transactions.is_busy();
-        let next = if waits || self.blocking.has_retries() {
+        let next = if waits || self.blocking.has_retries() || self.polls.is_busy() {
             retry_at.min(timeout_at)
         } else if self.peers.outbound().is_empty() {
             // Without links there is no replica to attach.
@@ -253,6 +259,7 @@ impl Worker {
         self.begin_turn();
         if self.env.now >= self.timers.retry_at {
             self.timers.retry_at = self.env.now + RETRY_PERIOD;
+            self.advance_polls();
             self.clients.check_waits(&self.env, &mut self.queues);
             self.retry_deferred();
             self.transaction_runner().retry_transactions();
@@ -282,6 +289,7 @@ impl Worker {
             self.transaction_runner().maintain_transactions();
             self.peers.tell_working(&self.env, &mut self.queues, &mut self.deferred);
             self.sender().tell_missed();
+            self.sender().tell_subscriptions();
             self.local().sweep_blocked();
             self.cron.begin_expiry(&self.env);
             self.clients.refresh_records(&self.env);
@@ -465,6 +473,11 @@ impl Queues {
     ) -> NodeHost<'a> {
         let worker = env.worker();
         let later = later.map(|(reply_to, version)| (&env.shared, reply_to, version));
-        NodeHost { connection, later, ..NodeHost::new(&env.shared, worker, &mut self.outgoing, env.now) }
+        NodeHost {
+            connection,
+            later,
+            subscription_changes: Some(&mut self.subscription_changes),
+            ..NodeHost::new(&env.shared, worker, &mut self.outgoing, env.now)
+        }
     }
 }

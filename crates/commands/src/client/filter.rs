@@ -87,6 +87,17 @@ impl<'a> Filter<'a> {
         Ok(count)
     }
 
+    /// Whether it names ids, and this node has them all.
+    pub(super) fn is_local(&self, ctx: &SessionCtx<'_>) -> bool {
+        let is_local = |id: &i64| u64::try_from(*id).is_ok_and(|id| super::is_local(ctx, id));
+        !self.ids.is_empty() && self.ids.iter().all(is_local)
+    }
+
+    /// Whether no more than `found` connections can match.
+    pub(super) fn is_exhausted_by(&self, found: i64) -> bool {
+        found > 0 && (self.conditions.contains_key("ADDR") || found == self.ids.len() as i64)
+    }
+
     pub(super) fn matches(&self, client: &ClientInfo) -> bool {
         let id = client.id as i64;
         (self.ids.is_empty() || self.ids.contains(&id))

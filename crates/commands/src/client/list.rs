@@ -1,13 +1,14 @@
 //! CLIENT LIST, INFO and KILL: one line per connection.
 //!
 //! The host returns every connection of the node as data. LIST and KILL choose among them with the same
-//! filter, so that they cannot disagree about what an option means.
+//! filter, so that they cannot disagree about what an option means. Each node applies it to its own.
 
 use super::filter::{Filter, Purpose};
 use crate::host::{ClientFlags, ClientInfo};
+use crate::other_nodes::{Answers, Question};
 use crate::session::{SessionCtx, Traffic};
 use crate::{Args, table};
-use protocol::Reply;
+use protocol::{Reply, Value};
 
 /// `CLIENT INFO`.
 pub(super) fn info(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -21,8 +22,20 @@ pub(super) fn list(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
         Ok(filter) => filter,
         Err(error) => return reply.error(&error),
     };
-    let text: String = clients(ctx, args).iter().filter(|client| filter.matches(client)).map(line).collect();
-    reply.verbatim("txt", text.as_bytes());
+    let Some(answers) = ask_others(ctx, &filter, Question::AboutClients(args.tail(1))) else { return };
+    let own: String = clients(ctx, args).iter().filter(|client| filter.matches(client)).map(line).collect();
+    let mut text = own.into_bytes();
+    for (_, value) in &answers.replies {
+        if let Value::Bulk(lines) = value {
+            text.extend_from_slice(lines);
+        }
+    }
+    reply.verbatim("txt", &text);
+}
+
+/// The answers of the other nodes, if the filter may match there; `None` while they are pending.
+fn ask_others(ctx: &mut SessionCtx<'_>, filter: &Filter<'_>, question: Question<'_>) -> Option<Answers> {
+    if filter.is_local(ctx) { Some(Answers::default()) } else { super::ask_nodes(ctx, question).answers() }
 }
 
 /// `CLIENT KILL addr`, or `CLIENT KILL option value [option value ...]`.
@@ -36,8 +49,11 @@ pub(super) fn kill(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
             Err(error) => return reply.error(&error),
         }
     };
+    let by_address = [args.at(1), b"ADDR", args.at(2)];
+    let question = Question::ChangeClients(if old_form { &by_address } else { args.tail(1) });
+    let Some(answers) = ask_others(ctx, &filter, question) else { return };
     let mine = ctx.session.id;
-    let mut killed = 0;
+    let mut killed = answers.sum();
     for client in clients(ctx, args) {
         if !filter.matches(&client) {
             continue;
@@ -49,6 +65,9 @@ pub(super) fn kill(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
         } else if ctx.host.kill_client(client.id) {
             killed += 1;
         }
+    }
+    if let Some(error) = answers.error().filter(|_| !filter.is_exhausted_by(killed)) {
+        return reply.error(&error);
     }
     match (old_form, killed) {
         (true, 0) => reply.error("ERR No such client"),
@@ -67,7 +86,7 @@ fn own(ctx: &SessionCtx<'_>, args: Args<'_>) -> ClientInfo {
 fn clients(ctx: &SessionCtx<'_>, args: Args<'_>) -> Vec<ClientInfo> {
     let mut clients = ctx.host.clients();
     clients.retain(|client| client.id != ctx.session.id);
-    clients.push(own(ctx, args));
+    clients.extend((ctx.session.id != 0).then(|| own(ctx, args)));
     clients.sort_by_key(|client| client.id);
     clients
 }

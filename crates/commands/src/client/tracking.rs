@@ -4,17 +4,20 @@
 //! which key, and delivers invalidations across nodes.
 
 use crate::Args;
-use crate::client::on_off;
+use crate::client::{ask_nodes, is_local, on_off};
+use crate::other_nodes::Question;
 use crate::server::rows::{NOT_AN_INTEGER, SYNTAX_ERROR};
 use crate::session::SessionCtx;
-use protocol::{Reply, Version};
+use protocol::{Reply, Value, Version};
 use std::collections::BTreeSet;
+use stdx::NodeId;
 
 /// The channel on which RESP2 subscribers receive invalidations.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
 
 const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
      or OPTOUT mode enabled";
+const NO_TARGET: &str = "ERR The client ID you want redirect to does not exist";
 const MODE_IS_FIXED: &str =
     "before disabling tracking for this client, and then re-enabling it with a different mode.";
 
@@ -23,6 +26,8 @@ const MODE_IS_FIXED: &str =
 pub struct Tracking {
     /// The connection that receives the invalidations instead.
     pub redirect: Option<u64>,
+    /// Its node, if that is another one.
+    pub redirect_node: Option<NodeId>,
     /// The redirect target was gone when an invalidation was due.
     pub is_redirect_broken: bool,
     /// Which keys are tracked.
@@ -99,34 +104,35 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    fn parse(ctx: &SessionCtx<'_>, args: Args<'a>) -> Result<Options<'a>, String> {
-        let (mut options, mut at) = (Options::default(), 3);
+    /// Reads options up to the first error.
+    fn parse(&mut self, args: Args<'a>) -> Result<(), String> {
+        let mut at = 3;
         while at < args.len() {
             let value = args.get(at + 1);
             if let Some(id) = value.filter(|_| args.is(at, "redirect")) {
-                if options.redirect.is_some() {
+                if self.redirect.is_some() {
                     return Err("ERR A client can only redirect to a single other client".to_owned());
                 }
                 let id = protocol::parse_i64(id).ok_or(NOT_AN_INTEGER)?;
-                options.redirect = Some(existing(ctx, id)?);
+                self.redirect = Some(u64::try_from(id).map_err(|_| NO_TARGET)?);
                 at += 1;
             } else if let Some(prefix) = value.filter(|_| args.is(at, "prefix")) {
-                options.prefixes.push(prefix);
+                self.prefixes.push(prefix);
                 at += 1;
             } else if args.is(at, "bcast") {
-                options.broadcast = true;
+                self.broadcast = true;
             } else if args.is(at, "optin") {
-                options.opt_in = true;
+                self.opt_in = true;
             } else if args.is(at, "optout") {
-                options.opt_out = true;
+                self.opt_out = true;
             } else if args.is(at, "noloop") {
-                options.no_loop = true;
+                self.no_loop = true;
             } else {
                 return Err(SYNTAX_ERROR.to_owned());
             }
             at += 1;
         }
-        Ok(options)
+        Ok(())
     }
 
     /// Which keys are tracked from now on; the order of the checks is Redis's.
@@ -184,19 +190,22 @@ fn overlap(a: &[u8], b: &[u8]) -> bool {
     a.starts_with(b) || b.starts_with(a)
 }
 
-/// The connection of this id, if there is one on this node.
-fn existing(ctx: &SessionCtx<'_>, id: i64) -> Result<u64, String> {
-    let known = |id: &u64| *id == ctx.session.id || ctx.host.clients().iter().any(|client| client.id == *id);
-    let id = u64::try_from(id).ok().filter(known);
-    id.ok_or_else(|| "ERR The client ID you want redirect to does not exist".to_owned())
-}
-
 /// `CLIENT TRACKING ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`.
 pub(super) fn tracking(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let options = match Options::parse(ctx, args) {
-        Ok(options) => options,
-        Err(error) => return reply.error(&error),
-    };
+    let (mut options, mut redirect_node) = (Options::default(), None);
+    let parsed = options.parse(args);
+    // As in Redis, an unknown target is reported before the errors of later options.
+    if let Some(id) = options.redirect.filter(|id| !is_local(ctx, *id)) {
+        let asked = ask_nodes(ctx, Question::AboutClients(&[b"LIST", b"ID", id.to_string().as_bytes()]));
+        let Some(answers) = asked.answers() else { return };
+        let found =
+            answers.replies.iter().find(|(_, it)| matches!(it, Value::Bulk(line) if !line.is_empty()));
+        let Some((node, _)) = found else { return reply.error(NO_TARGET) };
+        redirect_node = Some(*node);
+    }
+    if let Err(error) = parsed {
+        return reply.error(&error);
+    }
     let before = ctx.session.tracking.as_deref();
     ctx.session.tracking = match on_off(args, 2) {
         None => return reply.error(SYNTAX_ERROR),
@@ -205,6 +214,7 @@ pub(super) fn tracking(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Rep
             Err(error) => return reply.error(&error),
             Ok(mode) => Some(Box::new(Tracking {
                 redirect: options.redirect,
+                redirect_node,
                 is_redirect_broken: false,
                 mode,
                 no_loop: options.no_loop,

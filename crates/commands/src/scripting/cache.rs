@@ -1,7 +1,8 @@
-//! SCRIPT: a node's script cache, keyed by digest.
+//! SCRIPT: a node's script cache, keyed by digest. What it lacks is fetched from the other nodes.
 
 use super::ROW;
 use crate::host::Host;
+use crate::other_nodes::Question;
 use crate::server::rows::reply_help;
 use crate::session::SessionCtx;
 use crate::table::Categories;
@@ -90,7 +91,16 @@ const SUBCOMMANDS: &[Command] = &[
     },
 ];
 
+/// Asks the other nodes for the scripts that this one lacks; true while their answers are pending.
+fn is_fetching(host: &mut dyn Host, digests: &[&[u8]]) -> bool {
+    let missing: Vec<&[u8]> = digests.iter().copied().filter(|it| !host.script_exists(it)).collect();
+    !missing.is_empty() && host.ask_nodes(Question::Scripts(&missing)).answers().is_none()
+}
+
 fn show(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    if is_fetching(ctx.host, args.tail(2)) {
+        return;
+    }
     match ctx.host.script_body(args.at(2)) {
         Some(body) => reply.bulk(&body),
         None => reply.error("NOSCRIPT No matching script."),
@@ -105,6 +115,9 @@ fn load(host: &mut dyn Host, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn exists(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    if is_fetching(ctx.host, args.tail(2)) {
+        return;
+    }
     reply.array(args.len() - 2);
     for digest in args.tail(2) {
         reply.integer(i64::from(ctx.host.script_exists(digest)));

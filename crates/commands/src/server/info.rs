@@ -7,6 +7,7 @@
 use crate::Args;
 use crate::host::Host;
 use crate::info::{CommandStats, HYPERCACHE_VERSION, InfoData, REDIS_VERSION};
+use crate::other_nodes::Question;
 use crate::session::SessionCtx;
 use protocol::Reply;
 use std::fmt::{Display, Write};
@@ -56,22 +57,32 @@ const TEXT_BYTES: usize = 8 * 1024;
 
 /// `INFO [section [section ...]]`.
 pub(super) fn info(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    let has_keyspace = chosen(args.tail(1)).any(|(section, _)| section == Section::Keyspace);
+    if has_keyspace && ctx.host.ask_nodes(Question::KeyCounts).answers().is_none() {
+        return;
+    }
     let text = render(ctx.host, args.tail(1));
     reply.verbatim("txt", text.as_bytes());
 }
 
-/// The text of the sections named; all default sections if none is. Unknown names are ignored, as in Redis.
-pub fn render(host: &dyn Host, names: &[&[u8]]) -> String {
-    let named = |wanted: &str| names.iter().any(|name| name.eq_ignore_ascii_case(wanted.as_bytes()));
+/// The sections named, or else the default ones, with their headings. Unknown names are ignored, as in Redis.
+fn chosen(names: &[&[u8]]) -> impl Iterator<Item = (Section, &'static str)> {
+    let named = move |wanted: &str| names.iter().any(|name| name.eq_ignore_ascii_case(wanted.as_bytes()));
     let default = names.is_empty() || named("default");
     let every = named("all") || named("everything");
+    SECTIONS
+        .iter()
+        .filter(move |(_, name, _, is_default)| every || (default && *is_default) || named(name))
+        .map(|(section, _, heading, _)| (*section, *heading))
+}
+
+/// The text of the sections named; all default sections if none is.
+pub fn render(host: &dyn Host, names: &[&[u8]]) -> String {
     let mut out = Text(String::with_capacity(TEXT_BYTES));
     let data = host.info();
-    for (section, name, heading, is_default) in SECTIONS {
-        if every || (default && *is_default) || named(name) {
-            out.heading(heading);
-            write_section(&mut out, *section, host, &data);
-        }
+    for (section, heading) in chosen(names) {
+        out.heading(heading);
+        write_section(&mut out, section, host, &data);
     }
     out.0
 }
@@ -147,9 +158,11 @@ fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoD
         Section::Keyspace => {
             for db in &data.keyspace {
                 let (keys, expires, ttl) = (db.keys, db.expires, db.avg_ttl_ms);
+                // redis_exporter reads the fields by position, and drops a line with more than four.
+                let all = db.cluster_keys.map(|keys| format!(",cluster_keys={keys}")).unwrap_or_default();
                 out.field(
                     &format!("db{}", db.db),
-                    format_args!("keys={keys},expires={expires},avg_ttl={ttl}"),
+                    format_args!("keys={keys},expires={expires},avg_ttl={ttl}{all}"),
                 );
             }
         }

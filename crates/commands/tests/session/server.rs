@@ -20,7 +20,8 @@ fn info_has_what_clients_read() {
     data.server.tcp_port = 6379;
     data.memory.used = 1_536;
     data.memory.maxmemory_policy = "allkeys-lru".into();
-    data.keyspace = vec![KeyspaceInfo { db: 2, keys: 10, expires: 3, avg_ttl_ms: 77 }];
+    data.keyspace =
+        vec![KeyspaceInfo { db: 2, keys: 10, expires: 3, avg_ttl_ms: 77, cluster_keys: Some(31) }];
     data.hypercache.node_name = "node-1".into();
     let text = client.text("INFO");
     let found = lines(&text);
@@ -41,7 +42,7 @@ fn info_has_what_clients_read() {
         "role:master",
         "connected_slaves:0",
         "cluster_enabled:0",
-        "db2:keys=10,expires=3,avg_ttl=77",
+        "db2:keys=10,expires=3,avg_ttl=77,cluster_keys=31",
         "node_name:node-1",
         "lease:none",
     ] {

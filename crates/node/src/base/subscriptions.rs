@@ -117,6 +117,19 @@ impl Registry {
         [&self.channels, &self.patterns, &self.shards].into_iter().flat_map(of).collect()
     }
 
+    /// The subscriptions of one worker's clients; a name appears once for each.
+    pub(crate) fn of_worker(&self, worker: u16) -> Vec<(ChannelKind, Arc<[u8]>)> {
+        let mut all = Vec::new();
+        for kind in [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard] {
+            for (name, subscribers) in self.names(kind).read().iter() {
+                all.extend(
+                    subscribers.iter().filter(|it| it.worker == worker).map(|_| (kind, Arc::clone(name))),
+                );
+            }
+        }
+        all
+    }
+
     pub(crate) fn subscribed(&self, kind: ChannelKind) -> Vec<Vec<u8>> {
         self.names(kind).read().keys().map(|name| name.to_vec()).collect()
     }

@@ -1,11 +1,13 @@
 //! The node as commands see it: implements [`Host`] over the shared state and the platform.
 
 use crate::base::platform::Ended;
-use crate::base::{Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
+use crate::base::{Argv, Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
 use crate::partition::locks::LockedStates;
 use crate::partition::{Role, State};
+use crate::shared::remote_subscriptions::RemoteSubscriptions;
 use crate::shared::totals::Totals;
 use crate::shared::{ClientRecord, Mail, Shared, libraries};
+use crate::wire::query::{Query, change_code};
 use cluster::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
 use commands::host::{
@@ -13,8 +15,10 @@ use commands::host::{
     Restore, RunningScript, SaveError, ShutdownMode, SlowlogEntry, Unblock,
 };
 use commands::info::{CommandStats, InfoData, ReplicationInfo};
+use commands::other_nodes::{Answers, Asked, Question};
 use commands::session::ChannelKind;
 use commands::top_keys::tracking;
+use parking_lot::RwLockReadGuard;
 use protocol::{Reply, Version};
 use scripting::{Engine, Script, ScriptError, Settings};
 use std::cell::RefCell;
@@ -40,6 +44,13 @@ pub(crate) struct NodeHost<'a> {
     pub(crate) script_time_us: Option<u64>,
     /// The libraries as earlier commands of a MULTI will leave them; overrides the cluster's.
     pub(crate) libraries: Option<Arc<scripting::Libraries>>,
+    /// What the command asks the other nodes in its first run, and their answers in its second.
+    pub(crate) query: Option<Query>,
+    pub(crate) answers: Option<Answers>,
+    /// Where subscriptions that begin or end are noted for the other nodes.
+    pub(crate) subscription_changes: Option<&'a mut Argv>,
+    /// The command runs on this node only, but counts the subscribers of all.
+    pub(crate) counts_all_subscribers: bool,
 }
 
 impl<'a> NodeHost<'a> {
@@ -62,6 +73,10 @@ impl<'a> NodeHost<'a> {
             held,
             script_time_us,
             libraries,
+            query: None,
+            answers: None,
+            subscription_changes: None,
+            counts_all_subscribers: false,
         }
     }
 
@@ -127,6 +142,18 @@ impl NodeHost<'_> {
 
     fn subscriber(&self) -> Option<Subscriber> {
         Some(Subscriber { worker: self.worker, connection: self.connection? })
+    }
+
+    fn note_subscription(&mut self, kind: ChannelKind, has_begun: bool, name: &[u8]) {
+        if let Some(changes) = &mut self.subscription_changes {
+            changes.push(&change_code(kind, has_begun));
+            changes.push(name);
+        }
+    }
+
+    /// The subscriptions on other nodes, if the command counts them.
+    fn remote_subscriptions(&self) -> Option<RwLockReadGuard<'_, RemoteSubscriptions>> {
+        self.counts_all_subscribers.then(|| self.shared.remote_subscriptions.read())
     }
 
     /// A callback that answers the command, in order, once a long operation has finished.
@@ -234,6 +261,21 @@ impl Host for NodeHost<'_> {
         self.shared.stats.errors()
     }
 
+    fn ask_nodes(&mut self, question: Question<'_>) -> Asked {
+        if let Some(answers) = self.answers.take() {
+            Asked::Answered(answers)
+        } else if self.connection.is_some() && self.shared.routing().can_query() {
+            self.query = Some(question.into());
+            Asked::Pending
+        } else {
+            Asked::Nobody
+        }
+    }
+
+    fn has_client(&self, id: u64) -> bool {
+        self.shared.clients.records.lock().contains_key(&id)
+    }
+
     fn clients(&self) -> Vec<ClientInfo> {
         let waiting = self.shared.waiting_clients();
         let as_of_now = |record: &ClientRecord| {
@@ -281,12 +323,14 @@ impl Host for NodeHost<'_> {
     fn subscribe(&mut self, _session: u64, kind: ChannelKind, name: &[u8]) {
         if let Some(who) = self.subscriber() {
             self.shared.registry.subscribe(kind, name, who);
+            self.note_subscription(kind, true, name);
         }
     }
 
     fn unsubscribe(&mut self, _session: u64, kind: ChannelKind, name: &[u8]) {
         if let Some(who) = self.subscriber() {
             self.shared.registry.unsubscribe(kind, name, who);
+            self.note_subscription(kind, false, name);
         }
     }
 
@@ -294,15 +338,22 @@ impl Host for NodeHost<'_> {
         let outgoing = self.shared.registry.receivers(kind, channel, message);
         let receivers = outgoing.len() as u64;
         self.outgoing.extend(outgoing);
-        receivers
+        receivers + self.remote_subscriptions().map_or(0, |remote| remote.receivers(kind, channel))
     }
 
     fn subscribed_names(&self, kind: ChannelKind) -> Vec<Vec<u8>> {
-        self.shared.registry.subscribed(kind)
+        let mut names = self.shared.registry.subscribed(kind);
+        if let Some(remote) = self.remote_subscriptions() {
+            names.extend(remote.names(kind));
+            names.sort_unstable();
+            names.dedup();
+        }
+        names
     }
 
     fn subscriber_count(&self, kind: ChannelKind, name: &[u8]) -> u64 {
         self.shared.registry.count(kind, name)
+            + self.remote_subscriptions().map_or(0, |remote| remote.count(kind, name))
     }
 
     fn script_load(&mut self, body: &[u8]) -> Result<String, String> {

@@ -9,7 +9,11 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use stdx::{Mono, Wall};
+use stdx::hash::mix64;
+use stdx::{Mono, NodeId, Wall};
+
+/// A process's first client id has at most this many bits, so that all stay exact in JavaScript's numbers.
+const FIRST_ID_BITS: u32 = 52;
 
 /// A connection as other workers may see it.
 pub(crate) struct ClientRecord {
@@ -44,6 +48,15 @@ pub(crate) struct ClientRegistry {
     /// MONITOR clients, and whether there are any.
     pub(crate) monitors: Mutex<Vec<Subscriber>>,
     pub(crate) is_monitored: AtomicBool,
+}
+
+impl ClientRegistry {
+    /// Ids count up from a random number, which needs no agreement: clients connect before a node has a map.
+    /// The ranges of two processes with a million connections each overlap with a chance of 4 in 10^10.
+    pub(super) fn new(node: NodeId, started_us: u64) -> ClientRegistry {
+        let first = mix64(mix64(node.0) ^ started_us) >> (u64::BITS - FIRST_ID_BITS);
+        ClientRegistry { last_id: AtomicU64::new(first), ..ClientRegistry::default() }
+    }
 }
 
 impl Shared {

@@ -49,9 +49,10 @@ impl Shared {
         info.replication = self.replication(&figures);
         for (db, (keys, expires)) in (0..).zip(figures.keys) {
             if keys > 0 {
-                info.keyspace.push(KeyspaceInfo { db, keys, expires, avg_ttl_ms: 0 });
+                info.keyspace.push(KeyspaceInfo { db, keys, expires, avg_ttl_ms: 0, cluster_keys: None });
             }
         }
+        self.add_cluster_keys(&mut info.keyspace, &figures, &routing);
         self.platform.complete_info(&mut info);
         info
     }

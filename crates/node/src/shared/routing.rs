@@ -63,6 +63,16 @@ impl Routing {
         self.map.version
     }
 
+    /// Whether every member understands [`crate::wire::query`] and [`crate::wire::calls`].
+    pub(crate) fn has_queries(&self) -> bool {
+        self.map.feature_level() >= cluster::FeatureLevel::REDIS_8
+    }
+
+    /// Whether there are other nodes to query.
+    pub(crate) fn can_query(&self) -> bool {
+        self.has_queries() && self.map.partners_of(self.me).next().is_some()
+    }
+
     /// Number of partitions; 0 before the cluster exists.
     pub(crate) fn partitions(&self) -> u16 {
         self.map.partitions

@@ -88,6 +88,8 @@ pub(crate) struct Totals {
     /// Records written (as primary) or applied (as follower).
     pub(crate) offset: u64,
     pub(crate) lags: Lags,
+    /// By partition: whether this node is its primary.
+    pub(crate) is_primary: Vec<bool>,
     /// Keys that clients block on, and those of them whose deletion also unblocks a client.
     pub(crate) blocking_keys: (u64, u64),
     /// Locks and records only; the counters are not kept per partition.
@@ -103,6 +105,7 @@ impl Totals {
             *total = (total.0 + main, total.1 + expires);
         }
         add_lag(&mut self.lags, state);
+        self.is_primary.push(matches!(state.role, Role::Primary(_)));
         self.transactions.locks += state.branches.locks.len() as u64;
         self.transactions.prepared +=
             state.branches.open.iter().filter(|branch| branch.is_prepared).count() as u64;
@@ -126,11 +129,16 @@ impl Totals {
 impl Shared {
     /// Replicas that hold every confirmed write: of the partition that has the fewest.
     pub(crate) fn replicas_in_sync(&self, lags: impl FnOnce() -> Lags) -> i64 {
-        if !self.config.wait_for_in_sync {
-            // Replies do not wait for replicas: count those that have caught up with this node right now.
-            let lags = lags();
-            return lags.values().filter(|(lag, detached)| *lag == 0 && *detached == 0).count() as i64;
+        if self.config.wait_for_in_sync {
+            return self.fewest_replicas();
         }
+        // Replies do not wait for replicas: a peer that lags behind this node may be one of them.
+        let lagging = lags().values().filter(|lag| **lag != (0, 0)).count() as i64;
+        (self.fewest_replicas() - lagging).max(0)
+    }
+
+    /// The in-sync replicas of the partition that has the fewest.
+    pub(crate) fn fewest_replicas(&self) -> i64 {
         let map = self.map();
         let counts = map.assignments.iter().map(|assignment| assignment.in_sync.len() as i64 - 1);
         counts.min().unwrap_or(0).max(0)

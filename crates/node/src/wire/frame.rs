@@ -95,6 +95,8 @@ pub(crate) enum Status {
     Throttled,
     /// No answer yet: memory is reserved for a long request whose head has arrived; send the rest.
     Proceed,
+    /// No answer yet: the body lists commands that the request has run ([`crate::wire::calls`]).
+    Calls,
 }
 
 impl Status {
@@ -313,6 +315,7 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         Scope::Notice(Notice::Missed) => 27,
         Scope::Backup => 30,
         Scope::Correlation => 31,
+        Scope::Query => 32,
         Scope::Retired => unreachable!("such a request is refused where it arrives"),
     };
     out.push(scope);

@@ -10,20 +10,23 @@
 mod run;
 mod watch;
 
-use super::client::connection::Connection;
+use super::client::connection::{Connection, Fetch};
 use super::client::order::Path;
 use super::multi_node::scatter_gather::Kind;
 use super::notify::tracking;
+use super::poll::{Poll, Then};
 use crate::base::{Delivery, Owner, ReplyTo, SlabId};
 use crate::transaction::Watched;
 use crate::transaction::multi::{command_header, encode_watches, split_array};
 use crate::wire::frame::Argv;
+use crate::wire::query::Query;
 use crate::wire::{Request, Scope};
 use crate::worker::{Env, Hints, Invocation, Meta, Outcome, PeerLinks, Queued, Worker, meta_of};
 use commands::acl::{LogContext, check_command};
+use commands::other_nodes::{Answers, Question};
 use commands::session::ReplyMode;
 use commands::table::lookup;
-use commands::{Args, Command, ConnectionOp, Run, transaction as texts};
+use commands::{Args, Command, ConnectionOp, Properties, Run, transaction as texts};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use stdx::PartitionId;
@@ -152,6 +155,9 @@ impl Worker {
         if connection.watches_to_come > 0 || (self.env.routing.partitions() == 0 && has_begun()) {
             return None;
         }
+        if self.fetches_scripts(conn_id, connection) {
+            return None;
+        }
         let mut transaction = connection.transaction.take().unwrap_or_default();
         let watches = std::mem::take(&mut connection.watches);
         end_transaction(connection);
@@ -193,6 +199,24 @@ impl Worker {
             connection.invalidated.push((connection.next_slot(), Some(unremembered.into())));
         }
         Some(false)
+    }
+
+    /// Asks the other nodes for the scripts of a MULTI that this one lacks; true until they have answered.
+    fn fetches_scripts(&mut self, conn_id: SlabId, connection: &mut Connection) -> bool {
+        let Some(transaction) = &mut connection.transaction else { return false };
+        if transaction.fetch == Fetch::NotBegun {
+            let by_digest =
+                |queued: &&Queued| matches!(queued.command.run, Run::Script(it) if it.is_by_digest());
+            let digests = transaction.queue.iter().filter(by_digest).filter_map(|it| it.argv.iter().nth(1));
+            let missing: Vec<_> =
+                digests.filter(|it| self.env.shared.scripts.lock().get(it).is_none()).collect();
+            if !missing.is_empty() && self.env.routing.can_query() {
+                let query = Question::Scripts(&missing).into();
+                self.queues.polls.push(Poll::of_question(&self.env, query, Then::Exec(conn_id)));
+                transaction.fetch = Fetch::Pending;
+            }
+        }
+        transaction.fetch == Fetch::Pending
     }
 
     /// Runs a MULTI of keyed commands only: the primary's answer, possibly an error, is the whole reply.
@@ -305,9 +329,15 @@ impl Worker {
         while let Some((command, db, argv)) = plan.next() {
             let (connection, started) = (plan.connection, self.env.shared.clock.mono());
             if matches!(command.run, Run::Session(_) | Run::Connection(_) | Run::Container) {
-                let reply = self.run_late(connection, command, &argv);
+                let (reply, query) = self.run_late(connection, command, &argv, None);
                 let nanos = self.env.shared.clock.mono().0 - started.0;
                 self.clients.account_late(&self.env, connection, (command, &argv), nanos, &reply);
+                if let Some(query) = query {
+                    let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
+                    let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), 0);
+                    let then = Then::Rerun { conn_id: connection, command, argv, reply_to };
+                    return self.queues.polls.push(Poll::of_question(&self.env, query, then));
+                }
                 // An error nested in the EXEC reply would not be counted otherwise.
                 self.env.note_late_error(&reply);
                 plan.rest.push(reply);
@@ -327,20 +357,29 @@ impl Worker {
         self.queues.deliveries.push_back((reply_to, Delivery::Bytes(plan.reply(version))));
     }
 
-    /// Runs a session command of a transaction when its turn has come.
-    fn run_late(&mut self, conn_id: SlabId, command: &'static Command, argv: &Argv) -> Vec<u8> {
+    /// Runs a session command when its turn in a transaction has come, or the `answers` that it asked for.
+    /// Returns its reply, which is empty if it has a query for the other nodes.
+    pub(super) fn run_late(
+        &mut self,
+        conn_id: SlabId,
+        command: &'static Command,
+        argv: &Argv,
+        answers: Option<Answers>,
+    ) -> (Vec<u8>, Option<Query>) {
         let Some(mut connection) = self.clients.take(conn_id) else {
-            return Vec::new();
+            return (Vec::new(), None);
         };
         let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
-        let mut bytes = Vec::new();
+        let (mut bytes, mut query) = (Vec::new(), None);
         let mut reply = Reply::new(&mut bytes, connection.session.version);
         match command.run {
             Run::Session(run) => {
                 let mut host = self.queues.host(&self.env, Some(conn_id));
+                host.answers = answers;
                 let mut ctx =
                     commands::session::SessionCtx { session: &mut connection.session, host: &mut host };
                 run(&mut ctx, Args::new(&list), &mut reply);
+                query = host.query;
             }
             Run::Connection(ConnectionOp::Unwatch) => reply.ok(),
             Run::Connection(ConnectionOp::Monitor) => reply.error(commands::server::monitor::DENIED),
@@ -352,8 +391,11 @@ impl Worker {
         }
         connection.closing |= connection.session.close_after_reply;
         self.notify.follow_tracking(&self.env, &mut self.queues, &mut self.peers, conn_id, &connection);
+        if command.has(Properties::CHANGES_CLIENT_INFO) {
+            self.env.refresh_record(&mut connection);
+        }
         self.clients.put_back(conn_id, connection);
-        bytes
+        (bytes, query)
     }
 
     pub(super) fn watch(

@@ -1,5 +1,6 @@
 //! Links to other nodes, and the requests and replies on them.
 
+mod calls;
 mod cancel;
 mod correlation;
 pub(crate) mod forwarder;
@@ -11,6 +12,7 @@ pub(crate) mod outbox;
 pub(crate) mod relay;
 pub(crate) mod requests;
 pub(crate) mod rows;
+mod subscriptions;
 mod waiting_clients;
 
 use self::links::Link;

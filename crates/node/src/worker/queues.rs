@@ -1,8 +1,10 @@
 //! The queues of a worker's turn.
 
-use crate::base::{Delivery, Outgoing, Owner, ReplyTo, SlabId};
+use crate::base::{Argv, Delivery, Outgoing, Owner, ReplyTo, SlabId};
 use crate::partition::Blocker;
 use crate::shared::Mail;
+use crate::wire::calls::Calls;
+use crate::worker::poll::Poll;
 use crate::worker::{Env, Flush};
 use commands::acl::Refused;
 use std::collections::VecDeque;
@@ -35,6 +37,12 @@ pub(crate) struct Queues {
     pub(super) killed: Vec<SlabId>,
     /// ACL denials in scripts, for the nodes at the other end of these links to log.
     pub(super) denials: Vec<(SlabId, Refused)>,
+    /// The commands that the running script or MULTI has called.
+    pub(super) calls: Calls,
+    /// Polls to be started.
+    pub(super) polls: Vec<Poll>,
+    /// Subscriptions that have begun or ended, as the arguments of a query.
+    pub(super) subscription_changes: Argv,
 }
 
 impl Queues {

@@ -65,7 +65,8 @@ impl Cluster {
     /// Connects a client to a worker of a node.
     pub(crate) fn connect(&mut self, node: usize) -> ClientId {
         let worker = self.random.below(self.setup.workers as u64) as usize;
-        let accepted = self.nodes[node].workers[worker].accept("127.0.0.1:9".into(), "127.0.0.1:1".into(), 0);
+        let addr = format!("127.0.0.1:{}", 9 + self.clients.len());
+        let accepted = self.nodes[node].workers[worker].accept(addr, "127.0.0.1:1".into(), 0);
         self.clients.push(Client {
             node,
             worker,

@@ -43,6 +43,8 @@ pub(crate) struct Setup {
     pub(crate) others_limit: u64,
     /// Nodes serve stale reads while there is no quorum.
     pub(crate) stale_reads: bool,
+    /// `acks insync`.
+    pub(crate) waits_for_in_sync: bool,
     pub(crate) redirects: bool,
     pub(crate) has_strict_pipelines: bool,
     /// The feature level is that of a cluster with nodes of the first release.
@@ -70,6 +72,7 @@ impl Default for Setup {
             limited: None,
             others_limit: 0,
             stale_reads: false,
+            waits_for_in_sync: true,
             redirects: false,
             has_strict_pipelines: false,
             is_mixed: false,
@@ -328,7 +331,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         node: id(index),
         name: format!("node-{}", index + 1),
         workers: setup.workers,
-        wait_for_in_sync: true,
+        wait_for_in_sync: setup.waits_for_in_sync,
         forward_timeout: setup.forward_timeout,
         resp_port: 6379,
     };

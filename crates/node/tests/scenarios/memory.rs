@@ -1,10 +1,10 @@
 //! `maxmemory` on nodes that hold replicas of each other's partitions.
 
 use crate::harness::{COPY_DELAY, Cluster, Setup, fails_with, id};
+use Ordering::Relaxed;
 use cluster::map::MapCommand;
 use cluster::planner::{self, PlanLimits};
 use std::sync::atomic::Ordering;
-use Ordering::Relaxed;
 use std::time::Duration;
 use store::eviction::Policy;
 

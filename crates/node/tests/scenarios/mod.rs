@@ -22,6 +22,7 @@ mod memory;
 mod messages;
 mod monitor;
 mod near_cache;
+mod one_server;
 mod order;
 mod outside;
 mod quorum;

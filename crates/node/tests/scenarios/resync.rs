@@ -20,6 +20,7 @@ const KEEPS: Setup = Setup {
     limited: None,
     others_limit: 0,
     stale_reads: false,
+    waits_for_in_sync: true,
     redirects: false,
     has_strict_pipelines: false,
     is_mixed: false,

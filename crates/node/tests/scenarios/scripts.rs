@@ -204,7 +204,7 @@ fn what_scripts_publish_is_heard_on_every_node() {
     for node in 0..3 {
         let client = cluster.connect(node);
         let word = format!("m{node}");
-        assert_eq!(eval(&mut cluster, client, script, &[&key, "|", &word]), "(1)", "those of the key's node");
+        assert_eq!(eval(&mut cluster, client, script, &[&key, "|", &word]), "(3)");
         for &listener in &listeners {
             let mut heard = [text(&cluster.wait(listener)), text(&cluster.wait(listener))];
             heard.sort();

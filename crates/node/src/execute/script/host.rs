@@ -9,7 +9,6 @@ use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
 use crate::shared::Routing;
 use commands::acl::check_command;
 use commands::generic::sort;
-use commands::server::monitor;
 use commands::{Args, Command, Flags};
 use protocol::Reply;
 use scripting::{Host, Level, Tick};
@@ -110,8 +109,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             return Err(GIVEN_UP.to_owned());
         }
         self.executor.count(command, started, &reply.buffer()[before..]);
-        let Executor { shared, wall, db, .. } = *self.executor;
-        shared.show_command(wall, db, monitor::SCRIPT, (command, args));
+        self.executor.calls.show(self.executor.wall, self.executor.db, command, args);
         Ok(())
     }
 

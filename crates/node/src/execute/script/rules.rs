@@ -5,6 +5,7 @@ use crate::base::script_caller::Caller;
 use crate::execute::{NodeHost, Prepared};
 use crate::shared::Shared;
 use commands::acl::{LogContext, Refused, User, check_command};
+use commands::host::Host;
 use commands::session::{Session, SessionCtx};
 use commands::{Args, Command, ConnectionOp, FindError, Flags, Properties, Run};
 use protocol::Reply;
@@ -83,6 +84,9 @@ impl Rules {
                 *db = session.db;
             }
             Run::Nodes { local, .. } => {
+                // As outside scripts, a cluster client gets PUBSUB of one node.
+                host.counts_all_subscribers =
+                    !(command.has(Properties::PUBSUB_SUBCOMMAND) && host.cluster_enabled());
                 local(host, args, reply);
                 if let [_, channel, message] = args.as_slice()
                     && command.flags.has(Flags::PUBSUB.with(Flags::MAY_REPLICATE))

@@ -69,6 +69,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
                 4 => Status::Working,
                 5 => Status::Throttled,
                 6 => Status::Proceed,
+                7 => Status::Calls,
                 _ => return Err(Malformed),
             };
             Frame::Response { id, status, reply: reader.bytes }
@@ -119,6 +120,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         27 => Scope::Notice(Notice::Missed),
         30 => Scope::Backup,
         31 => Scope::Correlation,
+        32 => Scope::Query,
         8 | 9 | 17 | 18 | 20 | WITH_PASS.. => Scope::Retired,
         _ => return Err(Malformed),
     };

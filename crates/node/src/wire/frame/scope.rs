@@ -47,6 +47,8 @@ pub(crate) enum Scope {
     Backup,
     /// The correlation id of an HTTP request, to be logged. Its reply is empty.
     Correlation,
+    /// A request about the node itself: [`crate::wire::query`].
+    Query,
     /// A step by which a release without transactions runs a command over several nodes. It is refused.
     Retired,
 }
@@ -77,6 +79,7 @@ impl Scope {
                 | Scope::Notice(_)
                 | Scope::Backup
                 | Scope::Correlation
+                | Scope::Query
         )
     }
 

@@ -65,8 +65,18 @@ pub(crate) struct Transaction {
     pub(crate) bytes: usize,
     /// A command was refused while queueing: EXEC aborts.
     pub(crate) spoiled: bool,
+    pub(crate) fetch: Fetch,
     /// Database after the SELECTs queued so far.
     pub(crate) db: u8,
+}
+
+/// Whether EXEC has asked the other nodes for scripts that this one lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Fetch {
+    #[default]
+    NotBegun,
+    Pending,
+    Done,
 }
 
 /// Predicts the slots that [`Connection::reply`] and [`Connection::gate`] will assign to upcoming replies.
@@ -135,6 +145,8 @@ pub(crate) struct Connection {
     pub(crate) deferred: u32,
     /// Slot of a returned command that now takes several steps: later returned commands wait for its reply.
     pub(crate) barrier: Option<u64>,
+    /// Slot of the last confirmation of a subscription that has waited for the other nodes.
+    pub(crate) confirmation: Option<u64>,
     /// WATCH commands whose tokens are still to come.
     pub(crate) watches_to_come: u32,
     pub(crate) transaction: Option<Transaction>,
@@ -184,6 +196,7 @@ impl Connection {
             in_flight_version: 0,
             deferred: 0,
             barrier: None,
+            confirmation: None,
             watches_to_come: 0,
             transaction: None,
             watches: Vec::new(),
@@ -305,6 +318,17 @@ impl Connection {
             Some(_) => self.slots.push_back(Slot::Ready(PendingReply::from_slice(reply))),
         }
         self.slot_bytes += reply.len();
+    }
+
+    /// Queues a RESP3 push. It overtakes open replies, but not the confirmation of a subscription.
+    pub(crate) fn push(&mut self, bytes: &[u8]) {
+        match self.confirmation.and_then(|number| self.slot(number)) {
+            Some(Slot::Gated { reply, .. } | Slot::Ready(reply)) => {
+                reply.extend_from_slice(bytes);
+                self.slot_bytes += bytes.len();
+            }
+            _ => self.output.extend_from_slice(bytes),
+        }
     }
 
     /// Whether a command, or one that EXEC would run, is refused while memory is full.

@@ -7,6 +7,7 @@ pub(crate) use self::limits::limit_output;
 use super::connection::Connection;
 use crate::base::{Counter, Delivery, Outgoing, SlabId, Subscriber, unconfirmed};
 use crate::shared::ClientRecord;
+use crate::wire::query::change_code;
 use crate::worker::{Clients, Env, Flush, Forward, Outcome, PendingReply, Queues, Worker};
 use commands::pubsub;
 use commands::session::{Buffers, ChannelKind, ReplyMode, Session};
@@ -155,6 +156,8 @@ impl Worker {
         for kind in [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard] {
             for name in connection.session.subscriptions.names(kind) {
                 self.env.shared.registry.unsubscribe(kind, name, who);
+                self.queues.subscription_changes.push(&change_code(kind, false));
+                self.queues.subscription_changes.push(name);
             }
         }
         self.env.end_monitoring(conn_id);
@@ -448,7 +451,7 @@ impl Clients {
         let Some(connection) = self.get_mut(conn_id) else { return };
         match connection.session.version {
             Version::Resp2 => connection.reply(bytes),
-            Version::Resp3 => connection.output.extend_from_slice(bytes),
+            Version::Resp3 => connection.push(bytes),
         }
         connection.is_streaming = true;
         let limit = match connection.session.subscriptions.total() {

@@ -5,10 +5,11 @@ mod calls;
 
 use super::connection::Connection;
 use super::connections::limit_output;
-use crate::base::{Counter, KeyLocation, Owner, SlabId};
+use crate::base::{Argv, Counter, KeyLocation, Owner, SlabId};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Scope;
 use crate::worker::fast_path::parsed_batch::{self, Tail};
+use crate::worker::poll::{Poll, Then};
 use crate::worker::{
     Env, Invocation, Meta, Outcome, ParsedBatch, PeerLinks, Queues, Transactions, Worker, multi,
 };
@@ -247,7 +248,11 @@ impl Worker {
         );
         let mut reply = Reply::new(&mut bytes, connection.session.version);
         run(&mut SessionCtx { session: &mut connection.session, host: &mut host }, args, &mut reply);
-        let is_late = host.is_late;
+        let is_late = host.is_late || host.query.is_some();
+        if let Some(query) = host.query {
+            let then = Then::Rerun { conn_id, command, argv: Argv::copy_of(args.as_slice()), reply_to };
+            self.queues.polls.push(Poll::of_question(&self.env, query, then));
+        }
         self.after_session(conn_id, connection);
         if command.has(Properties::SETS_CONFIG) {
             // This worker applies the change at once, the others on their next tick.
@@ -261,8 +266,14 @@ impl Worker {
         // Confirmations of subscriptions are messages, not replies.
         let is_message = command.has(Properties::CONFIRMS_SUBSCRIPTION);
         let discard = connection.discards(mode) && !is_message;
+        let told = if is_message { self.sender().tell_subscription_changes() } else { Vec::new() };
         if is_late {
             connection.await_reply(true, discard);
+        } else if !told.is_empty() {
+            // Once the client has its confirmation, scripts on every node must count it.
+            connection.confirmation = Some(reply_to.slot);
+            connection.gate(&bytes, 1);
+            self.queues.polls.push(Poll::of_confirmation(&self.env, told, reply_to));
         } else if !discard {
             connection.reply(&bytes);
         }

@@ -17,7 +17,7 @@ use crate::worker::{Clients, Env, Invocation, Meta, MultiNodeOps, Outcome, Route
 use commands::agree::Subject;
 use commands::generic::scan;
 use commands::top_keys::count_asked;
-use commands::{Args, Command, Flags, Merge};
+use commands::{Args, Command, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use std::collections::BTreeMap;
 use stdx::{Mono, NodeId, PartitionId};
@@ -42,6 +42,8 @@ pub(crate) enum Kind {
     Recovery(Box<Recovery>),
     /// One reply for the backup of a connection: from a node, or from the transaction that begins it.
     Backup { connection: SlabId, from: Option<NodeId> },
+    /// One node's answer in a poll.
+    Poll(SlabId, NodeId),
     /// Parts of one SCAN call.
     Scan(ScanPlan),
     /// A transaction: part 0 is its keyed commands, the others follow.
@@ -129,6 +131,15 @@ impl Worker {
         out: &mut Vec<u8>,
     ) -> Outcome {
         let Invocation { args, meta, reply_to, .. } = *call;
+        if let Run::Nodes { local, .. } = call.command.run
+            && call.command.has(Properties::COUNTS_DISTINCT_NAMES)
+            && self.env.routing.has_queries()
+        {
+            let mut host = self.queues.host(&self.env, None);
+            host.counts_all_subscribers = true;
+            local(&mut host, args, &mut Reply::new(out, meta.version));
+            return Outcome::Ready;
+        }
         let partners = self.env.routing.map.partners_of(self.env.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let meta = Meta { scope: Scope::Node, ..*meta };
@@ -258,6 +269,7 @@ impl Worker {
             Kind::Backup { connection, from } => {
                 return self.backup_answered(connection, from, parts.pop().unwrap_or_default());
             }
+            Kind::Poll(poll, node) => return self.poll_answered(poll, node, &parts[0]),
             Kind::Exec(plan) => {
                 self.finish_exec(plan, reply_to, version, parts);
                 return;

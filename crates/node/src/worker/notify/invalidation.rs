@@ -7,6 +7,7 @@ use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
 use crate::partition::{CachedGuard, PartitionLocks};
 use crate::shared::{Mail, Routing};
 use crate::wire::changes;
+use crate::worker::poll::Poll;
 use crate::worker::{Clients, Env, Notifications, Notifier, Queues};
 use commands::client::tracking::{self as messages, Mode};
 use protocol::{Reply, Version};
@@ -230,10 +231,13 @@ impl Clients {
 
     fn tell_now(&mut self, env: &Env, queues: &mut Queues, client: SlabId, invalidated: Invalidation) {
         let Some(connection) = self.get_mut(client) else { return };
-        let Some(tracking) = &mut connection.session.tracking else { return };
+        let Some(tracking) = &connection.session.tracking else { return };
         let Some(id) = tracking.redirect else {
             return self.send_invalidation(env, queues, client, &invalidated, false);
         };
+        if let Some(node) = tracking.redirect_node {
+            return queues.polls.push(Poll::of_invalidation(env, client, (node, id), &invalidated));
+        }
         let place =
             env.shared.clients.records.lock().get(&id).map(|record| (record.worker, record.connection));
         match place {
@@ -243,16 +247,21 @@ impl Clients {
             Some((worker, other)) => {
                 env.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated));
             }
-            None => {
-                tracking.is_redirect_broken = true;
-                let mut bytes = Vec::new();
-                if connection.session.version == Version::Resp3 {
-                    messages::redirect_broken(&mut Reply::new(&mut bytes, connection.session.version), id);
-                }
-                self.note_active(client);
-                self.push(env, queues, client, &bytes);
-            }
+            None => self.break_redirect(env, queues, client, id),
         }
+    }
+
+    /// Tells a client that the connection `id` is gone, if it still redirects to that.
+    pub(crate) fn break_redirect(&mut self, env: &Env, queues: &mut Queues, client: SlabId, id: u64) {
+        let Some(session) = self.get_mut(client).map(|connection| &mut connection.session) else { return };
+        let Some(tracking) = session.tracking.as_mut().filter(|it| it.redirect == Some(id)) else { return };
+        tracking.is_redirect_broken = true;
+        let mut bytes = Vec::new();
+        if session.version == Version::Resp3 {
+            messages::redirect_broken(&mut Reply::new(&mut bytes, session.version), id);
+        }
+        self.note_active(client);
+        self.push(env, queues, client, &bytes);
     }
 
     /// Writes an invalidation to a connection: for its own cache, or for a client that `redirects` to it.

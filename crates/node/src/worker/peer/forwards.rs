@@ -33,12 +33,15 @@ impl Worker {
     /// The response to a forwarded command.
     pub(crate) fn forwarded(&mut self, id: u64, status: Status, reply: &[u8]) {
         let key = SlabId::from_bits(id);
+        if status == Status::Calls {
+            return self.peers.take_calls(&self.env, &mut self.queues, key, reply);
+        }
         if matches!(status, Status::Working | Status::Proceed) {
             return self.peers.extend_forward(&self.env, &mut self.queues, key, status == Status::Proceed);
         }
         let Some(forward) = self.peers.take_forward(key) else { return };
         match status {
-            Status::Done | Status::Working | Status::Proceed => {
+            Status::Done | Status::Working | Status::Proceed | Status::Calls => {
                 self.queues.deliveries.push_back((forward.reply_to, Delivery::Bytes(reply.to_vec())));
             }
             Status::Stale => {
@@ -224,6 +227,10 @@ impl Sender<'_> {
             NextHop::Link(link) => (link, None),
             NextHop::Relay(link, node) => (link, Some(node)),
         };
+        if request.scope != Scope::Query {
+            self.tell_monitored(link);
+            self.env.stat(Counter::Forwarded, 1);
+        }
         let root = self.multi_node_ops.root(reply_to);
         let part_of = match (reply_to.owner, root.owner) {
             _ if request.scope == Scope::Transact => None,
@@ -240,7 +247,6 @@ impl Sender<'_> {
         self.notify.note_part(self.multi_node_ops, tracking::Part::Request(id), reply_to);
         let tag = self.env.tag_of(self.multi_node_ops.root(self.blocking.client_of(root)).owner);
         self.peers.send_request(self.env, key, tag);
-        self.env.stat(Counter::Forwarded, 1);
         self.peers.queue_link_flush(self.queues, link);
         key
     }

@@ -75,6 +75,10 @@ pub(crate) struct Link {
     pub(crate) refused_clients: HashMap<u32, u64>,
     /// The memory budget that the peer last reported for this node.
     pub(crate) allowed_bytes: u64,
+    /// Whether the node that opened it has MONITOR clients, as last said on it.
+    pub(crate) is_monitored: bool,
+    /// Whether this worker's subscriptions have been sent on it, so that their changes must follow.
+    pub(crate) has_subscriptions: bool,
     pub(crate) closing: bool,
     pub(crate) flush_queued: bool,
 }
@@ -107,6 +111,8 @@ impl Worker {
             refused_clients: HashMap::new(),
             waiting: WaitingClients::default(),
             allowed_bytes: u64::MAX,
+            is_monitored: false,
+            has_subscriptions: false,
             closing: false,
             flush_queued: false,
         });
@@ -120,6 +126,7 @@ impl Worker {
             self.notify.begin_to_hear(&mut self.queues, &mut self.peers, key);
             self.sender().tell_wanted_events_to(key);
             self.sender().tell_scripts_to(key);
+            self.sender().tell_subscriptions();
             self.sender().tell_missed();
             self.peers.attach_peers(&self.env, &mut self.queues, &mut self.notify);
             self.retry_deferred();
@@ -254,6 +261,7 @@ impl Worker {
         self.env.now = self.env.shared.clock.mono();
         let Some(link) = self.peers.links.remove(link_id) else { return };
         self.env.shared.listen(self.env.listener(Some(link_id)), false);
+        self.env.shared.remote_subscriptions.write().forget((self.env.worker(), link_id));
         self.transactions.lose_coordinators(&self.env, &mut self.queues, link_id);
         if link.peer.outbound && self.peers.outbound.get(&link.peer.node) == Some(&link_id) {
             self.peers.outbound.remove(&link.peer.node);

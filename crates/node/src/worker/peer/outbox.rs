@@ -12,7 +12,7 @@
 use super::links::Link;
 use crate::base::{Slab, SlabId};
 use crate::shared::LARGE_BYTES;
-use crate::wire::{FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Status, WITHDRAWN, frame};
+use crate::wire::{FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Scope, Status, WITHDRAWN, frame};
 use crate::worker::{Env, Flush, Forward, PeerLinks, Queues};
 use replication::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, Message};
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -200,7 +200,7 @@ impl PeerLinks {
         // Messages for subscribers keep their order with everything else.
         let is_long = request.argv.len_bytes() > whole_bytes_max && !request.scope.is_notice();
         let wrapped = relay.map(|node| super::relay::wrapped(node, routes, request));
-        if !is_long && !link.outbox.has_request_of(tag) {
+        if request.scope == Scope::Query || (!is_long && !link.outbox.has_request_of(tag)) {
             return frame::encode_request(
                 &mut link.output,
                 id,

@@ -75,6 +75,7 @@ impl Worker {
             {
                 return self.peers.respond(&self.env, &mut self.queues, link_id, id, Status::Done, &[]);
             }
+            Scope::Query => return self.serve_query(request.argv(), reply_to),
             Scope::Backup => {
                 let reply = self.env.shared.serve_backup(request.argv(), self.env.now);
                 return self.peers.send_reply(&self.env, &mut self.queues, link_id, id, reply);

@@ -26,6 +26,7 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         | Scope::Transact
         | Scope::Backup
         | Scope::Correlation
+        | Scope::Query
         | Scope::Retired => None,
         // These have extra arguments after the command's own.
         Scope::Await | Scope::Cancel | Scope::Limited | Scope::LongRunningLimited => {

@@ -11,8 +11,10 @@ use crate::partition::Refusal;
 use crate::shared::Destination;
 use crate::wire::frame::Argv;
 use crate::wire::{Request, Route, Scope};
+use crate::worker::poll::{Poll, Then};
 use crate::worker::{Deferred, DeferredCommands, Env, Hints, Queues, Worker, only_reads};
 use commands::generic::sort;
+use commands::other_nodes::Question;
 use commands::table::{Scripted, lookup};
 use commands::{Args, Command, Gather, Merge, Properties, Run};
 use protocol::{Reply, Version};
@@ -208,7 +210,14 @@ impl Worker {
             matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
                 && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
         };
-        match self.local().run_one_step(call, routes, out) {
+        self.queues.calls.is_monitored = self.peers.is_monitored(&self.env, call.reply_to);
+        let ran = self.local().run_one_step(call, routes, out);
+        match ran {
+            Ok(_) => self.peers.report_calls(&self.env, &mut self.queues, call.reply_to),
+            // They were undone.
+            Err(_) => self.queues.calls.clear(),
+        }
+        match ran {
             // One key is unlocked sooner or later; several might never be unlocked at the same time.
             Err(Refusal::Locked(blocker)) if !has_several_keys() => {
                 self.queues.blocker = Some(blocker);
@@ -251,6 +260,19 @@ impl Worker {
         let Invocation { mut command, args, meta, .. } = *call;
         let script = match self.env.script_of(scripted, args, meta.scope)? {
             Ok(script) => script,
+            Err(text) if text == scripting::Refusal::NoScript.text() && self.env.routing.can_query() => {
+                let then = Then::Script {
+                    request: meta.request(args),
+                    reply_to: call.reply_to,
+                    deadline: meta.deadline,
+                };
+                self.queues.polls.push(Poll::of_question(
+                    &self.env,
+                    Question::Scripts(&[args.at(1)]).into(),
+                    then,
+                ));
+                return Some(Outcome::Deferred);
+            }
             Err(text) => return Some(refuse(&text, meta, out)),
         };
         let mut argv;

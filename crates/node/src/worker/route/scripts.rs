@@ -168,6 +168,10 @@ impl Env {
             Ok(()) if !scripted.is_by_digest() => Ok(None),
             Ok(()) => {
                 let script = self.shared.scripts.lock().get(args.at(1)).cloned();
+                // Before its first map, this node does not know whom to ask.
+                if script.is_none() && self.routing.partitions() == 0 {
+                    return None;
+                }
                 script.map(Some).ok_or_else(|| Refused::NoScript.text().to_owned())
             }
         })

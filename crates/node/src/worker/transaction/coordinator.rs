@@ -243,9 +243,10 @@ impl TransactionRunner<'_> {
         for member in &mut group.members {
             let stats = self.env.shared.stats.of(self.env.index);
             let reply = member.reply(&mut group.attempt.rounds, |statement, reply| {
-                stats.ran(statement.command.index(), 1, 0, u64::from(reply.starts_with(b"-")));
+                self.queues.calls.count(statement.command, 0, reply);
                 reply.strip_prefix(b"-").into_iter().for_each(|error| stats.error(error));
             });
+            self.peers.report_calls(self.env, self.queues, member.reply_to);
             self.env.note_script_outcome(member, &group.attempt, is_prepared);
             self.answer_member(member, reply);
         }

@@ -10,8 +10,8 @@ use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
 use crate::transaction::Operation;
 use crate::transaction::plan::{Answer, Next};
 use crate::wire::Scope;
+use crate::wire::calls::Calls;
 use crate::worker::{Env, TransactionRunner, Transactions};
-use commands::server::monitor;
 use commands::{Args, Command, FastOp, Flags, Run};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -74,7 +74,9 @@ impl TransactionRunner<'_> {
             },
         };
         let began = self.env.now;
+        self.queues.calls.is_monitored = self.peers.is_monitored(self.env, context.reply_to);
         let ran = self.run_slice(&mut script, statement, attempt, context);
+        self.peers.report_calls(self.env, self.queues, context.reply_to);
         self.env.now = self.env.shared.clock.mono();
         attempt.script_time += self.env.now.since(began).max(Duration::from_nanos(1));
         match ran {
@@ -99,7 +101,7 @@ impl TransactionRunner<'_> {
     ) -> Result<Vec<u8>, Pause> {
         let began = self.env.now;
         loop {
-            self.env.go_on_with_call(script, attempt, context)?;
+            self.env.go_on_with_call(&mut self.queues.calls, script, attempt, context)?;
             let question = match script.resume(&mut self.transactions.interpreters) {
                 Step::Ended(reply) => return Ok(reply),
                 Step::Asks(question) => question,
@@ -151,7 +153,7 @@ impl TransactionRunner<'_> {
         attempt.rounds.needs_room |= script.rules.needs_room(command) && !context.is_full;
         self.notifier().remember_call(context.reply_to, command, args);
         script.rules.has_written |= command.flags.has(Flags::WRITE);
-        self.env.shared.show_command(self.env.wall, script.db, monitor::SCRIPT, (command, args));
+        self.queues.calls.show(self.env.wall, script.db, command, args);
         let first_slot = attempt.rounds.next_slot();
         let context = context_of_call(context, script, &called);
         let next = if !command.run.is_keyed() {
@@ -183,7 +185,7 @@ impl TransactionRunner<'_> {
             self.env.planner(&mut attempt.rounds, command, args, context).begin()
         };
         drop(argv);
-        self.env.take_next(script, attempt, (command, called, first_slot), next)
+        take_next(&mut self.queues.calls, script, attempt, (command, called, first_slot), next)
     }
 
     /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
@@ -208,6 +210,7 @@ impl Env {
     /// Continues a call whose round has finished.
     fn go_on_with_call(
         &self,
+        calls: &mut Calls,
         script: &mut Suspended,
         attempt: &mut Attempt,
         context: Context,
@@ -223,25 +226,7 @@ impl Env {
                 self.planner(&mut attempt.rounds, call.0, Args::new(&argv), context).resume(plan)
             }
         };
-        self.take_next(script, attempt, call, next)
-    }
-
-    /// Answers a call if its reply is known.
-    fn take_next(
-        &self,
-        script: &mut Suspended,
-        attempt: &mut Attempt,
-        call: (&'static Command, Called, usize),
-        next: Next,
-    ) -> Result<(), Pause> {
-        let Next::Done(Answer::Known(reply)) = next else {
-            script.call = Some((call, next));
-            return Err(Pause::Round);
-        };
-        attempt.rounds.free_from(call.2);
-        self.shared.stats.of(self.index).ran(call.0.index(), 1, 0, u64::from(reply.starts_with(b"-")));
-        script.answer(reply);
-        if attempt.rounds.queued_bytes() > BLIND_BYTES_MAX { Err(Pause::Round) } else { Ok(()) }
+        take_next(calls, script, attempt, call, next)
     }
 
     /// Records whether a script needed a transaction, so its next run can skip a futile one-step attempt.
@@ -271,4 +256,22 @@ impl Transactions {
 fn context_of_call(context: Context, script: &Suspended, called: &Called) -> Context {
     let operation = Operation { db: script.db, version: called.version, ..context.operation };
     Context { operation, scope: Scope::Keys, ..context }
+}
+
+/// Answers a call if its reply is known.
+fn take_next(
+    calls: &mut Calls,
+    script: &mut Suspended,
+    attempt: &mut Attempt,
+    call: (&'static Command, Called, usize),
+    next: Next,
+) -> Result<(), Pause> {
+    let Next::Done(Answer::Known(reply)) = next else {
+        script.call = Some((call, next));
+        return Err(Pause::Round);
+    };
+    attempt.rounds.free_from(call.2);
+    calls.count(call.0, 0, &reply);
+    script.answer(reply);
+    if attempt.rounds.queued_bytes() > BLIND_BYTES_MAX { Err(Pause::Round) } else { Ok(()) }
 }

@@ -49,6 +49,7 @@ impl LocalRunner<'_> {
             lookups: &mut lookups,
             counts_lookups: true,
             limits: &self.env.limits,
+            calls: &mut self.queues.calls,
             stats: self.env.shared.stats.of(self.env.index),
         };
         let result = run(&mut executor);

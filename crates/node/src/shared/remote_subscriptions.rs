@@ -1,0 +1,112 @@
+//! How many clients of other nodes are subscribed to each name, so that a script can count them without
+//! waiting.
+//!
+//! Every worker of another node sends its own subscriptions on its link, then their changes. They count for
+//! as long as that link lasts.
+
+use crate::base::SlabId;
+use commands::glob;
+use commands::session::ChannelKind;
+use std::collections::HashMap;
+use std::sync::Arc;
+use stdx::NodeId;
+
+/// An inbound link: its worker here, and its key there.
+type Link = (u16, SlabId);
+/// A node, and one of its workers.
+type Sender = (NodeId, u16);
+
+/// Subscribers by kind and name.
+#[derive(Default)]
+struct Counts([HashMap<Arc<[u8]>, u64>; 3]);
+
+impl Counts {
+    fn add(&mut self, kind: usize, name: &Arc<[u8]>) {
+        *self.0[kind].entry(Arc::clone(name)).or_default() += 1;
+    }
+
+    /// False if the name has no subscribers.
+    fn subtract(&mut self, kind: usize, name: &[u8], by: u64) -> bool {
+        let Some(count) = self.0[kind].get_mut(name) else { return false };
+        *count -= by;
+        if *count == 0 {
+            self.0[kind].remove(name);
+        }
+        true
+    }
+}
+
+/// The subscriptions on all other nodes.
+#[derive(Default)]
+pub(crate) struct RemoteSubscriptions {
+    by_link: HashMap<Link, (Sender, Counts)>,
+    total: Counts,
+}
+
+impl RemoteSubscriptions {
+    /// A worker starts over on a new link. This node may not have noticed yet that its last one is broken.
+    pub(crate) fn begin(&mut self, link: Link, sender: Sender) {
+        if let Some(old) = self.by_link.iter().find_map(|(link, it)| (it.0 == sender).then_some(*link)) {
+            self.forget(old);
+        }
+        self.by_link.insert(link, (sender, Counts::default()));
+    }
+
+    /// Drops what came on a link.
+    pub(crate) fn forget(&mut self, link: Link) {
+        let Some((_, counts)) = self.by_link.remove(&link) else { return };
+        for (kind, names) in counts.0.iter().enumerate() {
+            for (name, count) in names {
+                self.total.subtract(kind, name, *count);
+            }
+        }
+    }
+
+    /// One subscription has begun, or ended.
+    pub(crate) fn change(&mut self, link: Link, (kind, has_begun): (ChannelKind, bool), name: &[u8]) {
+        let Some((_, counts)) = self.by_link.get_mut(&link) else { return };
+        if has_begun {
+            let name = Arc::from(name);
+            counts.add(kind as usize, &name);
+            self.total.add(kind as usize, &name);
+        } else if counts.subtract(kind as usize, name, 1) {
+            self.total.subtract(kind as usize, name, 1);
+        }
+    }
+
+    pub(crate) fn count(&self, kind: ChannelKind, name: &[u8]) -> u64 {
+        self.total.0[kind as usize].get(name).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn names(&self, kind: ChannelKind) -> impl Iterator<Item = Vec<u8>> {
+        self.total.0[kind as usize].keys().map(|name| name.to_vec())
+    }
+
+    /// How many get a message that is published on `channel`.
+    pub(crate) fn receivers(&self, kind: ChannelKind, channel: &[u8]) -> u64 {
+        let patterns = self.total.0[ChannelKind::Pattern as usize].iter();
+        let matching = patterns.filter(|(it, _)| kind == ChannelKind::Channel && glob::matches(it, channel));
+        self.count(kind, channel) + matching.map(|(_, count)| count).sum::<u64>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_link_replaces_one_that_still_seems_open() {
+        let [old, new] = [1, 2].map(|index| (0, SlabId { index, generation: 0 }));
+        let (mut all, begun) = (RemoteSubscriptions::default(), (ChannelKind::Channel, true));
+        for link in [old, new] {
+            all.begin(link, (NodeId(7), 0));
+            all.change(link, begun, b"news");
+        }
+        all.change(old, begun, b"news");
+        assert_eq!(all.count(ChannelKind::Channel, b"news"), 1);
+        all.forget(old);
+        assert_eq!(all.count(ChannelKind::Channel, b"news"), 1);
+        all.forget(new);
+        assert_eq!(all.names(ChannelKind::Channel).count(), 0);
+    }
+}

@@ -1,0 +1,68 @@
+//! The commands of a script or MULTI are counted and shown on its client's node, wherever they run.
+//!
+//! The node that runs them reports them on the request's link, ahead of the reply.
+
+use crate::base::{Owner, ReplyTo, SlabId};
+use crate::wire::calls::{Calls, Tally};
+use crate::wire::query::Topic;
+use crate::wire::{Scope, Status};
+use crate::worker::{Env, PeerLinks, Queues, Sender};
+
+impl Sender<'_> {
+    /// Tells a peer, ahead of the next request, that this node has got or lost its MONITOR clients.
+    pub(super) fn tell_monitored(&mut self, link_id: SlabId) {
+        let is_monitored = self.env.shared.is_monitored() && self.env.routing.has_queries();
+        if let Some(link) = self.peers.link_mut(link_id)
+            && std::mem::replace(&mut link.is_monitored, is_monitored) != is_monitored
+        {
+            self.tell(link_id, Scope::Query, Topic::Monitored.query(&[&[u8::from(is_monitored)]]));
+        }
+    }
+}
+
+impl PeerLinks {
+    /// Whether the calls of this request are wanted for MONITOR.
+    pub(crate) fn is_monitored(&self, env: &Env, reply_to: ReplyTo) -> bool {
+        match link_to_client(env, reply_to) {
+            Some(link) => self.link(link).is_some_and(|link| link.is_monitored),
+            None => env.shared.is_monitored(),
+        }
+    }
+
+    /// Hands the queued calls to the node of the request's client.
+    pub(crate) fn report_calls(&mut self, env: &Env, queues: &mut Queues, reply_to: ReplyTo) {
+        if queues.calls.is_empty() {
+            return;
+        }
+        match link_to_client(env, reply_to) {
+            Some(link) => {
+                let encoded = queues.calls.encode();
+                self.respond(env, queues, link, reply_to.slot, Status::Calls, &encoded.bytes);
+            }
+            None => record(env, &mut queues.calls),
+        }
+        queues.calls.clear();
+    }
+
+    /// Takes the calls of a forwarded request; a relay passes them on.
+    pub(super) fn take_calls(&mut self, env: &Env, queues: &mut Queues, forward: SlabId, body: &[u8]) {
+        let reply_to = self.forwards.get(forward).map_or_else(|| env.discarded_reply(), |it| it.reply_to);
+        queues.calls.add_encoded(body);
+        self.report_calls(env, queues, reply_to);
+    }
+}
+
+/// The link that a request came on, if its other end takes reports.
+fn link_to_client(env: &Env, reply_to: ReplyTo) -> Option<SlabId> {
+    match reply_to.owner {
+        Owner::Link(link) if env.routing.has_queries() => Some(link),
+        _ => None,
+    }
+}
+
+fn record(env: &Env, reported: &mut Calls) {
+    for Tally { command, calls, nanos, failed } in &reported.tallies {
+        env.shared.stats.of(env.index).ran(command.index(), *calls, nanos / calls.max(&1), *failed);
+    }
+    reported.lines.drain(..).for_each(|line| env.shared.show_to_all(line));
+}

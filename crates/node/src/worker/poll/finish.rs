@@ -1,0 +1,104 @@
+//! The end of a poll: its answers are kept, and what has waited for them goes on.
+
+use super::{Poll, State, Target, Then};
+use crate::base::{Delivery, Owner, ReplyTo, SlabId};
+use crate::wire::Request;
+use crate::wire::query::Topic;
+use crate::worker::client::connection::Fetch;
+use crate::worker::{Deferred, Env, Worker};
+use commands::Command;
+use commands::other_nodes::Answers;
+use protocol::{Reply, Value};
+use stdx::Mono;
+
+impl Worker {
+    pub(super) fn finish_poll(&mut self, key: SlabId) {
+        let Some(Poll { query, targets, then, .. }) = self.polls.open.remove(key) else { return };
+        let asked = targets.len() as i64;
+        let answers = answers_of(&self.env, targets);
+        let values = answers.replies.iter().map(|(_, value)| value);
+        match query.iter().next().and_then(Topic::decode) {
+            Some(Topic::KeyCounts) => self.env.shared.take_key_counts(values),
+            Some(Topic::Scripts) => values.for_each(|value| cache_scripts(&self.env, value)),
+            _ => {}
+        }
+        match then {
+            Then::Rerun { conn_id, command, argv, reply_to } => {
+                let (reply, _) = self.run_late(conn_id, command, &argv, Some(answers));
+                self.reply_after_poll(command, reply_to, reply);
+            }
+            Then::Script { request, reply_to, deadline } => self.retry_script(request, reply_to, deadline),
+            Then::Exec(conn_id) => {
+                if let Some(transaction) =
+                    self.clients.get_mut(conn_id).and_then(|it| it.transaction.as_mut())
+                {
+                    transaction.fetch = Fetch::Done;
+                    self.queues.ready.push(conn_id);
+                }
+            }
+            Then::Release(reply_to) => self.queues.deliveries.push_back((reply_to, Delivery::Released)),
+            Then::Invalidated { client, target } => match answers.replies[..] {
+                [(_, Value::Integer(1))] => {}
+                [(_, Value::Integer(0))] => {
+                    self.clients.break_redirect(&self.env, &mut self.queues, client, target)
+                }
+                // The target may be open and have missed it. A client drops its cache with its connection.
+                _ => self.clients.kill(&self.env, &mut self.queues, client),
+            },
+            Then::Wait(reply_to) => {
+                self.clients.advance_wait(&self.env, &mut self.queues, reply_to, answers.sum() == asked);
+            }
+        }
+    }
+
+    fn retry_script(&mut self, request: Request, reply_to: ReplyTo, deadline: Mono) {
+        let argv: Vec<&[u8]> = request.argv.iter().take(2).collect();
+        if self.env.shared.scripts.lock().get(argv[1]).is_some() {
+            // Later commands of its connection may have been deferred before it.
+            self.deferred.take_back(Deferred { request, reply_to, deadline, blocker: None }, true);
+            self.queues.should_retry = true;
+            return;
+        }
+        let command = commands::table::lookup(argv[0]).expect("it has been found before");
+        let mut reply = Vec::new();
+        Reply::new(&mut reply, request.version).error(scripting::Refusal::NoScript.text());
+        self.reply_after_poll(command, reply_to, reply);
+    }
+
+    /// Replies to a command whose call has been counted already.
+    fn reply_after_poll(&mut self, command: &Command, reply_to: ReplyTo, reply: Vec<u8>) {
+        let failed = u64::from(reply.starts_with(b"-"));
+        self.env.shared.stats.of(self.env.index).ran(command.index(), 0, 0, failed);
+        if matches!(reply_to.owner, Owner::MultiNodeOp(_)) {
+            // An error nested in the EXEC reply would not be counted otherwise.
+            self.env.note_late_error(&reply);
+        }
+        self.queues.deliveries.push_back((reply_to, Delivery::Bytes(reply)));
+    }
+}
+
+fn answers_of(env: &Env, targets: Vec<Target>) -> Answers {
+    let mut answers = Answers::default();
+    for Target { node, state, .. } in targets {
+        match state {
+            State::Answered(value) => answers.replies.push((node, value)),
+            State::Unsent | State::Sent => {
+                answers.silent.extend(env.routing.map.member(node).map(|it| it.name.clone()))
+            }
+            State::Gone => {}
+        }
+    }
+    answers
+}
+
+fn cache_scripts(env: &Env, answer: &Value) {
+    let Value::Array(bodies) = answer else { return };
+    let mut scripts = env.shared.scripts.lock();
+    for body in bodies.iter().filter_map(Value::as_bytes) {
+        if scripts.find(body).is_none()
+            && let Err(error) = scripts.add(body)
+        {
+            tracing::warn!(error = %error.text().escape_ascii(), "a script of another node is refused");
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! INFO keyspace and MEMORY STATS.
+
+use super::{ask, multi, raise_level, start};
+use crate::harness::Setup;
+use cluster::FeatureLevel;
+
+#[test]
+fn every_line_has_the_keys_of_the_cluster() {
+    let (mut cluster, [a, b, _]) = start(Setup::default());
+    let [x, y, z] = [0, 1, 2].map(|node| cluster.key_on(node, "k"));
+    cluster.check(b, &format!("MSET {x} 1 {y} 1 {z} 1"), "OK");
+    cluster.check(b, &format!("COPY {z} {z} DB 9"), "(1)");
+    let lines = "db0:keys=1,expires=0,avg_ttl=0,cluster_keys=3\r\n\
+                 db9:keys=0,expires=0,avg_ttl=0,cluster_keys=1\r\n";
+    for command in ["INFO keyspace", "INFO", "EVAL return(redis.call('info','keyspace')) 0"] {
+        let info = ask(&mut cluster, a, command);
+        assert!(info.contains(lines), "{command}: {info}");
+    }
+    cluster.nodes[2].paused = true;
+    assert!(ask(&mut cluster, b, "INFO keyspace").contains(lines), "replicas stand in for a silent node");
+    cluster.nodes[2].paused = false;
+    assert_eq!(multi(&mut cluster, a, &["FLUSHALL", "INFO keyspace"]), "[OK \"# Keyspace\r\n\"]");
+}
+
+#[test]
+fn the_count_is_left_out_during_an_upgrade() {
+    let (mut cluster, [a, ..]) = start(Setup { is_mixed: true, ..Setup::default() });
+    cluster.check(a, &format!("SET {} 1", cluster.key_on(0, "k")), "OK");
+    assert!(ask(&mut cluster, a, "INFO keyspace").contains("keys=1,expires=0,avg_ttl=0\r\n"));
+    raise_level(&mut cluster, FeatureLevel::REDIS_8);
+    assert!(ask(&mut cluster, a, "INFO keyspace").contains(",cluster_keys=1\r\n"));
+}
+
+#[test]
+fn memory_stats_measures_databases_and_scripts() {
+    let (mut cluster, [a, ..]) = start(Setup::default());
+    cluster.check(a, &format!("SET {} 1 EX 100", cluster.key_on(0, "k")), "OK");
+    cluster.check(a, "EVAL return(1) 0", "(1)");
+    let stats = ask(&mut cluster, a, "MEMORY STATS");
+    assert!(stats.contains("\"lua.caches\" (9)") && stats.contains("\"db.0\" [\"overhead.hash"), "{stats}");
+    assert!(!stats.contains(".main\" (0)") && !stats.contains(".expires\" (0)"), "{stats}");
+}
