@@ -169,8 +169,8 @@ fn rule_12_a_transaction_of_commands_without_keys_is_answered() {
 fn rule_12_a_key_that_was_over_when_it_was_watched_may_be_taken_away() {
     let mut cluster = Cluster::settled(Setup::default());
     let client = cluster.connect(0);
-    for (pause_ms, expected) in [(0, "nil"), (5, "[PONG]")] {
-        cluster.check(client, "SET k v PX 3", "OK");
+    for (pause_ms, expected) in [(0, "nil"), (21, "[PONG]")] {
+        cluster.check(client, "SET k v PX 20", "OK");
         cluster.run(Duration::from_millis(pause_ms));
         cluster.check(client, "WATCH k", "OK");
         cluster.run(Duration::from_millis(200));

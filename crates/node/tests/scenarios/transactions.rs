@@ -358,7 +358,7 @@ fn a_watched_key_that_has_changed_and_changed_back_ends_the_transaction_wherever
             } else {
                 let to = id(cluster.replicas_of(&key)[0]);
                 cluster.change(&key, PartitionOp::HandOver { to });
-                cluster.until("the key is elsewhere", |cluster| cluster.primary_of(&key) != 0);
+                (0..3).for_each(|node| cluster.deliver_map(node));
             }
         }
         cluster.check(client, "MULTI", "OK");
